@@ -50,9 +50,13 @@ pub struct Run {
 pub struct Compare {
     #[command(flatten)]
     pub broker: Broker,
-    /// A broker to measure beside it; may be given more than once
-    #[arg(long, required = true, value_name = "URL")]
+    /// A running broker to measure beside it; may be given more than once
+    #[arg(long, required_unless_present = "peer_binary", value_name = "URL")]
     pub peer: Vec<Address>,
+    /// Another Fairlead to start and measure beside it, such as an older version; may be given more than once. The
+    /// results call the first one `peer 1`. It gets no --binary-arg
+    #[arg(long, value_name = "FILE")]
+    pub peer_binary: Vec<PathBuf>,
     /// Measure the relay too
     #[arg(long)]
     pub limit: bool,
@@ -131,5 +135,15 @@ mod tests {
         assert_eq!(compare.peer[0].port, 5673);
         assert!(compare.limit && compare.common.settings.ack);
         assert_eq!(compare.common.cores, Cores { broker: 0, generator: 1 });
+    }
+
+    #[test]
+    fn a_comparison_needs_a_peer_of_either_kind() {
+        let parse = |words: &[&str]| {
+            Arguments::try_parse_from(["fairlead-bench", "compare"].iter().chain(words)).is_ok()
+        };
+        assert!(!parse(&["--binary", "new"]));
+        assert!(parse(&["--binary", "new", "--peer-binary", "old", "--peer-binary", "older"]));
+        assert!(parse(&["--peer-binary", "old", "--peer", "amqp://127.0.0.1:5673"]));
     }
 }

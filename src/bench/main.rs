@@ -27,7 +27,7 @@ mod target;
 mod wire;
 
 use clap::Parser;
-use cli::{Arguments, Broker, Command, Common};
+use cli::{Arguments, Broker, Command, Common, Compare};
 use error::Error;
 use machine::Machine;
 use machine::pin::Pinned;
@@ -46,9 +46,9 @@ fn main() -> ExitCode {
             list();
             Ok(ExitCode::SUCCESS)
         }
-        Command::Run(run) => measure(sources(&run.broker, &[], run.limit), &run.common),
+        Command::Run(run) => measure(sources(&run.broker, Vec::new(), run.limit), &run.common),
         Command::Compare(compare) => {
-            measure(sources(&compare.broker, &compare.peer, compare.limit), &compare.common)
+            measure(sources(&compare.broker, peers(&compare), compare.limit), &compare.common)
         }
         Command::Limit(common) => measure(vec![usual(Place::Relay)], &common),
         Command::Relay => block_on(relay::run()).map(|()| ExitCode::SUCCESS),
@@ -66,18 +66,27 @@ fn list() {
 }
 
 /// The broker by each protocol that is wanted, then its peers and the relay.
-fn sources(broker: &Broker, peers: &[fairlead_client::Address], limit: bool) -> Vec<Source> {
+fn sources(broker: &Broker, peers: Vec<Place>, limit: bool) -> Vec<Source> {
     let place = match &broker.binary {
         Some(path) => {
-            Place::Binary(FairleadBinary { path: path.clone(), arguments: broker.binary_arg.clone() })
+            let arguments = broker.binary_arg.clone();
+            Place::Binary(FairleadBinary { path: path.clone(), arguments, peer: None })
         }
         None => Place::Url(broker.url.clone()),
     };
     let own = broker.protocol.iter().map(|protocol| Source { place: place.clone(), protocol: *protocol });
     let mut sources: Vec<_> = own.collect();
-    sources.extend(peers.iter().cloned().map(Place::Url).map(usual));
+    sources.extend(peers.into_iter().map(usual));
     sources.extend(limit.then_some(Place::Relay).map(usual));
     sources
+}
+
+/// What a broker is compared with: binaries first, then what runs already.
+fn peers(compare: &Compare) -> Vec<Place> {
+    let binaries = compare.peer_binary.iter().zip(1..).map(|(path, number)| {
+        Place::Binary(FairleadBinary { path: path.clone(), arguments: Vec::new(), peer: Some(number) })
+    });
+    binaries.chain(compare.peer.iter().cloned().map(Place::Url)).collect()
 }
 
 fn usual(place: Place) -> Source {

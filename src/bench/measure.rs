@@ -2,6 +2,7 @@
 
 use crate::error::Error;
 use crate::machine::process::Process;
+use hdrhistogram::Histogram;
 use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,6 +12,8 @@ use std::time::{Duration, Instant};
 pub enum Metric {
     /// Messages received in a second; published and confirmed ones where nobody receives.
     MessagesPerSecond,
+    /// Connections, bindings or queues made in a second, one after another.
+    OperationsPerSecond,
     /// Megabytes (10^6) of bodies received in a second.
     MegabytesPerSecond,
     /// Megabytes (10^6) of bodies stored and confirmed in a second.
@@ -73,7 +76,9 @@ pub enum Metric {
     DiskPeak,
     /// What it took at the end, in bytes.
     DiskUsed,
-    /// CPU seconds of the broker for a million messages.
+    /// CPU time of the broker for a message, in microseconds.
+    BrokerCpuPerMessage,
+    /// CPU seconds of the broker for a million messages, or for a million operations where these are counted.
     BrokerCpuPerMillion,
     /// CPU time of the broker by time passed.
     BrokerCpuShare,
@@ -90,6 +95,7 @@ impl Metric {
     pub fn name(self) -> &'static str {
         match self {
             Self::MessagesPerSecond => "messages_per_second",
+            Self::OperationsPerSecond => "operations_per_second",
             Self::MegabytesPerSecond => "megabytes_per_second",
             Self::StoredMegabytesPerSecond => "stored_megabytes_per_second",
             Self::LatencyP50 => "latency_p50_microseconds",
@@ -121,6 +127,7 @@ impl Metric {
             Self::DrainShare => "drain_share_of_empty_queue",
             Self::DiskPeak => "data_folder_peak_bytes",
             Self::DiskUsed => "data_folder_bytes",
+            Self::BrokerCpuPerMessage => "broker_cpu_microseconds_per_message",
             Self::BrokerCpuPerMillion => "broker_cpu_seconds_per_million",
             Self::BrokerCpuShare => "broker_cpu_share",
             Self::GeneratorCpuShare => "generator_cpu_share",
@@ -133,6 +140,7 @@ impl Metric {
     pub fn more_is_better(self) -> Option<bool> {
         match self {
             Self::MessagesPerSecond
+            | Self::OperationsPerSecond
             | Self::MegabytesPerSecond
             | Self::StoredMegabytesPerSecond
             | Self::SlowestShare
@@ -166,6 +174,7 @@ impl Metric {
             | Self::BacklogPeakResident
             | Self::DiskPeak
             | Self::DiskUsed
+            | Self::BrokerCpuPerMessage
             | Self::BrokerCpuPerMillion
             | Self::Resident
             | Self::PeakResident => Some(false),
@@ -196,6 +205,13 @@ impl Sample {
         self.figures.insert(metric, value);
     }
 
+    /// The latencies that half and 99 % of the messages did not exceed, from a histogram of nanoseconds.
+    pub fn put_latencies(&mut self, histogram: &Histogram<u64>) {
+        for (metric, quantile) in [(Metric::LatencyP50, 0.5), (Metric::LatencyP99, 0.99)] {
+            self.put(metric, histogram.value_at_quantile(quantile) as f64 / 1e3);
+        }
+    }
+
     /// The broker's memory, if it can be seen.
     pub fn put_memory(&mut self, process: Option<Process>) -> Result<(), Error> {
         if let Some(process) = process {
@@ -205,6 +221,16 @@ impl Sample {
         }
         Ok(())
     }
+}
+
+/// A histogram for latencies in nanoseconds: three digits, up to a minute.
+pub fn histogram() -> Result<Histogram<u64>, Error> {
+    Histogram::new_with_bounds(1, 60_000_000_000, 3).map_err(no_histogram)
+}
+
+/// For `map_err`: an error of a histogram.
+pub fn no_histogram(fault: impl std::fmt::Display) -> Error {
+    Error::Usage(format!("no histogram: {fault}"))
 }
 
 /// The median of each figure; of two in the middle their mean. The growth is the last round's.
@@ -255,15 +281,20 @@ impl Stopwatch {
 
     /// Adds rate, CPU time and memory for `messages` since the start.
     pub fn finish(&self, messages: u64, sample: &mut Sample) -> Result<(), Error> {
+        self.finish_as(Metric::MessagesPerSecond, messages, sample)
+    }
+
+    /// Adds CPU time and memory for `count` things since the start, and their `rate`.
+    pub fn finish_as(&self, rate: Metric, count: u64, sample: &mut Sample) -> Result<(), Error> {
         let seconds = self.elapsed().as_secs_f64();
-        sample.put(Metric::MessagesPerSecond, messages as f64 / seconds);
+        sample.put(rate, count as f64 / seconds);
         let generator = (Process::this().cpu_time()? - self.generator_before).as_secs_f64();
         sample.put(Metric::GeneratorCpuShare, generator / seconds);
         if let Some(broker) = self.broker {
             let used = broker.cpu_time()?.saturating_sub(self.broker_before).as_secs_f64();
             sample.put(Metric::BrokerCpuShare, used / seconds);
-            if messages > 0 {
-                sample.put(Metric::BrokerCpuPerMillion, used / (messages as f64 / 1e6));
+            if count > 0 {
+                sample.put(Metric::BrokerCpuPerMillion, used / (count as f64 / 1e6));
             }
         }
         sample.put_memory(self.broker)
@@ -297,6 +328,7 @@ mod tests {
     fn metrics_have_names_of_their_own() {
         let all = [
             Metric::MessagesPerSecond,
+            Metric::OperationsPerSecond,
             Metric::MegabytesPerSecond,
             Metric::StoredMegabytesPerSecond,
             Metric::LatencyP50,
@@ -328,6 +360,7 @@ mod tests {
             Metric::DrainShare,
             Metric::DiskPeak,
             Metric::DiskUsed,
+            Metric::BrokerCpuPerMessage,
             Metric::BrokerCpuPerMillion,
             Metric::BrokerCpuShare,
             Metric::GeneratorCpuShare,

@@ -18,8 +18,8 @@ pub struct Settings {
     /// Consume with acknowledgements instead of without; in persistent-*, where nobody consumes otherwise, empty the queues
     #[arg(long)]
     pub ack: bool,
-    /// With --ack: deliveries that a consumer may have unacknowledged; it acknowledges each quarter
-    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(4..))]
+    /// With --ack: deliveries that a consumer may have unacknowledged; it acknowledges each quarter, or each message below 8
+    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..))]
     pub prefetch: u16,
     /// Messages between a publisher and its consumers at most [default: 8 MiB of bodies, 128 to 50,000]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
@@ -58,6 +58,11 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// How many deliveries a consumer acknowledges together: a quarter of its prefetch.
+    pub fn acknowledge_every(&self) -> u64 {
+        u64::from(self.prefetch / 4).max(1)
+    }
+
     /// The window for bodies of that size, in messages.
     pub fn window_for(&self, body_size: usize) -> u64 {
         self.window.unwrap_or_else(|| ((8 << 20) / body_size.max(1) as u64).clamp(128, 50_000))

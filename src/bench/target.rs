@@ -8,7 +8,7 @@ use crate::machine::pin::{Pinned, started_on};
 use crate::machine::process::Process;
 use crate::program::Program;
 use crate::wire::{Protocol, Wire};
-use fairlead_client::{Address, Connection, Options};
+use fairlead_client::{Address, Connection, Consumer, Options};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -48,6 +48,9 @@ impl Source {
             Place::Relay => Target::relay(core)?,
         };
         target.identify().await?;
+        if let Place::Binary(FairleadBinary { peer: Some(number), .. }) = &self.place {
+            target.name.push_str(&format!(" peer {number}"));
+        }
         target.protocol = self.protocol;
         if target.protocol == Protocol::Amqp010 {
             target.name.push_str(" by 0-10");
@@ -63,6 +66,8 @@ pub struct FairleadBinary {
     pub path: PathBuf,
     /// What it is given beside its ports and data folder.
     pub arguments: Vec<String>,
+    /// Its number among the binaries that another one is compared with: they may all say that they are the same version.
+    pub peer: Option<usize>,
 }
 
 /// A broker to be measured.
@@ -262,6 +267,17 @@ impl Target {
             Ok(connection)
         };
         opened.await.map_err(|source| self.failed(source))
+    }
+
+    /// Opens a connection that consumes from a queue, with so many deliveries unacknowledged at most.
+    pub async fn consumer(&self, queue: &str, prefetch: u16) -> Result<Connection, Error> {
+        let mut connection = self.connect(0).await?;
+        let started = async {
+            connection.qos(1, prefetch).await?;
+            connection.consume(1, &Consumer { queue, tag: "bench", no_ack: false, exclusive: false }).await
+        };
+        started.await.map_err(|source| self.failed(source))?;
+        Ok(connection)
     }
 
     /// Opens a connection that messages go through, in the protocol that is measured.

@@ -75,12 +75,7 @@ impl Wire {
     pub fn template(&self, to: (&str, &str), persistent: bool, body_size: usize) -> Template {
         match self {
             Self::Amqp091(connection) => {
-                let publish =
-                    basic::Publish { exchange: to.0, routing_key: to.1, ..basic::Publish::default() };
-                let delivery_mode = persistent.then_some(2);
-                let properties = BasicProperties { delivery_mode, ..BasicProperties::default() };
-                let frame_max = connection.frame_max();
-                Template::Amqp091(PublishTemplate::new(1, &publish, &properties, body_size, frame_max))
+                Template::Amqp091(publish_template(connection, to, persistent, body_size))
             }
             Self::Amqp010(session) => {
                 Template::Amqp010(TransferTemplate::new(to, persistent, body_size, session.frame_max()))
@@ -128,6 +123,19 @@ impl Wire {
         }
         Ok(())
     }
+}
+
+/// A publish by AMQP 0-9-1 to an exchange by a key, all but its body.
+pub fn publish_template(
+    connection: &Connection,
+    to: (&str, &str),
+    persistent: bool,
+    body_size: usize,
+) -> PublishTemplate {
+    let publish = basic::Publish { exchange: to.0, routing_key: to.1, ..basic::Publish::default() };
+    let delivery_mode = persistent.then_some(2);
+    let properties = BasicProperties { delivery_mode, ..BasicProperties::default() };
+    PublishTemplate::new(1, &publish, &properties, body_size, connection.frame_max())
 }
 
 /// A publish with all but its body encoded once.

@@ -63,6 +63,13 @@ impl Connection {
         Ok(())
     }
 
+    /// Closes a channel and waits until the broker has agreed.
+    pub async fn close_channel(&mut self, channel: u16) -> Result<(), Error> {
+        let close = channel::Close { reply_code: 200, reply_text: "done", class_id: 0, method_id: 0 };
+        self.call(channel, &close, &[channel::CloseOk::ID]).await?;
+        Ok(())
+    }
+
     /// Creates a queue, or checks that it is as wanted.
     pub async fn declare_queue(&mut self, channel: u16, queue: &Queue<'_>) -> Result<QueueState, Error> {
         self.declared(channel, &declaration(queue, false, false)).await

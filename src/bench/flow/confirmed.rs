@@ -1,4 +1,4 @@
-//! A publisher of persistent messages that has a bounded number of them unconfirmed.
+//! A publisher with confirms that has a bounded number of them unconfirmed.
 //!
 //! Each body begins with its message's number, so that who receives them can tell a loss from a repetition. The latency
 //! of a confirm is taken from just before the write that carries the message to the reading of the confirm. By AMQP 0-10
@@ -41,18 +41,18 @@ pub struct ConfirmedPublisher {
 }
 
 impl ConfirmedPublisher {
-    /// A publisher to `queue` whose first message has the number `first`. `body_size` is at least [`NUMBER_SIZE`].
+    /// A publisher to `queue`, whose messages are persistent or not. `body_size` is at least [`NUMBER_SIZE`].
     pub async fn new(
         mut wire: Wire,
         queue: &str,
         window: usize,
         body_size: usize,
-        first: u64,
+        persistent: bool,
     ) -> Result<Self, Error> {
         if let Wire::Amqp091(connection) = &mut wire {
             connection.confirm_select(1).await?;
         }
-        let template = wire.template(("", queue), true, body_size);
+        let template = wire.template(("", queue), persistent, body_size);
         let body = vec![b'.'; body_size];
         let mut batch = Vec::with_capacity(window * template.encoded_size());
         for _ in 0..window {
@@ -65,7 +65,7 @@ impl ConfirmedPublisher {
             number_at: template.body_at(),
             window,
             unconfirmed: Unconfirmed::default(),
-            next: first,
+            next: 0,
             confirmed: Rc::default(),
             latencies: None,
         })

@@ -13,11 +13,13 @@ mod confirmed;
 mod consumer;
 mod drain;
 mod publisher;
+mod worker;
 
 pub use confirmed::{ConfirmedPublisher, NUMBER_SIZE};
 pub use consumer::{Acknowledge, consume};
 pub use drain::drain;
 pub use publisher::{Batches, publish};
+pub use worker::Deliveries;
 
 use std::cell::Cell;
 use std::rc::Rc;

@@ -54,6 +54,7 @@ fn figures(row: &Row, rounds: &Rounds) -> Vec<String> {
 fn short_name(metric: Metric) -> &'static str {
     match metric {
         Metric::MessagesPerSecond => "rate",
+        Metric::OperationsPerSecond => "operations",
         Metric::MegabytesPerSecond => "bodies",
         Metric::StoredMegabytesPerSecond => "stored",
         Metric::LatencyP50 => "p50",
@@ -85,6 +86,7 @@ fn short_name(metric: Metric) -> &'static str {
         Metric::DrainShare => "drained/through an empty queue",
         Metric::DiskPeak => "peak on disk",
         Metric::DiskUsed => "on disk at the end",
+        Metric::BrokerCpuPerMessage => "broker CPU per message",
         Metric::BrokerCpuPerMillion => "broker CPU per million",
         Metric::BrokerCpuShare => "broker CPU",
         Metric::GeneratorCpuShare => "generator CPU",

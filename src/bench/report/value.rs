@@ -7,6 +7,7 @@ use crate::scenario::Scenario;
 pub fn text(metric: Metric, value: f64) -> String {
     match metric {
         Metric::MessagesPerSecond
+        | Metric::OperationsPerSecond
         | Metric::DiskLimit
         | Metric::FillRate
         | Metric::DrainRate
@@ -27,6 +28,7 @@ pub fn text(metric: Metric, value: f64) -> String {
         | Metric::HealthMilliseconds
         | Metric::ColdStartMilliseconds
         | Metric::ColdHealthMilliseconds => format!("{value:.0} ms"),
+        Metric::BrokerCpuPerMessage => format!("{value:.2} us"),
         Metric::BrokerCpuPerMillion => format!("{value:.3} s"),
         Metric::DisturbedShare => format!("{:.1} %", value * 100.0),
         Metric::BrokerCpuShare | Metric::GeneratorCpuShare => format!("{:.0} %", value * 100.0),

@@ -2,6 +2,7 @@
 
 use super::Report;
 use super::objects::{Objects, with_objects};
+use super::watch::{Endless, beside};
 use crate::error::Error;
 use crate::flow::{Acknowledge, Batches, Lane, Progress, consume, publish};
 use crate::measure::{Metric, Sample, Stopwatch};
@@ -10,7 +11,6 @@ use crate::target::Target;
 use crate::wire::Credit;
 use fairlead_client::Connection;
 use std::rc::Rc;
-use tokio::task::JoinSet;
 
 /// Who publishes and consumes what.
 #[derive(Clone, Copy, Debug)]
@@ -83,12 +83,12 @@ pub async fn run(
         report("setting up");
         let mut control = target.connect(0).await?;
         let plans = declare(shape, &mut control, objects).await.map_err(|source| target.failed(source))?;
-        let mut tasks = JoinSet::new();
+        let mut tasks = Endless::new();
         let mut lanes = Vec::new();
         for plan in &plans {
             lanes.push(start(plan, shape.body_size, target, settings, &mut tasks).await?);
         }
-        measure(&lanes, target, settings, tasks, report).await
+        beside(&mut tasks, target, measure(&lanes, target, settings, report)).await
     })
     .await
 }
@@ -112,7 +112,7 @@ async fn declare(
         }
         Routing::FanOut(count) => {
             let queues = objects.queues(control, count).await?;
-            let exchange = objects.exchange(control, "fanout").await?;
+            let exchange = objects.exchange(control, "fanout", false).await?;
             for queue in &queues {
                 control.bind(1, queue, &exchange, "").await?;
             }
@@ -125,7 +125,7 @@ async fn declare(
         }
         Routing::Topic(bindings) => {
             let queues = objects.queues(control, TOPIC_QUEUES).await?;
-            let exchange = objects.exchange(control, "topic").await?;
+            let exchange = objects.exchange(control, "topic", false).await?;
             for number in 0..bindings {
                 // The keys that are used lie ten apart: they too are spread over all queues.
                 let queue = &queues[number / TOPIC_QUEUES % TOPIC_QUEUES];
@@ -158,11 +158,11 @@ async fn start(
     body_size: usize,
     target: &Target,
     settings: &Settings,
-    tasks: &mut JoinSet<fairlead_client::Error>,
+    tasks: &mut Endless,
 ) -> Result<Rc<Lane>, Error> {
     let lane = Lane::new(plan.queues.len(), plan.progress, settings.window_for(body_size));
     let (acknowledge, credit) = if settings.ack {
-        (Acknowledge::Every(u64::from(settings.prefetch / 4)), Credit::Prefetch(settings.prefetch))
+        (Acknowledge::Every(settings.acknowledge_every()), Credit::Prefetch(settings.prefetch))
     } else {
         (Acknowledge::Never, Credit::Unbounded)
     };
@@ -170,58 +170,40 @@ async fn start(
         let mut wire = target.wire(0).await?;
         wire.subscribe(queue, credit).await.map_err(|source| target.failed(source))?;
         let lane = Rc::clone(&lane);
-        tasks.spawn_local(async move { ended(consume(&mut wire, &lane, number, acknowledge).await) });
+        tasks.spawn_local(async move { consume(&mut wire, &lane, number, acknowledge).await });
     }
     let mut wire = target.wire(0).await?;
     let batches = Batches::new(&wire, &plan.exchange, &plan.keys, body_size);
     let publishing = Rc::clone(&lane);
-    tasks.spawn_local(async move { ended(publish(&mut wire, &publishing, &batches).await) });
+    tasks.spawn_local(async move { publish(&mut wire, &publishing, &batches).await });
     Ok(lane)
-}
-
-/// Publishers and consumers go on until they are stopped: they can only end with an error.
-fn ended(result: Result<(), fairlead_client::Error>) -> fairlead_client::Error {
-    result.err().unwrap_or(fairlead_client::Error::EndOfStream("while messages flowed"))
 }
 
 async fn measure(
     lanes: &[Rc<Lane>],
     target: &Target,
     settings: &Settings,
-    mut tasks: JoinSet<fairlead_client::Error>,
     report: Report<'_>,
 ) -> Result<Sample, Error> {
-    let measured = async {
-        report("warming up");
-        tokio::time::sleep(settings.warm_up).await;
-        report("measuring");
-        let before = received(lanes);
-        let stopwatch = Stopwatch::start(target.process)?;
-        tokio::time::sleep(settings.duration).await;
-        let counts: Vec<u64> =
-            received(lanes).iter().zip(&before).map(|(after, before)| after - before).collect();
-        let mut sample = Sample::default();
-        stopwatch.finish(counts.iter().sum(), &mut sample)?;
-        let most = counts.iter().copied().max().unwrap_or_default();
-        if most == 0 {
-            return Err(Error::Silence {
-                target: target.name.clone(),
-                seconds: settings.duration.as_secs_f64(),
-            });
-        }
-        if counts.len() > 1 {
-            let least = counts.iter().copied().min().unwrap_or_default();
-            sample.put(Metric::SlowestShare, least as f64 / most as f64);
-        }
-        Ok(sample)
-    };
-    tokio::select! {
-        sample = measured => sample,
-        Some(ended) = tasks.join_next() => Err(match ended {
-            Ok(error) => target.failed(error),
-            Err(panic) => Error::System { action: "run a task".into(), source: std::io::Error::other(panic) },
-        }),
+    report("warming up");
+    tokio::time::sleep(settings.warm_up).await;
+    report("measuring");
+    let before = received(lanes);
+    let stopwatch = Stopwatch::start(target.process)?;
+    tokio::time::sleep(settings.duration).await;
+    let counts: Vec<u64> =
+        received(lanes).iter().zip(&before).map(|(after, before)| after - before).collect();
+    let mut sample = Sample::default();
+    stopwatch.finish(counts.iter().sum(), &mut sample)?;
+    let most = counts.iter().copied().max().unwrap_or_default();
+    if most == 0 {
+        return Err(Error::Silence { target: target.name.clone(), seconds: settings.duration.as_secs_f64() });
     }
+    if counts.len() > 1 {
+        let least = counts.iter().copied().min().unwrap_or_default();
+        sample.put(Metric::SlowestShare, least as f64 / most as f64);
+    }
+    Ok(sample)
 }
 
 fn received(lanes: &[Rc<Lane>]) -> Vec<u64> {

@@ -21,7 +21,7 @@ pub async fn run(queues: usize, size: u64, target: &Target, report: Report<'_>) 
         let mut connection = target.connect(0).await?;
         let declared = async {
             let names = objects.queues(&mut connection, queues).await?;
-            let exchange = objects.exchange(&mut connection, "fanout").await?;
+            let exchange = objects.exchange(&mut connection, "fanout", false).await?;
             for name in &names {
                 connection.bind(1, name, &exchange, "").await?;
             }

@@ -9,7 +9,7 @@
 use super::Report;
 use super::objects::with_objects;
 use crate::error::Error;
-use crate::measure::{Metric, Sample, Stopwatch};
+use crate::measure::{Metric, Sample, Stopwatch, histogram};
 use crate::settings::Settings;
 use crate::target::Target;
 use crate::wire::{Credit, Wire};
@@ -172,10 +172,7 @@ struct Receiver<'p> {
 
 impl<'p> Receiver<'p> {
     fn new(schedule: Schedule, pulse: &'p Pulse) -> Result<Self, Error> {
-        // Three digits, up to a minute: more than the patience.
-        let histogram = Histogram::new_with_bounds(1, 60_000_000_000, 3)
-            .map_err(|fault| Error::Usage(format!("no histogram: {fault}")))?;
-        Ok(Self { schedule, pulse, histogram, received: 0, disturbed: 0 })
+        Ok(Self { schedule, pulse, histogram: histogram()?, received: 0, disturbed: 0 })
     }
 
     async fn run(&mut self, wire: &mut Wire) -> Result<(), ClientError> {
@@ -222,10 +219,8 @@ impl<'p> Receiver<'p> {
     }
 
     fn put(&self, sample: &mut Sample) {
-        let quantiles = [(Metric::LatencyP50, 0.5), (Metric::LatencyP99, 0.99), (Metric::LatencyP999, 0.999)];
-        for (metric, quantile) in quantiles {
-            sample.put(metric, self.histogram.value_at_quantile(quantile) as f64 / 1e3);
-        }
+        sample.put_latencies(&self.histogram);
+        sample.put(Metric::LatencyP999, self.histogram.value_at_quantile(0.999) as f64 / 1e3);
         sample.put(Metric::LatencyMax, self.histogram.max() as f64 / 1e3);
         let measured = self.schedule.end - self.schedule.from;
         sample.put(Metric::DisturbedShare, self.disturbed as f64 / measured as f64);

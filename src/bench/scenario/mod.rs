@@ -1,6 +1,7 @@
 //! The scenarios: what each does, and what its main figure is.
 
-mod disk_limit;
+mod calls;
+mod crowd;
 mod flow;
 mod idle;
 mod large;
@@ -13,6 +14,7 @@ mod start;
 mod stored;
 mod unacked_pin;
 mod watch;
+mod work_queue;
 
 use crate::error::Error;
 use crate::measure::{Metric, Sample};
@@ -38,6 +40,9 @@ pub struct Scenario {
 enum Work {
     Flow(flow::Shape),
     Persistent(persistent::Shape),
+    Queue(work_queue::Shape),
+    Crowd(crowd::Shape),
+    Calls(calls::What),
     Latency,
     Idle(idle::What),
     Stored { body_size: usize, share: u32 },
@@ -60,6 +65,10 @@ const fn persistent(publishers: usize, window: usize) -> Work {
 
 const fn quorum(publishers: usize, window: usize) -> Work {
     Work::Persistent(persistent::Shape { publishers, window, quorum: true })
+}
+
+const fn work_queue(prefetch: u16, durable: bool) -> Work {
+    Work::Queue(work_queue::Shape { prefetch, durable })
 }
 
 macro_rules! scenarios {
@@ -98,7 +107,21 @@ scenarios! {
     "persistent-100-quorum", MessagesPerSecond, quorum(1, 100), "the same, 100 unconfirmed";
     "persistent-1000-quorum", MessagesPerSecond, quorum(1, 1000), "the same, 1,000 unconfirmed";
     "persistent-10x10-quorum", MessagesPerSecond, quorum(10, 1000), "the same, ten publishers to ten queues";
+    "work-queue-1", MessagesPerSecond, work_queue(1, false), "a backlog of 16 B, one consumer with prefetch 1, each message acknowledged by itself (only when named)";
+    "work-queue-10", MessagesPerSecond, work_queue(10, false), "the same with prefetch 10";
+    "work-queue-100", MessagesPerSecond, work_queue(100, false), "the same with prefetch 100";
+    "work-queue-1-durable", MessagesPerSecond, work_queue(1, true), "work-queue-1 with persistent messages in a durable queue (only when named)";
+    "work-queue-10-durable", MessagesPerSecond, work_queue(10, true), "the same with prefetch 10";
+    "work-queue-100-durable", MessagesPerSecond, work_queue(100, true), "the same with prefetch 100";
+    "crowd", BrokerCpuPerMessage, Work::Crowd(crowd::Shape::Shared), "50 publishers, 1 queue, 50 consumers, 10,000 messages/s in all: broker's CPU time a message (only when named)";
+    "crowd-durable", BrokerCpuPerMessage, Work::Crowd(crowd::Shape::Durable), "the same, persistent messages with confirms in a durable queue";
+    "crowd-queues", BrokerCpuPerMessage, Work::Crowd(crowd::Shape::Queues), "the same by 1,000 connections, each with a queue of its own";
     "latency", LatencyP99, Work::Latency, "publish to delivery at a fixed 20,000 messages/s of 16 B";
+    "open-close", OperationsPerSecond, Work::Calls(calls::What::Connections), "connections opened with a channel and closed again, one at a time (only when named)";
+    "bind", OperationsPerSecond, Work::Calls(calls::What::Bindings { durable: false }), "bindings of one queue to a direct exchange, each answer awaited (only when named)";
+    "bind-durable", OperationsPerSecond, Work::Calls(calls::What::Bindings { durable: true }), "the same, durable queue and exchange";
+    "declare", OperationsPerSecond, Work::Calls(calls::What::Queues { durable: false }), "queues declared and deleted again, each answer awaited (only when named)";
+    "declare-durable", OperationsPerSecond, Work::Calls(calls::What::Queues { durable: true }), "the same, durable queues";
     "large-message", BodyCopies, Work::Large { queues: 1 }, "a message of 1 GiB in and out (only when named: brokers' limits are lower)";
     "large-message-10", BodyCopies, Work::Large { queues: 10 }, "the same to ten queues";
     "restart", StartMilliseconds, Work::Restart(AfterRestart::Backlog), "1,000,000 persistent of 1 KB, SIGKILL, start, drain (only when named; --binary only)";
@@ -131,7 +154,7 @@ impl Scenario {
     fn usual(&self) -> bool {
         match self.work {
             Work::Persistent(shape) => !shape.quorum,
-            Work::Large { .. } | Work::Restart(_) => false,
+            Work::Queue(_) | Work::Crowd(_) | Work::Calls(_) | Work::Large { .. } | Work::Restart(_) => false,
             Work::Flow(_) | Work::Latency | Work::Idle(_) | Work::Stored { .. } | Work::Start => true,
         }
     }
@@ -146,9 +169,12 @@ impl Scenario {
             Work::Latency => true,
             Work::Start | Work::Restart(_) => usual && matches!(place, Place::Binary(_)),
             Work::Persistent(_) => !matches!(place, Place::Relay),
-            Work::Idle(_) | Work::Stored { .. } | Work::Large { .. } => {
-                usual && !matches!(place, Place::Relay)
-            }
+            Work::Queue(_)
+            | Work::Crowd(_)
+            | Work::Calls(_)
+            | Work::Idle(_)
+            | Work::Stored { .. }
+            | Work::Large { .. } => usual && !matches!(place, Place::Relay),
         }
     }
 
@@ -161,7 +187,12 @@ impl Scenario {
     pub fn wants_fresh(&self) -> bool {
         match self.work {
             Work::Idle(_) | Work::Stored { .. } | Work::Start | Work::Large { .. } | Work::Restart(_) => true,
-            Work::Flow(_) | Work::Persistent(_) | Work::Latency => false,
+            Work::Flow(_)
+            | Work::Persistent(_)
+            | Work::Queue(_)
+            | Work::Crowd(_)
+            | Work::Calls(_)
+            | Work::Latency => false,
         }
     }
 
@@ -182,7 +213,13 @@ impl Scenario {
     pub fn rounds(&self, settings: &Settings) -> u32 {
         match self.work {
             Work::Idle(_) | Work::Stored { .. } | Work::Large { .. } | Work::Restart(_) => 1,
-            Work::Flow(_) | Work::Persistent(_) | Work::Latency | Work::Start => settings.rounds,
+            Work::Flow(_)
+            | Work::Persistent(_)
+            | Work::Queue(_)
+            | Work::Crowd(_)
+            | Work::Calls(_)
+            | Work::Latency
+            | Work::Start => settings.rounds,
         }
     }
 
@@ -196,6 +233,9 @@ impl Scenario {
         match self.work {
             Work::Flow(shape) => flow::run(shape, target, settings, report).await,
             Work::Persistent(shape) => persistent::run(shape, target, settings, report).await,
+            Work::Queue(shape) => work_queue::run(shape, target, settings, report).await,
+            Work::Crowd(shape) => crowd::run(shape, target, settings, report).await,
+            Work::Calls(what) => calls::run(what, target, settings, report).await,
             Work::Latency => latency::run(target, settings, report).await,
             Work::Idle(what) => idle::run(what, target, settings, report).await,
             Work::Stored { body_size, share } => {

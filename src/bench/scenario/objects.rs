@@ -49,6 +49,17 @@ impl Objects {
         Ok(names)
     }
 
+    /// Declares one queue.
+    pub async fn queue(
+        &mut self,
+        connection: &mut Connection,
+        durable: bool,
+    ) -> Result<String, fairlead_client::Error> {
+        let name = self.name_queues(1).remove(0);
+        connection.declare_queue(1, &Queue { name: &name, durable, ..Queue::default() }).await?;
+        Ok(name)
+    }
+
     /// Declares `count` durable queues, classic or quorum ones, and waits for each.
     pub async fn durable_queues(
         &mut self,
@@ -73,10 +84,11 @@ impl Objects {
         &mut self,
         connection: &mut Connection,
         kind: &str,
+        durable: bool,
     ) -> Result<String, fairlead_client::Error> {
         let name = format!("{}.{kind}", self.prefix);
         self.exchanges.push(name.clone());
-        let exchange = Exchange { name: &name, kind, durable: false, auto_delete: false };
+        let exchange = Exchange { name: &name, kind, durable, auto_delete: false };
         connection.declare_exchange(1, &exchange).await?;
         Ok(name)
     }

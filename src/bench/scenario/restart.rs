@@ -12,7 +12,7 @@ use crate::measure::{Metric, Sample};
 use crate::settings::Settings;
 use crate::target::Target;
 use crate::wire::Wire;
-use fairlead_client::{Connection, Consumer, Queue};
+use fairlead_client::Queue;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -62,26 +62,14 @@ pub fn process(target: &Target) -> Result<Process, Error> {
     target.process.ok_or_else(|| Error::Usage(format!("{}: its process cannot be seen", target.name)))
 }
 
-/// Makes the durable queue, with a publisher to it whose first message has that number.
-pub async fn publisher(target: &Target, size: usize, first: u64) -> Result<ConfirmedPublisher, Error> {
+/// Makes the durable queue, with a publisher of persistent messages to it.
+pub async fn publisher(target: &Target, size: usize) -> Result<ConfirmedPublisher, Error> {
     let mut connection = target.connect(0).await?;
     let made = async {
         connection.declare_queue(1, &Queue { name: QUEUE, durable: true, ..Queue::default() }).await?;
-        ConfirmedPublisher::new(Wire::Amqp091(connection), QUEUE, window(size), size, first).await
+        ConfirmedPublisher::new(Wire::Amqp091(connection), QUEUE, window(size), size, true).await
     };
     made.await.map_err(|source| target.failed(source))
-}
-
-/// A connection that consumes from the queue, with so many deliveries unacknowledged at most.
-pub async fn consumer(target: &Target, prefetch: u16) -> Result<Connection, Error> {
-    let mut connection = target.connect(0).await?;
-    let consumer = Consumer { queue: QUEUE, tag: "bench", no_ack: false, exclusive: false };
-    let started = async {
-        connection.qos(1, prefetch).await?;
-        connection.consume(1, &consumer).await
-    };
-    started.await.map_err(|source| target.failed(source))?;
-    Ok(connection)
 }
 
 async fn store(
@@ -92,7 +80,7 @@ async fn store(
 ) -> Result<(), Error> {
     let count = settings.restart_messages;
     let process = process(target)?;
-    let mut publisher = publisher(target, settings.restart_size as usize, 0).await?;
+    let mut publisher = publisher(target, settings.restart_size as usize).await?;
     let confirmed = publisher.confirmed();
     // Without the right to do so the peak is that since the start, which was small.
     let _ = process.reset_peak();
@@ -159,9 +147,9 @@ async fn empty(target: &Target, settings: &Settings, report: Report<'_>) -> Resu
     let count = settings.restart_messages;
     let lane = Lane::new(1, Progress::Sum, 1);
     let began = Instant::now();
-    let mut connection = consumer(target, settings.prefetch).await?;
+    let mut connection = target.consumer(QUEUE, settings.prefetch).await?;
     let work = async {
-        drain(&mut connection, &lane, 0, count, u64::from(settings.prefetch / 4)).await?;
+        drain(&mut connection, &lane, 0, count, settings.acknowledge_every()).await?;
         // The answer to this comes when the acknowledgements are taken.
         connection.inspect_queue(1, QUEUE).await
     };
@@ -183,9 +171,9 @@ async fn empty(target: &Target, settings: &Settings, report: Report<'_>) -> Resu
 async fn flow(target: &Target, settings: &Settings) -> Result<f64, Error> {
     let size = settings.restart_size as usize;
     let lane: Rc<Lane> = Lane::new(1, Progress::Sum, settings.window_for(size));
-    let mut connection = consumer(target, settings.prefetch).await?;
-    let mut publisher = publisher(target, size, 0).await?;
-    let every = u64::from(settings.prefetch / 4);
+    let mut connection = target.consumer(QUEUE, settings.prefetch).await?;
+    let mut publisher = publisher(target, size).await?;
+    let every = settings.acknowledge_every();
     let measured = async {
         tokio::time::sleep(settings.warm_up).await;
         let before: u64 = lane.received().sum();

@@ -3,7 +3,7 @@
 //! Afterwards the broker is killed and started again, and must have the old message still.
 
 use super::Report;
-use super::restart::{QUEUE, consumer, process, publisher, warm_start};
+use super::restart::{QUEUE, process, publisher, warm_start};
 use super::watch::watched;
 use crate::error::Error;
 use crate::flow::{Lane, NUMBER_SIZE, Progress, drain};
@@ -40,18 +40,18 @@ async fn pass(
 ) -> Result<(), Error> {
     let count = settings.pin_bytes / BODY_SIZE as u64;
     let data = target.data()?;
-    let mut publisher = publisher(target, BODY_SIZE, 0).await?;
+    let mut publisher = publisher(target, BODY_SIZE).await?;
     publisher.store(1).await.map_err(|source| target.failed(source))?;
-    let mut holder = consumer(target, 1).await?;
+    let mut holder = target.consumer(QUEUE, 1).await?;
     let held = holder.receive().await.map_err(|source| target.failed(source))?;
     check(&held, false, target)?;
 
     let lane = Lane::new(1, Progress::Sum, settings.window_for(BODY_SIZE));
-    let mut connection = consumer(target, settings.prefetch).await?;
+    let mut connection = target.consumer(QUEUE, settings.prefetch).await?;
     let mut peak = 0;
     let began = Instant::now();
     let work = async {
-        let every = u64::from(settings.prefetch / 4);
+        let every = settings.acknowledge_every();
         tokio::try_join!(publisher.run_through(&lane, count), drain(&mut connection, &lane, 1, count, every),)
             .map_err(|source| target.failed(source))
     };

@@ -1,7 +1,10 @@
 //! Work that is bounded in time, can be interrupted, and is looked at while it runs.
 
 use crate::error::Error;
+use crate::target::Target;
+use fairlead_client::Error as ClientError;
 use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 /// How often work is looked at.
@@ -23,6 +26,24 @@ pub async fn within<T>(
 ) -> Result<T, Error> {
     let late = |_| Error::TooLong { target: target.to_owned(), seconds: patience.as_secs() };
     timeout(patience, work).await.map_err(late)?
+}
+
+/// Publishers and consumers that go on until they are stopped: they can only end with an error.
+pub type Endless = JoinSet<Result<(), ClientError>>;
+
+/// Awaits `work` while `tasks` go on. If one of them ends, that is the failure.
+pub async fn beside<T>(
+    tasks: &mut Endless,
+    target: &Target,
+    work: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    tokio::select! {
+        result = work => result,
+        Some(ended) = tasks.join_next() => {
+            let ended = ended.map_err(Error::system("run a task"))?;
+            Err(target.failed(ended.err().unwrap_or(ClientError::EndOfStream("while messages flowed"))))
+        }
+    }
 }
 
 /// Awaits `work` and calls `look` ten times a second meanwhile, and once at the end.

@@ -1,4 +1,4 @@
-//! Each scenario that keeps something on disk, in small, against the real broker: it ends well and tells its figures.
+//! Scenarios, in small, against the real broker: each ends well and tells its figures.
 
 use serde_json::Value;
 use std::error::Error;
@@ -35,6 +35,28 @@ fn persistent_messages_are_confirmed_by_one_publisher_and_by_ten() {
     check("persistent-1", &[], &CONFIRMS);
     check("persistent-100", &["--ack"], &CONFIRMS);
     check("persistent-10x10-quorum", &[], &CONFIRMS);
+}
+
+#[test]
+fn a_backlog_is_worked_off_message_by_message() {
+    check("work-queue-1", &[], &["messages_per_second", "broker_cpu_seconds_per_million"]);
+    check("work-queue-100", &[], &["messages_per_second"]);
+    check("work-queue-10-durable", &[], &["messages_per_second", "syncs_per_second"]);
+}
+
+#[test]
+fn crowds_publish_and_consume() {
+    let figures = ["messages_per_second", "broker_cpu_microseconds_per_message", "latency_p50_microseconds"];
+    check("crowd", &[], &figures);
+    check("crowd-durable", &[], &figures);
+    check("crowd-queues", &[], &figures);
+}
+
+#[test]
+fn calls_are_counted() {
+    for scenario in ["open-close", "bind", "bind-durable", "declare", "declare-durable"] {
+        check(scenario, &[], &["operations_per_second", "broker_cpu_seconds_per_million"]);
+    }
 }
 
 #[test]

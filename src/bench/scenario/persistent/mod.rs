@@ -4,20 +4,22 @@
 //! confirm a message that was consumed before it was written. What the warm-up stored is purged, so that a broker that
 //! uses its files again does so here. With `--ack` a consumer empties each queue.
 
+mod disk_limit;
+mod storage;
+
+pub use storage::Storage;
+
 use super::Report;
-use super::disk_limit::{self, Work};
 use super::objects::with_objects;
 use super::watch::within;
 use crate::error::Error;
 use crate::flow::{Acknowledge, ConfirmedPublisher, Lane, Progress, consume};
-use crate::http;
-use crate::machine::disk;
-use crate::measure::{Metric, Sample, Stopwatch};
+use crate::measure::{Sample, Stopwatch, histogram, no_histogram};
 use crate::settings::Settings;
 use crate::target::Target;
 use crate::wire::Credit;
+use disk_limit::Work;
 use fairlead_client::Error as ClientError;
-use hdrhistogram::Histogram;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
@@ -61,7 +63,7 @@ pub async fn run(
         let mut consumers = JoinSet::new();
         for queue in &queues {
             let wire = target.wire(0).await?;
-            let publisher = ConfirmedPublisher::new(wire, queue, shape.window, BODY_SIZE, 0).await;
+            let publisher = ConfirmedPublisher::new(wire, queue, shape.window, BODY_SIZE, true).await;
             publishers.push(publisher.map_err(|source| target.failed(source))?);
             if settings.ack {
                 start_consumer(queue, target, settings, &mut consumers).await?;
@@ -94,7 +96,7 @@ async fn start_consumer(
     subscribed.map_err(|source| target.failed(source))?;
     // Publishers go by their confirms: nobody looks at this lane.
     let lane = Lane::new(1, Progress::Sum, 1);
-    let acknowledge = Acknowledge::Every(u64::from(settings.prefetch / 4));
+    let acknowledge = Acknowledge::Every(settings.acknowledge_every());
     consumers.spawn_local(async move { consume(&mut wire, &lane, 0, acknowledge).await });
     Ok(())
 }
@@ -143,9 +145,7 @@ async fn measure(
     for recorded in publishers.iter_mut().filter_map(ConfirmedPublisher::recorded) {
         latencies.add(recorded).map_err(no_histogram)?;
     }
-    for (metric, quantile) in [(Metric::LatencyP50, 0.5), (Metric::LatencyP99, 0.99)] {
-        sample.put(metric, latencies.value_at_quantile(quantile) as f64 / 1e3);
-    }
+    sample.put_latencies(&latencies);
     let work = used.syncs.or(used.flushes).filter(|syncs| *syncs > 0).map(|syncs| Work {
         messages: count,
         bytes: used.bytes.unwrap_or(count * BODY_SIZE as u64),
@@ -157,66 +157,4 @@ async fn measure(
 
 fn confirmed(publishers: &[ConfirmedPublisher]) -> u64 {
     publishers.iter().map(|publisher| publisher.confirmed().get()).sum()
-}
-
-fn histogram() -> Result<Histogram<u64>, Error> {
-    Histogram::new_with_bounds(1, 60_000_000_000, 3).map_err(no_histogram)
-}
-
-fn no_histogram(fault: impl std::fmt::Display) -> Error {
-    Error::Usage(format!("no histogram: {fault}"))
-}
-
-/// What broker and disk have counted; what they do not tell is `None`.
-#[derive(Clone, Copy, Debug, Default)]
-struct Storage {
-    /// Syncs, by the broker's own count.
-    syncs: Option<u64>,
-    /// Bytes that it has written before them, by its own count.
-    bytes: Option<u64>,
-    /// Flushes of the disk, and bytes written to it, whoever asked for them.
-    flushes: Option<u64>,
-    written: Option<u64>,
-}
-
-impl Storage {
-    async fn look(target: &Target) -> Result<Self, Error> {
-        let text = match target.http {
-            Some(port) => http::get(port, "/metrics").await?.body,
-            None => String::new(),
-        };
-        let counter = |name: &str| http::metric(&text, name).map(|value| value as u64);
-        // Of a broker that was not started here the folder is unknown: it is taken to be on the same disk.
-        let folder = target.folder().map_or_else(std::env::temp_dir, std::path::Path::to_owned);
-        let disk = disk::done(&folder);
-        Ok(Self {
-            syncs: counter("fairlead_journal_syncs_total"),
-            bytes: counter("fairlead_journal_written_bytes_total"),
-            flushes: disk.map(|done| done.flushes),
-            written: disk.map(|done| done.written),
-        })
-    }
-
-    fn until(self, after: Self) -> Self {
-        let between = |before: Option<u64>, after: Option<u64>| Some(after?.saturating_sub(before?));
-        Self {
-            syncs: between(self.syncs, after.syncs),
-            bytes: between(self.bytes, after.bytes),
-            flushes: between(self.flushes, after.flushes),
-            written: between(self.written, after.written),
-        }
-    }
-
-    fn put(self, elapsed: Duration, sample: &mut Sample) {
-        let figures = [
-            (Metric::SyncsPerSecond, self.syncs, 1.0),
-            (Metric::DiskFlushesPerSecond, self.flushes, 1.0),
-            (Metric::DiskMegabytesPerSecond, self.written, 1e6),
-        ];
-        for (metric, count, unit) in figures {
-            if let Some(count) = count {
-                sample.put(metric, count as f64 / unit / elapsed.as_secs_f64());
-            }
-        }
-    }
 }
