@@ -202,7 +202,7 @@ impl Shared {
             append_buffer.set_root(Arc::new(new));
         }
         self.next.store(append_buffer.next(), Ordering::Release);
-        if std::mem::take(&mut append_buffer.writer_sleeps) {
+        if append_buffer.must_wake_writer() {
             self.writer_wakeup.notify_one();
         }
         Ok(position)
@@ -211,7 +211,8 @@ impl Shared {
 
 impl Journal {
     /// Append a record, and return its position. This never waits for the disk. The record is durable when
-    /// [`Journal::durable`] is higher than its position.
+    /// [`Journal::durable`] is higher than its position. That may take some milliseconds longer if nobody
+    /// waits for it: see [`Journal::hurry`].
     ///
     /// Call this while you hold the lock that orders the records of the stream. It takes only a short lock,
     /// and none of yours.
@@ -221,6 +222,19 @@ impl Journal {
     /// was appended then.
     pub fn append(&self, record: Record, parts: &[Part<'_>]) -> Result<Position, Refused> {
         self.shared.append(Class::Owner, record, parts, None)
+    }
+
+    /// Say that somebody waits for the record at this position. It is written without delay. Other records
+    /// may wait for more, so that they share a sync.
+    pub fn hurry(&self, position: Position) {
+        if position < self.durable() {
+            return;
+        }
+        let mut append_buffer = self.shared.append_buffer.lock();
+        append_buffer.set_awaited(position.0);
+        if append_buffer.must_wake_writer() {
+            self.shared.writer_wakeup.notify_one();
+        }
     }
 
     /// Every record before this position is on disk.

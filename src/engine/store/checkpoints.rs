@@ -126,8 +126,7 @@ impl Broker {
                 Err(CheckpointError::Refused(_)) => Ok(false),
             };
         }
-        let victims = store.journal.victims();
-        match victims.into_iter().find(|segment| store.copied.lock().insert(segment.0)) {
+        match store.segment_to_copy(now) {
             Some(segment) => self.compact(store, segment, now).map(|()| true),
             None => Ok(false),
         }

@@ -7,20 +7,29 @@
 
 use super::queue_log::QueueLog;
 use super::shared_bodies::SHARE_FROM;
-use super::{Store, kind, message_records};
+use super::{Store, if_present, kind, message_records};
 use crate::Broker;
 use crate::queue::cell::QueueCell;
 use crate::runtime::scratch::Scratch;
 use crate::store::records::entries::{self, Page};
 use crate::store::records::message::{BodyAt, StoredMessage, WHOLE_BODY};
 use bytes::Bytes;
-use fairlead_journal::{Kind, Part, Position, ReadError, SegmentId, StreamId};
+use fairlead_journal::{Kind, Part, Position, ReadError, SegmentId, Space, StreamId};
 use fairlead_kernel::queue::{Queue, StoredPage};
 use fairlead_kernel::{Sequence, Time};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// A segment is copied when it has lost few of its live records for this long.
+const EMPTYING_FOR: Duration = Duration::from_secs(1);
+/// Few are less than this part of them.
+const FEW: u64 = 8;
+
+/// The live records of segments that are mostly dead, and since when there are about so many.
+pub(super) type EmptyingSegments = BTreeMap<SegmentId, (u64, Time)>;
 
 /// A live message in a segment that is to be deleted.
 struct LiveMessage {
@@ -89,34 +98,47 @@ impl Broker {
         }
         let messages = living.len();
         let mut bodies = Bodies { from: range.clone(), copied: HashMap::new() };
-        for (position, living) in living {
-            // A message that is not there has been settled meanwhile.
-            let Some(payload) = store.read_if_present(position)? else { continue };
-            let Some(message) = StoredMessage::decode(&payload) else { continue };
-            let body = match message.read_body(|position| store.journal.read(position)) {
-                Ok(body) => body,
-                Err(ReadError::NotFound(_)) => continue,
-                Err(error) => return Err(error),
-            };
-            let copied = MessageToCopy { from: position, message: &message, body: &body };
-            Scratch::with(|scratch| {
-                living.cell.enter(self, scratch, now, |q| {
-                    let Some(log) = q.turn.log.journal_mut() else { return };
-                    match living.of {
-                        Owner::Entry(sequence) => {
-                            log.relocate_message(q.queue, sequence, &copied, &mut bodies);
-                        }
-                        Owner::Transaction(number) => {
-                            log.relocate_part(q.queue, number, &copied, &mut bodies);
-                        }
-                    }
-                });
-            });
-        }
+        let mut failed = Ok(());
+        let mut owners = living.values();
+        // The messages are close together, so many are read at once.
+        store.journal.read_each(living.keys().copied().map(Position), |position, payload| {
+            if let (Some(living), Ok(())) = (owners.next(), &failed) {
+                failed = self.copy_message(store, (position.0, living), payload, &mut bodies, now);
+            }
+        });
+        failed?;
         for (cell, page) in pages {
             self.copy_page(store, &cell, page, &mut bodies)?;
         }
         tracing::debug!(messages, "a segment's messages were copied");
+        Ok(())
+    }
+
+    /// Copy a message that was read from its old place.
+    fn copy_message(
+        &self,
+        store: &Store,
+        (position, living): (u64, &LiveMessage),
+        payload: Result<Bytes, ReadError>,
+        bodies: &mut Bodies,
+        now: Time,
+    ) -> Result<(), ReadError> {
+        // A message that is not there has been settled meanwhile.
+        let Some(payload) = if_present(payload)? else { return Ok(()) };
+        let Some(message) = StoredMessage::decode(&payload) else { return Ok(()) };
+        let Some(body) = if_present(message.read_body(|position| store.journal.read(position)))? else {
+            return Ok(());
+        };
+        let copied = MessageToCopy { from: position, message: &message, body: &body };
+        Scratch::with(|scratch| {
+            living.cell.enter(self, scratch, now, |q| {
+                let Some(log) = q.turn.log.journal_mut() else { return };
+                match living.of {
+                    Owner::Entry(sequence) => log.relocate_message(q.queue, sequence, &copied, bodies),
+                    Owner::Transaction(number) => log.relocate_part(q.queue, number, &copied, bodies),
+                }
+            });
+        });
         Ok(())
     }
 
@@ -129,7 +151,7 @@ impl Broker {
         bodies: &mut Bodies,
     ) -> Result<(), ReadError> {
         // A page that is not there was read into memory, or is gone.
-        let Some(payload) = store.read_if_present(page)? else { return Ok(()) };
+        let Some(payload) = if_present(store.journal.read(Position(page)))? else { return Ok(()) };
         let Some(Page { mut entries, mut parts }) = entries::decode_page(&payload) else { return Ok(()) };
         let stream = StreamId(cell.id().0);
         let (mut old, mut new) = (Vec::new(), Vec::new());
@@ -180,6 +202,23 @@ impl Broker {
 }
 
 impl Store {
+    /// The next segment to copy from. While a backlog is consumed, its segments become empty by themselves, so
+    /// they are left alone unless space is low.
+    pub(super) fn segment_to_copy(&self, now: Time) -> Option<SegmentId> {
+        let victims = self.journal.victims();
+        let mut emptying = self.emptying.lock();
+        emptying.retain(|segment, _| victims.contains(segment));
+        let mut stays = |segment: &SegmentId| {
+            let live = self.journal.live_records(*segment);
+            let (before, since) = emptying.entry(*segment).or_insert((live, now));
+            if live < *before - *before / FEW {
+                (*before, *since) = (live, now);
+            }
+            now.since(*since) >= EMPTYING_FOR || self.journal.space() != Space::Enough
+        };
+        victims.into_iter().find(|segment| stays(segment) && self.copied.lock().insert(segment.0))
+    }
+
     /// Copy a message of a page.
     fn copy_message_of_page(
         &self,

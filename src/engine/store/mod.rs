@@ -38,7 +38,7 @@ pub(crate) use startup::recovery::{Recovered, TransactionOutcome, recover};
 pub(crate) use waiting_for_disk::ConnectionWaits;
 
 use crate::connection::registry::Entry;
-use bytes::Bytes;
+use compaction::EmptyingSegments;
 use fairlead_journal::{Events, Journal, Need, Part, Position, ReadError, Record, Space, StreamId};
 use fairlead_kernel::queue::{ReleasedPages, SavedEntry};
 use fairlead_kernel::session::Event;
@@ -138,6 +138,8 @@ pub(crate) struct Store {
     left: Mutex<ReleasedPages>,
     /// Segments that were copied since the last checkpoint. Rank: leaf.
     copied: Mutex<BTreeSet<u64>>,
+    /// Segments that may become empty by themselves. Rank: leaf.
+    emptying: Mutex<EmptyingSegments>,
     /// Set by simulations only; see [`Broker::interrupt_changes`](crate::Broker::interrupt_changes).
     interrupt: OnceLock<Interrupt>,
 }
@@ -148,6 +150,15 @@ pub type Interrupt = Box<dyn Fn() + Send + Sync>;
 impl std::fmt::Debug for Store {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Store").field("durable", &self.journal.durable()).finish_non_exhaustive()
+    }
+}
+
+/// What was read, or `None` if it is gone.
+fn if_present<T>(read: Result<T, ReadError>) -> Result<Option<T>, ReadError> {
+    match read {
+        Ok(read) => Ok(Some(read)),
+        Err(ReadError::NotFound(_)) => Ok(None),
+        Err(error) => Err(error),
     }
 }
 
@@ -169,6 +180,7 @@ impl Store {
             checkpoint_at: AtomicU64::new(checkpoint_at),
             left: Mutex::default(),
             copied: Mutex::default(),
+            emptying: Mutex::default(),
             interrupt: OnceLock::new(),
         }
     }
@@ -211,15 +223,6 @@ impl Store {
         let mut counts = self.journal.live_counts();
         records.into_iter().for_each(|record| counts.add(Position(record), 1));
         counts.segments().map(|(at, count)| (at.0, count)).collect()
-    }
-
-    /// Read a record. Returns `None` if it is gone.
-    fn read_if_present(&self, position: u64) -> Result<Option<Bytes>, ReadError> {
-        match self.journal.read(Position(position)) {
-            Ok(payload) => Ok(Some(payload)),
-            Err(ReadError::NotFound(_)) => Ok(None),
-            Err(error) => Err(error),
-        }
     }
 
     fn append_record(&self, record: Record, parts: &[Part<'_>]) -> Option<Position> {
@@ -344,6 +347,7 @@ impl Store {
     /// Wake a connection's task when more records are on disk.
     pub(crate) fn wake_on_progress(&self, connection: ConnectionId, waker: &Waker) {
         self.durability_waits.pause_reader(connection, waker);
+        self.journal.hurry(Position(self.journal.next().0.saturating_sub(1)));
     }
 
     /// Do not wake the connection's task any more.
@@ -354,19 +358,24 @@ impl Store {
     /// Send an event to a connection when the record at that position is on disk.
     pub(crate) fn send_when_durable(&self, entry: &Arc<Entry>, position: Position, event: Event) {
         self.durability_waits.send_when_durable(entry, position, event);
-        if self.is_durable(position) {
-            self.durability_waits.release_before(self.journal.durable());
-        }
+        self.hurry(position);
     }
 
     /// Returns a channel that gets a message when the record at that position is on disk, for callers without
     /// a connection.
     pub(crate) fn when_durable(&self, position: Position) -> oneshot::Receiver<()> {
         let told = self.durability_waits.notify_when_durable(position);
+        self.hurry(position);
+        told
+    }
+
+    /// See to it that whoever waits for the record at that position is told soon, also if it has become
+    /// durable meanwhile.
+    fn hurry(&self, position: Position) {
+        self.journal.hurry(position);
         if self.is_durable(position) {
             self.durability_waits.release_before(self.journal.durable());
         }
-        told
     }
 
     /// Count everything that was appended so far as work of this thread. It has found something gone, and may

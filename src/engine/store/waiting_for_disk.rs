@@ -19,6 +19,10 @@ use tokio::sync::{Notify, oneshot};
 /// Everything that waits for records to be on disk.
 #[derive(Debug, Default)]
 pub(crate) struct DurabilityWaits {
+    /// Held while events are sent. Without it, a thread that knows an older position could hide the list
+    /// of connections from the journal's writer, and their confirms would wait for another sync. Leaves may be
+    /// locked under it.
+    sending: Mutex<()>,
     /// Rank: leaf.
     connections: Mutex<Vec<Arc<Entry>>>,
     /// The wakers of connections that are not read until more is on disk. Rank: leaf.
@@ -88,6 +92,7 @@ impl DurabilityWaits {
     }
 
     fn send_events(&self, durable: Position) {
+        let _sending = self.sending.lock();
         let entries = std::mem::take(&mut *self.connections.lock());
         let mut still = Vec::new();
         for entry in entries {

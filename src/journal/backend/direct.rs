@@ -15,7 +15,7 @@ use std::path::Path;
 
 use rustix::fs::OFlags;
 
-use crate::writer::aligned::{Aligned, BLOCK};
+use crate::writer::aligned::{Aligned, BLOCK, Memory};
 
 /// The most bytes that one call writes.
 const MAX_WRITE: usize = 2 << 20;
@@ -81,7 +81,7 @@ pub(super) enum Appended {
 /// The buffer for a folder's appends, and the last block that was written from it. Only one thread appends.
 #[derive(Default)]
 pub(super) struct Staging {
-    memory: Vec<u8>,
+    memory: Memory,
     /// The file that was last appended to, and where that ended.
     last: Option<(u64, u64)>,
     /// The bytes of the last block.

@@ -30,6 +30,13 @@ impl Journal {
         sparse.into_iter().map(|(_, id)| SegmentId(id)).collect()
     }
 
+    /// The number of live records in a segment.
+    #[must_use]
+    pub fn live_records(&self, segment: SegmentId) -> u64 {
+        let table = self.shared.table.read();
+        table.by_id(segment).map_or(0, |segment| segment.counts.live.load(Ordering::Acquire))
+    }
+
     /// The positions that a segment has room for. `None` if it was recycled.
     #[must_use]
     pub fn range_of(&self, segment: SegmentId) -> Option<Range<u64>> {

@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::journal::{Shared, Space, is_full};
 use crate::options::Options;
 use crate::segments::file_name;
-use crate::writer::aligned::Aligned;
+use crate::writer::aligned::{Aligned, Memory};
 
 /// The name of a new segment file until it is filled with zeros.
 pub(crate) const UNFINISHED: &str = "unfinished";
@@ -140,7 +140,7 @@ fn create_zeroed(backend: &dyn Backend, keep_free: u64, size: u64) -> io::Result
     let file = backend.create(UNFINISHED)?;
     // Give the file its full length first, so that blocks can bypass the page cache.
     write_full(&*file, &mut [IoSlice::new(&[0])], size - 1)?;
-    let zeros = Aligned::new(Vec::new(), ZEROS.min(size as usize));
+    let zeros = Aligned::new(Memory::default(), ZEROS.min(size as usize));
     let mut written = 0;
     while written < size {
         let length = (size - written).min(zeros.len() as u64);

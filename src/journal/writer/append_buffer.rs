@@ -14,6 +14,7 @@ use crate::error::Refused;
 use crate::format::{BATCH_HEADER, RecordHeader, SEGMENT_HEADER, space};
 use crate::ids::{Position, SegmentId};
 use crate::segments::{Segment, SegmentTable, State, UsageCounts};
+use crate::writer::aligned::Memory;
 use crate::writer::batch::{Batch, Part};
 
 /// The number of empty buffers that are kept.
@@ -33,6 +34,17 @@ pub struct Cursor {
     pub counts: Arc<UsageCounts>,
 }
 
+/// What the writer does while it writes nothing, or whether it writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriterState {
+    /// The writer runs, and will look for work before it sleeps.
+    Running,
+    /// The writer sleeps, and must be woken for any record.
+    Idle,
+    /// The writer lets records gather for a short time, because nobody waits for them.
+    Gathering,
+}
+
 /// The batches that wait for the disk, and the place of the next record.
 pub struct AppendBuffer {
     cursor: Cursor,
@@ -43,13 +55,14 @@ pub struct AppendBuffer {
     open: Option<Batch>,
     closed: VecDeque<Batch>,
     in_flight: Option<Arc<Batch>>,
-    buffers: Vec<Vec<u8>>,
+    buffers: Vec<Memory>,
     /// Bytes that are appended and not durable.
     pending: u64,
     /// Whether no more records are taken.
     pub closing: bool,
-    /// Whether the writer must be woken.
-    pub writer_sleeps: bool,
+    /// Somebody waits until the record at this position is durable, and all before it.
+    awaited: Option<u64>,
+    pub writer: WriterState,
 }
 
 impl AppendBuffer {
@@ -67,7 +80,8 @@ impl AppendBuffer {
             buffers: Vec::new(),
             pending: 0,
             closing: false,
-            writer_sleeps: false,
+            awaited: None,
+            writer: WriterState::Running,
         }
     }
 
@@ -134,7 +148,7 @@ impl AppendBuffer {
 
     /// Close the open batch if it is full, and plan a new segment if the current one is full.
     fn make_room(&mut self, needed: u64, table: &parking_lot::RwLock<SegmentTable>) {
-        if self.open.as_ref().is_some_and(|open| open.length() >= self.batch_bytes as u64) {
+        if self.open.as_ref().is_some_and(|open| !open.has_room(needed, self.batch_bytes as u64)) {
             self.closed.extend(self.open.take());
         }
         let header = if self.open.is_some() { 0 } else { BATCH_HEADER as u64 };
@@ -170,6 +184,30 @@ impl AppendBuffer {
     /// Whether nothing waits to be written.
     pub fn is_idle(&self) -> bool {
         self.closed.is_empty() && self.open.is_none()
+    }
+
+    /// Note that somebody waits for the record at this position.
+    pub fn set_awaited(&mut self, position: u64) {
+        self.awaited = self.awaited.max(Some(position));
+    }
+
+    /// Whether the next batch is to be written at once: it is full, or somebody waits for it.
+    pub fn is_urgent(&self) -> bool {
+        let first = self.open.as_ref().map(|open| open.start);
+        self.closing || !self.closed.is_empty() || first.is_some_and(|first| self.awaited >= Some(first))
+    }
+
+    /// Whether the writer must be woken. It then runs.
+    pub fn must_wake_writer(&mut self) -> bool {
+        let wake = match self.writer {
+            WriterState::Running => false,
+            WriterState::Idle => true,
+            WriterState::Gathering => self.is_urgent(),
+        };
+        if wake {
+            self.writer = WriterState::Running;
+        }
+        wake
     }
 
     /// Let readers find the records of a batch while it is being written.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::checkpoint::root::NewRoot;
 use crate::format::{ALIGNMENT, BATCH_HEADER, BatchState, RECORD_HEADER, decode_record, peek_length};
-use crate::writer::aligned::{Aligned, BLOCK};
+use crate::writer::aligned::{Aligned, BLOCK, Memory};
 
 /// A piece of a record's payload.
 #[derive(Clone, Copy, Debug)]
@@ -66,7 +66,7 @@ pub struct Batch {
 
 impl Batch {
     /// Make a batch with room for its header, in the memory of an earlier one.
-    pub fn new(segment: u64, start: u64, memory: Vec<u8>) -> Self {
+    pub fn new(segment: u64, start: u64, memory: Memory) -> Self {
         let lead = ((start - segment) % BLOCK as u64) as usize;
         let buffer = Aligned::new(memory, lead + BATCH_HEADER);
         Self { segment, start, root: None, buffer, lead, padding: None, shared: Vec::new(), shared_bytes: 0 }
@@ -91,6 +91,12 @@ impl Batch {
     /// Whether the batch has no record.
     pub fn is_empty(&self) -> bool {
         self.length() == BATCH_HEADER as u64
+    }
+
+    /// Whether a record that needs this many bytes can be added without making the batch, in whole blocks,
+    /// longer than `most`. An empty batch takes any record.
+    pub fn has_room(&self, needed: u64, most: u64) -> bool {
+        self.is_empty() || self.lead as u64 + self.length() + needed <= most
     }
 
     /// Append a record with its padding.
@@ -189,7 +195,7 @@ impl Batch {
     }
 
     /// The memory, to be used again.
-    pub fn into_memory(self) -> Vec<u8> {
+    pub fn into_memory(self) -> Memory {
         self.buffer.into_memory()
     }
 }

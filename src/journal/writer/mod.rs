@@ -1,7 +1,8 @@
 //! The writer takes a batch, writes it, syncs once, and tells what is durable.
 //!
-//! Records that are appended during a sync go into the next batch, so groups form without a timer. On a real
-//! disk, a thread runs [`Writer::run`]. A simulation calls [`Writer::step`].
+//! Records that are appended during a sync go into the next batch, so groups form without a timer. Records that
+//! nobody waits for are written when there are many, or after [`GATHER`]. On a real disk, a thread runs
+//! [`Writer::run`]. A simulation calls [`Writer::step`].
 
 pub(crate) mod aligned;
 pub(crate) mod append_buffer;
@@ -19,11 +20,15 @@ use crate::format::{BatchState, SegmentHeader, VERSION};
 use crate::ids::Position;
 use crate::journal::{Shared, Space, is_full};
 use crate::segments::{State, file_name};
+use crate::writer::append_buffer::WriterState;
 use crate::writer::batch::{Batch, LastBlock};
 
-/// When the writer was idle for this long, it writes a mark. With the mark, damage to the last batch can be
-/// told from a torn end.
-const REST_AFTER: Duration = Duration::from_millis(10);
+/// How long records that nobody waits for may gather. Acknowledgements are most of them: one sync for each would
+/// take the disk away from those who wait.
+const GATHER: Duration = Duration::from_millis(5);
+/// When nothing has gathered so many times, the writer writes a mark. With the mark, damage to the last batch
+/// can be told from a torn end.
+const GATHERS_BEFORE_REST: usize = 2;
 /// How long the writer waits before it tries a full disk again.
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
@@ -114,41 +119,44 @@ impl Writer {
     /// Write until the journal is closed and everything is written, or until a write fails.
     pub fn run(mut self) {
         loop {
-            match self.step() {
-                Step::Durable(_) => {}
+            let step = if self.blocked.is_some() || self.wait_for_work() { self.step() } else { self.rest() };
+            let closed = self.shared.closed.load(Ordering::Acquire);
+            match step {
                 Step::Failed => return,
+                Step::Blocked if closed => return,
                 Step::Blocked => {
-                    if self.shared.closed.load(Ordering::Acquire) {
-                        return;
-                    }
                     self.shared.wake_keeper();
                     std::thread::sleep(TRY_AGAIN_AFTER);
                 }
-                Step::Idle => {
-                    if self.shared.closed.load(Ordering::Acquire) {
-                        self.rest();
-                        return;
-                    }
-                    if !self.wait_for_work() {
-                        self.rest();
-                    }
+                Step::Idle if closed => {
+                    self.rest();
+                    return;
                 }
+                Step::Durable(_) | Step::Idle => {}
             }
         }
     }
 
     /// Wait for something to write. False if nothing came for a while, and a mark should be written.
     fn wait_for_work(&self) -> bool {
+        let wakeup = &self.shared.writer_wakeup;
         let mut append_buffer = self.shared.append_buffer.lock();
-        if !append_buffer.is_idle() || append_buffer.closing {
-            return true;
+        while self.marked && append_buffer.is_idle() && !append_buffer.closing {
+            append_buffer.writer = WriterState::Idle;
+            wakeup.wait(&mut append_buffer);
         }
-        append_buffer.writer_sleeps = true;
-        if self.marked {
-            self.shared.writer_wakeup.wait(&mut append_buffer);
-            return true;
+        // Soon after a batch, an append does not wake the writer. Otherwise it would be woken twice for each
+        // confirm: by the record, and by the one who waits for it.
+        for _ in 0..GATHERS_BEFORE_REST {
+            if !append_buffer.is_urgent() {
+                append_buffer.writer = WriterState::Gathering;
+                wakeup.wait_for(&mut append_buffer, GATHER);
+            }
+            if !append_buffer.is_idle() || append_buffer.closing {
+                return true;
+            }
         }
-        !self.shared.writer_wakeup.wait_for(&mut append_buffer, REST_AFTER).timed_out()
+        false
     }
 
     fn next_batch(&mut self) -> Option<Arc<Batch>> {
@@ -160,7 +168,7 @@ impl Writer {
             root: self.shared.root.lock().root.position,
         };
         let mut append_buffer = self.shared.append_buffer.lock();
-        append_buffer.writer_sleeps = false;
+        append_buffer.writer = WriterState::Running;
         let mut batch = append_buffer.take()?;
         batch.seal(state, append_buffer.epoch());
         batch.complete_blocks(&self.last);

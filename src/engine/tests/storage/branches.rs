@@ -112,7 +112,7 @@ fn checkpoints_and_compaction_take_prepared_branches_with_them() {
         let mut opened = open(&disk);
         let long = prepare(&mut opened);
         let mut client = Client::new(&opened.broker);
-        maintain(&mut opened, client.now);
+        maintain(&mut opened, &mut client.now);
         check(&disk.crash(1), &long, commit);
         // Compact once more, in a process that has recovered the branch, while its segments go.
         let second = disk.killed();
@@ -126,7 +126,7 @@ fn checkpoints_and_compaction_take_prepared_branches_with_them() {
             sync(&mut opened_again);
             let purge = Request::PurgeQueue { name: "other".to_owned() };
             ask(&mut opened_again, &mut client, purge);
-            maintain(&mut opened_again, client.now);
+            maintain(&mut opened_again, &mut client.now);
         }
         let names = second.list().unwrap();
         let old = ["0000000000000000.segment", "0000000000000001.segment", "0000000000000002.segment"];
@@ -178,10 +178,10 @@ fn queues_that_go_take_their_part_with_them() {
     let mut opened = open(&disk);
     prepare(&mut opened);
     let mut client = Client::new(&opened.broker);
-    maintain(&mut opened, client.now);
+    maintain(&mut opened, &mut client.now);
     let delete = Request::DeleteQueue { name: "to".to_owned(), if_unused: false, if_empty: false };
     ask(&mut opened, &mut client, delete);
-    maintain(&mut opened, client.now);
+    maintain(&mut opened, &mut client.now);
     drop(client);
     let mut opened = open(&disk.crash(1));
     assert_eq!(in_doubt(&opened), [xid("t")]);
@@ -213,10 +213,7 @@ fn a_branch_of_a_checkpoint_that_was_committed_and_consumed_may_be_gone_with_its
         sync(&mut opened);
         ask(&mut opened, &mut client, Request::PurgeQueue { name: "other".to_owned() });
     }
-    while opened.broker.maintain_storage(client.now).unwrap() {
-        sync(&mut opened);
-    }
-    sync(&mut opened);
+    maintain(&mut opened, &mut client.now);
     let names = disk.list().unwrap();
     let gone = |name: &&str| !names.iter().any(|it| it == name);
     let old = ["0000000000000000.segment", "0000000000000001.segment"];

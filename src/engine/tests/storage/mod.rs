@@ -177,7 +177,7 @@ fn a_missing_segment_is_reported_without_a_start() {
     let mut opened = open(&disk);
     let mut client = Client::new(&opened.broker);
     filled(&mut opened, &mut client, 20_000);
-    maintain(&mut opened, client.now);
+    maintain(&mut opened, &mut client.now);
     let whole = disk.killed();
     drop(opened);
     assert!(missing(&Stopped::open(&whole.killed()).unwrap(), READERS).is_empty(), "nothing is");
@@ -226,12 +226,7 @@ fn segments_go_when_their_messages_have_and_what_lives_in_them_is_copied() {
         settled += delivered.len();
         let deliveries = delivered.iter().map(super::Delivered::unsettled).collect();
         client.tell(Request::Settle { outcome: Outcome::Accepted, deliveries });
-        opened.broker.checkpoint().unwrap();
-        sync(&mut opened);
-        while opened.broker.maintain_storage(client.now).unwrap() {
-            sync(&mut opened);
-        }
-        sync(&mut opened);
+        maintain(&mut opened, &mut client.now);
         if round > 10 {
             most = most.max(disk.used());
         }
@@ -247,11 +242,15 @@ fn segments_go_when_their_messages_have_and_what_lives_in_them_is_copied() {
 }
 
 /// Maintain the storage until nothing is left to do.
-fn maintain(opened: &mut Opened, now: fairlead_kernel::Time) {
+fn maintain(opened: &mut Opened, now: &mut fairlead_kernel::Time) {
     opened.broker.checkpoint().unwrap();
     sync(opened);
-    while opened.broker.maintain_storage(now).unwrap() {
-        sync(opened);
+    // Only what stays for a while is copied.
+    for _ in 0..2 {
+        while opened.broker.maintain_storage(*now).unwrap() {
+            sync(opened);
+        }
+        *now = now.after(Duration::from_secs(1));
     }
     sync(opened);
 }

@@ -103,7 +103,7 @@ fn get_purge_and_delete_reach_what_is_in_pages() {
     }
     let request = Request::DeleteQueue { name: "q".to_owned(), if_unused: false, if_empty: false };
     ask(&mut opened, &mut client, request);
-    maintain(&mut opened, client.now);
+    maintain(&mut opened, &mut client.now);
     let opened = open(&disk.crash(2));
     assert_eq!(opened.broker.queues.load().size(), 0);
 }
@@ -128,11 +128,11 @@ fn messages_in_pages_are_copied_out_of_segments_that_are_mostly_dead() {
             client.connection.delivered(client.now);
         }
         if n % 500 == 0 {
-            maintain(&mut opened, client.now);
+            maintain(&mut opened, &mut client.now);
         }
     }
     for _ in 0..4 {
-        maintain(&mut opened, client.now);
+        maintain(&mut opened, &mut client.now);
     }
     let used = disk.used();
     assert!(used < 10 << 20, "19 MB of traffic went through beside 0.3 MB; {used} bytes are on the disk");

@@ -66,15 +66,15 @@ fn a_body_is_written_once_for_all_queues_and_each_has_it_after_a_crash() {
         // The queue that had the message first may be gone.
         assert!(drain(&mut opened, queue) == bodies, "{queue}");
         if number % 7 == 0 {
-            let now = opened.broker.clock().now();
-            maintain(&mut opened, now);
+            let mut now = opened.broker.clock().now();
+            maintain(&mut opened, &mut now);
         }
         sync(&mut opened);
         disk = disk.crash(number as u64);
     }
     let mut opened = open(&disk);
-    let now = opened.broker.clock().now();
-    maintain(&mut opened, now);
+    let mut now = opened.broker.clock().now();
+    maintain(&mut opened, &mut now);
     assert_eq!(opened.broker.journal().unwrap().live_records, 0, "all of it can go");
 }
 
@@ -97,9 +97,9 @@ fn segments_go_although_some_queue_has_some_of_the_bodies() {
     let mut left = Vec::new();
     for (round, queue) in queues.iter().enumerate() {
         left.push(take(&mut opened, queue, 3900, &bodies));
-        let now = opened.broker.clock().now();
-        maintain(&mut opened, now);
-        maintain(&mut opened, now);
+        let mut now = opened.broker.clock().now();
+        maintain(&mut opened, &mut now);
+        maintain(&mut opened, &mut now);
         disk = disk.crash(round as u64);
         opened = open(&disk);
     }
@@ -108,8 +108,8 @@ fn segments_go_although_some_queue_has_some_of_the_bodies() {
     for (queue, left) in queues.iter().zip(left) {
         assert!(drain(&mut opened, queue) == left, "{queue}");
     }
-    let now = opened.broker.clock().now();
-    maintain(&mut opened, now);
+    let mut now = opened.broker.clock().now();
+    maintain(&mut opened, &mut now);
     assert_eq!(opened.broker.journal().unwrap().live_records, 0, "all of it can go");
 }
 
