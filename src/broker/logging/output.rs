@@ -12,6 +12,9 @@ use tracing_subscriber::fmt::MakeWriter;
 
 /// The size of the buffer, in bytes.
 const WAITING_MOST: usize = 1 << 20;
+/// How long the thread rests after it has written. Lines that come meanwhile are written together, so that a
+/// thousand new connections do not wake it a thousand times.
+const GATHER: Duration = Duration::from_millis(10);
 /// How much memory of the buffer is kept when it is empty, in bytes.
 const KEPT: usize = 16 << 10;
 
@@ -45,6 +48,7 @@ impl Output {
         let work = move || {
             loop {
                 output.write_to(&mut writer);
+                std::thread::sleep(GATHER);
             }
         };
         std::thread::Builder::new().name("log".to_owned()).spawn(work).map(drop)
@@ -88,8 +92,11 @@ impl Write for Output {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let mut waiting = self.0.waiting.lock();
         if waiting.text.len() + line.len() <= WAITING_MOST {
+            let is_first = waiting.text.is_empty();
             waiting.text.extend_from_slice(line);
-            self.0.changed.notify_all();
+            if is_first {
+                self.0.changed.notify_all();
+            }
         } else {
             waiting.lost += 1;
         }

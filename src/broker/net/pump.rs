@@ -150,7 +150,7 @@ impl Pump {
     /// first.
     ///
     /// Returns how the connection ended, or the socket's error, and whether its peer had logged in.
-    pub async fn run(mut self) -> (io::Result<End>, bool) {
+    pub async fn run(&mut self) -> (io::Result<End>, bool) {
         let mut at_once = false;
         let end = loop {
             match poll_fn(|context| self.poll_turn(context)).await {
@@ -227,6 +227,10 @@ impl Pump {
             self.last_moved = now;
             self.rested = false;
             let little = self.turn_bytes <= SMALL_TURN;
+            if little {
+                // Many connections that move little share the few spare buffers of a thread.
+                self.input.rest();
+            }
             return Poll::Ready(Ok(if little { Turn::MovedLittle } else { Turn::Moved }));
         }
         self.input.rest();

@@ -82,7 +82,7 @@ impl Service {
         let handshake_timeout = self.amqp_0_9_1.load().handshake_timeout;
         // The future is boxed, so that a connection does not keep the memory of its handshake.
         let greeted = Box::pin(timeout(handshake_timeout, self.greet(stream, peer))).await;
-        let (pump, name) = match greeted {
+        let (mut pump, name) = match greeted {
             Ok(Ok(Some(greeted))) => greeted,
             Ok(Ok(None)) => return,
             Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
@@ -114,6 +114,7 @@ impl Service {
         let (broker, turned_away) = (Arc::clone(&self.broker), Arc::clone(&self.turned_away));
         drop(self);
         let (end, authenticated) = pump.run().await;
+        drop(pump);
         // Clients that have not logged in could fill the log with these lines, so their number is limited.
         let withheld = if authenticated { None } else { turned_away.pass(broker.clock().now()) };
         if authenticated || withheld.is_some() {
@@ -158,7 +159,11 @@ impl Service {
     }
 
     /// Reads the headers; `None` if the client is turned away.
-    async fn greet(&self, mut stream: TcpStream, peer: SocketAddr) -> io::Result<Option<(Pump, String)>> {
+    async fn greet(
+        &self,
+        mut stream: TcpStream,
+        peer: SocketAddr,
+    ) -> io::Result<Option<(Box<Pump>, String)>> {
         // Sockets inherit this from the listener on Linux, but not on other systems.
         stream.set_nodelay(true)?;
         let local = canonical(stream.local_addr()?);
@@ -218,7 +223,8 @@ impl Service {
             Protocol::Amqp091(Box::new(Amqp091::new(adapter, Arc::clone(&broker), entry)))
         };
         let pump = Pump::new(stream, broker, protocol, engine, pre_authentication_bytes);
-        Ok(Some((pump, name)))
+        // Without the box, the task would keep room for each place that the pump was moved through.
+        Ok(Some((Box::new(pump), name)))
     }
 }
 
