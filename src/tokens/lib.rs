@@ -1,0 +1,1 @@
+//! Checks OAuth 2 and Kubernetes tokens against the keys of their issuers.
