@@ -165,6 +165,15 @@ metrics:
   # Queues that get series of their own in /metrics; the others are added up. 0 to 1000000.
   queues_in_detail: 1000
 
+# Traces of messages, by OpenTelemetry.
+traces:
+  # The address of an OTLP receiver over HTTP, as in "http://collector:4318". "": off.
+  endpoint: ""
+  # A message with a sampled W3C context is always traced. Of so many without a context, one begins a trace; 0 is none.
+  sample_one_in: 0
+  # The broker's name in traces.
+  service_name: fairlead
+
 # Management over HTTP, and inside AMQP 0-10 (QMF).
 management:
   # Whether HTTP clients on this machine may read everything, purge queues, close connections, end branches and make

@@ -16,6 +16,7 @@ mod overrides;
 mod sources;
 #[cfg(test)]
 mod tests;
+mod traces;
 mod yaml;
 
 pub use access::{Authentication, Credential, Mechanism, User};
@@ -67,6 +68,8 @@ pub struct Config {
     pub logging: Logging,
     /// What /metrics shows.
     pub metrics: Metrics,
+    /// Traces of messages.
+    pub traces: fairlead_traces::Settings,
     /// Management over HTTP, and inside AMQP 0-10.
     pub management: Management,
     /// The policies.
@@ -185,6 +188,7 @@ impl Config {
             users_given: *root.place_of("users") != Place::BuiltIn,
             logging: root.section("logging", Logging::read),
             metrics: root.section("metrics", Metrics::read),
+            traces: root.section("traces", traces::read),
             management: root.section("management", Management::read),
             policies: declared::policies::read_policies(root, &topology.vhosts),
             topology,
