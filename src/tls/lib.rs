@@ -1,1 +1,39 @@
-//! TLS for listeners and clients, by rustls.
+//! TLS 1.2 and 1.3 for listeners and clients, by rustls.
+//!
+//! ```text
+//! Settings       -> files in PEM -> Acceptor  -> accept(socket)  -> Stream -> certificate_user, logged_in
+//! ClientSettings -> files in PEM -> Connector -> connect(socket) -> Stream
+//! socket                                                         -> Stream, plain
+//! ```
+
+mod acceptor;
+mod connector;
+mod encrypted;
+mod error;
+mod names;
+mod pem;
+mod stream;
+mod verifier;
+
+pub use acceptor::{Acceptor, HANDSHAKE_BYTES, LOGIN_BYTES, Settings};
+pub use connector::{ClientSettings, Connector, Identity, authorities};
+pub use error::TlsError;
+pub use names::UserFrom;
+pub use stream::Stream;
+
+use rustls::CipherSuite;
+use rustls::crypto::{CryptoProvider, ring};
+use std::sync::Arc;
+
+/// The algorithms of ring. AES-128-GCM comes first, since it is the fastest on processors for servers.
+pub fn provider() -> Arc<CryptoProvider> {
+    const FIRST: [CipherSuite; 3] = [
+        CipherSuite::TLS13_AES_128_GCM_SHA256,
+        CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
+        CipherSuite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+    ];
+    #[allow(deprecated, reason = "ring has no post-quantum key exchange; that would take aws-lc")]
+    let mut provider = ring::default_provider();
+    provider.cipher_suites.sort_by_key(|suite| !FIRST.contains(&suite.suite()));
+    Arc::new(provider)
+}

@@ -1,0 +1,172 @@
+//! The listener's side: files become configurations of rustls, again when they change, and sockets become streams.
+
+use crate::encrypted::{Allowance, Encrypted};
+use crate::pem::PemFile;
+use crate::verifier::Verifier;
+use crate::{Stream, TlsError, UserFrom, names, provider};
+use parking_lot::Mutex;
+use rustls::server::NoServerSessionStorage;
+use rustls::{ServerConfig, ServerConnection};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::{fmt, io};
+use tokio::net::TcpStream;
+
+/// The bytes that a client may send in its handshake. A hello with a post-quantum key share and a chain of
+/// four certificates with RSA of 4096 bits take about 8 KiB.
+pub const HANDSHAKE_BYTES: usize = 10 * 1024;
+/// The bytes that a client may send between handshake and login, with the 22 to 29 that TLS adds to each
+/// record. With more, rustls would double its buffer to 32 KiB.
+pub const LOGIN_BYTES: usize = 12 * 1024;
+
+/// How a listener speaks TLS. All files are in PEM.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// The listener's certificate, followed by those of its intermediate authorities.
+    pub certificate: PathBuf,
+    /// Its private key.
+    pub key: PathBuf,
+    /// The authorities that sign certificates of clients. `None`: clients are not asked for one.
+    pub client_authorities: Option<PathBuf>,
+    /// Whether AMQP clients without a certificate are turned away.
+    pub require_client_certificate: bool,
+    /// Which name in a client's certificate is its user.
+    pub user_from: UserFrom,
+}
+
+/// Makes handshakes with the last files that could be used.
+pub struct Acceptor {
+    settings: Settings,
+    /// What was read last, usable or not. Contents are compared, since times and links can mislead.
+    seen: Mutex<Result<Files, TlsError>>,
+    configs: Mutex<Configs>,
+}
+
+impl Acceptor {
+    /// Reads the files.
+    ///
+    /// # Errors
+    /// A file cannot be used, or certificates of clients are required without authorities.
+    pub fn new(settings: Settings) -> Result<Acceptor, TlsError> {
+        if settings.require_client_certificate && settings.client_authorities.is_none() {
+            return Err(TlsError::NoClientAuthorities);
+        }
+        let files = Files::read(&settings)?;
+        let configs = Mutex::new(Configs::new(&files, &settings)?);
+        Ok(Acceptor { settings, seen: Mutex::new(Ok(files)), configs })
+    }
+
+    /// Reads the files, which blocks. True if they have changed: new connections then get the new ones and
+    /// resume no earlier session. Open connections stay.
+    ///
+    /// # Errors
+    /// The files have changed and cannot be used, so the old ones stay. This is said once for each change.
+    pub fn reload_if_changed(&self) -> Result<bool, TlsError> {
+        let mut seen = self.seen.lock();
+        let found = Files::read(&self.settings);
+        // A swap between the reads of two files gives a pair that never was. The next call sees the real one.
+        if found == *seen || found != Files::read(&self.settings) {
+            return Ok(false);
+        }
+        *seen = found;
+        let configs = Configs::new(seen.as_ref().map_err(TlsError::clone)?, &self.settings)?;
+        *self.configs.lock() = configs;
+        Ok(true)
+    }
+
+    /// Makes the handshake with an AMQP client, without a timeout. The client may then send [`LOGIN_BYTES`]
+    /// until [`Stream::logged_in`].
+    ///
+    /// # Errors
+    /// `InvalidData` for a fault of TLS or more than [`HANDSHAKE_BYTES`], `UnexpectedEof` if the client left,
+    /// or the socket's error.
+    pub async fn accept(&self, socket: TcpStream) -> io::Result<Stream> {
+        let mut encrypted = begin(socket, self.configs.lock().amqp.clone())?;
+        encrypted.handshake().await?;
+        encrypted.user =
+            encrypted.peer_certificate().and_then(|own| names::user(own, self.settings.user_from));
+        let mut stream = Stream::encrypted(encrypted);
+        stream.allow_before_login(0);
+        Ok(stream)
+    }
+
+    /// Makes the handshake with an HTTP client, which is not asked for a certificate and not bounded afterwards.
+    ///
+    /// # Errors
+    /// Those of [`Acceptor::accept`].
+    pub async fn accept_http(&self, socket: TcpStream) -> io::Result<Stream> {
+        let mut encrypted = begin(socket, self.configs.lock().http.clone())?;
+        encrypted.handshake().await?;
+        encrypted.allow(None);
+        Ok(Stream::encrypted(encrypted))
+    }
+}
+
+impl fmt::Debug for Acceptor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Acceptor").field("settings", &self.settings).finish_non_exhaustive()
+    }
+}
+
+fn begin(socket: TcpStream, config: Arc<ServerConfig>) -> io::Result<Box<Encrypted>> {
+    let session = ServerConnection::new(config).map_err(io::Error::other)?;
+    let mut encrypted = Encrypted::new(socket, session.into());
+    encrypted.allow(Some(Allowance::new(HANDSHAKE_BYTES, "in its TLS handshake")));
+    Ok(encrypted)
+}
+
+#[derive(PartialEq, Eq)]
+struct Files {
+    certificate: PemFile,
+    key: PemFile,
+    authorities: Option<PemFile>,
+}
+
+impl Files {
+    fn read(settings: &Settings) -> Result<Files, TlsError> {
+        Ok(Files {
+            certificate: PemFile::read(&settings.certificate)?,
+            key: PemFile::read(&settings.key)?,
+            authorities: settings.client_authorities.as_deref().map(PemFile::read).transpose()?,
+        })
+    }
+}
+
+struct Configs {
+    amqp: Arc<ServerConfig>,
+    http: Arc<ServerConfig>,
+}
+
+impl Configs {
+    fn new(files: &Files, settings: &Settings) -> Result<Configs, TlsError> {
+        let pair = files.certificate.with_key(&files.key)?;
+        let builder = ServerConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .map_err(TlsError::setup)?;
+        let mut http = builder.clone().with_no_client_auth().with_cert_resolver(pair.clone());
+        http.ignore_client_order = true;
+        let http = Arc::new(http);
+        let Some(authorities) = &files.authorities else { return Ok(Configs { amqp: http.clone(), http }) };
+        let verifier = Verifier::new(authorities.authorities()?, settings.require_client_certificate)?;
+        let mut amqp = builder.with_client_cert_verifier(Arc::new(verifier)).with_cert_resolver(pair);
+        amqp.ignore_client_order = true;
+        // A resumed session's certificate is not checked again, so it could outlive its expiry.
+        amqp.session_storage = Arc::new(NoServerSessionStorage {});
+        amqp.send_tls13_tickets = 0;
+        Ok(Configs { amqp: Arc::new(amqp), http })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Tasks of plain connections have room for this future too.
+    #[test]
+    fn a_handshake_is_a_small_future_that_can_change_threads() {
+        fn size<F: Send>(_: fn(&'static Acceptor, TcpStream) -> F) -> usize {
+            size_of::<F>()
+        }
+        assert!(size(Acceptor::accept).max(size(Acceptor::accept_http)) <= 256);
+    }
+}

@@ -1,0 +1,90 @@
+//! The client's side: whom it trusts, who it is, and its handshake.
+
+use crate::encrypted::Encrypted;
+use crate::pem::PemFile;
+use crate::{Stream, TlsError, provider};
+use rustls::client::Resumption;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::net::TcpStream;
+
+/// How a client speaks TLS. All files are in PEM.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClientSettings {
+    /// The authorities to trust. `None`: those of the system, or of `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+    pub authorities: Option<PathBuf>,
+    /// What is shown to a server that asks for a certificate.
+    pub identity: Option<Identity>,
+}
+
+/// A client's certificate and key, which may be in one file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// The certificate, followed by those of its intermediate authorities.
+    pub certificate: PathBuf,
+    /// Its private key.
+    pub key: PathBuf,
+}
+
+/// Makes handshakes with servers. Each is a full one: no session is resumed.
+#[derive(Clone, Debug)]
+pub struct Connector(Arc<ClientConfig>);
+
+impl Connector {
+    /// Reads the files.
+    ///
+    /// # Errors
+    /// A file cannot be used, or there is no authority to trust.
+    pub fn new(settings: &ClientSettings) -> Result<Connector, TlsError> {
+        let mut trusted = RootCertStore::empty();
+        trusted.add_parsable_certificates(authorities(settings.authorities.as_deref())?);
+        let builder = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .map_err(TlsError::setup)?
+            .with_root_certificates(trusted);
+        let mut config = match &settings.identity {
+            Some(Identity { certificate, key }) => {
+                builder.with_client_cert_resolver(PemFile::read(certificate)?.with_key(&PemFile::read(key)?)?)
+            }
+            None => builder.with_no_client_auth(),
+        };
+        config.resumption = Resumption::disabled();
+        Ok(Connector(Arc::new(config)))
+    }
+
+    /// Makes the handshake with a server whose certificate must be for `host`: a name, or an IP address
+    /// without brackets. In TLS 1.3, a server's refusal of our certificate comes with the first read.
+    ///
+    /// # Errors
+    /// `InvalidData` for a fault of TLS, `InvalidInput` for a `host` that is none, or the socket's error.
+    pub async fn connect(&self, host: &str, socket: TcpStream) -> io::Result<Stream> {
+        let mut encrypted = Encrypted::new(socket, self.session(host)?.into());
+        encrypted.handshake().await?;
+        Ok(Stream::encrypted(encrypted))
+    }
+
+    fn session(&self, host: &str) -> io::Result<ClientConnection> {
+        let name = ServerName::try_from(host.to_owned()).map_err(|_| {
+            let text = format!("no certificate can be for `{host}`: expected a DNS name or an IP address");
+            io::Error::new(io::ErrorKind::InvalidInput, text)
+        })?;
+        ClientConnection::new(self.0.clone(), name).map_err(io::Error::other)
+    }
+}
+
+/// The certificates of the authorities in a file in PEM, or else of the system's: also for clients of HTTP,
+/// which make their own handshakes.
+///
+/// # Errors
+/// The file cannot be used, or there is no authority.
+pub fn authorities(file: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    if let Some(path) = file {
+        let file = PemFile::read(path)?;
+        return file.authorities().and_then(|_| file.certificates());
+    }
+    let found = rustls_native_certs::load_native_certs().certs;
+    if found.is_empty() { Err(TlsError::NoSystemAuthorities) } else { Ok(found) }
+}

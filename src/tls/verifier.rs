@@ -1,0 +1,80 @@
+//! The check of a client's certificates: that of rustls, behind a bound on their number.
+
+use crate::{TlsError, provider};
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+use std::sync::Arc;
+
+/// The most certificates in a chain. rustls keeps also those that it has no use for, and a tiny one takes
+/// many times more memory than bytes on the wire.
+const CHAIN_MAX: usize = 8;
+/// The most bytes of authorities' names that clients are told. Each handshake keeps a copy of them. A client
+/// that is told none may send any certificate.
+const HINT_BYTES: usize = 2048;
+
+#[derive(Debug)]
+pub struct Verifier(Arc<dyn ClientCertVerifier>);
+
+impl Verifier {
+    pub fn new(authorities: RootCertStore, required: bool) -> Result<Verifier, TlsError> {
+        let hint_bytes: usize = authorities.roots.iter().map(|root| root.subject.len()).sum();
+        let mut builder = WebPkiClientVerifier::builder_with_provider(Arc::new(authorities), provider());
+        if hint_bytes > HINT_BYTES {
+            builder = builder.clear_root_hint_subjects();
+        }
+        if !required {
+            builder = builder.allow_unauthenticated();
+        }
+        builder.build().map(Verifier).map_err(TlsError::setup)
+    }
+}
+
+impl ClientCertVerifier for Verifier {
+    fn verify_client_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let count = intermediates.len() + 1;
+        if count > CHAIN_MAX {
+            return Err(Error::General(format!(
+                "a chain of {count} certificates: expected at most {CHAIN_MAX}"
+            )));
+        }
+        self.0.verify_client_cert(own, intermediates, now)
+    }
+
+    fn client_auth_mandatory(&self) -> bool {
+        self.0.client_auth_mandatory()
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.root_hint_subjects()
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
+}
