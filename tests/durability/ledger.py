@@ -38,12 +38,13 @@ def parse(body):
 
 
 class Ledger:
-    """Faults that a client has seen, and notes."""
+    """Faults that a client has seen, notes, and counts of what it has checked."""
 
     def __init__(self):
         self.lives = 0
         self.faults = defaultdict(list)
         self.notes = Counter()
+        self.counts = Counter()
 
     def fault(self, kind, text):
         self.faults[kind].append(f"life {self.lives}: {text}")

@@ -4,18 +4,21 @@ Flow: the test tells in `Shared` where the broker listens, or that there is none
 can check of its own, works, loses its connection -> once the last life has ended, the ledgers come back by pipes.
 """
 
+import http.client
 import json
 import multiprocessing
+import os
 import random
 import time
 import urllib.request
 
 import pika
 from ledger import Consumed, Declared, Published, Transacted, body_of
+from node import PATIENCE
 from routes import DEAD, DYING, QUEUES, ROUTES
 
 PERSISTENT = pika.BasicProperties(delivery_mode=2)
-LOST = (pika.exceptions.AMQPError, OSError)
+LOST = (pika.exceptions.AMQPError, OSError, http.client.HTTPException)
 
 
 class Shared:
@@ -25,28 +28,39 @@ class Shared:
         self.amqp = multiprocessing.Value("i", 0)
         self.http = multiprocessing.Value("i", 0)
         self.stop = multiprocessing.Value("b", 0)
+        self.life = multiprocessing.Value("i", 0)
+        self.kills = multiprocessing.Value("i", 0)
 
     def announce(self, node):
         """The broker is ready."""
         self.http.value = int(node.http.rsplit(":", 1)[1])
+        self.life.value = node.lives
         self.amqp.value = node.port
 
     def withdraw(self):
         """The broker is about to die."""
         self.amqp.value = 0
 
-    def await_port(self, last):
-        """The port of another life than the last one, or None at the end of the test."""
+    def await_life(self, last):
+        """Port and number of another life than the last one, or None at the end of the test. Two lives may get the same port."""
         while not self.stop.value:
-            port = self.amqp.value
-            if port not in (0, last):
-                return port
-            time.sleep(0.001)
+            life = (self.amqp.value, self.life.value)
+            if life[0] and life != last:
+                return life
+            time.sleep(0.005)
         return None
 
 
-def parameters(port):
-    return pika.ConnectionParameters("127.0.0.1", port, heartbeat=0, connection_attempts=1, socket_timeout=5)
+def parameters(port, host):
+    return pika.ConnectionParameters("127.0.0.1", port, host, heartbeat=0, connection_attempts=1, socket_timeout=PATIENCE)
+
+
+def get_all(channel, queue):
+    """Method and body of all that is ready in a queue; nothing is settled."""
+    deliveries = []
+    while (got := channel.basic_get(queue))[0]:
+        deliveries.append((got[0], got[2]))
+    return deliveries
 
 
 def is_lost_at_once(error):
@@ -56,19 +70,30 @@ def is_lost_at_once(error):
 
 
 class Client(multiprocessing.Process):
-    """Works in every life, and gives its ledger back at the end."""
+    """Works in life after life, and gives its ledger back at the end."""
+
+    # The share of lives in which it works: all clients at once would get nowhere in a short life. What it has left in the
+    # broker goes through the other lives, too.
+    SHARE = 1
+    # Those that never wait leave the processor to the others.
+    NICE = 0
 
     def __init__(self, shared, seed, ledger):
         super().__init__(daemon=True)
         self.shared, self.rng, self.ledger = shared, random.Random(seed), ledger
         self.receiver, self.sender = multiprocessing.Pipe(duplex=False)
+        # It has done each of its things since the test has cleared this.
+        self.has_worked = multiprocessing.RawValue("b", 0)
 
     def run(self):
-        port = 0
-        while (port := self.shared.await_port(port)) is not None:
+        os.nice(self.NICE)
+        life = None
+        while (life := self.shared.await_life(life)) is not None:
             self.ledger.lives += 1
+            if self.has_worked.value and self.rng.random() >= self.SHARE:
+                continue
             try:
-                self.live(port)
+                self.live(life[0])
             except LOST:
                 pass
             except ValueError as error:
@@ -76,8 +101,29 @@ class Client(multiprocessing.Process):
                     raise
         self.sender.send(self.ledger)
 
-    def connect(self, port):
-        return pika.BlockingConnection(parameters(port))
+    def connect(self, port, host="/"):
+        return pika.BlockingConnection(parameters(port, host))
+
+    def confirming(self, port, host="/"):
+        channel = self.connect(port, host).channel()
+        channel.confirm_delivery()
+        return channel
+
+    def ask(self, what):
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.shared.http.value}/api/{what}", timeout=PATIENCE) as answer:
+            return json.loads(answer.read())
+
+    def rest(self, channel):
+        """Leaves all as it is until the connection is lost."""
+        self.has_worked.value = True
+        while True:
+            channel.connection.process_data_events(time_limit=None)
+
+    def set_up(self, node):
+        """Declares what only this client uses, before the first life."""
+
+    def finish(self, node):
+        """Checks what is still open after the last life, in the test's own process."""
 
     def live(self, port):
         """Works until the connection is lost."""
@@ -87,12 +133,14 @@ class Client(multiprocessing.Process):
 class Publisher(Client):
     """Publishes with confirms, in windows, by all routes."""
 
+    NICE = 3
+
     def __init__(self, shared, seed, name):
         super().__init__(shared, seed, Published(name))
 
     def live(self, port):
         connection = pika.SelectConnection(
-            parameters(port),
+            parameters(port, "/"),
             on_open_callback=lambda connection: connection.channel(on_open_callback=self.opened),
             on_open_error_callback=lambda connection, _error: connection.ioloop.stop(),
             on_close_callback=lambda connection, _reason: connection.ioloop.stop(),
@@ -122,6 +170,7 @@ class Publisher(Client):
             if number is not None:
                 self.ledger.answered(number, isinstance(method, pika.spec.Basic.Ack))
         self.oldest = min(self.open, default=self.tag + 1)
+        self.has_worked.value = True
         self.fill()
 
 
@@ -130,7 +179,7 @@ class Consumer(Client):
 
     def __init__(self, shared, seed, queues):
         super().__init__(shared, seed, Consumed())
-        self.queues, self.barriers = queues, 0
+        self.queues = queues
 
     def live(self, port):
         connection = self.connect(port)
@@ -172,13 +221,15 @@ class Consumer(Client):
     def barrier(self):
         """A later synced operation on this connection: its answer says that what came before it is on disk."""
         settled, self.pending = self.pending, []
-        self.barriers += 1
         if self.rng.random() < 0.5:
             self.barrier_channel.basic_publish("", "barrier", b"barrier", PERSISTENT)
         else:
-            name = f"barrier.{self.name}.{self.barriers}"
+            # Only the declaration of a new queue is synced; new names would pile up and slow every start.
+            name = f"barrier.{self.name}"
+            self.barrier_channel.queue_delete(name)
             self.barrier_channel.queue_declare(name, durable=True)
         self.ledger.settled(settled)
+        self.has_worked.value = True
 
 
 class Declarer(Client):
@@ -189,7 +240,7 @@ class Declarer(Client):
 
     def live(self, port):
         connection = self.connect(port)
-        self.ledger.check(*(self.ask(path) for path in ("queues", "exchanges", "bindings")))
+        self.ledger.check(*(self.ask(f"{path}/%2F") for path in ("queues", "exchanges", "bindings")))
         channel = connection.channel()
         channel.confirm_delivery()
         while True:
@@ -197,10 +248,6 @@ class Declarer(Client):
                 self.delete(channel, self.ledger.oldest())
             else:
                 self.declare(channel)
-
-    def ask(self, what):
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.shared.http.value}/api/{what}", timeout=5) as answer:
-            return json.loads(answer.read())
 
     def declare(self, channel):
         ledger = self.ledger
@@ -228,6 +275,7 @@ class Declarer(Client):
         with ledger.undoing(name, "exchange"):
             channel.exchange_delete(name)
         ledger.forget(name)
+        self.has_worked.value = True
 
 
 class Transactor(Client):
@@ -252,6 +300,7 @@ class Transactor(Client):
             self.ledger.committing(number)
             channel.tx_commit()
             self.ledger.committed(number)
+            self.has_worked.value = True
             tag, _ = self.link(channel)
             if self.rng.random() < 0.02:
                 self.drain(channel, tag)

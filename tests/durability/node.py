@@ -4,6 +4,7 @@ Flow: `start` spawns the process and reads its log until it is ready -> clients 
 it, gently or not, and starts it on the same folder. `close` ends the process and removes the folder, whatever happened.
 """
 
+import base64
 import json
 import os
 import re
@@ -131,6 +132,12 @@ class Node:
         """What the HTTP API says."""
         with urllib.request.urlopen(self.http + path, timeout=PATIENCE) as answer:
             return json.loads(answer.read())
+
+    def put(self, path, body):
+        """Makes something over the HTTP API, as `guest`."""
+        login = {"Authorization": f"Basic {base64.b64encode(b'guest:guest').decode()}"}
+        request = urllib.request.Request(self.http + path, json.dumps(body).encode(), login, method="PUT")
+        urllib.request.urlopen(request, timeout=PATIENCE).close()
 
     def queue(self, name):
         """A queue, as the HTTP API shows it."""

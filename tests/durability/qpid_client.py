@@ -1,7 +1,8 @@
 """Apache Qpid's own client of AMQP 0-10, which only Python 2.7 runs, as a program that does what its standard input says.
 
 The broker is at BROKER. Each line is a JSON list: the name of one of `Client`'s methods, and its arguments. The answer is a
-line, too: the JSON of what the method returned, or `{"error": CODE}` for an exception of the session's.
+line, too: the JSON of what the method returned, or `{"error": CODE}` for an exception of the session's. With `--many-lives`
+it connects only at `reconnect`, and answers every exception with `{"error": TEXT}`.
 """
 
 import json
@@ -50,6 +51,8 @@ class Client(object):
     def take(self, session, queue, count):
         """So many bodies, accepted."""
         session = self.session(session)
+        # One wait for all commands, so that a branch fits into a short life of the kill test.
+        session.auto_sync = False
         session.message_subscribe(destination="d", queue=str(queue))
         session.message_flow(destination="d", unit=session.credit_unit.message, value=count)
         session.message_flow(destination="d", unit=session.credit_unit.byte, value=0xFFFFFFFF)
@@ -58,6 +61,7 @@ class Client(object):
         for message in messages:
             session.message_accept(RangedSet(message.id))
         session.sync()
+        session.auto_sync = True
         return [message.body for message in messages]
 
     def hold(self, queue):
@@ -97,6 +101,22 @@ class Client(object):
         return sorted(xid.global_id for xid in self.session(session).dtx_recover().in_doubt)
 
 
+def many_lives():
+    client = None
+    for line in iter(sys.stdin.readline, ""):
+        words = json.loads(line)
+        try:
+            if words[0] == "reconnect":
+                client, answer = Client("127.0.0.1", words[1]), None
+            else:
+                answer = getattr(client, words[0])(*words[1:])
+        except Exception as error:
+            # A lost connection comes as one of many exceptions that have no common base.
+            answer = {"error": repr(error)}
+        sys.stdout.write(json.dumps(answer) + "\n")
+        sys.stdout.flush()
+
+
 def main():
     client = Client(*os.environ["BROKER"].split(":"))
     # Not `for line in sys.stdin`: that reads ahead.
@@ -110,4 +130,7 @@ def main():
         sys.stdout.flush()
 
 
-main()
+if "--many-lives" in sys.argv:
+    many_lives()
+else:
+    main()

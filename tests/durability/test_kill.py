@@ -1,6 +1,7 @@
 """SIGKILL at random moments while clients publish, consume, declare, delete and commit: what was promised holds.
 
-Some lives are stopped as an operator does it, while all that goes on.
+One life in six is stopped as an operator does it, while all that goes on: 1200 ends are 1,000 kills and 200 stops.
+Kills during a start come on top. The clients, and what each checks, are in load.py and load_*.py.
 The lives are ended once for all cases of this file; each case looks at one kind of fault. FAIRLEAD_KILLS says how
 many (default 200), FAIRLEAD_KILL_SEED repeats a run's choices; what the machine does meanwhile differs each time.
 This proves recovery. The page cache outlives the process: the sync itself is proven by the order of system calls.
@@ -8,14 +9,20 @@ This proves recovery. The page cache outlives the process: the sync itself is pr
 
 import os
 import random
+import shutil
 import time
 from collections import Counter, defaultdict
+from itertools import islice
 
 import pytest
 from accounts import Accounts
 from ledger import Ledger, parse
 from load import Consumer, Declarer, Publisher, Shared, Transactor, declare_all
-from node import Node
+from load_branches import Brancher
+from load_catalogue import Cataloguer
+from load_moves import Bequests, ChainByArguments, ChainByPolicies
+from load_queues import Expiry, Groups, LastValues, Limits, Priorities
+from node import PATIENCE, Node
 from routes import QUEUES
 from waiting import until
 
@@ -23,10 +30,23 @@ KILLS = int(os.environ.get("FAIRLEAD_KILLS", "200"))
 SEED = int(os.environ.get("FAIRLEAD_KILL_SEED") or random.SystemRandom().randrange(1 << 32))
 # A life, from the first client that can come in to the kill, in seconds.
 LIFE = (0.02, 0.35)
+# One life in so many is a full one: that time begins only when all clients have worked.
+FULL = 25
 # Some are killed so soon after their start that they are still reading the journal.
 IN_RECOVERY, RECOVERY = 0.1, 0.03
 # So many are stopped in order.
-STOPPED = 1 / 6
+STOPS = KILLS // 6
+# The clients that have a kind of fault and a count under the name of their queue.
+FEATURES = (Expiry, Limits, Priorities, Groups, LastValues, ChainByArguments, ChainByPolicies, Bequests)
+COUNTS = [
+    *(feature.QUEUE for feature in FEATURES),
+    "branches committed",
+    "branches rolled back",
+    "branches found prepared",
+    "queues declared in bursts",
+    "checkpoints",
+]
+CHECKPOINT = "checkpoint made"
 # Of each kind of fault, so many are told.
 TOLD = 10
 KINDS = [
@@ -39,17 +59,29 @@ KINDS = [
     "refused",
     "declaration",
     "transaction",
+    "branch",
+    "stalled",
+    *(feature.QUEUE for feature in FEATURES),
 ]
-pytestmark = pytest.mark.timeout(120 + KILLS * 3)
+pytestmark = pytest.mark.timeout(300 + KILLS * 3)
+
+
+def configuration(folder):
+    """The smallest segments, and a checkpoint every 16 MiB in place of 64, as on a disk that is within four times its alarm's mark."""
+    mark = min(shutil.disk_usage(folder).free * 3 // 10 >> 20, 16 << 20)
+    return f"""
+journal: {{segment_size: 8 MiB, stop_publishers_below: {mark} MiB}}
+logging: {{level: "info,fairlead_engine::store::checkpoints=debug"}}
+"""
 
 
 def static(node):
     """What was declared before the first kill, as it is now."""
-    names = [one["name"] for what in ("queues", "exchanges") for one in node.ask(f"/api/{what}")]
+    names = [one["name"] for what in ("queues", "exchanges", "policies") for one in node.ask(f"/api/{what}/%2F")]
     names += [
-        f"{one['source']} -> {one['destination']} by {one['routing_key']}" for one in node.ask("/api/bindings")
+        f"{one['source']} -> {one['destination']} by {one['routing_key']}" for one in node.ask("/api/bindings/%2F")
     ]
-    return sorted(name for name in names if not name.startswith(("declared.", "barrier.")))
+    return sorted(name for name in names if not name.startswith(("declared.", "barrier.", "deleted.")))
 
 
 class Run:
@@ -57,7 +89,7 @@ class Run:
 
     def __init__(self, folder):
         self.rng = random.Random(SEED)
-        self.node = Node(folder)
+        self.node = Node(folder, configuration(folder.parent))
         self.stops = 0
         self.shared = Shared()
         self.own = Ledger()
@@ -69,46 +101,77 @@ class Run:
             Declarer(self.shared, SEED + 5),
             Transactor(self.shared, SEED + 6),
         ]
+        self.clients += [kind(self.shared, seed) for seed, kind in enumerate((*FEATURES, Brancher, Cataloguer), SEED + 7)]
 
     def run(self):
         began = time.monotonic()
         self.node.start()
         declare_all(self.node.channel())
+        for client in self.clients:
+            client.set_up(self.node)
         self.wanted = static(self.node)
         for client in self.clients:
             client.start()
         self.starts = []
+        stopped = set(self.rng.sample(range(KILLS), STOPS))
         for kill in range(KILLS):
-            self.life(last=kill == KILLS - 1)
+            if kill % FULL == 0 and "stalled" not in self.own.faults:
+                self.await_work()
+            self.life(in_order=kill in stopped, last=kill == KILLS - 1)
+            if kill % 100 == 99:
+                print(f"{kill + 1} of {KILLS} ends after {time.monotonic() - began:.0f} s", flush=True)
         self.took = time.monotonic() - began
         ledgers = [self.ledger_of(client) for client in self.clients]
+        self.shared.announce(self.node)
+        for client, ledger in zip(self.clients, ledgers):
+            client.ledger = ledger
+            client.finish(self.node)
         left = self.drain()
         publishers, consumers = ledgers[:2], ledgers[2:4]
         accounts = Accounts(publishers, consumers, left)
-        self.faults, self.notes = defaultdict(list), Counter()
+        self.faults, self.notes, self.counts = defaultdict(list), Counter(), Counter()
         for ledger in (*ledgers, accounts.ledger, self.own):
             for kind, texts in ledger.faults.items():
                 self.faults[kind] += texts
             self.notes += ledger.notes
-        self.summary = self.summarize(*ledgers, left)
+            self.counts += ledger.counts
+        self.summary = self.summarize(*ledgers[:6], left)
         return self
 
-    def life(self, last):
+    def await_work(self):
+        """Lets this life go on until all clients have worked in it, however slow the machine is."""
+        for client in self.clients:
+            client.has_worked.value = False
+        self.shared.announce(self.node)
+        try:
+            for client in self.clients:
+                until(lambda client=client: client.has_worked.value, f"the work of {client.name}", 4 * PATIENCE)
+            until(lambda: self.own.counts["checkpoints"] or CHECKPOINT in self.node.log(), "the first checkpoint", 4 * PATIENCE)
+        except AssertionError as error:
+            # The run goes on, because the ledgers may tell why.
+            self.own.fault("stalled", str(error))
+
+    def kill(self):
+        self.node.kill()
+        self.shared.kills.value += 1
+
+    def life(self, in_order, last):
         """The clients work until the kill; then the next life is begun, and what must be there is."""
         self.own.lives += 1
         self.shared.announce(self.node)
         time.sleep(self.rng.uniform(*LIFE))
         self.shared.stop.value = last
         self.shared.withdraw()
-        if self.rng.random() < STOPPED:
+        if in_order:
             self.node.terminate()
             self.stops += 1
         else:
-            self.node.kill()
+            self.kill()
+        self.own.counts["checkpoints"] += self.node.log().count(CHECKPOINT)
         while not last and self.rng.random() < IN_RECOVERY:
             self.node.spawn()
             time.sleep(self.rng.uniform(0, RECOVERY))
-            self.node.kill()
+            self.kill()
         began = time.monotonic()
         self.node.start()
         self.starts.append(time.monotonic() - began)
@@ -130,10 +193,12 @@ class Run:
         left = {}
         for queue in QUEUES:
             channel, left[queue] = self.node.channel(), []
-            while (got := channel.basic_get(queue, auto_ack=True))[0]:
-                message = parse(got[2])
+            count = channel.queue_declare(queue, passive=True).method.message_count
+            for method, _, body in islice(channel.consume(queue, auto_ack=True, inactivity_timeout=PATIENCE), count):
+                assert method, f"{queue} counts {count} messages and gives {len(left[queue])}"
+                message = parse(body)
                 if message is None:
-                    self.own.fault("phantom", f"{queue} holds {len(got[2])} bytes that nobody published")
+                    self.own.fault("phantom", f"{queue} holds {len(body)} bytes that nobody published")
                 else:
                     left[queue].append(message)
         return left
@@ -141,7 +206,8 @@ class Run:
     def summarize(self, p, q, first, second, declarer, transactor, left):
         records = sorted(self.starts)
         return (
-            f"seed {SEED}: {KILLS} ends, {self.stops} of them in order, in {self.took:.1f} s; "
+            f"seed {SEED}: {KILLS} ends, {KILLS - self.stops} by a kill and {self.stops} in order, in {self.took:.1f} s; "
+            f"{self.shared.kills.value + self.stops - KILLS} more kills during starts; "
             f"starts {records[len(records) // 2] * 1000:.0f} ms in the median, {records[-1] * 1000:.0f} ms at most; "
             f"published {len(p.routes) + len(q.routes)}, "
             f"confirmed {sum(p.confirmed) + sum(q.confirmed)}; "
@@ -149,6 +215,7 @@ class Run:
             f"surely settled {sum(len(one) for ledger in (first, second) for one in ledger.surely_settled.values())}, "
             f"left {sum(map(len, left.values()))}; declared {declarer.number}, checked {declarer.checks} times; "
             f"committed {transactor.commits}, unknown {transactor.unknown}, checked {transactor.checks} times; "
+            f"{', '.join(f'{name} {self.counts[name]}' for name in COUNTS)}; "
             f"notes {dict(self.notes)}; faults {({kind: len(texts) for kind, texts in self.faults.items()})}"
         )
 
@@ -177,6 +244,12 @@ def test_the_clients_have_worked(run, capsys):
     assert f"seed {SEED}" in run.summary and run.own.lives == KILLS
     for client in ("published", "confirmed", "delivered", "declared", "committed"):
         assert f"{client} 0" not in run.summary, run.summary
+    assert run.stops == STOPS
+
+
+@pytest.mark.parametrize("name", COUNTS)
+def test_everything_was_in_play(run, name):
+    assert run.counts[name] > 0, run.summary
 
 
 @pytest.mark.parametrize("kind", KINDS)
