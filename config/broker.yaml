@@ -25,6 +25,25 @@ listeners:
   # are then in `platform`. [reload]
   product: RabbitMQ
 
+# TLS 1.2 and 1.3. It is off until there is a certificate. The files are read again when they change, and open
+# connections stay.
+tls:
+  # The broker's certificate, followed by those of its intermediate authorities, and its private key: files in PEM.
+  certificate: ""
+  key: ""
+  # Where clients come in by TLS: AMQP, and HTTP.
+  amqp: "[::]:5671"
+  http: "[::]:15671"
+  # Whether listeners.amqp takes TLS too.
+  on_plain_port: false
+  # A file in PEM with the authorities that sign certificates of clients. "": clients are not asked for one.
+  client_authorities: ""
+  # Whether AMQP clients without a certificate are turned away. This needs client_authorities.
+  require_client_certificate: false
+  # Which name in a client's certificate is its user for EXTERNAL: common_name, subject (as in "CN=ann,O=Shop"), or the
+  # first alternative name of a kind: dns, email or uri.
+  user_from: common_name
+
 # The broker's folder; it is made if missing, and has the journal. A relative path begins in the folder that the broker was
 # started in. FAIRLEAD_DATA_DIR, --data-dir
 data_dir: ./fairlead-data
@@ -134,25 +153,45 @@ journal:
 authentication:
   # false: no authentication. ANONYMOUS, PLAIN and AMQPLAIN are offered, and any name with any password is let in.
   required: true
-  # Offered to clients, best first: SCRAM-SHA-256 and SCRAM-SHA-1 (the password is proved and not sent; AMQP 0-10),
-  # PLAIN, AMQPLAIN (AMQP 0-9-1), ANONYMOUS (anybody comes in as `guest`).
-  mechanisms: [SCRAM-SHA-256, SCRAM-SHA-1, PLAIN, AMQPLAIN]
+  # Offered to clients, best first: EXTERNAL (to those with a certificate), SCRAM-SHA-512, SCRAM-SHA-256 and SCRAM-SHA-1 (the
+  # password is proved and not sent; AMQP 0-10), PLAIN, AMQPLAIN (AMQP 0-9-1), ANONYMOUS (anybody comes in as `guest`).
+  mechanisms: [EXTERNAL, SCRAM-SHA-256, SCRAM-SHA-1, PLAIN, AMQPLAIN]
   # Whether passwords may cross the network without TLS. From the machine itself they always may.
   plain_without_tls: false
   # Whether the user `guest` may come from another machine.
   guest_from_anywhere: false
 
-# Users. Who writes this list anew replaces it: `guest` is then gone unless it is named again. Connections that
-# are open stay open. [reload]
+# Users. Who writes this list anew replaces it: `guest` is then gone unless it is named again. A change holds for
+# open connections too. [reload]
 #   name           1 to 255 bytes
 #   password       quote it, so that YAML takes it for text
 #   password_hash  in place of password: RabbitMQ's hash (rabbit_password_hashing_sha256), which is the base64 of 4 bytes
 #                  of salt and the SHA-256 over salt and password
 #   tags           what they may do over HTTP: administrator, policymaker, monitoring or management; default none
+#   passwordless   true, in place of a password: the user logs in by a certificate or a service account's token
+#   permissions    a list of vhost (default "/") with configure, write and read: regular expressions for names, default
+#                  none. A user without this key may do everything
+#   topic_permissions  a list of vhost, exchange, write and read: regular expressions for keys at a topic exchange
+#   limits         any of max-connections, max-channels and max-publish-rate (messages a second)
 users:
   - name: guest
     password: guest
     tags: [administrator]
+
+# Issuers whose tokens (JWT) are taken in place of a password. [reload]
+#   issuer        what their tokens have in `iss`
+#   kind          oauth2 (the default): a token's scopes are its permissions. kubernetes: a token of a service account
+#                 logs in as the user `system:serviceaccount:NAMESPACE:NAME`, who must exist
+#   audience      what tokens must have in `aud`; default fairlead
+#   jwks          the issuer's keys as JSON text; or
+#   jwks_file     a file with them, which is read again when it changes; or
+#   jwks_url      their address: https, or http on this machine
+#   authorities   with jwks_url: a file in PEM with the authorities to trust; default those of the system
+#   algorithms    default [RS256, ES256]; also RS384, RS512, PS256, PS384, PS512, ES384, EdDSA
+#   user_claim    the claim that names the user; default sub
+#   scope_claim   the claim with the scopes; default scope
+#   scope_prefix  scopes without it are ignored; default the audience and a dot
+token_issuers: []
 
 logging:
   # text (without colours), json (one object a line), or auto: text, with colours on a terminal.
@@ -215,7 +254,8 @@ policies: []
 # and says so in the log. What is not declared any more stays: a client may use it. A binding needs both its
 # ends in this file (or a predeclared exchange). [reload]
 topology:
-  # Virtual hosts, each with a name; "/" is always there.
+  # Virtual hosts, each with a name; "/" is always there. `limits` may have max-connections, max-channels,
+  # max-publish-rate, max-queues and max-bytes.
   vhosts: []
   #  - name: orders
   # name, vhost (default "/"), type (direct, topic, fanout, headers, x-consistent-hash, x-random), durable

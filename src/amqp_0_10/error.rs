@@ -108,7 +108,10 @@ pub(crate) fn of_refusal(refusal: &Refusal) -> Fault {
         Refusal::SystemExchange(_) | Refusal::Internal(_) => Code::NOT_ALLOWED,
         Refusal::DefaultExchange | Refusal::BadBinding(BadBinding::Weight(_)) => Code::INVALID_ARGUMENT,
         Refusal::BadBinding(BadBinding::OtherArguments(_)) => Code::INTERNAL_ERROR,
-        Refusal::LoginRefused | Refusal::UserId { .. } => Code::UNAUTHORIZED_ACCESS,
+        Refusal::LoginRefused
+        | Refusal::Forbidden(_)
+        | Refusal::ForbiddenHost(_)
+        | Refusal::UserId { .. } => Code::UNAUTHORIZED_ACCESS,
         Refusal::SessionWindow(_) => Code::NOT_IMPLEMENTED,
         Refusal::Branch(fault) => match fault {
             BranchFault::Unknown => Code::NOT_FOUND,

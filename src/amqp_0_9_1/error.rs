@@ -138,6 +138,12 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
         Refusal::LoginRefused => {
             (Code::AccessRefused, format!("access to vhost '{vhost}' refused for user '{user}'"))
         }
+        Refusal::Forbidden(what) => {
+            (Code::AccessRefused, format!("{what} in vhost '{vhost}' refused for user '{user}'"))
+        }
+        Refusal::ForbiddenHost(name) => {
+            (Code::NotAllowed, format!("access to vhost '{name}' refused for user '{user}'"))
+        }
         Refusal::UserId { claimed, user } => (
             Code::PreconditionFailed,
             format!("user_id property set to '{claimed}' but authenticated user was '{user}'"),
@@ -280,6 +286,14 @@ fn too_many(bound: Bound, limit: u64, vhost: &str, user: &str) -> (ReplyCode, St
         Bound::UserConnections => (
             Code::NotAllowed,
             format!("connection refused for user '{user}': user connection limit ({limit}) is reached"),
+        ),
+        Bound::HostConnections => (
+            Code::NotAllowed,
+            format!("access to vhost '{vhost}' refused: connection limit ({limit}) is reached"),
+        ),
+        Bound::HostBytes => (
+            Code::PreconditionFailed,
+            format!("cannot publish: byte limit in vhost '{vhost}' ({limit}) is reached"),
         ),
         Bound::RoutingSteps => (
             Code::PreconditionFailed,

@@ -1,11 +1,21 @@
-//! Authentication: SASL mechanisms, names and secrets, checked against the configuration file's users.
+//! Who may come in, and who may do what. Nothing here has a clock or a socket.
+//!
+//! This file checks names and secrets against the configuration file's users.
+//!
+//! - `scram`, `token`: logins that send no password.
+//! - `failed_logins`: slows guessing down.
+//! - `rights`: decides whether a user may do something. `needs`: the permissions that each action needs.
 
+pub mod failed_logins;
+pub mod needs;
+pub mod rights;
 pub mod scram;
+pub mod token;
 
 use crate::scram::ScramFault;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use fairlead_kernel::session::Mechanism;
+use fairlead_kernel::session::{Mechanism, Transport};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -45,6 +55,15 @@ pub enum LoginFault {
     /// The client continues a login that was not begun.
     #[error("an answer came to a question that was not asked")]
     NotBegun,
+    /// EXTERNAL came without a certificate that names a user.
+    #[error("the client has no certificate with the name that tls.user_from asks for")]
+    NoCertificate,
+    /// A token is not valid.
+    #[error("the token is not valid: {0}")]
+    Token(&'static str),
+    /// The login was not checked, because of earlier ones.
+    #[error("too many wrong passwords for this name from this address")]
+    TooManyFailures,
 }
 
 /// What a user must know to log in.
@@ -88,6 +107,9 @@ pub struct PasswordHash([u8; 36]);
 impl PasswordHash {
     /// Bytes of salt.
     const SALT: usize = 4;
+
+    /// A hash that no password has, for users who log in by a certificate or a token.
+    pub const OF_NOTHING: PasswordHash = PasswordHash([0; 36]);
 
     /// Whether this is the password's hash.
     #[must_use]
@@ -173,6 +195,7 @@ impl Authentication {
         match mechanism {
             Mechanism::Anonymous if self.disabled || self.anonymous => Ok(Some(GUEST.to_owned())),
             Mechanism::Anonymous => Err(LoginFault::Anonymous),
+            Mechanism::External => Ok(None),
             Mechanism::Plain => Ok(self.disabled.then(|| name.to_owned())),
         }
     }
@@ -182,10 +205,29 @@ impl Authentication {
     /// # Errors
     /// The reason why the login is refused.
     pub fn check_secret(&self, name: &str, secret: &[u8], loopback: bool) -> Result<(), LoginFault> {
-        if !loopback && !self.plain_without_tls {
-            return Err(LoginFault::WithoutTls);
-        }
-        self.check_origin(name, loopback)?;
+        self.check_secret_over(name, secret, &Transport::plain(loopback))
+    }
+
+    /// Check that a password or a token may come this way.
+    ///
+    /// # Errors
+    /// Others could have read it.
+    pub fn check_transport(&self, transport: &Transport) -> Result<(), LoginFault> {
+        if transport.takes_secrets(self.plain_without_tls) { Ok(()) } else { Err(LoginFault::WithoutTls) }
+    }
+
+    /// Check a secret as [`Authentication::check_secret`] does, for a connection with or without TLS.
+    ///
+    /// # Errors
+    /// The reason why the login is refused.
+    pub fn check_secret_over(
+        &self,
+        name: &str,
+        secret: &[u8],
+        transport: &Transport,
+    ) -> Result<(), LoginFault> {
+        self.check_transport(transport)?;
+        self.check_origin(name, transport.loopback)?;
         let known = self.users.get(name);
         // An unknown name takes as long as a known one.
         let same = known.map_or(&NOBODY, |user| &user.secret).is(secret);
@@ -205,6 +247,12 @@ impl Authentication {
         }
         Ok(())
     }
+}
+
+/// The name of a refused user for the log. It is cut, because a long one may be a token in the wrong field.
+#[must_use]
+pub fn for_log(name: &str) -> &str {
+    &name[..name.floor_char_boundary(100)]
 }
 
 /// Compare secrets, in a time that depends only on the length of `given`.

@@ -7,7 +7,7 @@
 //! server-final   v=SIGNATURE                     <-
 //! ```
 //!
-//! Spec: RFC 5802, and RFC 7677 for SHA-256. Channel binding is for TLS, and refused. Nonces and salts are arguments.
+//! Spec: RFC 5802, and RFC 7677 for SHA-256. Channel binding is refused. Nonces and salts are arguments.
 
 use crate::Secret;
 use base64::Engine as _;
@@ -17,7 +17,7 @@ use hmac::{EagerHash, Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha1::Sha1;
-use sha2::{Digest, Sha256};
+use sha2::{Digest, Sha256, Sha512};
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
@@ -51,6 +51,8 @@ pub struct Keys {
     server: Vec<u8>,
 }
 
+static NO_KEYS: Keys = Keys { stored: Vec::new(), server: Vec::new() };
+
 impl fmt::Debug for Keys {
     /// Keys are never shown: whoever has them can pretend to be the broker, and guess at the password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -74,13 +76,21 @@ pub struct Verifiers {
     pub salt: Salt,
     sha1: Keys,
     sha256: Keys,
+    /// Missing for passwords that an earlier release has stored, until the next login with the password.
+    #[serde(default)]
+    sha512: Option<Keys>,
 }
 
 impl Verifiers {
     /// Derive the verifiers of a password. This takes milliseconds.
     pub fn derive(password: &[u8], salt: Salt) -> Verifiers {
         let keys = |hash| Keys::derive(hash, password, &salt);
-        Verifiers { sha1: keys(ScramHash::Sha1), sha256: keys(ScramHash::Sha256), salt }
+        Verifiers {
+            sha1: keys(ScramHash::Sha1),
+            sha256: keys(ScramHash::Sha256),
+            sha512: Some(keys(ScramHash::Sha512)),
+            salt,
+        }
     }
 
     /// Whether they are this password's. This takes milliseconds.
@@ -88,11 +98,17 @@ impl Verifiers {
         same(&Keys::derive(ScramHash::Sha256, password, &self.salt).stored, &self.sha256.stored)
     }
 
-    /// The keys for one of the hashes.
+    /// Whether there are keys for this hash.
+    pub fn has(&self, hash: ScramHash) -> bool {
+        hash != ScramHash::Sha512 || self.sha512.is_some()
+    }
+
+    /// The keys for one of the hashes. If there are none, they are keys that no proof fits.
     pub fn keys(&self, hash: ScramHash) -> &Keys {
         match hash {
             ScramHash::Sha1 => &self.sha1,
             ScramHash::Sha256 => &self.sha256,
+            ScramHash::Sha512 => self.sha512.as_ref().unwrap_or(&NO_KEYS),
         }
     }
 }
@@ -184,6 +200,7 @@ impl Exchange {
         let signature = match self.hash {
             ScramHash::Sha1 => verify::<Sha1>(keys, message.as_bytes(), &proof),
             ScramHash::Sha256 => verify::<Sha256>(keys, message.as_bytes(), &proof),
+            ScramHash::Sha512 => verify::<Sha512>(keys, message.as_bytes(), &proof),
         };
         let signature = signature.ok_or(ScramFault::WrongProof)?;
         Ok(format!("v={}", BASE64.encode(signature)).into_bytes())
@@ -242,6 +259,7 @@ impl Keys {
         match hash {
             ScramHash::Sha1 => Keys::with::<Sha1>(password, salt),
             ScramHash::Sha256 => Keys::with::<Sha256>(password, salt),
+            ScramHash::Sha512 => Keys::with::<Sha512>(password, salt),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The broker: virtual hosts, queues, connections, and what belongs to all of them.
 
 use crate::Clock;
+use crate::access::{AccessControl, Limit};
 use crate::administration::{AdministeredState, VerifiedPasswords};
 use crate::connection::Connection;
 use crate::connection::internal::InternalQueue;
@@ -29,7 +30,8 @@ use fairlead_auth::scram::KeyCache;
 use fairlead_kernel::command::CommandLog;
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::Queue;
-use fairlead_kernel::session::Event;
+use fairlead_kernel::refusal::Bound;
+use fairlead_kernel::session::{Event, Transport};
 use fairlead_kernel::settings::QueueKind;
 use fairlead_kernel::topology::QueueDecision;
 use fairlead_kernel::{ConnectionId, QueueId, Refusal, Time};
@@ -70,6 +72,7 @@ pub struct Broker {
     pub(crate) dead_letter_queues: Mutex<VecDeque<Arc<QueueCell>>>,
     /// Held during a reload, so that there is one at a time. Rank: above the topology writer.
     pub(crate) reloading: Mutex<()>,
+    pub(crate) access: AccessControl,
     /// Keys derived from passwords, for SCRAM logins.
     pub(crate) login_keys: KeyCache,
     /// Passwords that were found right, so that they need not be derived again.
@@ -137,6 +140,7 @@ impl Broker {
         let seed = administered.basis.map_or_else(|| clock.seed(), |basis| basis.seed);
         let administered = Arc::new(administered);
         Arc::new_cyclic(|this| Broker {
+            access: AccessControl::default(),
             login_keys: KeyCache::new(seed),
             verified_passwords: VerifiedPasswords::default(),
             newest_administered: ArcSwap::new(Arc::clone(&administered)),
@@ -213,14 +217,27 @@ impl Broker {
         self.settings.load()
     }
 
-    /// Open a connection.
+    /// Open a connection without TLS.
     ///
     /// # Errors
     /// Too many connections are open, or the broker is stopping.
     pub fn connect(self: &Arc<Self>, endpoints: Endpoints, now: Time) -> Result<Connection, Refusal> {
+        self.connect_over(endpoints, Transport::plain(endpoints.loopback), now)
+    }
+
+    /// Open a connection with or without TLS.
+    ///
+    /// # Errors
+    /// Too many connections are open, or the broker is stopping.
+    pub fn connect_over(
+        self: &Arc<Self>,
+        endpoints: Endpoints,
+        transport: Transport,
+        now: Time,
+    ) -> Result<Connection, Refusal> {
         let entry = self
             .connections
-            .open(endpoints, now, self.settings().connections)
+            .open(endpoints, transport, now, self.settings().connections)
             .inspect_err(|_| self.counters.add(Counter::ConnectionsRefused, 1))?;
         self.counters.add(Counter::ConnectionsOpened, 1);
         if let Some(reason) = self.blocked() {
@@ -301,6 +318,10 @@ impl Broker {
         let id = self.queues.next_id();
         let decision = QueueRequest::decide(request, &change.current, name, (connection, id))?;
         let QueueDecision::Create(command) = &decision else { return Ok((decision, None)) };
+        let limit = self.limit(&host.holder(), Limit::Queues);
+        if change.current.queue_count() as u64 >= limit {
+            return Err(Refusal::TooMany { bound: Bound::Queues, limit });
+        }
         change.prepare(vec![command.clone()]);
         let cell = self.create_cell(host, &change.current, name, now);
         change.publish();
@@ -377,6 +398,8 @@ impl Broker {
     /// Do what is due at `now`. Returns when to call again: at once if that is not after `now`.
     pub fn run_due(&self, now: Time) -> Option<Time> {
         let settled_at = self.announce_pressure(now);
+        self.announce_access();
+        let delayed = self.end_delays(now);
         let mut more = self.left_dead_letters_due(now) == Some(now) && self.send_left_dead_letters(now);
         for turn in 0.. {
             if turn == TURN {
@@ -399,7 +422,10 @@ impl Broker {
         if more {
             Some(now)
         } else {
-            [dead_letters, self.janitor.next(), self.branches.next(), settled_at].into_iter().flatten().min()
+            [dead_letters, self.janitor.next(), self.branches.next(), settled_at, delayed]
+                .into_iter()
+                .flatten()
+                .min()
         }
     }
 

@@ -23,6 +23,8 @@ pub fn explain(refusal: &Refusal) -> String {
         | Refusal::BadBinding(_)
         | Refusal::NoVirtualHost(_)
         | Refusal::LoginRefused
+        | Refusal::Forbidden(_)
+        | Refusal::ForbiddenHost(_)
         | Refusal::UserId { .. }
         | Refusal::NoReplyConsumer
         | Refusal::SessionWindow(_)
@@ -61,6 +63,8 @@ fn describe_bound(bound: Bound) -> &'static str {
         Bound::Consumers => "consumers of a session",
         Bound::Connections => "connections",
         Bound::UserConnections => "connections of a user",
+        Bound::HostConnections => "connections in this virtual host",
+        Bound::HostBytes => "bytes of messages in this virtual host",
         Bound::RoutingSteps => "steps in routing a message",
         Bound::Transaction => "bytes in a transaction",
         Bound::Branches => "branches of distributed transactions in a virtual host",

@@ -7,6 +7,7 @@
 //!
 //! The rooms:
 //! - `connection`: a client's connection, its sessions and its outbox
+//! - `access`: permissions, limits of users and virtual hosts, and the audit trail
 //! - `publish`: messages on their way into queues, and their confirms
 //! - `queue`: queues behind their locks, their deletion and their dead letters
 //! - `consume`: consumers, credit and settlement
@@ -22,6 +23,7 @@
 //! task holds one lock of a rank at a time. Nothing is locked under a leaf. No lock is held across an await,
 //! and wakers are called when no lock is held.
 
+pub mod access;
 pub mod administration;
 mod broker;
 mod connection;

@@ -128,7 +128,7 @@ impl Broker {
         self.pressure.set_pending_most(settings.journal_pending);
         self.settings.store(Arc::new(settings));
         self.make_guest();
-        self.janitor.wake();
+        self.access_changed();
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! The broker's settings, given at its start and at each reload, already checked for form.
 
+use crate::access::DeclaredAccess;
 use fairlead_auth::Authentication;
 use fairlead_kernel::settings::{Binding, ExchangeSettings, QueueSettings};
 use fairlead_kernel::topology::{PolicyDefinition, TopologyBounds};
@@ -9,6 +10,8 @@ use fairlead_kernel::topology::{PolicyDefinition, TopologyBounds};
 pub struct Settings {
     /// Users, and how they log in.
     pub authentication: Authentication,
+    /// Permissions and limits of users and virtual hosts.
+    pub access: DeclaredAccess,
     /// Most connections.
     pub connections: u64,
     /// Most connections of one user.
@@ -40,6 +43,7 @@ impl Default for Settings {
     fn default() -> Self {
         Settings {
             authentication: Authentication::default(),
+            access: DeclaredAccess::default(),
             connections: 65_536,
             connections_per_user: 65_536,
             topology: TopologyBounds { queues: 1_000_000, exchanges: 100_000, bindings: 10_000_000 },

@@ -76,6 +76,10 @@ pub enum Bound {
     Branches,
     /// Bytes that all these branches hold.
     BranchBytes,
+    /// Connections of a virtual host.
+    HostConnections,
+    /// Bytes of message bodies in the queues of a virtual host.
+    HostBytes,
 }
 
 /// Why a request was refused. Nothing has changed.
@@ -155,6 +159,12 @@ pub enum Refusal {
     /// The broker is stopping.
     #[error("the broker is shutting down")]
     ShuttingDown,
+    /// The user lacks a permission. The text names it, as in `write access to exchange 'orders'`.
+    #[error("{0} is refused")]
+    Forbidden(String),
+    /// The user has no permissions in this virtual host.
+    #[error("access to virtual host '{0}' is refused")]
+    ForbiddenHost(String),
 }
 
 /// Why an exchange cannot take a binding.

@@ -183,7 +183,11 @@ impl Fault {
             | Fault::LoginMalformed(_)
             | Fault::LoginRefused
             | Fault::LoginNotFromThere(_) => (StatusCode::UNAUTHORIZED, "not_authorised"),
-            Fault::TagNeeded { .. } | Fault::OtherSite => (StatusCode::FORBIDDEN, "not_authorised"),
+            Fault::TagNeeded { .. }
+            | Fault::OtherSite
+            | Fault::Refused(Refusal::Forbidden(_) | Refusal::ForbiddenHost(_)) => {
+                (StatusCode::FORBIDDEN, "not_authorised")
+            }
             Fault::TooManyFailedLogins => (StatusCode::TOO_MANY_REQUESTS, "too_many_requests"),
             Fault::NoMethod(_) => (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed"),
             Fault::NoPage { .. } => (StatusCode::BAD_REQUEST, "page_out_of_range"),
@@ -198,10 +202,20 @@ impl Fault {
     }
 }
 
+/// Marks an answer as a refusal that the audit trail does not have yet, with its reason.
+#[derive(Clone)]
+pub(crate) struct ToAudit(pub(crate) String);
+
 impl IntoResponse for Fault {
     fn into_response(self) -> Response {
         let (code, word) = self.code();
         let mut answer = (code, Json(json!({ "error": word, "reason": self.to_string() }))).into_response();
+        if matches!(
+            self,
+            Fault::TagNeeded { .. } | Fault::OtherSite | Fault::LoginNeeded(_) | Fault::LoginNeededHere
+        ) {
+            answer.extensions_mut().insert(ToAudit(self.to_string()));
+        }
         let more = match code {
             StatusCode::UNAUTHORIZED => Some((header::WWW_AUTHENTICATE, "Basic realm=\"Fairlead\"")),
             StatusCode::TOO_MANY_REQUESTS => Some((header::RETRY_AFTER, "1")),

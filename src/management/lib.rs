@@ -31,11 +31,11 @@ pub use life::Life;
 pub use metrics::MetricsError;
 pub use port::startup::{Recovery, StartupServer};
 
-use access::{Logins, identify};
-use api::{bindings, connections, exchanges, nodes, policies, queues, users, vhosts};
+use access::{Logins, check_virtual_host, identify};
+use api::{bindings, connections, exchanges, nodes, policies, queues, restrictions, users, vhosts};
 use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
-use axum::routing::{delete, get};
+use axum::routing::{delete, get, put};
 use fairlead_engine::administration::Administration;
 use fairlead_engine::report::Source;
 use port::unread::UnreadBytes;
@@ -85,7 +85,12 @@ struct AppState {
 /// The number of connections is limited, so that clients of this port cannot take the sockets that others
 /// need. Each connection also has a time limit.
 pub async fn serve(listener: TcpListener, startup: Arc<StartupServer>) {
-    port::serve(listener, startup.router()).await;
+    port::serve(listener, startup.router(), None).await;
+}
+
+/// Answers requests by TLS, as [`serve`] does without.
+pub async fn serve_tls(listener: TcpListener, startup: Arc<StartupServer>, tls: Arc<fairlead_tls::Acceptor>) {
+    port::serve(listener, startup.router(), Some(tls)).await;
 }
 
 /// All routes of the port.
@@ -101,6 +106,7 @@ fn router<B: Source + Administration>(broker: Arc<B>, options: Options) -> Route
     let api = status_routes()
         .merge(topology_routes())
         .merge(access_routes())
+        .route_layer(from_fn_with_state(state.clone(), check_virtual_host))
         .fallback(api::not_found)
         .method_not_allowed_fallback(api::no_method)
         .layer(map_response(answers::refusal_to_json))
@@ -182,4 +188,24 @@ fn access_routes() -> Router<AppState> {
             get(users::permission_of).put(users::permit).delete(users::forbid),
         )
         .route("/api/vhosts/{vhost}/permissions", get(users::permissions_in_vhost))
+        .route("/api/topic-permissions", get(restrictions::topics))
+        .route(
+            "/api/topic-permissions/{vhost}/{name}",
+            get(restrictions::topics).put(restrictions::put_topic).delete(restrictions::delete_topics),
+        )
+        .route("/api/topic-permissions/{vhost}/{name}/{exchange}", delete(restrictions::delete_topics))
+        .route("/api/users/{name}/topic-permissions", get(restrictions::topics))
+        .route("/api/vhosts/{vhost}/topic-permissions", get(restrictions::topics))
+        .route("/api/user-limits", get(restrictions::user_limits))
+        .route("/api/user-limits/{name}", get(restrictions::user_limits))
+        .route(
+            "/api/user-limits/{name}/{limit}",
+            put(restrictions::put_limit).delete(restrictions::delete_limit),
+        )
+        .route("/api/vhost-limits", get(restrictions::host_limits))
+        .route("/api/vhost-limits/{vhost}", get(restrictions::host_limits))
+        .route(
+            "/api/vhost-limits/{vhost}/{limit}",
+            put(restrictions::put_limit).delete(restrictions::delete_limit),
+        )
 }

@@ -85,7 +85,8 @@ pub(crate) async fn begin(State(state): State<AppState>, Operator(by): Operator,
         return Err(Fault::Body(format!("folder is {folder:?}, expected an absolute path")));
     }
     state.snapshots.begin(&folder)?;
-    tracing::info!(peer = %by.peer, user = &*by.user, folder = &*folder.to_string_lossy(), "snapshot begun");
+    let (peer, user, name) = (by.peer, &*by.user, folder.to_string_lossy().into_owned());
+    tracing::info!(target: "audit", audit = "change", %peer, user, folder = name, "snapshot begun");
     let running = state.snapshots.get().to_json();
     tokio::task::spawn_blocking(move || make(&state, folder));
     Ok((StatusCode::ACCEPTED, Json(running)).into_response())

@@ -159,6 +159,8 @@ pub(crate) fn connection(connection: &ConnectionReport) -> Json {
         "user": connection.user,
         "protocol": connection.protocol,
         "state": connection.state,
+        "ssl": connection.encrypted,
+        "auth_mechanism": connection.mechanism,
         "peer_host": connection.peer.ip().to_string(),
         "peer_port": connection.peer.port(),
         "host": connection.local.ip().to_string(),

@@ -79,6 +79,10 @@ pub enum SaslMechanism {
     ScramSha1,
     /// RFC 7677.
     ScramSha256,
+    /// RFC 5802, over SHA-512.
+    ScramSha512,
+    /// RFC 4422, appendix A: the user of the client's certificate.
+    External,
 }
 
 impl SaslMechanism {
@@ -90,6 +94,8 @@ impl SaslMechanism {
             SaslMechanism::Anonymous => "ANONYMOUS",
             SaslMechanism::ScramSha1 => "SCRAM-SHA-1",
             SaslMechanism::ScramSha256 => "SCRAM-SHA-256",
+            SaslMechanism::ScramSha512 => "SCRAM-SHA-512",
+            SaslMechanism::External => "EXTERNAL",
         }
     }
 
@@ -98,7 +104,11 @@ impl SaslMechanism {
     pub const fn is_clear_text(self) -> bool {
         match self {
             SaslMechanism::Plain => true,
-            SaslMechanism::Anonymous | SaslMechanism::ScramSha1 | SaslMechanism::ScramSha256 => false,
+            SaslMechanism::Anonymous
+            | SaslMechanism::ScramSha1
+            | SaslMechanism::ScramSha256
+            | SaslMechanism::ScramSha512
+            | SaslMechanism::External => false,
         }
     }
 }

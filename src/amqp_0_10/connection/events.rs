@@ -89,7 +89,7 @@ impl Connection {
                 self.phase = Phase::Closed;
                 return;
             }
-            CloseReason::Operator(text) => text.clone(),
+            CloseReason::Operator(text) | CloseReason::NotAllowed(text) => text.clone(),
             CloseReason::IncompleteMessages(most) => {
                 format!("incomplete messages of this user hold more than {most} bytes")
             }

@@ -4,7 +4,7 @@ use super::replies::OnReply;
 use super::{Connection, Phase};
 use crate::codec::{Array, Map, array_of_str16};
 use crate::error::ProtocolError;
-use crate::handshake::{Login, offered, server_properties};
+use crate::handshake::{Login, server_properties};
 use crate::spec::Control;
 use crate::spec::connection::{CloseCode, CloseOk, OpenOk, Secure, Start, Tune};
 use fairlead_kernel::ids::{SessionId, Time};
@@ -18,7 +18,8 @@ const CONNECTION: SessionId = SessionId(0);
 impl Connection {
     pub(super) fn send_start(&mut self) {
         let properties = server_properties(&self.config);
-        let names: Vec<&str> = offered(&self.config, self.peer).map(|mechanism| mechanism.name()).collect();
+        let Phase::AwaitStartOk(phase) = &self.phase else { return };
+        let names: Vec<&str> = phase.offered.iter().map(|mechanism| mechanism.name()).collect();
         let (mechanisms, locales) = (array_of_str16(&names), array_of_str16(&["en_US"]));
         self.send_control(
             0,
@@ -39,7 +40,7 @@ impl Connection {
             }
             (phase, Control::ConnectionHeartbeat(_)) => self.phase = phase,
             (Phase::AwaitStartOk(phase), Control::ConnectionStartOk(control)) => {
-                match phase.start_ok(control, &self.config, self.peer)? {
+                match phase.start_ok(control, self.peer)? {
                     Login::Asked(next, request) => {
                         self.phase = Phase::AwaitLoginResult(next);
                         self.ask(CONNECTION, request, None, OnReply::Authenticated);
@@ -121,6 +122,9 @@ impl Connection {
                 self.phase = Phase::Open;
                 self.timers.clear_deadline();
                 self.send_control(0, &OpenOk::default());
+            }
+            Err(refusal @ (Refusal::ForbiddenHost(_) | Refusal::TooMany { .. })) => {
+                self.refuse_connection(CloseCode::CONNECTION_FORCED, &refusal, now);
             }
             Err(refusal) => {
                 let again = if let Refusal::NoVirtualHost(_) = refusal { phase.or_default() } else { None };

@@ -52,7 +52,7 @@ use crate::session::{Sent, Session};
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::output::Output;
-use fairlead_kernel::session::{OwnedPublish, Request, SessionEnd, Unsettled};
+use fairlead_kernel::session::{OwnedPublish, Request, SessionEnd, Transport, Unsettled};
 use outgoing::delivery_template::DeliveryTemplate;
 use replies::PendingReply;
 use std::collections::{BTreeMap, VecDeque};
@@ -154,8 +154,21 @@ impl Connection {
     /// Creates a connection whose protocol header was accepted.
     #[must_use]
     pub fn new(config: Arc<ConnectionConfig>, readers: HeadReaders, peer: Peer, now: Time) -> Connection {
+        let transport = Transport { encrypted: peer.encrypted, ..Transport::plain(peer.loopback) };
+        Connection::over(&transport, config, readers, peer, now)
+    }
+
+    /// Creates a connection as [`Connection::new`] does. The transport decides which mechanisms are offered.
+    #[must_use]
+    pub fn over(
+        transport: &Transport,
+        config: Arc<ConnectionConfig>,
+        readers: HeadReaders,
+        peer: Peer,
+        now: Time,
+    ) -> Connection {
         let mut connection = Connection {
-            phase: Phase::AwaitStartOk(AwaitStartOk),
+            phase: Phase::AwaitStartOk(AwaitStartOk::new(&config, transport)),
             opened: None,
             frame_max: config.frame_max,
             sessions: BTreeMap::new(),

@@ -15,7 +15,7 @@ use crate::connection::{ConnectionConfig, Peer, SaslMechanism};
 use crate::error::ProtocolError;
 use crate::spec::connection::{CloseCode, Open, SecureOk, StartOk, TuneOk};
 use crate::translate::to_properties;
-use fairlead_kernel::session::{Mechanism, Properties, Request, ScramHash};
+use fairlead_kernel::session::{Mechanism, Properties, Request, ScramHash, Transport};
 
 /// The smallest frame size that a client may ask for, in bytes. The specification's MIN-MAX-FRAME-SIZE is
 /// 4096, but qpidd accepts less and its clients ask for less. Even shorter frames would consist mostly of
@@ -27,7 +27,10 @@ const FEATURES: [&str; 1] = ["qpid.jms-selector"];
 
 /// Phase: connection.start was sent.
 #[derive(Debug)]
-pub(crate) struct AwaitStartOk;
+pub(crate) struct AwaitStartOk {
+    /// The mechanisms that this peer may use, best first.
+    pub(crate) offered: Vec<SaslMechanism>,
+}
 
 /// Phase: the engine is checking the login.
 #[derive(Debug)]
@@ -92,12 +95,6 @@ pub(crate) struct Opened {
     pub(crate) tuned: Tuned,
 }
 
-/// The mechanisms that this peer may use, best first.
-pub(crate) fn offered(config: &ConnectionConfig, peer: Peer) -> impl Iterator<Item = SaslMechanism> {
-    let clear_text = config.allow_plain || peer.loopback || peer.encrypted;
-    config.mechanisms.iter().copied().filter(move |mechanism| clear_text || !mechanism.is_clear_text())
-}
-
 /// The server properties of connection.start, as the content of a map.
 ///
 /// qpidd's `qpid.federation_tag` is left out on purpose. JMS uses it to recognise two sessions of one broker,
@@ -113,20 +110,23 @@ pub(crate) fn server_properties(config: &ConnectionConfig) -> Vec<u8> {
 }
 
 impl AwaitStartOk {
+    pub(crate) fn new(config: &ConnectionConfig, transport: &Transport) -> AwaitStartOk {
+        let offered = config.mechanisms.iter().copied().filter(|mechanism| match mechanism {
+            SaslMechanism::External => transport.certificate_user.is_some(),
+            other => !other.is_clear_text() || transport.takes_secrets(config.allow_plain),
+        });
+        AwaitStartOk { offered: offered.collect() }
+    }
+
     /// Reads the client's login.
-    pub(crate) fn start_ok(
-        self,
-        control: &StartOk<'_>,
-        config: &ConnectionConfig,
-        peer: Peer,
-    ) -> Result<Login, ProtocolError> {
+    pub(crate) fn start_ok(self, control: &StartOk<'_>, peer: Peer) -> Result<Login, ProtocolError> {
         let name = control.mechanism.unwrap_or_default();
-        let Some(mechanism) = offered(config, peer).find(|offer| offer.name() == name) else {
+        let Some(mechanism) = self.offered.into_iter().find(|offer| offer.name() == name) else {
             return Err(refused(format!("unknown authentication mechanism '{name}'")));
         };
         let client = to_properties(control.client_properties.unwrap_or_default());
         let response = control.response.unwrap_or_default();
-        if response.is_empty() && mechanism != SaslMechanism::Anonymous {
+        if response.is_empty() && !matches!(mechanism, SaslMechanism::Anonymous | SaslMechanism::External) {
             return Ok(Login::Silent(AwaitSecureOk { client, begins: Some(mechanism) }));
         }
         Ok(Login::Asked(AwaitLoginResult { client }, credentials(mechanism, response, peer)?))
@@ -144,6 +144,12 @@ fn credentials(mechanism: SaslMechanism, response: &[u8], peer: Peer) -> Result<
     match mechanism {
         SaslMechanism::ScramSha1 => scram(ScramHash::Sha1),
         SaslMechanism::ScramSha256 => scram(ScramHash::Sha256),
+        SaslMechanism::ScramSha512 => scram(ScramHash::Sha512),
+        SaslMechanism::External => Ok(Request::Authenticate {
+            mechanism: Mechanism::External,
+            user: String::new(),
+            secret: Vec::new(),
+        }),
         SaslMechanism::Anonymous => Ok(Request::Authenticate {
             mechanism: Mechanism::Anonymous,
             user: "anonymous".to_owned(),

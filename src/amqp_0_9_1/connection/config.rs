@@ -90,6 +90,8 @@ pub enum SaslMechanism {
     AmqPlain,
     /// RFC 4505.
     Anonymous,
+    /// RFC 4422, appendix A: the user of the client's certificate.
+    External,
 }
 
 impl SaslMechanism {
@@ -100,6 +102,7 @@ impl SaslMechanism {
             SaslMechanism::Plain => "PLAIN",
             SaslMechanism::AmqPlain => "AMQPLAIN",
             SaslMechanism::Anonymous => "ANONYMOUS",
+            SaslMechanism::External => "EXTERNAL",
         }
     }
 
@@ -108,7 +111,7 @@ impl SaslMechanism {
     pub const fn is_clear_text(self) -> bool {
         match self {
             SaslMechanism::Plain | SaslMechanism::AmqPlain => true,
-            SaslMechanism::Anonymous => false,
+            SaslMechanism::Anonymous | SaslMechanism::External => false,
         }
     }
 }

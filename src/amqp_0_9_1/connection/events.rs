@@ -138,6 +138,7 @@ impl Connection {
                 return self.begin_shutdown(ProtocolError::new(fault, 0, 0), now);
             }
             CloseReason::Operator(text) => Fault::new(ReplyCode::ConnectionForced, text.clone()),
+            CloseReason::NotAllowed(text) => Fault::new(ReplyCode::NotAllowed, text.clone()),
             CloseReason::IncompleteMessages(most) => Fault::new(
                 ReplyCode::ResourceError,
                 format!("incomplete messages of this user hold more than {most} bytes"),

@@ -8,7 +8,7 @@ use super::replies::OnReply;
 use super::{Connection, Phase};
 use crate::codec::Payload;
 use crate::error::{Fault, ProtocolError, of_refusal};
-use crate::handshake::{offered, server_properties};
+use crate::handshake::server_properties;
 use crate::spec::{Method, ReplyCode, connection};
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::refusal::Refusal;
@@ -21,7 +21,8 @@ const CONNECTION: SessionId = SessionId(0);
 impl Connection {
     pub(super) fn send_start(&mut self) {
         let properties = server_properties(&self.config);
-        let names: Vec<&str> = offered(&self.config, self.peer).map(|mechanism| mechanism.name()).collect();
+        let Phase::AwaitStartOk(phase) = &self.phase else { return };
+        let names: Vec<&str> = phase.offered.iter().map(|mechanism| mechanism.name()).collect();
         let mechanisms = names.join(" ");
         self.send(
             0,
@@ -67,7 +68,7 @@ impl Connection {
         }
         match (replace(&mut self.phase, Phase::InTransition), method) {
             (Phase::AwaitStartOk(phase), Method::ConnectionStartOk(method)) => {
-                let (next, request) = phase.start_ok(method, &self.config, self.peer)?;
+                let (next, request) = phase.start_ok(method)?;
                 self.phase = Phase::AwaitLoginResult(next);
                 self.ask(CONNECTION, request, 0, OnReply::Authenticated);
             }
@@ -157,6 +158,19 @@ impl Connection {
                 self.opened = None;
             }
         }
+    }
+
+    /// Handles the engine's answer about a new token.
+    pub(super) fn secret_updated(&mut self, accepted: bool, now: Time) {
+        if !self.is_open() {
+            return;
+        }
+        if accepted {
+            return self.send(0, &connection::UpdateSecretOk);
+        }
+        let fault =
+            Fault::new(ReplyCode::NotAllowed, "New secret was refused. For details see the broker logfile.");
+        self.handle_error(ProtocolError::new(fault, 0, connection::UpdateSecret::ID), now);
     }
 
     fn refuse_connection(&mut self, refusal: &Refusal, user: &str, now: Time) {

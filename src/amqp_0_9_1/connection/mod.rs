@@ -48,7 +48,7 @@ use crate::translate::names::{NameKey, Names};
 use closing::Ending;
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::output::Output;
-use fairlead_kernel::session::{OwnedPublish, Request, SessionEnd, Unsettled};
+use fairlead_kernel::session::{OwnedPublish, Request, SessionEnd, Transport, Unsettled};
 use outgoing::delivery_template::DeliveryTemplate;
 use replies::PendingReply;
 use shutdown::Shutdown;
@@ -147,8 +147,21 @@ impl Connection {
     /// `key`.
     #[must_use]
     pub fn new(config: Arc<ConnectionConfig>, peer: Peer, now: Time, key: NameKey) -> Connection {
+        let transport = Transport { encrypted: peer.encrypted, ..Transport::plain(peer.loopback) };
+        Connection::over(&transport, config, peer, now, key)
+    }
+
+    /// Creates a connection as [`Connection::new`] does. The transport decides which mechanisms are offered.
+    #[must_use]
+    pub fn over(
+        transport: &Transport,
+        config: Arc<ConnectionConfig>,
+        peer: Peer,
+        now: Time,
+        key: NameKey,
+    ) -> Connection {
         let mut connection = Connection {
-            phase: Phase::AwaitStartOk(AwaitStartOk),
+            phase: Phase::AwaitStartOk(AwaitStartOk::new(&config, transport)),
             opened: None,
             frame_max: config.initial_frame_max,
             channels: Channels::default(),

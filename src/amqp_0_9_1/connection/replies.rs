@@ -26,6 +26,7 @@ pub(super) struct PendingReply {
 pub(super) enum OnReply {
     Authenticated,
     VirtualHostEntered,
+    SecretUpdated,
     ChannelClosed,
     ChannelFailed(Box<ProtocolError>),
     SessionEnded,
@@ -103,6 +104,7 @@ impl Connection {
         match on_reply {
             OnReply::Authenticated => self.authenticated(result, now),
             OnReply::VirtualHostEntered => self.virtual_host_entered(result, now),
+            OnReply::SecretUpdated => self.secret_updated(result.is_ok(), now),
             OnReply::ChannelClosed if self.is_open() => self.channel_closed(session.0),
             OnReply::ChannelFailed(error) if self.is_open() => self.channel_failed(session.0, &error),
             OnReply::ChannelClosed | OnReply::ChannelFailed(_) | OnReply::SessionEnded => {}
@@ -169,6 +171,7 @@ impl Connection {
             OnReply::RolledBack => self.rolled_back(number),
             OnReply::Authenticated
             | OnReply::VirtualHostEntered
+            | OnReply::SecretUpdated
             | OnReply::ChannelClosed
             | OnReply::ChannelFailed(_)
             | OnReply::SessionEnded => {}

@@ -19,14 +19,17 @@ mod tune;
 
 pub(crate) use properties::{Capabilities, server_properties};
 
-use crate::connection::{ConnectionConfig, Peer, SaslMechanism};
+use crate::connection::{ConnectionConfig, SaslMechanism};
 use crate::error::Fault;
 use crate::spec::{ReplyCode, connection};
-use fairlead_kernel::session::Request;
+use fairlead_kernel::session::{Request, Transport};
 
 /// Phase: connection.start was sent.
 #[derive(Debug)]
-pub(crate) struct AwaitStartOk;
+pub(crate) struct AwaitStartOk {
+    /// The mechanisms that this peer may use, best first.
+    pub(crate) offered: Vec<SaslMechanism>,
+}
 
 /// Phase: the engine is checking the login.
 #[derive(Debug)]
@@ -84,24 +87,21 @@ pub(crate) struct Opened {
     pub(crate) tuned: Tuned,
 }
 
-/// The mechanisms that this peer may use, best first.
-pub(crate) fn offered<'a>(
-    config: &'a ConnectionConfig,
-    peer: Peer,
-) -> impl Iterator<Item = SaslMechanism> + 'a {
-    let clear_text = config.allow_plain || peer.loopback || peer.encrypted;
-    config.mechanisms.iter().copied().filter(move |mechanism| clear_text || !mechanism.is_clear_text())
-}
-
 impl AwaitStartOk {
+    pub(crate) fn new(config: &ConnectionConfig, transport: &Transport) -> AwaitStartOk {
+        let offered = config.mechanisms.iter().copied().filter(|mechanism| match mechanism {
+            SaslMechanism::External => transport.certificate_user.is_some(),
+            other => !other.is_clear_text() || transport.takes_secrets(config.allow_plain),
+        });
+        AwaitStartOk { offered: offered.collect() }
+    }
+
     /// Reads the client's login.
     pub(crate) fn start_ok(
         self,
         method: &connection::StartOk<'_>,
-        config: &ConnectionConfig,
-        peer: Peer,
     ) -> Result<(AwaitLoginResult, Request), Fault> {
-        let Some(mechanism) = offered(config, peer).find(|offer| offer.name() == method.mechanism) else {
+        let Some(mechanism) = self.offered.into_iter().find(|offer| offer.name() == method.mechanism) else {
             return Err(Fault::new(
                 ReplyCode::CommandInvalid,
                 format!("unknown authentication mechanism '{}'", method.mechanism),

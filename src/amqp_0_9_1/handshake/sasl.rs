@@ -11,6 +11,14 @@ pub(crate) fn request(mechanism: SaslMechanism, response: &[u8]) -> Result<Reque
     let credentials = match mechanism {
         SaslMechanism::Plain => plain(response),
         SaslMechanism::AmqPlain => amqplain(response),
+        // Client libraries send all kinds of things as the response. Only the certificate counts.
+        SaslMechanism::External => {
+            return Ok(Request::Authenticate {
+                mechanism: Mechanism::External,
+                user: String::new(),
+                secret: Vec::new(),
+            });
+        }
         SaslMechanism::Anonymous => {
             return Ok(Request::Authenticate {
                 mechanism: Mechanism::Anonymous,

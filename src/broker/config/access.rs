@@ -1,7 +1,10 @@
 //! The configuration of authentication and users.
 
+use super::permissions::{self, SetLimits};
 use crate::config::yaml::section::Section;
 use crate::config::yaml::values::{Secret, boolean, choice, name, secret};
+use fairlead_engine::access::Holder;
+use fairlead_engine::administration::{Permission, TopicPermission};
 use fairlead_engine::auth::{BadHash, PasswordHash};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,14 +23,20 @@ pub enum Mechanism {
     ScramSha1,
     /// A proof that the client knows the password, over SHA-256. For AMQP 0-10.
     ScramSha256,
+    /// A proof that the client knows the password, over SHA-512. For AMQP 0-10.
+    ScramSha512,
+    /// The user of the client's certificate.
+    External,
 }
 
-const MECHANISMS: [(&str, Mechanism); 5] = [
+const MECHANISMS: [(&str, Mechanism); 7] = [
     ("PLAIN", Mechanism::Plain),
     ("AMQPLAIN", Mechanism::AmqPlain),
     ("ANONYMOUS", Mechanism::Anonymous),
     ("SCRAM-SHA-1", Mechanism::ScramSha1),
     ("SCRAM-SHA-256", Mechanism::ScramSha256),
+    ("SCRAM-SHA-512", Mechanism::ScramSha512),
+    ("EXTERNAL", Mechanism::External),
 ];
 
 /// How clients log in.
@@ -67,6 +76,12 @@ pub struct User {
     pub credential: Credential,
     /// The tags, which decide what the user may do over HTTP, for example `administrator`.
     pub tags: Vec<String>,
+    /// What the user may do; `None` is everything.
+    pub permissions: Option<Vec<Permission>>,
+    /// The keys that the user may use at topic exchanges.
+    pub topics: Vec<TopicPermission>,
+    /// What the user may take.
+    pub limits: SetLimits,
 }
 
 /// The form in which a user's secret is given.
@@ -87,10 +102,14 @@ impl Default for Credential {
 pub(super) fn read_users(root: &Section) -> Vec<User> {
     let firsts = RefCell::new(BTreeMap::new());
     root.items("users", &["name"], |section| {
+        let named = section.required("name", name);
         let user = User {
-            name: section.required("name", name),
             credential: read_credential(section),
             tags: section.values("tags", name),
+            permissions: permissions::read(section, &named),
+            topics: permissions::read_topics(section, &named),
+            limits: permissions::read_limits(section, &Holder::User(named.as_str().into())),
+            name: named,
         };
         match firsts.borrow_mut().entry(user.name.clone()) {
             Entry::Vacant(entry) => drop(entry.insert(section.place_of("name").clone())),
@@ -102,6 +121,12 @@ pub(super) fn read_users(root: &Section) -> Vec<User> {
 }
 
 fn read_credential(section: &Section) -> Credential {
+    if section.optional("passwordless", boolean) == Some(true) {
+        if section.has("password") | section.has("password_hash") {
+            section.fault("passwordless", "true beside a password or its hash, expected one of them");
+        }
+        return Credential::Hash(PasswordHash::OF_NOTHING);
+    }
     if !section.has("password_hash") {
         return Credential::Password(section.required_secret("password", secret));
     }

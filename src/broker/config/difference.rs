@@ -5,7 +5,7 @@ use crate::config::yaml::section::Shown;
 use std::collections::BTreeSet;
 
 /// Keys and sections that a running broker accepts. All others wait for the next start.
-const RELOADED: [&str; 27] = [
+const RELOADED: [&str; 28] = [
     "authentication",
     "journal.pending",
     "limits.channels_per_connection",
@@ -31,6 +31,7 @@ const RELOADED: [&str; 27] = [
     "memory.stop_publishers_above",
     "policies",
     "timeouts",
+    "token_issuers",
     "topology",
     "users",
 ];

@@ -2,8 +2,8 @@
 //!
 //! - `sources`: finds and reads the files. `overrides`: flags and environment variables.
 //! - `yaml`: turns their text into checked values, and collects all errors with their places.
-//! - `access`, `declared`, `journal`, `limits`, `memory`: the sections of the configuration. The others are
-//!   here.
+//! - `access`, `declared`, `journal`, `limits`, `memory`, `permissions`, `tls`, `token_issuers`, `traces`: the
+//!   sections of the configuration. The others are here.
 //! - `difference`: what a reload has changed.
 
 mod access;
@@ -13,9 +13,12 @@ mod journal;
 mod limits;
 mod memory;
 mod overrides;
+mod permissions;
 mod sources;
 #[cfg(test)]
 mod tests;
+mod tls;
+mod token_issuers;
 mod traces;
 mod yaml;
 
@@ -28,6 +31,7 @@ pub use limits::{Limits, Timeouts};
 pub use memory::{MemoryMarks, machine_memory};
 pub use overrides::Overrides;
 pub use sources::{FileVersion, Sources, Stamp};
+pub use tls::Tls;
 pub use yaml::problem::{ConfigError, Problem};
 
 use std::net::SocketAddr;
@@ -48,6 +52,10 @@ pub const DEFAULTS: &str = include_str!("../../../config/broker.yaml");
 pub struct Config {
     /// The addresses for clients.
     pub listeners: Listeners,
+    /// TLS, if it is on.
+    pub tls: Option<Tls>,
+    /// The issuers whose tokens are taken.
+    pub token_issuers: Vec<fairlead_tokens::Issuer>,
     /// The data folder.
     pub data_dir: PathBuf,
     /// Limits for times.
@@ -178,6 +186,8 @@ impl Config {
         let topology = root.section("topology", |section| Topology::read(section, bounds));
         Config {
             listeners: root.section("listeners", Listeners::read),
+            tls: root.section("tls", Tls::read),
+            token_issuers: root.items("token_issuers", &["issuer"], token_issuers::read),
             data_dir: root.required("data_dir", text).into(),
             timeouts: root.section("timeouts", Timeouts::read),
             limits,

@@ -5,6 +5,7 @@
 //! accepted, connected ones are told and get a limited time, then the process ends.
 //!
 //! - `file_limit`: raises the limit of open files.
+//! - `keys`: keeps certificates and the keys of token issuers current.
 //! - `management`: starts the QMF agent.
 //! - `release_memory`: returns free memory to the system.
 //! - `reload`: reads the configuration again.
@@ -13,6 +14,7 @@
 //! - `translate`: turns the configuration into the settings of other crates.
 
 mod file_limit;
+mod keys;
 mod management;
 mod release_memory;
 mod reload;
@@ -20,10 +22,12 @@ mod service_manager;
 mod storage;
 mod translate;
 
+pub use keys::Keys;
+
 use crate::config::{Config, Overrides};
 use crate::logging::Levels;
 use crate::net::accept::listener;
-use crate::net::accept::server::Service;
+use crate::net::accept::server::{Service, Tls};
 use crate::net::sessions::SessionRegistry;
 use arc_swap::ArcSwap;
 use fairlead_amqp_0_9_1::translate::names::NameKey;
@@ -43,7 +47,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 /// How often a stopping broker checks whether all clients are gone.
@@ -77,6 +81,9 @@ pub enum StartError {
         /// The reason.
         source: fairlead_journal::Error,
     },
+    /// Certificates or keys cannot be used.
+    #[error(transparent)]
+    Keys(#[from] keys::KeysError),
     /// The default virtual host, which management serves, does not exist.
     #[error("management: {0}")]
     Management(#[from] fairlead_kernel::Refusal),
@@ -94,7 +101,7 @@ impl StartError {
     /// Whether the configuration is wrong, and not the machine.
     pub fn is_configuration_error(&self) -> bool {
         match self {
-            StartError::Settings(_) => true,
+            StartError::Settings(_) | StartError::Keys(_) => true,
             StartError::System(_)
             | StartError::Management(_)
             | StartError::Randomness(_)
@@ -135,6 +142,7 @@ fn shut_down(runtime: Runtime) {
 
 async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> Result<ExitCode, StartError> {
     let mut signals = Signals::new()?;
+    let keys = Keys::read(&config)?;
     make_data_folder(&config.data_dir)?;
     let progress = Progress::default();
     // The HTTP port opens before the journal is read. That may take a while, and health probes ask meanwhile.
@@ -153,7 +161,8 @@ async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> R
     };
     let (broker, journal) = opened.inspect_err(|_| http.abort())?;
     let served =
-        serve(CurrentConfig::new(config, overrides, levels), (levels, &startup), &broker, signals).await;
+        serve(CurrentConfig::new(config, keys, overrides, levels), (levels, &startup), &broker, signals)
+            .await;
     http.abort();
     // The journal is closed even if no client could connect: without a proper end, the next start would
     // report a crash.
@@ -167,17 +176,20 @@ async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> R
 /// Serves clients, from opening the AMQP port until all clients are gone.
 async fn serve(
     mut current: CurrentConfig<'_>,
-    (levels, startup): (&Levels, &StartupServer),
+    (levels, startup): (&Levels, &Arc<StartupServer>),
     broker: &Arc<Broker>,
     mut signals: Signals,
 ) -> Result<(), StartError> {
     let config = current.config();
     warn_if_open(config);
+    broker.set_token_verifier(Arc::<Keys>::clone(&current.keys));
+    current.keys.refresh_issuers().await;
+    tokio::spawn(Arc::clone(&current.keys).keep_current());
     let (service, amqp) = listen(config, broker)?;
     // The agent starts before any client can connect and ask it.
     let address = amqp.local_addr()?;
     let agent = management::start(config, broker, address.port(), levels)?;
-    let accepting = tokio::spawn(Arc::clone(&service).accept(amqp));
+    let accepting = accept(&current, &service, amqp, startup)?;
     let life = Arc::new(Life::default());
     startup.serve_broker(Arc::clone(broker), http_options(&current, &life, address));
     let janitor = tokio::spawn(Arc::clone(broker).run_janitor());
@@ -194,7 +206,7 @@ async fn serve(
     service_manager::notify(Stage::Stopping);
     let timeouts = &current.config().timeouts;
     leave(&life, timeouts.leave, &mut signals).await;
-    accepting.abort();
+    drop(accepting);
     drain(broker, timeouts.drain, &mut signals).await;
     service.sessions.close();
     janitor.abort();
@@ -214,12 +226,18 @@ fn warn_if_open(config: &Config) {
     if !config.authentication.required {
         tracing::warn!("SASL disabled: No Authentication Performed");
     }
+    for (key, address) in
+        [("listeners.amqp", config.listeners.amqp), ("listeners.http", config.listeners.http)]
+    {
+        if !address.ip().is_loopback() {
+            tracing::warn!(key, %address, "a port without TLS can be reached from other machines");
+        }
+    }
 }
 
 /// Opens the AMQP port, and prepares everything that its connections need.
 fn listen(config: &Config, broker: &Arc<Broker>) -> Result<(Arc<Service>, TcpListener), StartError> {
-    let amqp = listener::listen(config.listeners.amqp)
-        .map_err(|source| StartError::Listener { key: "listeners.amqp", source })?;
+    let amqp = open_port("listeners.amqp", config.listeners.amqp)?;
     let service = Arc::new(Service {
         broker: Arc::clone(broker),
         amqp_0_9_1: ArcSwap::from_pointee(translate::amqp_0_9_1(config)),
@@ -232,6 +250,33 @@ fn listen(config: &Config, broker: &Arc<Broker>) -> Result<(Arc<Service>, TcpLis
     });
     tracing::info!("Listening on TCP/TCP6 port {}", amqp.local_addr()?.port());
     Ok((service, amqp))
+}
+
+fn open_port(key: &'static str, address: SocketAddr) -> Result<TcpListener, StartError> {
+    listener::listen(address).map_err(|source| StartError::Listener { key, source })
+}
+
+/// Opens the ports for TLS, if it is on. AMQP clients are accepted until the result is dropped.
+fn accept(
+    current: &CurrentConfig<'_>,
+    service: &Arc<Service>,
+    plain: TcpListener,
+    startup: &Arc<StartupServer>,
+) -> Result<JoinSet<()>, StartError> {
+    let mut accepting = JoinSet::new();
+    let mut on_plain_port = Tls::Off;
+    if let (Some(tls), Some(acceptor)) = (&current.config().tls, &current.keys.tls) {
+        let (amqp, http) = (open_port("tls.amqp", tls.amqp)?, open_port("tls.http", tls.http)?);
+        tracing::info!("Listening for TLS on TCP/TCP6 port {}", amqp.local_addr()?.port());
+        tracing::info!("HTTPS listening on {}", http.local_addr()?);
+        accepting.spawn(Arc::clone(service).accept(amqp, Tls::Required(Arc::clone(acceptor))));
+        tokio::spawn(fairlead_management::serve_tls(http, Arc::clone(startup), Arc::clone(acceptor)));
+        if tls.on_plain_port {
+            on_plain_port = Tls::Optional(Arc::clone(acceptor));
+        }
+    }
+    accepting.spawn(Arc::clone(service).accept(plain, on_plain_port));
+    Ok(accepting)
 }
 
 /// Creates a secret that only this process knows.
@@ -247,8 +292,7 @@ fn serve_http(
     config: &Config,
     progress: Progress,
 ) -> Result<(JoinHandle<()>, Arc<StartupServer>), StartError> {
-    let http = listener::listen(config.listeners.http)
-        .map_err(|source| StartError::Listener { key: "listeners.http", source })?;
+    let http = open_port("listeners.http", config.listeners.http)?;
     tracing::info!("HTTP listening on {}", http.local_addr()?);
     let startup = StartupServer::new(move || Recovery { read: progress.read(), of: progress.of() });
     Ok((tokio::spawn(fairlead_management::serve(http, Arc::clone(&startup))), startup))

@@ -2,6 +2,7 @@
 //! changed. A new configuration is either accepted as a whole, except for keys that need a restart, or not at
 //! all.
 
+use super::keys::{self, Keys, KeysError};
 use super::service_manager::{self, Stage};
 use super::translate;
 use crate::config::{AT_RESTART, Config, ConfigError, FileVersion, Overrides, Sources, Stamp};
@@ -29,6 +30,9 @@ enum ReloadError {
     Config(#[from] ConfigError),
     #[error(transparent)]
     Settings(#[from] SettingsError),
+    /// The keys of a token issuer cannot be read.
+    #[error(transparent)]
+    Keys(#[from] KeysError),
 }
 
 /// The configuration in force, and what is needed to replace it.
@@ -42,15 +46,30 @@ pub struct CurrentConfig<'a> {
     status: Arc<Configuration>,
     trust: watch::Sender<Trust>,
     watch: FileWatch,
+    pub(super) keys: Arc<Keys>,
 }
 
 impl<'a> CurrentConfig<'a> {
     /// The state of a broker that starts.
-    pub fn new(config: Config, overrides: &'a Overrides, levels: &'a Levels) -> CurrentConfig<'a> {
+    pub fn new(
+        config: Config,
+        keys: Keys,
+        overrides: &'a Overrides,
+        levels: &'a Levels,
+    ) -> CurrentConfig<'a> {
         let status = Arc::new(Configuration::new(loaded(&config, &config)));
         let (trust, _) = watch::channel(translate::trust(&config));
         let watch = FileWatch::new(config.files.clone());
-        CurrentConfig { started: config.clone(), config, overrides, levels, status, trust, watch }
+        CurrentConfig {
+            started: config.clone(),
+            config,
+            overrides,
+            levels,
+            status,
+            trust,
+            watch,
+            keys: Arc::new(keys),
+        }
     }
 
     /// The configuration in force.
@@ -108,7 +127,13 @@ impl<'a> CurrentConfig<'a> {
 
     fn try_apply(&mut self, sources: Sources, service: &Service) -> Result<Vec<String>, ReloadError> {
         let new = sources.config(self.overrides)?;
+        // Issuers that have not changed keep the keys that were fetched.
+        let tokens = match new.token_issuers == self.config.token_issuers {
+            true => self.keys.tokens.load_full(),
+            false => keys::verifier(&new.token_issuers)?,
+        };
         service.broker.reload(translate::settings(&new))?;
+        self.keys.tokens.store(tokens);
         service.amqp_0_9_1.store(Arc::new(translate::amqp_0_9_1(&new)));
         service.amqp_0_10.store(Arc::new(translate::amqp_0_10(&new)));
         service.sessions.set_detached_limits(translate::detached_limits(&new));
@@ -150,7 +175,7 @@ fn log_changes(lines: &[String], level: &str, levels: &Levels) {
     // Changes that need a restart come first, so that they are never among those left out.
     listed.sort_by_key(|line| !line.ends_with(AT_RESTART));
     for line in listed.into_iter().take(MOST_LINES) {
-        tracing::info!("reloaded {line}");
+        tracing::info!(target: "audit", audit = "change", "reloaded {line}");
     }
     if lines.len() > MOST_LINES {
         tracing::info!("reloaded {} more, which are not listed", lines.len() - MOST_LINES);

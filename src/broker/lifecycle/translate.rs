@@ -4,6 +4,7 @@ use crate::config::{Config, Credential, Management, Mechanism, Product, User, ma
 use crate::net::sessions::DetachedLimits;
 use fairlead_amqp_0_9_1::connection::{ConnectionConfig, SaslMechanism};
 use fairlead_amqp_0_10::connection as of_0_10;
+use fairlead_engine::access::DeclaredAccess;
 use fairlead_engine::auth::{Authentication, DeclaredUser, Secret};
 use fairlead_engine::{DeclaredHost, Settings};
 use fairlead_management::{RABBITMQ_VERSION, Trust};
@@ -18,6 +19,7 @@ pub fn settings(config: &Config) -> Settings {
     let hosts = config.topology.vhosts.iter().map(|vhost| declared_host(config, vhost));
     Settings {
         authentication: authentication(config),
+        access: access(config),
         connections: limits.connections.into(),
         connections_per_user: limits.connections_per_user.into(),
         topology: limits.topology(),
@@ -29,6 +31,17 @@ pub fn settings(config: &Config) -> Settings {
         queue_memory: config.memory.queue,
         journal_pending: config.journal.pending,
         virtual_hosts: hosts.collect(),
+    }
+}
+
+fn access(config: &Config) -> DeclaredAccess {
+    let users = || config.users.iter();
+    DeclaredAccess {
+        permissions: users()
+            .filter_map(|user| Some((user.name.clone(), user.permissions.clone()?)))
+            .collect(),
+        topics: users().flat_map(|user| &user.topics).cloned().collect(),
+        limits: users().flat_map(|user| &user.limits).chain(&config.topology.limits).cloned().collect(),
     }
 }
 
@@ -75,6 +88,8 @@ pub fn amqp_0_10(config: &Config) -> of_0_10::ConnectionConfig {
         Mechanism::Anonymous => Some(of_0_10::SaslMechanism::Anonymous),
         Mechanism::ScramSha1 => Some(of_0_10::SaslMechanism::ScramSha1),
         Mechanism::ScramSha256 => Some(of_0_10::SaslMechanism::ScramSha256),
+        Mechanism::ScramSha512 => Some(of_0_10::SaslMechanism::ScramSha512),
+        Mechanism::External => Some(of_0_10::SaslMechanism::External),
         // Only AMQP 0-9-1 clients know this mechanism.
         Mechanism::AmqPlain => None,
     };
@@ -166,7 +181,8 @@ fn mechanism(mechanism: Mechanism) -> Option<SaslMechanism> {
         Mechanism::Plain => Some(SaslMechanism::Plain),
         Mechanism::AmqPlain => Some(SaslMechanism::AmqPlain),
         Mechanism::Anonymous => Some(SaslMechanism::Anonymous),
+        Mechanism::External => Some(SaslMechanism::External),
         // Only AMQP 0-10 clients know these mechanisms.
-        Mechanism::ScramSha1 | Mechanism::ScramSha256 => None,
+        Mechanism::ScramSha1 | Mechanism::ScramSha256 | Mechanism::ScramSha512 => None,
     }
 }

@@ -6,12 +6,12 @@
 //! buffer and keeps only the bytes of an unfinished frame, in memory of exactly that size. Ten thousand idle
 //! connections hold no buffers.
 
+use fairlead_tls::Stream;
 use std::cell::RefCell;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, ReadBuf};
-use tokio::net::TcpStream;
 
 /// The smallest and usual size of a read buffer, in bytes.
 const READ_SIZE: usize = 64 * 1024;
@@ -81,7 +81,7 @@ impl Input {
     pub fn poll_read(
         &mut self,
         context: &mut Context<'_>,
-        stream: &mut TcpStream,
+        stream: &mut Stream,
         frame_max: usize,
     ) -> Poll<io::Result<usize>> {
         // No buffer is borrowed while the socket has nothing.
@@ -131,14 +131,14 @@ mod tests {
     use super::*;
     use std::future::poll_fn;
     use tokio::io::AsyncWriteExt;
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
 
     /// A connected pair of sockets.
-    async fn connected() -> (TcpStream, TcpStream) {
+    async fn connected() -> (TcpStream, Stream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (stream, _) = listener.accept().await.unwrap();
-        (peer, stream)
+        (peer, stream.into())
     }
 
     #[tokio::test(flavor = "current_thread")]

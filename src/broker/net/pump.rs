@@ -17,6 +17,7 @@ use fairlead_engine::{Broker, Connection};
 use fairlead_kernel::Time;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::Event;
+use fairlead_tls::Stream;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -24,7 +25,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// While this many bytes of output are unwritten, deliveries wait in the outbox.
@@ -66,7 +66,7 @@ pub enum End {
 
 /// The state of a connection's task.
 pub struct Pump {
-    stream: TcpStream,
+    stream: Stream,
     broker: Arc<Broker>,
     protocol: Protocol,
     engine: Connection,
@@ -119,7 +119,7 @@ impl Pump {
     /// Creates the task's state for a stream whose protocol header was read. `unknown_allowance` is how many
     /// bytes the peer may send before it logs in.
     pub fn new(
-        stream: TcpStream,
+        stream: Stream,
         broker: Arc<Broker>,
         protocol: Protocol,
         engine: Connection,
@@ -198,6 +198,7 @@ impl Pump {
     fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Turn>> {
         let now = self.broker.clock().now();
         self.turn_bytes = 0;
+        self.engine.check_access(now);
         self.protocol.hold_publishes(self.engine.blocked(), now);
         let mut moved = match self.read(context, now)? {
             Poll::Ready(Some(end)) => return Poll::Ready(Ok(Turn::End(end))),
@@ -265,6 +266,9 @@ impl Pump {
             // is alive.
             self.protocol.heard(self.last_written);
             return Ok(Poll::Pending);
+        }
+        if self.protocol.is_authenticated() {
+            self.stream.logged_in();
         }
         let frame_max = self.protocol.frame_max();
         if self.input.bytes().len() >= frame_max {
@@ -347,6 +351,8 @@ impl Pump {
     /// Writes once; true if the socket accepted something. The task is woken when it accepts more.
     fn write(&mut self, context: &mut Context<'_>, now: Time) -> io::Result<bool> {
         if self.output.pending() == 0 {
+            // TLS may hold the end of the last write.
+            let _ = Pin::new(&mut self.stream).poll_flush(context)?;
             return Ok(false);
         }
         let mut slices = [IoSlice::new(&[]); SLICES];
@@ -390,7 +396,7 @@ impl Pump {
     fn next_deadline(&self) -> Option<Time> {
         let rest = (!self.rested).then(|| self.last_moved.after(IDLE_AFTER));
         let due = self.grace_until.or_else(|| self.next_due());
-        [due, rest, self.describe_at].into_iter().flatten().min()
+        [due, rest, self.describe_at, self.engine.access_ends()].into_iter().flatten().min()
     }
 
     /// When the next timeout of the peer is due.
@@ -427,6 +433,7 @@ impl Pump {
             let count = self.stream.write_vectored(&slices[..filled]).await?;
             self.output.advance(count, 0);
         }
+        self.stream.flush().await?;
         // If the stream ended together with the close-ok, some clients would take that for a lost connection.
         if !self.protocol.should_peer_close_first() {
             self.stream.shutdown().await?;

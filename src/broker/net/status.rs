@@ -124,6 +124,7 @@ impl ConnectionStatus {
                     format!("incomplete messages of its user hold more than {most} bytes")
                 });
             }
+            Event::Close { reason: CloseReason::NotAllowed(why) } => self.set_end_reason(|| why.clone()),
             _ => {}
         }
         self.changed |= !matches!(event, Event::Confirmed { .. } | Event::Returned { .. });

@@ -4,9 +4,11 @@
 //! An [`AdministeredChange`] is one change, as the journal has it. [`AdministeredState::apply`] makes the next
 //! state from it, at once and again at a start. Records may be read twice, in order, without a difference.
 
+use super::TopicPermission;
 use crate::Broker;
-use fairlead_auth::PasswordHash;
+use crate::access::{Holder, Limit};
 use fairlead_auth::scram::Verifiers;
+use fairlead_auth::{GUEST, PasswordHash};
 use fairlead_kernel::QueueId;
 use fairlead_kernel::topology::PolicyDefinition;
 use rpds::RedBlackTreeMapSync;
@@ -35,6 +37,10 @@ pub(crate) enum AdministeredChange {
     Policy(Arc<str>, Arc<PolicyDefinition>),
     /// A policy was deleted: the virtual host, and the policy's name.
     NoPolicy(Arc<str>, Arc<str>),
+    /// These are now all topic permissions of a user in a virtual host, which comes first.
+    Topics(Arc<str>, Arc<str>, Vec<TopicPermission>),
+    /// A limit was set or removed.
+    Limit(Holder, Limit, Option<u64>),
 }
 
 /// Data for all users.
@@ -63,6 +69,10 @@ pub(crate) struct User {
     pub(crate) verifiers: Option<Arc<Verifiers>>,
     /// Whether this is the built-in guest. It does not exist where a configuration file names users.
     pub(crate) built_in: bool,
+    /// Whether the user may do only what permissions allow. That is false for the built-in guest, and for users of
+    /// releases that did not enforce permissions, as long as they never had any.
+    #[serde(default)]
+    pub(crate) restricted: bool,
 }
 
 /// A user's permissions in a virtual host, as patterns of names.
@@ -85,6 +95,8 @@ pub(crate) struct AdministeredState {
     pub(crate) users: RedBlackTreeMapSync<Arc<str>, Arc<User>>,
     pub(crate) permissions: RedBlackTreeMapSync<HostAndName, Arc<Grants>>,
     pub(crate) policies: RedBlackTreeMapSync<HostAndName, Arc<PolicyDefinition>>,
+    pub(crate) topics: RedBlackTreeMapSync<HostAndName, Vec<TopicPermission>>,
+    pub(crate) limits: RedBlackTreeMapSync<(Holder, Limit), u64>,
 }
 
 impl AdministeredState {
@@ -99,19 +111,38 @@ impl AdministeredState {
                 self.hosts.remove_mut(name);
                 remove_where(&mut self.permissions, |(host, _)| host == name);
                 remove_where(&mut self.policies, |(host, _)| host == name);
+                remove_where(&mut self.topics, |(host, _)| host == name);
+                remove_where(
+                    &mut self.limits,
+                    |(holder, _)| matches!(holder, Holder::VirtualHost(host) if host == name),
+                );
             }
             AdministeredChange::User(name, user) => {
                 if user.built_in {
                     self.basis = Some(Basis { guest_made: true, ..self.basis.unwrap_or_default() });
                 }
+                // Records of earlier releases do not say it.
+                let was_restricted = self.users.get(name).is_some_and(|before| before.restricted);
                 self.users.insert_mut(Arc::clone(name), Arc::clone(user));
+                if was_restricted {
+                    self.restrict(name);
+                }
             }
             AdministeredChange::NoUser(name) => {
                 self.users.remove_mut(name);
                 remove_where(&mut self.permissions, |(_, user)| user == name);
+                remove_where(&mut self.topics, |(_, user)| user == name);
+                remove_where(
+                    &mut self.limits,
+                    |(holder, _)| matches!(holder, Holder::User(user) if user == name),
+                );
             }
             AdministeredChange::Permission(host, user, grants) => {
                 self.permissions.insert_mut((Arc::clone(host), Arc::clone(user)), Arc::clone(grants));
+                // Scripts give guest permissions in each new virtual host, and count on it to keep the others.
+                if **user != *GUEST {
+                    self.restrict(user);
+                }
             }
             AdministeredChange::NoPermission(host, user) => {
                 self.permissions.remove_mut(&(Arc::clone(host), Arc::clone(user)));
@@ -123,6 +154,20 @@ impl AdministeredState {
             AdministeredChange::NoPolicy(host, name) => {
                 self.policies.remove_mut(&(Arc::clone(host), Arc::clone(name)));
             }
+            AdministeredChange::Topics(host, user, topics) => {
+                let topics = Some(topics.clone()).filter(|topics| !topics.is_empty());
+                set(&mut self.topics, (Arc::clone(host), Arc::clone(user)), topics);
+            }
+            AdministeredChange::Limit(holder, limit, value) => {
+                set(&mut self.limits, (holder.clone(), *limit), *value)
+            }
+        }
+    }
+
+    fn restrict(&mut self, name: &Arc<str>) {
+        if let Some(user) = self.users.get(name).filter(|user| !user.restricted) {
+            let user = User { restricted: true, ..(**user).clone() };
+            self.users.insert_mut(Arc::clone(name), Arc::new(user));
         }
     }
 
@@ -143,7 +188,14 @@ impl AdministeredState {
         let policies = self.policies.iter();
         let policies = policies
             .map(|((host, _), policy)| AdministeredChange::Policy(Arc::clone(host), Arc::clone(policy)));
-        basis.chain(hosts).chain(users).chain(permissions).chain(policies)
+        let topics = self.topics.iter().map(|((host, user), topics)| {
+            AdministeredChange::Topics(Arc::clone(host), Arc::clone(user), topics.clone())
+        });
+        let limits = self
+            .limits
+            .iter()
+            .map(|((holder, limit), value)| AdministeredChange::Limit(holder.clone(), *limit, Some(*value)));
+        basis.chain(hosts).chain(users).chain(permissions).chain(policies).chain(topics).chain(limits)
     }
 
     /// The policies of a virtual host.
@@ -157,8 +209,15 @@ impl AdministeredState {
     }
 }
 
-fn remove_where<V>(map: &mut RedBlackTreeMapSync<HostAndName, V>, gone: impl Fn(&HostAndName) -> bool) {
-    let keys: Vec<HostAndName> = map.keys().filter(|key| gone(key)).cloned().collect();
+fn set<K: Ord, V>(map: &mut RedBlackTreeMapSync<K, V>, key: K, value: Option<V>) {
+    match value {
+        Some(value) => map.insert_mut(key, value),
+        None => drop(map.remove_mut(&key)),
+    }
+}
+
+fn remove_where<K: Ord + Clone, V>(map: &mut RedBlackTreeMapSync<K, V>, gone: impl Fn(&K) -> bool) {
+    let keys: Vec<K> = map.keys().filter(|key| gone(key)).cloned().collect();
     for key in &keys {
         map.remove_mut(key);
     }
@@ -187,6 +246,7 @@ impl Broker {
             store.interrupt();
         }
         self.administered.store(next);
+        self.access_changed();
         result
     }
 }

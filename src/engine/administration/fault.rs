@@ -21,6 +21,10 @@ pub enum Thing {
     Queue,
     /// A binding.
     Binding,
+    /// A user's topic permission.
+    TopicPermission,
+    /// A limit of a user or a virtual host.
+    Limit,
 }
 
 impl fmt::Display for Thing {
@@ -33,6 +37,8 @@ impl fmt::Display for Thing {
             Thing::Exchange => "exchange",
             Thing::Queue => "queue",
             Thing::Binding => "binding",
+            Thing::TopicPermission => "topic permission of user",
+            Thing::Limit => "limit of",
         })
     }
 }

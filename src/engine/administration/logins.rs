@@ -8,10 +8,12 @@
 use super::Identity;
 use super::administered::{AdministeredChange, User};
 use crate::Broker;
+use crate::access::Principal;
 use crate::runtime::blocking::run_blocking;
 use fairlead_auth::scram::{Keys, Salt, Verifiers, mac};
 use fairlead_auth::{LoginFault, Secret};
-use fairlead_kernel::session::{Mechanism, ScramHash};
+use fairlead_kernel::Time;
+use fairlead_kernel::session::{Mechanism, ScramHash, Transport};
 use hmac::Mac;
 use parking_lot::Mutex;
 use sha2::Sha256;
@@ -54,32 +56,64 @@ impl Broker {
         self.administered.load().users.get(name).filter(|user| with_guest || !user.built_in).cloned()
     }
 
-    /// Check a login. Returns the user's name.
-    pub(crate) fn check_login(
+    /// Check a login that has no password. `None` if it has one.
+    pub(crate) fn check_without_password(
         &self,
         mechanism: Mechanism,
-        name: &str,
-        password: &[u8],
-        loopback: bool,
-    ) -> Result<String, LoginFault> {
-        match self.settings().authentication.let_in(mechanism, name)? {
-            Some(name) => Ok(name),
-            None => self.check_password(name, password, loopback).map(|()| name.to_owned()),
+        (name, secret): (&str, &[u8]),
+        transport: &Transport,
+        now: Time,
+    ) -> Option<Result<Principal, LoginFault>> {
+        if mechanism == Mechanism::External {
+            let user = transport.certificate_user.as_deref().ok_or(LoginFault::NoCertificate);
+            return Some(user.and_then(|user| self.known_user(user, transport)));
         }
+        match self.settings().authentication.let_in(mechanism, name).transpose() {
+            Some(let_in) => Some(let_in.map(|name| Principal::named(&name))),
+            None => self.check_token(secret, transport, now),
+        }
+    }
+
+    /// Check a token. `None` if the secret is no token.
+    pub(crate) fn check_token(
+        &self,
+        secret: &[u8],
+        transport: &Transport,
+        now: Time,
+    ) -> Option<Result<Principal, LoginFault>> {
+        let verified = self.access.tokens.get()?.verify(secret, now)?;
+        Some(verified.map_err(LoginFault::Token).and_then(|token| {
+            self.settings().authentication.check_transport(transport)?;
+            if token.scopes.is_none() {
+                self.known_user(&token.user, transport)?;
+            }
+            Ok(Principal { name: token.user.as_str().into(), token: Some(Arc::new(token)) })
+        }))
+    }
+
+    /// Whether the configuration file or an administrator has made this user.
+    pub(super) fn has_user(&self, name: &str) -> bool {
+        self.settings().authentication.users.contains_key(name) || self.administered_user(name).is_some()
+    }
+
+    /// The user whose name a certificate or a token has proved.
+    fn known_user(&self, name: &str, transport: &Transport) -> Result<Principal, LoginFault> {
+        self.settings().authentication.check_origin(name, transport.loopback)?;
+        if self.has_user(name) { Ok(Principal::named(name)) } else { Err(LoginFault::UnknownUser) }
     }
 
     /// Check that a user has this password and may come from there. This applies even where clients may log
     /// in without a password.
-    pub(super) fn check_password(
+    pub(crate) fn check_password(
         &self,
         name: &str,
         password: &[u8],
-        loopback: bool,
-    ) -> Result<(), LoginFault> {
+        transport: &Transport,
+    ) -> Result<Principal, LoginFault> {
         let settings = self.settings();
         let authentication = &settings.authentication;
         let mut has_taken_time = false;
-        let checked = match authentication.check_secret(name, password, loopback) {
+        let checked = match authentication.check_secret_over(name, password, transport) {
             Err(LoginFault::UnknownUser) => match self.administered_user(name) {
                 Some(user) => {
                     has_taken_time = takes_time(&user);
@@ -96,7 +130,7 @@ impl Broker {
             }
             _ => {}
         }
-        checked
+        checked.map(|()| Principal::named(name))
     }
 
     fn keys_of_unknown_user(&self, name: &str, password: &[u8]) -> Keys {
@@ -107,7 +141,7 @@ impl Broker {
     /// password is known. SCRAM then works until this process ends.
     fn learn(&self, name: &str, secret: &Secret, password: &[u8], users: usize) {
         let Secret::Hash(_) = secret else { return };
-        for hash in [ScramHash::Sha1, ScramHash::Sha256] {
+        for hash in [ScramHash::Sha1, ScramHash::Sha256, ScramHash::Sha512] {
             if self.login_keys.keys_of(hash, name, secret, users).is_none() {
                 run_blocking(|| self.login_keys.learn(hash, name, (secret, password), users));
             }
@@ -123,8 +157,8 @@ impl Broker {
             return Err(LoginFault::WrongSecret);
         }
         let name: Arc<str> = name.into();
-        let user =
-            if user.verifiers.is_none() { self.verify(&name, user, password) } else { Arc::clone(user) };
+        let is_complete = user.verifiers.as_ref().is_some_and(|verifiers| verifiers.has(ScramHash::Sha512));
+        let user = if !is_complete { self.verify(&name, user, password) } else { Arc::clone(user) };
         self.verified_passwords.add(&name, &user, digest.into(), self.administered.load().users.size());
         Ok(())
     }
@@ -159,8 +193,8 @@ impl Broker {
         }
         let user = self.administered_user(name).ok_or(LoginFault::UnknownUser)?;
         match (&user.verifiers, &user.hash) {
-            (Some(verifiers), _) => Ok(Arc::new(verifiers.keys(hash).clone())),
-            (None, Some(_)) => Err(LoginFault::HashOnly),
+            (Some(verifiers), _) if verifiers.has(hash) => Ok(Arc::new(verifiers.keys(hash).clone())),
+            (Some(_), _) | (None, Some(_)) => Err(LoginFault::HashOnly),
             (None, None) => Err(LoginFault::WrongSecret),
         }
     }

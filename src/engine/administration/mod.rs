@@ -4,142 +4,42 @@
 //! outcome, and [`Done::on_disk`] waits until a restart would keep it. A [`Fault`] says in words for people
 //! what is wrong. Users and policies that a configuration file names can be changed only there.
 //!
-//! - `topology`, `policies`, `users`, `hosts`: the commands
+//! - `topology`, `policies`, `users`, `hosts`, `restrictions`: carry out a `command`
 //! - `check`, `fault`: what commands may contain, and what can be wrong
 //! - `administered`: the state that commands have made
 //! - `logins`: checks of names and passwords
 
 mod administered;
 mod check;
+mod command;
 mod fault;
 mod hosts;
 mod logins;
 mod policies;
+mod restrictions;
 mod topology;
 mod users;
 
 pub(crate) use administered::{AdministeredChange, AdministeredState};
+pub use command::Command;
 pub use fault::{Fault, Thing};
-pub(crate) use logins::VerifiedPasswords;
+pub(crate) use logins::{ADMINISTRATOR, VerifiedPasswords};
 
 use crate::Broker;
+use crate::access::{Holder, Limit, Principal};
 use crate::management::counters::Counter;
 use crate::management::events::Actor;
 use crate::management::report::NotOnDisk;
 use crate::store::with_recorded_position;
-use fairlead_auth::{LoginFault, PasswordHash, Secret};
-use fairlead_kernel::settings::{Binding, ExchangeSettings, QueueSettings};
+use fairlead_auth::needs::Need;
+use fairlead_auth::{LoginFault, PasswordHash};
+use fairlead_kernel::Refusal;
+use fairlead_kernel::session::Transport;
 use fairlead_kernel::topology::PolicyDefinition;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::oneshot;
-
-/// A command of an administrator.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Command {
-    /// Create a virtual host, or change its description and tags.
-    PutVirtualHost {
-        /// The virtual host's name.
-        name: String,
-        /// A text for people; `None` leaves it unchanged.
-        description: Option<String>,
-        /// Tags for people; `None` leaves them unchanged.
-        tags: Option<Vec<String>>,
-    },
-    /// Delete a virtual host with everything in it, and close its connections.
-    DeleteVirtualHost {
-        /// The virtual host's name.
-        name: String,
-    },
-    /// Create or change a user.
-    PutUser {
-        /// The user's name.
-        name: String,
-        /// The password or its hash. `None` leaves it unchanged; a new user then cannot log in by a password.
-        secret: Option<Secret>,
-        /// The tags, which say what the user may do; `None` leaves them unchanged.
-        tags: Option<Vec<String>>,
-    },
-    /// Delete a user with their permissions. Open connections stay.
-    DeleteUser {
-        /// The user's name.
-        name: String,
-    },
-    /// Set a user's permissions in a virtual host.
-    PutPermission(Permission),
-    /// Delete a user's permissions in a virtual host.
-    DeletePermission {
-        /// The virtual host.
-        vhost: String,
-        /// The user.
-        user: String,
-    },
-    /// Create or replace a policy.
-    PutPolicy {
-        /// The virtual host.
-        vhost: String,
-        /// The policy.
-        policy: PolicyDefinition,
-    },
-    /// Delete a policy.
-    DeletePolicy {
-        /// The virtual host.
-        vhost: String,
-        /// The policy's name.
-        name: String,
-    },
-    /// Declare an exchange: create it, or find that it exists with these settings.
-    DeclareExchange {
-        /// The virtual host.
-        vhost: String,
-        /// The exchange's name.
-        name: String,
-        /// The settings.
-        settings: ExchangeSettings,
-    },
-    /// Delete an exchange with its bindings.
-    DeleteExchange {
-        /// The virtual host.
-        vhost: String,
-        /// The exchange's name.
-        name: String,
-        /// Whether to delete the exchange only if it has no bindings.
-        if_unused: bool,
-    },
-    /// Declare a queue: create it, or find that it exists with these settings.
-    DeclareQueue {
-        /// The virtual host.
-        vhost: String,
-        /// The queue's name.
-        name: String,
-        /// The settings. Exclusive queues are refused, because they belong to a connection.
-        settings: Box<QueueSettings>,
-    },
-    /// Delete a queue with its messages.
-    DeleteQueue {
-        /// The virtual host.
-        vhost: String,
-        /// The queue's name.
-        name: String,
-        /// Whether to delete the queue only if it has no consumers.
-        if_unused: bool,
-        /// Whether to delete the queue only if it has no ready messages.
-        if_empty: bool,
-    },
-    /// Create a binding, or find that it exists.
-    Bind {
-        /// The virtual host.
-        vhost: String,
-        /// The binding.
-        binding: Binding,
-    },
-    /// Delete a binding.
-    Unbind {
-        /// The virtual host.
-        vhost: String,
-        /// The binding.
-        binding: Binding,
-    },
-}
 
 /// The outcome of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -217,7 +117,7 @@ pub struct UserReport {
     pub of_configuration: bool,
 }
 
-/// A user's permissions in a virtual host, as patterns of names. They are stored, and not enforced yet.
+/// A user's permissions in a virtual host, as patterns of names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permission {
     /// The virtual host.
@@ -229,6 +129,21 @@ pub struct Permission {
     /// Names that the user may publish to.
     pub write: String,
     /// Names that the user may consume from.
+    pub read: String,
+}
+
+/// The keys that a user may use at a topic exchange, as patterns. This is part of the journal's format.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TopicPermission {
+    /// The virtual host.
+    pub vhost: String,
+    /// The user's name.
+    pub user: String,
+    /// The exchange.
+    pub exchange: String,
+    /// Routing keys that the user may publish with.
+    pub write: String,
+    /// Keys that the user may bind with.
     pub read: String,
 }
 
@@ -252,7 +167,32 @@ pub trait Administration: Send + Sync + 'static {
     ///
     /// # Errors
     /// Why the user may not log in. That is for the log, and not for the client.
-    fn log_in(&self, name: &str, password: &[u8], loopback: bool) -> Result<Identity, LoginFault>;
+    fn log_in(&self, name: &str, password: &[u8], loopback: bool) -> Result<Identity, LoginFault> {
+        self.log_in_over(name, password, &Transport::plain(loopback)).map(|(identity, _)| identity)
+    }
+    /// Check a password or a token that came with or without TLS.
+    ///
+    /// # Errors
+    /// Why the user may not log in. That is for the log, and not for the client.
+    fn log_in_over(
+        &self,
+        name: &str,
+        secret: &[u8],
+        transport: &Transport,
+    ) -> Result<(Identity, Principal), LoginFault>;
+    /// Whether a user may use a virtual host at all.
+    fn may_use(&self, principal: &Principal, vhost: &Arc<str>) -> bool;
+    /// Check that a user may use a virtual host, and has these permissions in it.
+    ///
+    /// # Errors
+    /// One is missing. The audit trail has a line about it.
+    fn permit(
+        &self,
+        principal: &Principal,
+        by: &Actor,
+        vhost: &str,
+        needs: &[Need<'_>],
+    ) -> Result<(), Refusal>;
     /// Carry out a command for the client `by`, or for the broker itself.
     ///
     /// # Errors
@@ -264,6 +204,10 @@ pub trait Administration: Send + Sync + 'static {
     fn users(&self) -> Vec<UserReport>;
     /// All permissions, by virtual host and user.
     fn permissions(&self) -> Vec<Permission>;
+    /// All topic permissions.
+    fn topic_permissions(&self) -> Vec<TopicPermission>;
+    /// All limits that are set.
+    fn limits(&self) -> BTreeMap<(Holder, Limit), u64>;
     /// All policies, by virtual host and name.
     fn policies(&self) -> Vec<PolicyReport>;
 }
@@ -279,6 +223,11 @@ impl Broker {
             Command::DeleteUser { name } => self.delete_user(&name),
             Command::PutPermission(permission) => self.put_permission(permission),
             Command::DeletePermission { vhost, user } => self.delete_permission(&vhost, &user),
+            Command::PutTopicPermission(topic) => self.put_topic_permission(&topic),
+            Command::DeleteTopicPermission { vhost, user, exchange } => {
+                self.replace_topics((&vhost, &user), exchange.as_deref(), None)
+            }
+            Command::SetLimit { holder, limit, value } => self.set_limit(&holder, limit, value),
             Command::PutPolicy { vhost, policy } => self.put_policy(&vhost, policy),
             Command::DeletePolicy { vhost, name } => self.delete_policy(&vhost, &name),
             Command::DeclareExchange { vhost, name, settings } => {
@@ -300,14 +249,38 @@ impl Broker {
 }
 
 impl Administration for Broker {
-    fn log_in(&self, name: &str, password: &[u8], loopback: bool) -> Result<Identity, LoginFault> {
-        match self.check_password(name, password, loopback) {
-            Ok(()) => Ok(self.identity(name)),
-            Err(fault) => {
-                self.counters.add(Counter::LoginsRefused, 1);
-                Err(fault)
-            }
-        }
+    fn log_in_over(
+        &self,
+        name: &str,
+        secret: &[u8],
+        transport: &Transport,
+    ) -> Result<(Identity, Principal), LoginFault> {
+        let by_token = self.check_token(secret, transport, self.clock.now());
+        let checked = by_token.unwrap_or_else(|| self.check_password(name, secret, transport));
+        let principal = checked.inspect_err(|_| self.counters.add(Counter::LoginsRefused, 1))?;
+        Ok((self.identity_of(&principal), principal))
+    }
+
+    fn may_use(&self, principal: &Principal, vhost: &Arc<str>) -> bool {
+        self.rights(principal, vhost).is_some()
+    }
+
+    fn permit(
+        &self,
+        principal: &Principal,
+        by: &Actor,
+        vhost: &str,
+        needs: &[Need<'_>],
+    ) -> Result<(), Refusal> {
+        self.permit_in(principal, by, vhost, needs)
+    }
+
+    fn topic_permissions(&self) -> Vec<TopicPermission> {
+        self.topic_reports()
+    }
+
+    fn limits(&self) -> BTreeMap<(Holder, Limit), u64> {
+        self.limit_reports()
     }
 
     fn administer(&self, command: Command, by: Option<Actor>) -> Result<Done, Fault> {

@@ -97,7 +97,13 @@ impl Broker {
         }
         let verifiers = run_blocking(|| Verifiers::derive(GUEST.as_bytes(), self.login_keys.salt_of(GUEST)));
         let tags = [ADMINISTRATOR.to_owned()].into();
-        let guest = User { tags, hash: None, verifiers: Some(Arc::new(verifiers)), built_in: true };
+        let guest = User {
+            tags,
+            hash: None,
+            verifiers: Some(Arc::new(verifiers)),
+            built_in: true,
+            restricted: false,
+        };
         self.change_administered(|administered, records| {
             if is_due(administered) {
                 records.push(AdministeredChange::User(GUEST.into(), Arc::new(guest)));
@@ -149,6 +155,7 @@ impl Broker {
         for (field, pattern) in [("configure", &configure), ("write", &write), ("read", &read)] {
             subject.check_pattern(field, pattern)?;
         }
+        self.check_permissions_not_configured(&user)?;
         let host = self.host(&vhost).ok_or_else(|| Subject(Thing::VirtualHost, &vhost).not_found())?;
         let of_file = self.settings().authentication.users.contains_key(&user);
         if !of_file && self.administered_user(&user).is_none() {
@@ -175,7 +182,15 @@ impl Broker {
         })
     }
 
+    fn check_permissions_not_configured(&self, user: &str) -> Result<(), Fault> {
+        if self.settings().access.permissions.contains_key(user) {
+            return Err(Subject(Thing::Permission, user).belongs_to_configuration());
+        }
+        Ok(())
+    }
+
     pub(super) fn delete_permission(&self, vhost: &str, user: &str) -> Result<Outcome, Fault> {
+        self.check_permissions_not_configured(user)?;
         let key = (vhost.into(), user.into());
         self.change_administered(|administered, records| {
             if !administered.permissions.contains_key(&key) {
@@ -195,7 +210,12 @@ impl Broker {
             write: grants.write.clone(),
             read: grants.read.clone(),
         };
-        administered.permissions.iter().map(report).collect()
+        let settings = self.settings();
+        let of_file = &settings.access.permissions;
+        let made = administered.permissions.iter().map(report).filter(|it| !of_file.contains_key(&it.user));
+        let mut reports: Vec<Permission> = made.chain(of_file.values().flatten().cloned()).collect();
+        reports.sort_by(|left, right| (&left.vhost, &left.user).cmp(&(&right.vhost, &right.user)));
+        reports
     }
 }
 
@@ -210,7 +230,7 @@ fn decide(
     if before.is_none() && administered.users.size() >= USERS_MOST {
         return Err(Subject(Thing::User, name).too_many(USERS_MOST));
     }
-    let mut user = before.cloned().unwrap_or_default();
+    let mut user = before.cloned().unwrap_or_else(|| User { restricted: true, ..User::default() });
     if let Some(Credentials { hash, verifiers }) = credentials {
         (user.hash, user.verifiers) = (hash, verifiers);
     }

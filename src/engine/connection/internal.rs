@@ -6,6 +6,7 @@
 //! routed as any client's.
 
 use crate::Broker;
+use crate::access::connection::Access;
 use crate::connection::Connection;
 use crate::connection::registry::Endpoints;
 use crate::management::counters::Counter;
@@ -13,13 +14,14 @@ use crate::management::events::Actor;
 use crate::queue::cell::QueueCell;
 use crate::runtime::scratch::Scratch;
 use crate::store::Log;
-use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::Queue;
 use fairlead_kernel::router::Routable;
 use fairlead_kernel::settings::{ConsumerSettings, Limits, Overflow, QueueSettings};
 use fairlead_kernel::{ConnectionId, ConsumerId, Refusal, SessionId, Time};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -38,18 +40,22 @@ pub type Addressed = fn(exchange: &str, key: &str) -> bool;
 pub(crate) struct InternalQueue {
     cell: Arc<QueueCell>,
     addressed: Addressed,
+    /// Who has sent messages lately. A client may be gone when its message is read. Rank: leaf.
+    senders: Mutex<BTreeMap<ConnectionId, (Actor, Access)>>,
 }
 
 impl InternalQueue {
-    /// The queue, if a message of that virtual host with that exchange and key is for it.
-    pub(crate) fn for_message(
-        &self,
-        host: &VirtualHost,
-        exchange: &str,
-        key: &str,
-    ) -> Option<Arc<QueueCell>> {
-        let is_of = std::ptr::eq(host, &*self.cell.host) && (self.addressed)(exchange, key);
-        is_of.then(|| Arc::clone(&self.cell))
+    /// The queue, if a message of that connection with that exchange and key is for it.
+    pub(crate) fn for_message(&self, from: &Connection, exchange: &str, key: &str) -> Option<Arc<QueueCell>> {
+        if !Arc::ptr_eq(from.host.as_ref()?, &self.cell.host) || !(self.addressed)(exchange, key) {
+            return None;
+        }
+        let mut senders = self.senders.lock();
+        if senders.len() >= WAITING_MESSAGES as usize {
+            senders.pop_first();
+        }
+        senders.insert(from.id, (from.own_actor(), from.access.clone()));
+        Some(Arc::clone(&self.cell))
     }
 }
 
@@ -77,7 +83,7 @@ impl Broker {
         let queue = Queue::new(id, "".into(), &settings, &limits, self.readers, now);
         let cell = Arc::new(QueueCell::new(queue, Log::Memory, host));
         connection.attach(SESSION, ConsumerId(1), Arc::clone(&cell), ConsumerSettings::default(), now)?;
-        match self.internal_queue.set(InternalQueue { cell, addressed }) {
+        match self.internal_queue.set(InternalQueue { cell, addressed, senders: Mutex::default() }) {
             Ok(()) => Ok(connection),
             Err(_) => Err(Refusal::InExclusiveUse("the broker's own inbox".to_owned())),
         }
@@ -146,15 +152,14 @@ impl InternalConnection {
 }
 
 impl Connection {
-    /// Let the internal connection act for that connection from now on: events name its client.
+    /// Let the internal connection act for one that has sent it a message: it has that client's rights from now on,
+    /// and events name that client.
     pub fn act_for(&mut self, connection: ConnectionId) {
-        let found = self.broker.connections.get(connection);
-        let actor = found.map(|entry| {
-            let description = entry.description.load();
-            let user = description.as_ref().map_or("", |description| &description.user).into();
-            Actor { peer: entry.endpoints.peer, local: entry.endpoints.local, user }
-        });
+        let sender =
+            self.broker.internal_queue.get().and_then(|queue| queue.senders.lock().get(&connection).cloned());
+        let (actor, access) = sender.unzip();
         self.internal = Some(InternalConnection { actor });
+        self.take_rights_of(access.as_ref());
     }
 
     /// The client that acts through this connection; `None` for the broker itself.

@@ -15,6 +15,7 @@ pub(crate) mod requests;
 pub(crate) mod session_handle;
 
 use crate::Broker;
+use crate::access::connection::Access;
 use crate::connection::internal::InternalConnection;
 use crate::connection::login::Login;
 use crate::connection::outbox::{Outbox, TakenEvents};
@@ -47,6 +48,7 @@ pub struct Connection {
     /// Whether the broker counts and lists it. It does not for a session's own handle.
     pub(crate) counted: bool,
     pub(crate) user: Option<Arc<str>>,
+    pub(crate) access: Access,
     /// The state of a login of several steps.
     pub(crate) login: Option<Box<Login>>,
     pub(crate) host: Option<Arc<VirtualHost>>,
@@ -139,6 +141,7 @@ impl Connection {
             entry,
             counted: true,
             user: None,
+            access: Access::default(),
             login: None,
             host: None,
             sessions: Vec::new(),
@@ -260,6 +263,9 @@ impl Connection {
     /// Take the outbox's contents. The last ones have been walked.
     fn take_outbox(&mut self) -> bool {
         debug_assert!(self.taken_events.is_empty());
+        if self.access_has_changed() {
+            self.renew_access(self.broker.clock.now());
+        }
         let mut taken_events = std::mem::take(&mut self.taken_events);
         self.count_walked(&mut taken_events);
         let filled = self.outbox().take(&mut taken_events);
@@ -270,6 +276,7 @@ impl Connection {
     /// Note that all deliveries given so far have been encoded. Their bytes are granted to their consumers
     /// again, in portions of at least half a window.
     pub fn delivered(&mut self, now: Time) {
+        self.check_access(now);
         self.count_all_walked();
         for at in 0..self.consumers.len() {
             let Consumer { cell, slot, transfer_window, owed, .. } = &mut self.consumers[at];
@@ -453,6 +460,7 @@ impl Connection {
             // If somebody else has deleted the queue, all is well.
             let _ = self.broker.delete_cell(&cell, (false, false), None, now);
         }
+        self.close_accounts(now);
         self.announce_end();
         self.broker.disconnect(self);
     }

@@ -2,13 +2,14 @@
 //!
 //! A connection's own task publishes a [`Description`]. Management reads the last one and never waits.
 
+use crate::access::limits::Usage;
 use crate::connection::outbox::Outbox;
 use crate::queue::cell::QueueCell;
 use crate::store::ConnectionWaits;
 use crate::topology::virtual_host::VirtualHost;
 use arc_swap::ArcSwapOption;
 use fairlead_kernel::effect::Slot;
-use fairlead_kernel::session::{CloseReason, Event, Properties};
+use fairlead_kernel::session::{CloseReason, Event, Properties, Transport};
 use fairlead_kernel::settings::ConsumerSettings;
 use fairlead_kernel::{ConnectionId, Refusal, Time, refusal::Bound};
 use parking_lot::Mutex;
@@ -35,6 +36,7 @@ pub struct Endpoints {
 pub struct Entry {
     pub(crate) id: ConnectionId,
     pub(crate) endpoints: Endpoints,
+    pub(crate) transport: Transport,
     pub(crate) connected_at: Time,
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) description: ArcSwapOption<Description>,
@@ -196,14 +198,16 @@ struct OpenConnections {
 struct UserConnections {
     connections: u64,
     incomplete: Arc<AtomicU64>,
+    usage: Arc<Usage>,
 }
 
 impl OpenConnections {
-    fn entry(&mut self, endpoints: Endpoints, now: Time) -> Arc<Entry> {
+    fn entry(&mut self, endpoints: Endpoints, transport: Transport, now: Time) -> Arc<Entry> {
         self.next += 1;
         Arc::new(Entry {
             id: ConnectionId(self.next),
             endpoints,
+            transport,
             connected_at: now,
             outbox: Arc::default(),
             description: ArcSwapOption::empty(),
@@ -221,7 +225,13 @@ impl OpenConnections {
 
 impl Connections {
     /// Open a connection, if fewer than `limit` are open and they are not being closed.
-    pub(crate) fn open(&self, endpoints: Endpoints, now: Time, limit: u64) -> Result<Arc<Entry>, Refusal> {
+    pub(crate) fn open(
+        &self,
+        endpoints: Endpoints,
+        transport: Transport,
+        now: Time,
+        limit: u64,
+    ) -> Result<Arc<Entry>, Refusal> {
         let mut open = self.open.lock();
         if open.closing {
             return Err(Refusal::ShuttingDown);
@@ -229,14 +239,14 @@ impl Connections {
         if open.entries.len() as u64 >= limit {
             return Err(Refusal::TooMany { bound: Bound::Connections, limit });
         }
-        let entry = open.entry(endpoints, now);
+        let entry = open.entry(endpoints, transport, now);
         open.entries.insert(entry.id, Arc::clone(&entry));
         Ok(entry)
     }
 
     /// Create a connection that is neither counted nor listed.
     pub(crate) fn unlisted(&self, endpoints: Endpoints, now: Time) -> Arc<Entry> {
-        self.open.lock().entry(endpoints, now)
+        self.open.lock().entry(endpoints, Transport::default(), now)
     }
 
     /// Count a login of this user, if fewer than `limit` of the user's connections are logged in. Returns the
@@ -249,6 +259,11 @@ impl Connections {
         }
         user_connections.connections += 1;
         Ok(Arc::clone(&user_connections.incomplete))
+    }
+
+    /// What the connections of a user take of that user's limits.
+    pub(crate) fn usage_of(&self, user: &str) -> Arc<Usage> {
+        self.open.lock().users.get(user).map(|user| Arc::clone(&user.usage)).unwrap_or_default()
     }
 
     /// Store a connection's new description.

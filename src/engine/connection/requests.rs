@@ -38,6 +38,7 @@ fn concerns_durable_state(request: &Request) -> bool {
         Request::Authenticate { .. }
         | Request::BeginScram { .. }
         | Request::ContinueScram { .. }
+        | Request::UpdateSecret { .. }
         | Request::OpenVirtualHost { .. }
         | Request::OpenSession
         | Request::CloseSession { .. }
@@ -67,9 +68,24 @@ impl Connection {
     /// Carry out a request. `None` means that it has no reply, that the reply is a delivery, or that it comes
     /// later, behind what waits in the outbox.
     pub fn execute(&mut self, session: SessionId, request: Request, now: Time) -> Option<Event> {
+        self.check_access(now);
+        match request {
+            Request::Authenticate { mechanism, user, secret } => {
+                self.authenticate(session, mechanism, (&user, &secret), now)
+            }
+            Request::ContinueScram { response } => self.continue_scram(session, &response, now),
+            other => match self.permit_request(&other) {
+                Ok(()) => self.execute_permitted(session, other, now),
+                Err(refusal) => Some(Event::Reply { session, result: Err(refusal) }),
+            },
+        }
+    }
+
+    fn execute_permitted(&mut self, session: SessionId, request: Request, now: Time) -> Option<Event> {
         let answer = match request {
             Request::OpenSession => {
                 self.session(session);
+                self.count_sessions(now);
                 self.broker.counters.add(Counter::SessionsOpened, 1);
                 return None;
             }
@@ -140,12 +156,9 @@ impl Connection {
 
     fn answer(&mut self, session: SessionId, request: Request, now: Time) -> Answer {
         match request {
-            Request::Authenticate { mechanism, user, secret } => {
-                self.authenticate(mechanism, &user, &secret, now)
-            }
             Request::BeginScram { hash, nonce, response } => self.begin_scram(hash, nonce, &response, now),
-            Request::ContinueScram { response } => self.continue_scram(&response, now),
-            Request::OpenVirtualHost { name } => self.open_host(name),
+            Request::UpdateSecret { secret } => self.update_secret(&secret, now),
+            Request::OpenVirtualHost { name } => self.open_host(name, now),
             Request::CloseSession { end, unsettled } => {
                 self.close_session(session, &unsettled, end, now);
                 Ok(Reply::Done)
@@ -175,6 +188,7 @@ impl Connection {
             Request::PurgeQueue { name } => {
                 let cell = self.queue_for_session(session, &name)?;
                 let messages = self.broker.purge_cell(&cell, now);
+                self.audit_change(&name, "queue purged");
                 Ok(Reply::Removed { messages })
             }
             Request::Subscribe { consumer, queue, settings } => {
@@ -192,6 +206,8 @@ impl Connection {
             Request::RecoverBranches => self.recover_branches(),
             // `execute` has answered these.
             Request::OpenSession
+            | Request::Authenticate { .. }
+            | Request::ContinueScram { .. }
             | Request::Settle { .. }
             | Request::SetSessionWindow { .. }
             | Request::Grant { .. }
@@ -211,7 +227,7 @@ impl Connection {
         }
     }
 
-    fn open_host(&mut self, name: String) -> Answer {
+    fn open_host(&mut self, name: String, now: Time) -> Answer {
         let Some(host) = self.broker.host(&name) else { return Err(Refusal::NoVirtualHost(name)) };
         self.entry.vhost.get_or_init(|| Arc::clone(&host));
         // A deletion of the virtual host marks it first, and looks for its connections afterwards.
@@ -219,8 +235,7 @@ impl Connection {
         if host.is_gone() {
             return Err(Refusal::NoVirtualHost(name));
         }
-        self.host = Some(host);
-        Ok(Reply::Done)
+        self.admit_to(host, now).map(|()| Reply::Done)
     }
 
     /// The virtual host, which every adapter opens before it asks for anything in it.
@@ -254,6 +269,7 @@ impl Connection {
         if let Ok(at) = self.sessions.binary_search_by_key(&session, |session| session.id) {
             let session = self.sessions.remove(at);
             self.end_session(&session, outcome, now);
+            self.count_sessions(now);
         }
     }
 

@@ -16,6 +16,7 @@ impl Connection {
         let mut handle = Connection::new(Arc::clone(&self.broker), entry);
         handle.counted = false;
         handle.user.clone_from(&self.user);
+        handle.access = self.access.for_handle();
         handle.host.clone_from(&self.host);
         handle
     }

@@ -1,6 +1,7 @@
 //! Where the engine raises events; see [`crate::management::events`].
 
 use crate::Broker;
+use crate::access::audit;
 use crate::connection::registry::Description;
 use crate::connection::{Connection, Consumer};
 use crate::management::events::{Actor, BrokerEvent, Crossing, Disposition, EventSink};
@@ -20,7 +21,11 @@ impl Broker {
     /// Raise an event. No lock may be held. The event is built only if there is a sink.
     #[inline]
     pub(crate) fn emit(&self, event: impl FnOnce() -> BrokerEvent) {
-        self.events.emit(&self.clock, event);
+        self.events.emit(&self.clock, || {
+            let event = event();
+            audit::event(&event);
+            event
+        });
     }
 
     /// Report the thresholds that queues have crossed. No lock may be held.

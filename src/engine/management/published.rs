@@ -180,6 +180,7 @@ impl Source for Broker {
                 local: entry.endpoints.local,
                 vhost: it.vhost.clone(),
                 user: it.user.clone(),
+                encrypted: entry.transport.encrypted,
                 mechanism: entry.mechanism.get().copied().unwrap_or_default(),
                 protocol: it.protocol,
                 state: it.state,

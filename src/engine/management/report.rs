@@ -204,7 +204,9 @@ pub struct ConnectionReport {
     pub vhost: String,
     /// The user's name.
     pub user: String,
-    /// The SASL mechanism of its login: `PLAIN`, also for AMQPLAIN, `ANONYMOUS`, `SCRAM-SHA-1` or `SCRAM-SHA-256`.
+    /// Whether TLS protects the connection.
+    pub encrypted: bool,
+    /// The SASL mechanism of its login; `PLAIN` also for AMQPLAIN.
     pub mechanism: &'static str,
     /// The protocol, for example `AMQP 0-9-1`.
     pub protocol: &'static str,

@@ -195,8 +195,9 @@ impl Connection {
     }
 
     /// Ready when the peer may be read. It may not while too much waits for the disk and records of this
-    /// connection are among that. The task is woken when more is on disk.
+    /// connection are among that, or while it is above a rate. The task is woken when that is over.
     pub fn poll_caught_up(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        std::task::ready!(self.poll_rate(context));
         let Some(recorded) = self.recorded else { return Poll::Ready(()) };
         let Some(store) = &self.broker.store else { return Poll::Ready(()) };
         let most = self.broker.pressure.pending_most();

@@ -53,6 +53,16 @@ impl<'b, 'p> Batch<'b, 'p> {
         self.events.push(Event::PublishRefused { session, refusal });
     }
 
+    /// Refuse the first publish of each session.
+    #[cold]
+    pub(crate) fn refuse_all(&mut self, refusal: &Refusal) {
+        for (index, publish) in self.publishes.iter().enumerate() {
+            if !self.comes_after_refusal(index, publish.session) {
+                self.refuse(index, refusal.clone());
+            }
+        }
+    }
+
     /// Fail with the first refusal, which decides for a whole transaction.
     pub(crate) fn first_refusal(&self) -> Result<(), Refusal> {
         let refused = self.events.iter().find_map(|event| match event {

@@ -50,7 +50,13 @@ impl Connection {
         if publishes.is_empty() {
             return 0;
         }
+        self.check_access(now);
+        self.count_rate(publishes.len() as u64, now);
         let Some(mut batch) = Batch::new(self, publishes, now, events) else { return 0 };
+        if let Err(refusal) = self.check_room(now) {
+            batch.refuse_all(&refusal);
+            return 0;
+        }
         Scratch::with(|scratch| {
             let published = self.place_batch(&mut batch, scratch);
             self.count_published(batch.publishes.iter().filter(|publish| !publish.transacted), published);
@@ -127,10 +133,10 @@ impl Connection {
     fn check_user_id(&self, claimed: &str) -> Result<(), Refusal> {
         match self.user.as_deref() {
             Some(user) if user == claimed => Ok(()),
-            user => Err(Refusal::UserId {
+            user => Err(self.refused(Refusal::UserId {
                 claimed: claimed.to_owned(),
                 user: user.unwrap_or_default().to_owned(),
-            }),
+            })),
         }
     }
 
@@ -230,6 +236,7 @@ impl Connection {
         batch: &mut Batch<'_, '_>,
         scratch: &mut Scratch,
     ) -> Result<FoundQueues, Refusal> {
+        self.permit_publish(publish)?;
         let message = &publish.message;
         if message.exchange.is_empty()
             && let Some(cell) = self.broker.replies.find(message.routing_key)
@@ -256,10 +263,13 @@ impl Connection {
             scratch.targets.queues().iter().filter_map(|id| batch.queues.get(id).cloned()).collect();
         // The topology has a queue that the registry does not have yet, so this answer must not be cached.
         let complete = cells.len() == scratch.targets.queues().len();
-        if let (Some(internal_queue), Some(host)) = (self.broker.internal_queue.get(), &self.host) {
-            cells.extend(internal_queue.for_message(host, message.exchange, message.routing_key));
-        }
-        Ok(FoundQueues { cells, memo: routed.memo.filter(|_| complete), remembers: routed.remembers })
+        let internal = self.broker.internal_queue.get();
+        let internal =
+            internal.and_then(|queue| queue.for_message(self, message.exchange, message.routing_key));
+        // The internal queue has to hear of each message who sent it.
+        let memo = routed.memo.filter(|_| complete && internal.is_none());
+        cells.extend(internal);
+        Ok(FoundQueues { cells, memo, remembers: routed.remembers })
     }
 
     /// Enter each queue with its group.

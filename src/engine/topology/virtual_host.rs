@@ -4,6 +4,7 @@
 //! the writer's lock. Its command is applied, and recorded if it is durable, and the result is published
 //! before the lock is released.
 
+use crate::access::limits::{Holder, Usage};
 use crate::store::Store;
 use crate::topology::exchange_history::ExchangeHistories;
 use crate::topology::exchange_traffic::TrafficByExchange;
@@ -34,6 +35,8 @@ pub struct VirtualHost {
     pub(crate) histories: ExchangeHistories,
     /// What branches of distributed transactions take of the virtual host's limits.
     pub(crate) branches: BranchUsage,
+    /// What connections take of the virtual host's limits.
+    pub(crate) usage: Arc<Usage>,
     /// The number of names that policies' patterns gave up on.
     pub(crate) skipped_names: SkippedNames,
     /// Whether the virtual host was deleted. Then nothing can be declared in it, and nothing of it is
@@ -54,6 +57,7 @@ impl VirtualHost {
             traffic: TrafficByExchange::default(),
             histories: ExchangeHistories::default(),
             branches,
+            usage: Arc::default(),
             skipped_names: SkippedNames::default(),
             gone: AtomicBool::new(false),
             writer: Mutex::new(()),
@@ -64,6 +68,11 @@ impl VirtualHost {
     #[must_use]
     pub fn name(&self) -> &Arc<str> {
         &self.name
+    }
+
+    /// The virtual host as one that has limits.
+    pub(crate) fn holder(&self) -> Holder {
+        Holder::VirtualHost(Arc::clone(&self.name))
     }
 
     /// The present topology.

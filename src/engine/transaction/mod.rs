@@ -59,6 +59,7 @@ impl Connection {
     /// Keep a publish until its transaction ends.
     pub(crate) fn hold_publish(&mut self, publish: &Publish<'_>) -> Result<(), Refusal> {
         let limit = self.broker.settings().transaction_bytes;
+        self.permit_publish(publish)?;
         // A publish that cannot be routed is refused now, and not at the commit.
         self.opened_host()?.topology().check_publish(publish.message.exchange)?;
         let bytes = (publish.message.body.len() + publish.message.head.len()) as u64 + OVERHEAD;

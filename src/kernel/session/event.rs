@@ -78,4 +78,6 @@ pub enum CloseReason {
     Operator(String),
     /// The user's connections have sent parts of messages that together take more than this many bytes.
     IncompleteMessages(u64),
+    /// The user may not go on, for this reason: a permission has gone, a token has ended, or a limit is reached.
+    NotAllowed(String),
 }

@@ -10,6 +10,7 @@ mod overdue;
 mod publish;
 mod reply;
 mod request;
+mod transport;
 mod unsettled;
 
 pub use event::{CloseReason, Event};
@@ -17,6 +18,7 @@ pub use overdue::{NoBounds, Overstepped, SettlementBounds, look_every, overstepp
 pub use publish::{OwnedPublish, Publish};
 pub use reply::{BindingFound, QueueDescribed, Reply};
 pub use request::{Mechanism, Request, ScramHash};
+pub use transport::Transport;
 pub use unsettled::{Unsettled, UnsettledDeliveries};
 
 use crate::ids::{ConsumerId, QueueId, Sequence, SessionId, Time};

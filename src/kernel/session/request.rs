@@ -236,6 +236,11 @@ pub enum Request {
     },
     /// Ask for the branches that are prepared and wait for their transaction manager.
     RecoverBranches,
+    /// Replace the token that the connection has logged in with.
+    UpdateSecret {
+        /// The new token.
+        secret: Vec<u8>,
+    },
 }
 
 /// A SASL mechanism.
@@ -245,6 +250,8 @@ pub enum Mechanism {
     Plain,
     /// No user.
     Anonymous,
+    /// The user of the client's certificate.
+    External,
 }
 
 /// The hash of a login by SCRAM.
@@ -254,4 +261,6 @@ pub enum ScramHash {
     Sha1,
     /// RFC 7677.
     Sha256,
+    /// RFC 5802 with SHA-512.
+    Sha512,
 }

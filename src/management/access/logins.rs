@@ -1,17 +1,19 @@
-//! Checks names and passwords of HTTP's Basic login.
+//! Checks names and passwords of HTTP's Basic login, and Bearer tokens.
 //!
 //! A login that was right before is checked at once. All others cost work, and are checked one at a time, so
 //! that an attacker who guesses passwords takes neither the processor nor the answers of others.
 
-use super::failed_logins::FailedLogins;
 use crate::answers::Fault;
 use axum::http::HeaderValue;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use fairlead_engine::LogLimit;
+use fairlead_engine::access::Principal;
 use fairlead_engine::administration::{Administration, Identity};
-use fairlead_engine::auth::LoginFault;
+use fairlead_engine::auth::failed_logins::FailedLogins;
+use fairlead_engine::auth::{LoginFault, for_log};
 use fairlead_kernel::Time;
+use fairlead_kernel::session::Transport;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
@@ -30,11 +32,14 @@ pub(super) struct Credentials {
 }
 
 impl Credentials {
-    /// Reads the header `Authorization`. Spec: RFC 7617, clause 2.
+    /// Reads the header `Authorization`. Spec: RFC 7617, clause 2, and RFC 6750, clause 2.1.
     pub(super) fn read(header: &HeaderValue) -> Result<Credentials, Fault> {
         let (scheme, encoded) = header.to_str().unwrap_or_default().split_once(' ').unwrap_or_default();
+        if scheme.eq_ignore_ascii_case("bearer") {
+            return Ok(Credentials { name: String::new(), password: encoded.trim().into() });
+        }
         if !scheme.eq_ignore_ascii_case("basic") {
-            return Err(Fault::LoginMalformed("expected the scheme Basic"));
+            return Err(Fault::LoginMalformed("expected the scheme Basic or Bearer"));
         }
         let decoded = BASE64.decode(encoded.trim());
         let decoded = decoded.map_err(|_| Fault::LoginMalformed("expected NAME:PASSWORD in base64"))?;
@@ -78,32 +83,36 @@ impl Logins {
         &self,
         users: &Arc<dyn Administration>,
         given: Credentials,
-        peer: SocketAddr,
-    ) -> Result<Identity, Fault> {
-        let login = self.hashes.hash_one((&given.name, &given.password));
-        if let Some(identity) = self.check_verified(login, users, &given, peer) {
+        (peer, transport): (SocketAddr, &Transport),
+    ) -> Result<(Identity, Principal), Fault> {
+        // Without the address, a right guess from anywhere would be answered at once.
+        let login = self.hashes.hash_one((&given.name, &given.password, peer.ip()));
+        if let Some(identity) = self.check_verified(login, users, &given, transport) {
             return Ok(identity);
         }
         let mut failed_logins = Arc::clone(&self.failed_logins).lock_owned().await;
         // The request that held the lock before may have had the same login.
-        if let Some(identity) = self.check_verified(login, users, &given, peer) {
+        if let Some(identity) = self.check_verified(login, users, &given, transport) {
             return Ok(identity);
         }
-        let name = self.hashes.hash_one(&given.name);
-        if !failed_logins.may_try(name, peer.ip(), Instant::now()) {
-            return Err(Fault::TooManyFailedLogins);
+        let now = self.now();
+        // Tokens come without a name, and cannot be guessed.
+        if !given.name.is_empty() && !failed_logins.delay(&given.name, peer.ip(), now).is_zero() {
+            return Err(self.refuse(&given.name, peer, LoginFault::TooManyFailures));
         }
-        let (users, asked) = (Arc::clone(users), given.clone());
+        let (users, asked, over) = (Arc::clone(users), given.clone(), transport.clone());
         // This task keeps the lock until the check is done, even if the client goes away meanwhile.
         let checked = tokio::task::spawn_blocking(move || {
-            let checked = users.log_in(&asked.name, &asked.password, peer.ip().is_loopback());
+            let checked = users.log_in_over(&asked.name, &asked.password, &over);
             if matches!(checked, Err(LoginFault::UnknownUser | LoginFault::WrongSecret)) {
-                failed_logins.record_failure(name, peer.ip(), Instant::now());
+                failed_logins.record_failure(&asked.name, peer.ip(), now);
             }
             checked
         });
         match checked.await {
             Ok(Ok(identity)) => {
+                let (user, tls, token) = (&*identity.0.name, transport.encrypted, identity.1.token.is_some());
+                tracing::info!(target: "audit", audit = "login", %peer, user, tls, token, "logged in over HTTP");
                 let mut verified = self.verified();
                 if verified.len() >= MAX_VERIFIED {
                     verified.clear();
@@ -113,6 +122,17 @@ impl Logins {
             }
             Ok(Err(fault)) => Err(self.refuse(&given.name, peer, fault)),
             Err(_) => Err(Fault::Ending),
+        }
+    }
+
+    fn now(&self) -> Time {
+        Time(u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX))
+    }
+
+    /// Logs that a request was refused for a missing login or tag.
+    pub(super) fn log_refusal(&self, user: &str, peer: SocketAddr, request: &str, reason: &str) {
+        if let Some(withheld) = self.refused.pass(self.now()) {
+            tracing::warn!(target: "audit", audit = "refusal", %peer, user, request, reason, withheld, "access refused");
         }
     }
 
@@ -126,12 +146,12 @@ impl Logins {
         login: u64,
         users: &Arc<dyn Administration>,
         given: &Credentials,
-        peer: SocketAddr,
-    ) -> Option<Identity> {
+        transport: &Transport,
+    ) -> Option<(Identity, Principal)> {
         if !self.verified().contains(&login) {
             return None;
         }
-        let checked = users.log_in(&given.name, &given.password, peer.ip().is_loopback());
+        let checked = users.log_in_over(&given.name, &given.password, transport);
         if checked.is_err() {
             self.verified().remove(&login);
         }
@@ -141,12 +161,13 @@ impl Logins {
     /// Logs why a login was refused. The client is told the reason too, unless that would reveal which users
     /// exist.
     fn refuse(&self, user: &str, peer: SocketAddr, fault: LoginFault) -> Fault {
-        let now = Time(u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX));
-        if let Some(withheld) = self.refused.pass(now) {
-            tracing::warn!(%peer, user, withheld, "login over HTTP refused: {fault}");
+        if let Some(withheld) = self.refused.pass(self.now()) {
+            let user = for_log(user);
+            tracing::warn!(target: "audit", audit = "refusal", %peer, user, withheld, "login over HTTP refused: {fault}");
         }
         match fault {
             LoginFault::WithoutTls | LoginFault::GuestFromElsewhere => Fault::LoginNotFromThere(fault),
+            LoginFault::TooManyFailures => Fault::TooManyFailedLogins,
             _ => Fault::LoginRefused,
         }
     }
@@ -171,7 +192,7 @@ mod tests {
     #[test]
     fn a_malformed_basic_login_is_refused_with_what_was_expected() {
         for (header, expected) in [
-            ("Bearer YW5uOmE6Yg==", "the scheme Basic"),
+            ("Digest YW5uOmE6Yg==", "the scheme Basic"),
             ("", "the scheme Basic"),
             ("Basic ann:secret", "in base64"),
             ("Basic YW5u", "a colon"),

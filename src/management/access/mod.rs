@@ -6,29 +6,36 @@
 //! the right.
 //!
 //! - `browser`: recognises requests that a web page of another site made a browser send.
+//! - `logins`: checks passwords and tokens.
+//! - `permissions`: holds users to their virtual hosts, and to their permissions there.
 
 mod browser;
-mod failed_logins;
 mod logins;
+mod permissions;
 
 pub(crate) use logins::Logins;
+pub(crate) use permissions::{Manager, Visible, check_virtual_host};
 
-use crate::answers::Fault;
+use crate::answers::{Fault, ToAudit};
 use crate::{AppState, Trust};
 use axum::extract::{ConnectInfo, FromRequestParts, Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, header};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
+use fairlead_engine::access::Principal;
 use fairlead_engine::administration::Identity;
 use fairlead_engine::events::Actor;
+use fairlead_kernel::session::Transport;
 use logins::Credentials;
 use std::net::SocketAddr;
 
 const ADMINISTRATOR: &str = "administrator";
 const POLICYMAKER: &str = "policymaker";
+const MONITORING: &str = "monitoring";
+const MANAGEMENT: &str = "management";
 /// Users with any of these tags may read.
-const READERS: [&str; 4] = [ADMINISTRATOR, POLICYMAKER, "monitoring", "management"];
+const READERS: [&str; 4] = [ADMINISTRATOR, POLICYMAKER, MONITORING, MANAGEMENT];
 
 /// The local address of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +62,7 @@ pub(crate) enum UntrustedReason {
 #[derive(Clone, Debug)]
 enum Requester {
     /// A user who has logged in.
-    User(Identity),
+    User(Identity, Principal),
     /// A client on this machine, without a login.
     LocalMachine,
     /// A client that may read without a login, and why it is not trusted any further.
@@ -76,7 +83,7 @@ pub(crate) struct Administrator(pub Actor);
 /// A user who may change policies.
 pub(crate) struct PolicyAdministrator(pub Actor);
 
-/// A client that may do an operator's work on the machine itself: purge, close connections, end branches,
+/// A client that may do an operator's work on the machine itself: close connections, end branches,
 /// make snapshots.
 pub(crate) struct Operator(pub Actor);
 
@@ -89,7 +96,7 @@ impl Caller {
     /// The user, if somebody has logged in.
     pub(crate) fn identity(&self) -> Result<&Identity, Fault> {
         match &self.requester {
-            Requester::User(identity) => Ok(identity),
+            Requester::User(identity, _) => Ok(identity),
             Requester::LocalMachine => Err(Fault::LoginNeededHere),
             Requester::AnonymousReader(why) => Err(Fault::LoginNeeded(why.clone())),
         }
@@ -142,7 +149,7 @@ impl<S: Sync> FromRequestParts<S> for Operator {
         let caller = Caller::of(parts)?;
         match caller.requester {
             Requester::LocalMachine => Ok(Operator(caller.actor(""))),
-            Requester::User(_) | Requester::AnonymousReader(_) => {
+            Requester::User(..) | Requester::AnonymousReader(_) => {
                 caller.tagged(&[ADMINISTRATOR]).map(Operator)
             }
         }
@@ -156,27 +163,45 @@ pub(crate) async fn identify(
     mut request: Request,
     next: Next,
 ) -> Result<Response, Fault> {
-    let reads = matches!(*request.method(), Method::GET | Method::HEAD);
+    let (method, uri) = (request.method().clone(), request.uri().clone());
     let headers = request.headers();
-    if !reads && browser::is_cross_site(headers) {
-        return Err(Fault::OtherSite);
-    }
-    let trust = *state.options.trust.borrow();
+    let reads = matches!(method, Method::GET | Method::HEAD);
+    let transport =
+        request.extensions().get().cloned().unwrap_or_else(|| Transport::plain(peer.ip().is_loopback()));
     let requester = match headers.get(header::AUTHORIZATION) {
+        _ if !reads && browser::is_cross_site(headers) => Err(Fault::OtherSite),
         Some(given) => {
-            let identity = state.logins.check(&state.administration, Credentials::read(given)?, peer).await?;
-            check_tags(&identity, &READERS)?;
-            Requester::User(identity)
+            let (identity, principal) = state
+                .logins
+                .check(&state.administration, Credentials::read(given)?, (peer, &transport))
+                .await?;
+            Ok(Requester::User(identity, principal))
         }
-        None => match untrusted_reason(&state, trust, headers, peer) {
-            None => Requester::LocalMachine,
-            Some(why) if reads && trust.anonymous_reads => Requester::AnonymousReader(why),
-            Some(why) => return Err(Fault::LoginNeeded(why)),
-        },
+        None => {
+            let trust = *state.options.trust.borrow();
+            match untrusted_reason(&state, trust, headers, peer) {
+                None => Ok(Requester::LocalMachine),
+                Some(why) if reads && trust.anonymous_reads => Ok(Requester::AnonymousReader(why)),
+                Some(why) => Err(Fault::LoginNeeded(why)),
+            }
+        }
     };
-    let local = request.extensions().get().map_or(peer, |LocalAddress(address)| *address);
-    request.extensions_mut().insert(Caller { requester, peer, local });
-    Ok(next.run(request).await)
+    let (user, may_read) = match &requester {
+        Ok(Requester::User(identity, _)) => (identity.name.to_string(), check_tags(identity, &READERS)),
+        _ => (String::new(), Ok(())),
+    };
+    let answer = match may_read.and(requester) {
+        Ok(requester) => {
+            let local = request.extensions().get().map_or(peer, |LocalAddress(address)| *address);
+            request.extensions_mut().insert(Caller { requester, peer, local });
+            next.run(request).await
+        }
+        Err(fault) => fault.into_response(),
+    };
+    if let Some(ToAudit(reason)) = answer.extensions().get() {
+        state.logins.log_refusal(&user, peer, &format!("{method} {:.600}", uri.path()), reason);
+    }
+    Ok(answer)
 }
 
 /// Why this request does not count as one from this machine. `None` if it does.

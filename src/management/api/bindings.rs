@@ -5,10 +5,10 @@ use super::changes;
 use super::exchanges::name_of;
 use super::fields::Fields;
 use super::properties_key;
-use crate::access::Administrator;
+use crate::access::{Manager, Visible};
 use crate::answers::{Answer, Fault};
+use crate::api::check_vhost;
 use crate::api::pages::Paging;
-use crate::api::{check_vhost, in_vhost};
 use crate::{AppState, to_json};
 use axum::Json;
 use axum::extract::{Path, Query, State};
@@ -78,10 +78,10 @@ impl BindingEnds {
 /// Lists all bindings, or those of one virtual host.
 pub(crate) async fn all(
     State(state): State<AppState>,
-    vhost: Option<Path<String>>,
+    visible: Visible,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    let bindings = in_vhost(&state, vhost, state.source.bindings(), |report| &report.vhost)?;
+    let bindings = visible.of(state.source.bindings(), |report| &report.vhost);
     paging.answer(&bindings, |report| &report.binding.source, to_json::binding)
 }
 
@@ -93,7 +93,7 @@ pub(crate) async fn between(State(state): State<AppState>, Path(ends): Path<Bind
 /// Makes a binding. The answer's `Location` is the address of the binding.
 pub(crate) async fn bind(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    manager: Manager,
     Path(ends): Path<BindingEnds>,
     fields: Fields,
 ) -> Answer {
@@ -109,7 +109,9 @@ pub(crate) async fn bind(
     let [vhost, source, destination] =
         [&ends.vhost, &ends.source, &ends.destination].map(|text| segment(text));
     let location = format!("/api/bindings/{vhost}/e/{source}/{letter}/{destination}/{properties_key}");
-    changes::carry_out(&state, Command::Bind { vhost: ends.vhost, binding }, by).await?;
+    let command = Command::Bind { vhost: ends.vhost, binding };
+    let by = manager.permit(&state, &command)?;
+    changes::carry_out(&state, command, by).await?;
     Ok((StatusCode::CREATED, [(header::LOCATION, location)]).into_response())
 }
 
@@ -143,9 +145,11 @@ pub(crate) async fn one(State(state): State<AppState>, Path(location): Path<Bind
 /// Deletes a binding.
 pub(crate) async fn unbind(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    manager: Manager,
     Path(location): Path<BindingLocation>,
 ) -> Answer {
     let BindingReport { vhost, binding } = location.find(&state)?;
-    changes::delete(&state, Command::Unbind { vhost: vhost.to_string(), binding }, by).await
+    let command = Command::Unbind { vhost: vhost.to_string(), binding };
+    let by = manager.permit(&state, &command)?;
+    changes::delete(&state, command, by).await
 }

@@ -1,8 +1,7 @@
 //! `/api/branches`: the prepared branches of distributed transactions. An operator can end them.
 
-use crate::access::Operator;
+use crate::access::{Operator, Visible};
 use crate::answers::{Answer, Fault};
-use crate::api::in_vhost;
 use crate::api::pages::Paging;
 use crate::{AppState, to_json};
 use axum::Json;
@@ -17,10 +16,10 @@ use tracing::warn;
 /// Lists all prepared branches, or those of one virtual host.
 pub(crate) async fn branches(
     State(state): State<AppState>,
-    vhost: Option<Path<String>>,
+    visible: Visible,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    let branches = in_vhost(&state, vhost, state.source.branches(), |branch| &branch.vhost)?;
+    let branches = visible.of(state.source.branches(), |branch| &branch.vhost);
     paging.answer(&branches, |branch| &branch.vhost, to_json::branch)
 }
 
@@ -53,6 +52,7 @@ pub(crate) async fn end(
         other => Fault::Refused(other),
     });
     ended?.on_disk().await?;
-    warn!(peer = %by.peer, user = &*by.user, vhost, %xid, ?outcome, "a prepared branch was ended by hand");
+    let (peer, user) = (by.peer, &*by.user);
+    warn!(target: "audit", audit = "change", %peer, user, vhost, %xid, ?outcome, "a prepared branch was ended by hand");
     Ok(Json(json!({})).into_response())
 }

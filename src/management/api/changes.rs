@@ -4,7 +4,8 @@ use crate::AppState;
 use crate::answers::{Answer, Fault};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
-use fairlead_engine::administration::{self, Command, Outcome, Thing};
+use fairlead_engine::access::Holder;
+use fairlead_engine::administration::{self, Command, Outcome, Thing, TopicPermission};
 use fairlead_engine::events::Actor;
 use fairlead_kernel::settings::Destination;
 use serde::Deserialize;
@@ -77,6 +78,8 @@ struct Subject {
     name: String,
     /// Where a binding leads.
     destination: Option<String>,
+    /// The rights that it has afterwards.
+    to: Option<String>,
 }
 
 impl Subject {
@@ -86,6 +89,7 @@ impl Subject {
             vhost: vhost.cloned(),
             name: name.clone(),
             destination: None,
+            to: new_rights(command),
         };
         match command {
             Command::PutVirtualHost { name, .. } | Command::DeleteVirtualHost { name } => {
@@ -96,6 +100,14 @@ impl Subject {
                 subject(Thing::Permission, Some(&permission.vhost), &permission.user)
             }
             Command::DeletePermission { vhost, user } => subject(Thing::Permission, Some(vhost), user),
+            Command::PutTopicPermission(TopicPermission { vhost, user, .. })
+            | Command::DeleteTopicPermission { vhost, user, .. } => {
+                subject(Thing::TopicPermission, Some(vhost), user)
+            }
+            Command::SetLimit { holder, .. } => {
+                let name = holder.name().to_string();
+                subject(Thing::Limit, matches!(holder, Holder::VirtualHost(_)).then_some(&name), &name)
+            }
             Command::PutPolicy { vhost, policy } => subject(Thing::Policy, Some(vhost), &policy.name),
             Command::DeletePolicy { vhost, name } => subject(Thing::Policy, Some(vhost), name),
             Command::DeclareExchange { vhost, name, .. } | Command::DeleteExchange { vhost, name, .. } => {
@@ -114,19 +126,34 @@ impl Subject {
 
     /// Logs the outcome. Names are log fields, so the entry stays on one line whatever they contain.
     fn log(&self, outcome: Outcome, by: &Actor) {
-        let Subject { thing, vhost, name, destination } = self;
+        let Subject { thing, vhost, name, destination, to } = self;
         let (peer, user) = (by.peer, &*by.user);
         let (vhost, destination) = (vhost.as_deref(), destination.as_deref());
-        match outcome {
-            Outcome::Made => tracing::info!(%peer, user, vhost, name, destination, "{thing} made over HTTP"),
-            Outcome::Changed => {
-                tracing::info!(%peer, user, vhost, name, destination, "{thing} changed over HTTP")
-            }
-            Outcome::Deleted { messages } => {
-                let messages = (messages > 0).then_some(messages);
-                tracing::info!(%peer, user, vhost, name, destination, messages, "{thing} deleted over HTTP");
-            }
-            Outcome::Unchanged => {}
-        }
+        let (done, messages) = match outcome {
+            Outcome::Made => ("made", None),
+            Outcome::Changed => ("changed", None),
+            Outcome::Deleted { messages } => ("deleted", (messages > 0).then_some(messages)),
+            Outcome::Unchanged => return,
+        };
+        tracing::info!(
+            target: "audit", audit = "change", %peer, user, vhost, name, destination, messages, to,
+            "{thing} {done} over HTTP"
+        );
     }
+}
+
+/// The rights that a command gives, for the log. This never has a secret.
+fn new_rights(command: &Command) -> Option<String> {
+    Some(match command {
+        Command::PutUser { tags: Some(tags), .. } => format!("tags [{}]", tags.join(", ")),
+        Command::PutPermission(it) => {
+            format!("configure '{}', write '{}', read '{}'", it.configure, it.write, it.read)
+        }
+        Command::PutTopicPermission(it) => {
+            format!("exchange '{}', write '{}', read '{}'", it.exchange, it.write, it.read)
+        }
+        Command::SetLimit { limit, value: Some(value), .. } => format!("{} {value}", limit.name()),
+        Command::SetLimit { limit, value: None, .. } => format!("no {}", limit.name()),
+        _ => return None,
+    })
 }

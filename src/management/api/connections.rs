@@ -1,9 +1,8 @@
 //! `/api/connections`, `/api/channels` and `/api/consumers`: what clients have open. Connections can be
 //! closed.
 
-use crate::access::Operator;
+use crate::access::{Operator, Visible};
 use crate::answers::{Answer, Fault};
-use crate::api::in_vhost;
 use crate::api::pages::Paging;
 use crate::{AppState, to_json};
 use axum::Json;
@@ -19,16 +18,16 @@ const CLOSED_BY_OPERATOR: &str = "Closed via management";
 /// Lists all connections, or those of one virtual host.
 pub(crate) async fn all(
     State(state): State<AppState>,
-    vhost: Option<Path<String>>,
+    visible: Visible,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    let connections = in_vhost(&state, vhost, state.source.connections(), |connection| &connection.vhost)?;
+    let connections = visible.of(state.source.connections(), |connection| &connection.vhost);
     paging.answer(&connections, |connection| &connection.name, to_json::connection)
 }
 
 /// Shows one connection.
-pub(crate) async fn one(State(state): State<AppState>, Path(name): Path<String>) -> Answer {
-    let connections = state.source.connections();
+pub(crate) async fn one(State(state): State<AppState>, visible: Visible, Path(name): Path<String>) -> Answer {
+    let connections = visible.of(state.source.connections(), |connection| &connection.vhost);
     let connection = connections.iter().find(|connection| connection.name == name);
     connection
         .map(|connection| Json(to_json::connection(connection)).into_response())
@@ -38,20 +37,20 @@ pub(crate) async fn one(State(state): State<AppState>, Path(name): Path<String>)
 /// Lists all channels and sessions, or those of one virtual host.
 pub(crate) async fn channels(
     State(state): State<AppState>,
-    vhost: Option<Path<String>>,
+    visible: Visible,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    let channels = in_vhost(&state, vhost, state.source.channels(), |channel| &channel.vhost)?;
+    let channels = visible.of(state.source.channels(), |channel| &channel.vhost);
     paging.answer(&channels, |channel| &channel.connection, to_json::channel)
 }
 
 /// Lists all consumers, or those of one virtual host's queues.
 pub(crate) async fn consumers(
     State(state): State<AppState>,
-    vhost: Option<Path<String>>,
+    visible: Visible,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    let consumers = in_vhost(&state, vhost, state.source.consumers(), |consumer| &consumer.vhost)?;
+    let consumers = visible.of(state.source.consumers(), |consumer| &consumer.vhost);
     paging.answer(&consumers, |consumer| &consumer.queue, to_json::consumer)
 }
 
@@ -75,6 +74,7 @@ pub(crate) async fn close(
     if !state.source.close_connection(&name, reason) {
         return Err(Fault::NoConnection(name));
     }
-    info!(peer = %by.peer, user = &*by.user, connection = name, reason, "connection closed over HTTP");
+    let (peer, user) = (by.peer, &*by.user);
+    info!(target: "audit", audit = "change", %peer, user, connection = name, reason, "connection closed over HTTP");
     Ok(StatusCode::NO_CONTENT.into_response())
 }

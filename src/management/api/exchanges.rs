@@ -3,10 +3,10 @@
 
 use super::changes::{self, Conditions};
 use super::fields::Fields;
-use crate::access::Administrator;
+use crate::access::{Manager, Visible};
 use crate::answers::{Answer, Fault};
+use crate::api::check_vhost;
 use crate::api::pages::Paging;
-use crate::api::{check_vhost, in_vhost};
 use crate::{AppState, to_json};
 use axum::Json;
 use axum::extract::{Path, Query, State};
@@ -33,10 +33,10 @@ fn find(state: &AppState, vhost: &str, name: String) -> Result<ExchangeReport, F
 /// Lists all exchanges, or those of one virtual host.
 pub(crate) async fn all(
     State(state): State<AppState>,
-    vhost: Option<Path<String>>,
+    visible: Visible,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    let exchanges = in_vhost(&state, vhost, state.source.exchanges(), |exchange| &exchange.vhost)?;
+    let exchanges = visible.of(state.source.exchanges(), |exchange| &exchange.vhost);
     paging.answer(&exchanges, |exchange| &exchange.name, to_json::exchange)
 }
 
@@ -51,7 +51,7 @@ pub(crate) async fn one(
 /// Declares an exchange, as an AMQP 0-9-1 client would.
 pub(crate) async fn put(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    manager: Manager,
     Path((vhost, name)): Path<(String, String)>,
     fields: Fields,
 ) -> Answer {
@@ -67,18 +67,22 @@ pub(crate) async fn put(
         arguments: &arguments,
     };
     let settings = declared_exchange(&declared, kind, fields.flag("internal")?).map_err(Fault::Body)?;
-    changes::put(&state, Command::DeclareExchange { vhost, name, settings }, by).await
+    let command = Command::DeclareExchange { vhost, name, settings };
+    let by = manager.permit(&state, &command)?;
+    changes::put(&state, command, by).await
 }
 
 /// Deletes an exchange with its bindings.
 pub(crate) async fn delete(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    manager: Manager,
     Path((vhost, name)): Path<(String, String)>,
     Query(conditions): Query<Conditions>,
 ) -> Answer {
     let (name, if_unused) = (name_of(name), conditions.if_unused()?);
-    changes::delete(&state, Command::DeleteExchange { vhost, name, if_unused }, by).await
+    let command = Command::DeleteExchange { vhost, name, if_unused };
+    let by = manager.permit(&state, &command)?;
+    changes::delete(&state, command, by).await
 }
 
 /// Lists the bindings that lead from an exchange.

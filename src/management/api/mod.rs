@@ -17,6 +17,7 @@ pub(crate) mod pages;
 pub(crate) mod policies;
 pub(crate) mod properties_key;
 pub(crate) mod queues;
+pub(crate) mod restrictions;
 pub(crate) mod users;
 pub(crate) mod vhosts;
 
@@ -25,7 +26,7 @@ pub(crate) use fields::Fields;
 use crate::AppState;
 use crate::answers::Fault;
 use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::{Method, Uri};
 use fairlead_engine::counters::Counter;
 use fairlead_engine::report::Overview;
@@ -48,20 +49,6 @@ pub(crate) async fn no_method(method: Method) -> Fault {
 pub(crate) fn check_vhost(state: &AppState, vhost: &str) -> Result<(), Fault> {
     let exists = state.source.vhosts().iter().any(|name| **name == *vhost);
     if exists { Ok(()) } else { Err(Fault::NoVirtualHost(vhost.to_owned())) }
-}
-
-/// Keeps only what is in the virtual host that the address names, if it names one.
-pub(crate) fn in_vhost<T>(
-    state: &AppState,
-    vhost: Option<Path<String>>,
-    mut all: Vec<T>,
-    vhost_of: impl Fn(&T) -> &str,
-) -> Result<Vec<T>, Fault> {
-    if let Some(Path(vhost)) = vhost {
-        check_vhost(state, &vhost)?;
-        all.retain(|one| vhost_of(one) == vhost);
-    }
-    Ok(all)
 }
 
 /// Shows the broker's version and totals.

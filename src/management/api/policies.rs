@@ -3,10 +3,10 @@
 use super::changes;
 use super::fields::Fields;
 use crate::AppState;
-use crate::access::PolicyAdministrator;
+use crate::access::{PolicyAdministrator, Visible};
 use crate::answers::{Answer, Fault};
+use crate::api::check_vhost;
 use crate::api::pages::Paging;
-use crate::api::{check_vhost, in_vhost};
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::response::IntoResponse;
@@ -66,10 +66,10 @@ fn definition(policy: &PolicyDefinition) -> Value {
 /// Lists all policies, or those of one virtual host.
 pub(crate) async fn all(
     State(state): State<AppState>,
-    vhost: Option<Path<String>>,
+    visible: Visible,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    let policies = in_vhost(&state, vhost, state.administration.policies(), |report| &report.vhost)?;
+    let policies = visible.of(state.administration.policies(), |report| &report.vhost);
     paging.answer(&policies, |report| &report.definition.name, policy)
 }
 

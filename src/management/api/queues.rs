@@ -2,10 +2,10 @@
 
 use super::changes::{self, Conditions};
 use super::fields::Fields;
-use crate::access::{Administrator, Operator};
+use crate::access::{Caller, Manager, Visible};
 use crate::answers::{Answer, Fault};
+use crate::api::check_vhost;
 use crate::api::pages::Paging;
-use crate::api::{check_vhost, in_vhost};
 use crate::{AppState, to_json};
 use axum::Json;
 use axum::extract::{Path, Query, State};
@@ -22,10 +22,10 @@ use tracing::info;
 /// Lists all queues, or those of one virtual host.
 pub(crate) async fn all(
     State(state): State<AppState>,
-    vhost: Option<Path<String>>,
+    visible: Visible,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    let queues = in_vhost(&state, vhost, state.source.queues(), |queue| &queue.vhost)?;
+    let queues = visible.of(state.source.queues(), |queue| &queue.vhost);
     paging.answer(&queues, |queue| &queue.name, |queue| to_json::queue(queue, &state.options.node))
 }
 
@@ -46,7 +46,7 @@ pub(crate) async fn one(
 /// Declares a queue, as an AMQP 0-9-1 client would.
 pub(crate) async fn put(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    manager: Manager,
     Path((vhost, name)): Path<(String, String)>,
     fields: Fields,
 ) -> Answer {
@@ -65,33 +65,39 @@ pub(crate) async fn put(
     };
     let settings = declared_queue(&declared);
     let settings = Box::new(settings.map_err(Fault::Body)?);
-    changes::put(&state, Command::DeclareQueue { vhost, name, settings }, by).await
+    let command = Command::DeclareQueue { vhost, name, settings };
+    let by = manager.permit(&state, &command)?;
+    changes::put(&state, command, by).await
 }
 
 /// Deletes a queue with its messages.
 pub(crate) async fn delete(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    manager: Manager,
     Path((vhost, name)): Path<(String, String)>,
     Query(conditions): Query<Conditions>,
 ) -> Answer {
     let (if_unused, if_empty) = (conditions.if_unused()?, conditions.if_empty()?);
-    changes::delete(&state, Command::DeleteQueue { vhost, name, if_unused, if_empty }, by).await
+    let command = Command::DeleteQueue { vhost, name, if_unused, if_empty };
+    let by = manager.permit(&state, &command)?;
+    changes::delete(&state, command, by).await
 }
 
 /// Deletes the ready messages of a queue.
 pub(crate) async fn purge(
     State(state): State<AppState>,
-    Operator(by): Operator,
+    caller: Caller,
     Path((vhost, name)): Path<(String, String)>,
 ) -> Answer {
+    let by = caller.permit_purge(&state, &vhost, &name)?;
     let purged = state.source.purge(&vhost, &name).map_err(|refusal| match refusal {
         Refusal::NotFound(Resource::Queue, _) => Fault::NoQueue { vhost: vhost.clone(), name: name.clone() },
         Refusal::NoVirtualHost(vhost) => Fault::NoVirtualHost(vhost),
         other => Fault::Refused(other),
     });
     let messages = purged?.on_disk().await?;
-    info!(peer = %by.peer, user = &*by.user, vhost, queue = name, messages, "queue purged over HTTP");
+    let (peer, user) = (by.peer, &*by.user);
+    info!(target: "audit", audit = "change", %peer, user, vhost, queue = name, messages, "queue purged over HTTP");
     Ok(Json(json!({ "messages": messages })).into_response())
 }
 

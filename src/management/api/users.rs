@@ -2,6 +2,7 @@
 
 use super::changes;
 use super::fields::Fields;
+use super::restrictions::limits;
 use crate::AppState;
 use crate::access::{Administrator, Caller};
 use crate::answers::{Answer, Fault};
@@ -10,21 +11,24 @@ use crate::api::pages::Paging;
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::response::IntoResponse;
+use fairlead_engine::access::Holder;
 use fairlead_engine::administration::{Command, Permission, UserReport};
 use fairlead_engine::auth::{PasswordHash, Secret};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The only password hash that RabbitMQ still enables by default.
 const HASHING: &str = "rabbit_password_hashing_sha256";
 
-fn user(user: &UserReport) -> Value {
+fn user(user: &UserReport, limits: &BTreeMap<Holder, Value>) -> Value {
     let hash = user.password_hash.map(|hash| hash.to_string());
     json!({
         "name": &*user.name,
         "tags": &*user.tags,
         "password_hash": hash,
         "hashing_algorithm": hash.as_ref().map(|_| HASHING),
-        "limits": {},
+        "limits": limits.get(&Holder::User(Arc::clone(&user.name))).unwrap_or(&json!({})),
     })
 }
 
@@ -50,17 +54,18 @@ pub(crate) async fn all(
     _: Administrator,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    paging.answer(&state.administration.users(), |user| &user.name, user)
+    let limits = limits(&state);
+    paging.answer(&state.administration.users(), |user| &user.name, |one| user(one, &limits))
 }
 
-fn find(state: &AppState, name: &str) -> Result<UserReport, Fault> {
+pub(crate) fn find(state: &AppState, name: &str) -> Result<UserReport, Fault> {
     let found = state.administration.users().into_iter().find(|user| *user.name == *name);
     found.ok_or_else(|| Fault::NoUser(name.to_owned()))
 }
 
 /// Shows one user.
 pub(crate) async fn one(State(state): State<AppState>, _: Administrator, Path(name): Path<String>) -> Answer {
-    Ok(Json(user(&find(&state, &name)?)).into_response())
+    Ok(Json(user(&find(&state, &name)?, &limits(&state))).into_response())
 }
 
 /// Creates or changes a user.

@@ -2,7 +2,7 @@
 
 use super::changes;
 use super::fields::Fields;
-use crate::access::Administrator;
+use crate::access::{Administrator, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::Paging;
@@ -36,10 +36,14 @@ fn messages(queues: &[QueueReport]) -> HashMap<&str, Messages> {
 }
 
 /// Lists all virtual hosts.
-pub(crate) async fn all(State(state): State<AppState>, Query(paging): Query<Paging>) -> Answer {
+pub(crate) async fn all(
+    State(state): State<AppState>,
+    visible: Visible,
+    Query(paging): Query<Paging>,
+) -> Answer {
     let queues = state.source.queues();
     let messages = messages(&queues);
-    let hosts = state.administration.virtual_hosts();
+    let hosts = visible.of(state.administration.virtual_hosts(), |host| &host.name);
     let of = |name: &str| messages.get(name).copied().unwrap_or_default();
     paging.answer(&hosts, |host| &host.name, |host| to_json::vhost(host, of(&host.name)))
 }

@@ -15,6 +15,8 @@ use axum::extract::ConnectInfo;
 use axum::http::uri::PathAndQuery;
 use axum::http::{Request, Uri};
 use axum::{Extension, Router};
+use fairlead_kernel::session::Transport;
+use fairlead_tls::{Acceptor, Stream};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
@@ -42,7 +44,7 @@ const CONNECTION_TIME: Duration = Duration::from_secs(300);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Answers requests for as long as the future is polled.
-pub(crate) async fn serve(listener: TcpListener, router: Router) {
+pub(crate) async fn serve(listener: TcpListener, router: Router, tls: Option<Arc<Acceptor>>) {
     let slots = ConnectionSlots::new(CONNECTIONS);
     let sockets = Arc::new(Semaphore::new(CONNECTIONS + CLOSING_CONNECTIONS));
     loop {
@@ -58,9 +60,14 @@ pub(crate) async fn serve(listener: TcpListener, router: Router) {
                 let local = stream.local_addr().unwrap_or(peer);
                 let router =
                     router.clone().layer(Extension(ConnectInfo(peer))).layer(Extension(LocalAddress(local)));
-                let (slot, evicted) = slots.acquire().await;
+                let transport =
+                    Transport { encrypted: tls.is_some(), ..Transport::plain(peer.ip().is_loopback()) };
+                let (router, tls) = (router.layer(Extension(transport)), tls.clone());
+                let (slot, mut evicted) = slots.acquire().await;
                 tokio::spawn(async move {
-                    answer(stream, router, slot, evicted).await;
+                    if let Some(stream) = shake_hands(stream, tls, &mut evicted).await {
+                        answer(stream, router, slot, evicted).await;
+                    }
                     drop(socket);
                 });
             }
@@ -72,8 +79,22 @@ pub(crate) async fn serve(listener: TcpListener, router: Router) {
     }
 }
 
+/// Begins TLS if the port has it. `None` if that fails, takes too long, or the slot is given to another.
+async fn shake_hands(
+    stream: TcpStream,
+    tls: Option<Arc<Acceptor>>,
+    evicted: &mut oneshot::Receiver<()>,
+) -> Option<Stream> {
+    let Some(tls) = tls else { return Some(stream.into()) };
+    let accepted = tokio::select! {
+        accepted = timeout(HEADER_TIME, tls.accept_http(stream)) => accepted.ok()?,
+        _ = evicted => return None,
+    };
+    accepted.inspect_err(|error| tracing::debug!(%error, "an HTTPS connection was turned away")).ok()
+}
+
 /// Answers the requests of one connection, until it ends or its slot is given to another.
-async fn answer(stream: TcpStream, router: Router, slot: ConnectionSlot, evicted: oneshot::Receiver<()>) {
+async fn answer(stream: Stream, router: Router, slot: ConnectionSlot, evicted: oneshot::Receiver<()>) {
     let router = TowerToHyperService::new(router);
     let service = service_fn(|mut request: Request<Incoming>| {
         let busy = slot.mark_busy();

@@ -8,7 +8,7 @@
 //! publishes what happens in the broker, on the thread that does it, and [`publications`] publishes the state
 //! of all objects at an interval.
 //!
-//! The agent has the rights of any client. It declares, binds and deletes through a connection of the engine.
+//! The agent has the rights of the client that asks. It declares, binds and deletes through a connection of the engine.
 //! It serves only the default virtual host, and neither shows nor changes objects of others.
 //!
 //! - `encode`: writes AMQP maps and lists.
@@ -31,6 +31,7 @@ mod schema;
 mod values;
 
 use encode::map_body;
+use fairlead_engine::auth::needs::Right;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection};
 use fairlead_kernel::message::Message;
@@ -269,6 +270,13 @@ impl AgentTask {
     }
 
     async fn handle(&mut self, request: Request) {
+        // Otherwise a client could have the agent publish where the client may not.
+        if let Some(to) =
+            request.reply_to.as_ref().filter(|to| ![DIRECT_EXCHANGE, TOPIC_EXCHANGE].contains(&&*to.exchange))
+            && let Err(refusal) = self.connection.permit(&[Right::Write.topic(&to.exchange, &to.key)])
+        {
+            return self.agent.refuse(None, &refusal.into());
+        }
         match (request.opcode.as_str(), &request.reply_to) {
             ("", Some(to)) => self.handle_qmf1(&request, to).await,
             ("_query_request", Some(to)) => self.agent.query(&request, to).await,

@@ -8,9 +8,10 @@ mod queue;
 mod select;
 
 use super::Connection;
+use super::replies::OnReply;
 use crate::connection::incoming::receive::not_implemented;
 use crate::error::Fault;
-use crate::spec::{Method, ReplyCode, access, basic, channel, connection};
+use crate::spec::{Method, ReplyCode, access, basic, channel};
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::session::Request;
 
@@ -32,8 +33,10 @@ impl Connection {
     pub(super) fn connection_method(&mut self, method: &Method<'_>, now: Time) -> Result<(), Fault> {
         match method {
             Method::ConnectionClose(_) => self.close_connection(now),
-            // The new secret is not checked, because a login is valid as long as its connection.
-            Method::ConnectionUpdateSecret(_) => self.send(0, &connection::UpdateSecretOk),
+            Method::ConnectionUpdateSecret(update) => {
+                let request = Request::UpdateSecret { secret: update.new_secret.to_vec() };
+                self.ask(SessionId(0), request, method.id(), OnReply::SecretUpdated);
+            }
             other => {
                 return Err(Fault::new(
                     ReplyCode::ChannelError,
@@ -93,7 +96,7 @@ impl Connection {
         Ok(())
     }
 
-    fn ask_for(&mut self, context: MethodContext, request: Request, on_reply: super::replies::OnReply) {
+    fn ask_for(&mut self, context: MethodContext, request: Request, on_reply: OnReply) {
         self.ask(context.session(), request, context.id, on_reply);
     }
 }

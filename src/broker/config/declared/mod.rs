@@ -12,6 +12,7 @@ pub(crate) mod arguments;
 pub(crate) mod draft;
 pub(crate) mod policies;
 
+use super::permissions::{SetLimits, read_limits};
 use crate::config::declared::arguments::ItemKind;
 use crate::config::declared::draft::Draft;
 use crate::config::yaml::problem::Place;
@@ -20,6 +21,7 @@ use crate::config::yaml::values::{boolean, choice, key, name};
 use fairlead_amqp_0_9_1::translate::{
     self, EXCHANGE_TYPES, declared_binding, declared_exchange, declared_queue,
 };
+use fairlead_engine::access::Holder;
 use fairlead_kernel::settings::{Binding, Destination, ExchangeSettings, QueueSettings};
 use fairlead_kernel::topology::TopologyBounds;
 use std::cell::RefCell;
@@ -34,6 +36,8 @@ const DEFAULT_VHOST: &str = "/";
 pub struct Topology {
     /// The virtual hosts, `/` first.
     pub vhosts: Vec<String>,
+    /// The limits of virtual hosts.
+    pub limits: SetLimits,
     /// The exchanges.
     pub exchanges: Vec<Declared<ExchangeSettings>>,
     /// The queues.
@@ -65,7 +69,7 @@ pub struct DeclaredBinding {
 impl Topology {
     pub(super) fn read(section: &Section, bounds: TopologyBounds) -> Topology {
         let complete = section.has_only(&["vhosts", "exchanges", "queues", "bindings"]);
-        let mut vhosts = read_vhosts(section);
+        let (mut vhosts, limits) = read_vhosts(section);
         if !complete {
             vhosts.push(String::new());
         }
@@ -90,6 +94,7 @@ impl Topology {
                 .flatten()
                 .collect(),
             vhosts: Vec::new(),
+            limits,
         };
         Topology { vhosts, ..read }
     }
@@ -121,7 +126,8 @@ impl UniqueNames {
     }
 }
 
-fn read_vhosts(section: &Section) -> Vec<String> {
+fn read_vhosts(section: &Section) -> (Vec<String>, SetLimits) {
+    let limits = RefCell::new(Vec::new());
     let mut vhosts = vec![DEFAULT_VHOST.to_owned()];
     let firsts = RefCell::new(BTreeMap::<String, Place>::new());
     vhosts.extend(section.items("vhosts", &["name"], |item| {
@@ -133,9 +139,10 @@ fn read_vhosts(section: &Section) -> Vec<String> {
         if first.file() != place.file() && !name.is_empty() {
             item.second("name", &format!("virtual host {name:?}"), first);
         }
+        limits.borrow_mut().extend(read_limits(item, &Holder::VirtualHost(name.as_str().into())));
         name
     }));
-    vhosts
+    (vhosts, limits.into_inner())
 }
 
 fn read_exchange(

@@ -206,6 +206,11 @@ impl Section<'_> {
         self.node(key).is_some()
     }
 
+    /// Whether the key is there, even with nothing behind it.
+    pub fn names(&self, key: &str) -> bool {
+        self.entries.iter().any(|entry| entry.key == key)
+    }
+
     /// Whether there are no other keys than these.
     pub fn has_only(&self, known: &[&str]) -> bool {
         self.entries.iter().all(|entry| known.contains(&entry.key.as_str()))

@@ -1,7 +1,7 @@
 //! Accepts clients. Each gets a task that reads its protocol header and then moves its frames.
 //!
 //! A client that has not logged in can hold only a few bytes for a few seconds. One deadline covers the
-//! headers of the proxy and the protocol, and the adapter has its own for the rest of the handshake.
+//! proxy's header, TLS and the protocol's header, and the adapter has its own for the rest of the handshake.
 
 use crate::net::accept::proxy_protocol;
 use crate::net::accept::sniff::{self, Sniffed};
@@ -17,7 +17,9 @@ use fairlead_amqp_0_10::connection as of_0_10;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection, Endpoints, LogLimit, explain};
 use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::session::Transport;
 use fairlead_management::open_files;
+use fairlead_tls::{Acceptor, Stream};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -27,6 +29,35 @@ use tokio::time::timeout;
 
 /// How long to wait after the system had no socket for a new connection.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// The first byte of a TLS handshake. RFC 8446, clause 5.1.
+const TLS_HANDSHAKE: u8 = 22;
+
+/// Whether the clients of a port speak TLS.
+#[derive(Clone, Debug)]
+pub enum Tls {
+    /// None do.
+    Off,
+    /// Some do, and their first byte tells.
+    Optional(Arc<Acceptor>),
+    /// All must.
+    Required(Arc<Acceptor>),
+}
+
+impl Tls {
+    async fn begin(&self, stream: TcpStream) -> io::Result<Stream> {
+        let (Tls::Optional(acceptor) | Tls::Required(acceptor)) = self else { return Ok(stream.into()) };
+        let mut first = [0];
+        let is_closed = stream.peek(&mut first).await? == 0;
+        if first == [TLS_HANDSHAKE] {
+            Box::pin(acceptor.accept(stream)).await
+        } else if is_closed || matches!(self, Tls::Optional(_)) {
+            Ok(stream.into())
+        } else {
+            Err(io::Error::new(io::ErrorKind::InvalidData, "no TLS, which this port expects"))
+        }
+    }
+}
 
 /// Everything that new connections need.
 #[derive(Debug)]
@@ -51,14 +82,14 @@ pub struct Service {
 
 impl Service {
     /// Accepts clients for as long as the task lives.
-    pub async fn accept(self: Arc<Self>, listener: TcpListener) {
+    pub async fn accept(self: Arc<Self>, listener: TcpListener, tls: Tls) {
         loop {
             match listener.accept().await {
                 Ok((stream, peer)) if !open_files::are_left(&stream, open_files::FOR_PROBES) => {
                     self.refuse_client(peer);
                 }
                 Ok((stream, peer)) => {
-                    tokio::spawn(Arc::clone(&self).serve(stream, peer));
+                    tokio::spawn(Arc::clone(&self).serve(stream, peer, tls.clone()));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "a connection could not be accepted");
@@ -77,18 +108,18 @@ impl Service {
         }
     }
 
-    async fn serve(self: Arc<Self>, stream: TcpStream, peer: SocketAddr) {
+    async fn serve(self: Arc<Self>, stream: TcpStream, peer: SocketAddr, tls: Tls) {
         let peer = canonical(peer);
         let handshake_timeout = self.amqp_0_9_1.load().handshake_timeout;
         // The future is boxed, so that a connection does not keep the memory of its handshake.
-        let greeted = Box::pin(timeout(handshake_timeout, self.greet(stream, peer))).await;
+        let greeted = Box::pin(timeout(handshake_timeout, self.greet(stream, peer, &tls))).await;
         let (mut pump, name) = match greeted {
             Ok(Ok(Some(greeted))) => greeted,
             Ok(Ok(None)) => return,
             Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
                 self.broker.counters().add(Counter::ConnectionsRefused, 1);
                 if let Some(withheld) = self.may_log() {
-                    tracing::warn!(%peer, withheld, "connection turned away: {error}");
+                    tracing::warn!(target: "audit", audit = "refusal", %peer, withheld, "connection turned away: {error}");
                 }
                 return;
             }
@@ -126,9 +157,19 @@ impl Service {
     /// the password in clear text are not offered, and clients end without saying why.
     fn log_mechanisms(&self, connection: &str, protocol: &Sniffed, of_0_9_1: &[SaslMechanism]) {
         let clear_text: Vec<bool> = if *protocol == Sniffed::Amqp010 {
-            self.amqp_0_10.load().mechanisms.iter().map(|mechanism| mechanism.is_clear_text()).collect()
+            self.amqp_0_10
+                .load()
+                .mechanisms
+                .iter()
+                .filter(|it| **it != of_0_10::SaslMechanism::External)
+                .map(|mechanism| mechanism.is_clear_text())
+                .collect()
         } else {
-            of_0_9_1.iter().map(|mechanism| mechanism.is_clear_text()).collect()
+            of_0_9_1
+                .iter()
+                .filter(|it| **it != SaslMechanism::External)
+                .map(|mechanism| mechanism.is_clear_text())
+                .collect()
         };
         if !clear_text.contains(&true) {
             return;
@@ -163,12 +204,19 @@ impl Service {
         &self,
         mut stream: TcpStream,
         peer: SocketAddr,
+        tls: &Tls,
     ) -> io::Result<Option<(Box<Pump>, String)>> {
         // Sockets inherit this from the listener on Linux, but not on other systems.
         stream.set_nodelay(true)?;
         let local = canonical(stream.local_addr()?);
         let client = if self.proxy_protocol { proxy_protocol::read(&mut stream).await? } else { None };
         let loopback = client.is_none() && !self.proxy_protocol && peer.ip().is_loopback();
+        let mut stream = tls.begin(stream).await?;
+        let transport = Transport {
+            loopback,
+            encrypted: stream.is_encrypted(),
+            certificate_user: stream.certificate_user().map(Arc::from),
+        };
         let sniffed = sniff::sniff(&mut stream).await?;
         match &sniffed {
             Sniffed::Amqp091 | Sniffed::Amqp010 => {}
@@ -188,7 +236,7 @@ impl Service {
         }
         let endpoints = Endpoints { peer: client.map_or(peer, canonical), local, loopback };
         let now = self.broker.clock().now();
-        let engine: Connection = match self.broker.connect(endpoints, now) {
+        let engine: Connection = match self.broker.connect_over(endpoints, transport.clone(), now) {
             Ok(engine) => engine,
             Err(refusal) => {
                 if let Some(withheld) = self.may_log() {
@@ -199,32 +247,37 @@ impl Service {
         };
         let name = engine.entry().name();
         tracing::debug!(connection = name, "connection accepted");
-        let broker = Arc::clone(&self.broker);
-        let config = self.amqp_0_9_1.load_full();
-        if !loopback && !config.allow_plain {
+        let config = self.amqp_0_9_1.load();
+        if !transport.takes_secrets(config.allow_plain) {
             self.log_mechanisms(&name, &sniffed, &config.mechanisms);
         }
-        let pre_authentication_bytes = config.initial_frame_max as usize;
-        let entry = Arc::clone(engine.entry());
-        let connection = engine.id();
-        let protocol = if sniffed == Sniffed::Amqp010 {
-            let peer = of_0_10::Peer { connection, loopback, encrypted: false, nonce: nonce()? };
-            let config = self.amqp_0_10.load_full();
-            let adapter = of_0_10::Connection::new(config, self.readers, peer, now);
-            Protocol::Amqp010(Box::new(Amqp010::new(
-                adapter,
-                Arc::clone(&broker),
-                entry,
-                Arc::clone(&self.sessions),
-            )))
-        } else {
-            let peer = Peer { connection, loopback, encrypted: false };
-            let adapter = Adapter::new(config, peer, now, self.name_key);
-            Protocol::Amqp091(Box::new(Amqp091::new(adapter, Arc::clone(&broker), entry)))
-        };
-        let pump = Pump::new(stream, broker, protocol, engine, pre_authentication_bytes);
+        let protocol = self.protocol(&sniffed, &transport, &engine)?;
+        let pump =
+            Pump::new(stream, Arc::clone(&self.broker), protocol, engine, config.initial_frame_max as usize);
         // Without the box, the task would keep room for each place that the pump was moved through.
         Ok(Some((Box::new(pump), name)))
+    }
+
+    /// Creates the adapter for the client's protocol.
+    fn protocol(
+        &self,
+        sniffed: &Sniffed,
+        transport: &Transport,
+        engine: &Connection,
+    ) -> io::Result<Protocol> {
+        let (broker, entry, now) =
+            (Arc::clone(&self.broker), Arc::clone(engine.entry()), self.broker.clock().now());
+        let (connection, &Transport { loopback, encrypted, .. }) = (engine.id(), transport);
+        Ok(if *sniffed == Sniffed::Amqp010 {
+            let peer = of_0_10::Peer { connection, loopback, encrypted, nonce: nonce()? };
+            let adapter =
+                of_0_10::Connection::over(transport, self.amqp_0_10.load_full(), self.readers, peer, now);
+            Protocol::Amqp010(Box::new(Amqp010::new(adapter, broker, entry, Arc::clone(&self.sessions))))
+        } else {
+            let peer = Peer { connection, loopback, encrypted };
+            let adapter = Adapter::over(transport, self.amqp_0_9_1.load_full(), peer, now, self.name_key);
+            Protocol::Amqp091(Box::new(Amqp091::new(adapter, broker, entry)))
+        })
     }
 }
 

@@ -3,9 +3,9 @@
 //! If the header is missing or belongs to another protocol, the answer is the newest header that this broker
 //! speaks, and the socket closes (0-9-1 spec 4.2.2, 0-10 spec 4.3).
 
+use fairlead_tls::Stream;
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use fairlead_amqp_0_9_1::codec::protocol_header::{PROTOCOL_HEADER, Recognised, recognise};
 use fairlead_amqp_0_10::codec::protocol_header::PROTOCOL_HEADER as AMQP_0_10;
@@ -30,7 +30,7 @@ pub enum Sniffed {
 ///
 /// # Errors
 /// Reading or writing failed.
-pub async fn sniff(stream: &mut TcpStream) -> io::Result<Sniffed> {
+pub async fn sniff(stream: &mut Stream) -> io::Result<Sniffed> {
     let mut header = [0u8; LENGTH];
     let mut filled = 0;
     loop {
@@ -60,7 +60,7 @@ pub async fn sniff(stream: &mut TcpStream) -> io::Result<Sniffed> {
 pub fn hint(sent: &[u8]) -> &'static str {
     match sent {
         [b'A', b'M', b'Q', b'P', ..] => "a version of AMQP that is not spoken here: 0-9-1 and 0-10 are",
-        [0x16, 3, ..] => "TLS, which there is not here",
+        [0x16, 3, ..] => "TLS, which is at tls.amqp once tls.certificate is set",
         [b'\r', b'\n', b'\r', b'\n', 0, ..] | [b'P', b'R', b'O', b'X', b'Y', ..] => {
             "a PROXY protocol header, which is expected only with listeners.proxy_protocol"
         }

@@ -160,6 +160,12 @@ fn describe_administered(record: &Stored<'_>) -> Option<Described> {
         administration::AdministeredChange::NoPermission(host, user) => {
             ("permission deleted", of(host, "user", user))
         }
+        administration::AdministeredChange::Topics(host, user, _) => {
+            ("topic permissions", of(host, "user", user))
+        }
+        administration::AdministeredChange::Limit(holder, limit, _) => {
+            ("limit", vec![("of", text(holder.name())), ("name", text(limit.name()))])
+        }
         administration::AdministeredChange::Policy(host, policy) => {
             ("policy", of(host, "name", &policy.name))
         }

@@ -5,6 +5,7 @@ use super::{Fault, Outcome, nothing};
 use crate::qmf::AgentTask;
 use crate::qmf::message::Fields;
 use fairlead_amqp_0_10::translate::without_trace;
+use fairlead_engine::auth::needs::Right;
 use fairlead_engine::operations::{MoveTo, Operated, Selection};
 use fairlead_kernel::message::{HeadReaders, Message};
 use fairlead_kernel::{MessageView, Origin, Refusal, Value};
@@ -53,6 +54,7 @@ fn missing(refusal: Refusal) -> Fault {
 
 impl AgentTask {
     pub(super) async fn purge(&mut self, queue: &str, arguments: &Fields) -> Outcome {
+        self.connection.permit(&[Right::Read.queue(queue)])?;
         let wanted = condition(arguments)?;
         let most = number(arguments, "request")?;
         let picks = message_filter(*self.agent.broker.readers(), wanted);
@@ -94,6 +96,11 @@ impl AgentTask {
         (most, wanted): (Option<u64>, Option<(String, Value)>),
         rewrite: &(dyn Fn(Arc<Message>) -> Arc<Message> + Sync),
     ) -> Outcome {
+        let destination = match to {
+            MoveTo::Queue(name) => Right::Write.queue(name),
+            MoveTo::Exchange(name) => Right::Write.exchange(name),
+        };
+        self.connection.permit(&[Right::Read.queue(queue), destination])?;
         let operated = {
             let picks = message_filter(*self.agent.broker.readers(), wanted);
             let selection = Selection { most, picks: &picks, rewrite };
@@ -104,7 +111,8 @@ impl AgentTask {
 
     async fn finish(&self, queue: &str, what: &str, operated: &Operated) -> Outcome {
         let messages = operated.messages;
-        tracing::info!(queue, messages, "messages {what} at a management console's word");
+        self.connection
+            .audit_change(queue, &format!("{messages} messages {what} at a management console's word"));
         self.agent.broker.operated(operated).await;
         nothing()
     }

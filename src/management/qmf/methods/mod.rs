@@ -43,7 +43,11 @@ impl Fault {
 
 impl From<Refusal> for Fault {
     fn from(refusal: Refusal) -> Fault {
-        Fault::failed(refusal.to_string())
+        match refusal {
+            // STATUS_FORBIDDEN of QMF.
+            Refusal::Forbidden(_) => Fault::new(6, format!("unauthorized-access: {refusal}")),
+            other => Fault::failed(other.to_string()),
+        }
     }
 }
 
@@ -141,13 +145,16 @@ impl AgentTask {
             "queueMoveMessages" => self.move_messages(&arguments).await,
             "getLogLevel" => one("level", Value::Text(self.agent.logging.level())),
             "setLogLevel" => {
+                self.connection.permit_operation(method)?;
                 let level = arguments.text("level").unwrap_or_default();
                 self.agent.logging.set_level(level).map_err(Fault::parameter)?;
-                tracing::info!(level, "log level set by a management console");
+                self.connection.audit_change(level, "log level set by a management console");
                 nothing()
             }
             "getTimestampConfig" => one("receive", Value::Boolean(self.agent.broker.stamps_messages())),
             "setTimestampConfig" => {
+                self.connection.permit_operation(method)?;
+                self.connection.audit_change(method, "time stamps set by a management console");
                 self.agent.broker.stamp_messages(arguments.flag("receive"));
                 nothing()
             }
@@ -183,9 +190,13 @@ impl AgentTask {
     }
 
     fn close(&self, object: &Object) -> Outcome {
+        self.connection.permit_operation("closing a connection")?;
         let name = object.connection_name().unwrap_or_default();
         match Source::close_connection(&*self.agent.broker, name, "by management") {
-            true => nothing(),
+            true => {
+                self.connection.audit_change(name, "connection closed by a management console");
+                nothing()
+            }
             false => Err(Fault::new(1, format!("No object found: connection {}", object.key))),
         }
     }

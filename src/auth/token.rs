@@ -1,0 +1,104 @@
+//! Tokens in place of passwords, and their scopes in the form that RabbitMQ has.
+//!
+//! A scope is `RIGHT:VHOST/NAME`, `RIGHT:VHOST/NAME/ROUTING-KEY` or `tag:TAG`. In the parts, `*` stands for any
+//! text, and `%2F`, `%2A` and `%25` for a slash, a star and a percent sign.
+
+use crate::needs::{Need, Right};
+use fairlead_kernel::Time;
+use percent_encoding::percent_decode_str;
+
+/// What a valid token says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Token {
+    /// The user's name.
+    pub user: String,
+    /// When the token ends.
+    pub expires: Time,
+    /// What its holder may do. `None` if the token only proves the name of a user of the broker.
+    pub scopes: Option<Vec<String>>,
+}
+
+impl Token {
+    /// The tags that the scopes give, if there are scopes.
+    #[must_use]
+    pub fn tags(&self) -> Option<Vec<String>> {
+        let scopes = self.scopes.as_ref()?;
+        Some(scopes.iter().filter_map(|scope| scope.strip_prefix("tag:")).map(str::to_owned).collect())
+    }
+}
+
+/// Knows the issuers of tokens, and their keys.
+pub trait TokenVerifier: Send + Sync {
+    /// Checks a token, without waiting for anything. `None` if the secret is to be taken as a password.
+    fn verify(&self, secret: &[u8], now: Time) -> Option<Result<Token, &'static str>>;
+}
+
+/// A permission that a token gives in a virtual host.
+#[derive(Debug)]
+pub(crate) struct Scope {
+    right: Right,
+    name: Wildcard,
+    key: Wildcard,
+}
+
+impl Scope {
+    /// Reads a scope. `None` if it is for another virtual host, or is no permission.
+    pub(crate) fn in_host(text: &str, vhost: &str) -> Option<Scope> {
+        let (right, parts) = text.split_once(':')?;
+        let right = Right::ALL.into_iter().find(|known| known.name() == right)?;
+        let mut parts = parts.split('/');
+        let (host, name, key) = (parts.next()?, parts.next()?, parts.next().unwrap_or("*"));
+        let is_here = parts.next().is_none() && Wildcard::new(host).matches(vhost);
+        is_here.then(|| Scope { right, name: Wildcard::new(name), key: Wildcard::new(key) })
+    }
+
+    pub(crate) fn allows(&self, need: &Need<'_>) -> bool {
+        self.right == need.right
+            && self.name.matches(need.name)
+            && need.key.is_none_or(|key| self.key.matches(key))
+    }
+}
+
+/// The texts between the stars of a pattern.
+#[derive(Debug)]
+struct Wildcard(Vec<String>);
+
+impl Wildcard {
+    fn new(text: &str) -> Wildcard {
+        Wildcard(
+            text.split('*').map(|part| percent_decode_str(part).decode_utf8_lossy().into_owned()).collect(),
+        )
+    }
+
+    fn matches(&self, name: &str) -> bool {
+        let [first, middle @ .., last] = &self.0[..] else { return self.0 == [name] };
+        let between = name.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
+        between.is_some_and(|between| {
+            middle.iter().try_fold(between, |rest, part| Some(rest.split_once(part)?.1)).is_some()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_is_any_text_and_all_else_is_itself() {
+        for (pattern, name, expected) in [
+            ("*", "", true),
+            ("a", "a", true),
+            ("a", "ab", false),
+            ("a.b", "axb", false),
+            ("a*a", "a", false),
+            ("a*a", "aa", true),
+            ("*b*c*", "abxcd", true),
+            ("*b*c*", "acxbd", false),
+            ("%2F", "/", true),
+            ("%2A", "x", false),
+            ("%2A", "*", true),
+        ] {
+            assert_eq!(Wildcard::new(pattern).matches(name), expected, "{pattern} {name}");
+        }
+    }
+}

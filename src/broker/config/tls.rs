@@ -1,0 +1,64 @@
+//! The configuration of TLS.
+
+use crate::config::yaml::section::Section;
+use crate::config::yaml::values::{address, boolean, choice, text};
+use fairlead_tls::{Settings, UserFrom};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+const USER_FROM: [(&str, UserFrom); 5] = [
+    ("common_name", UserFrom::CommonName),
+    ("subject", UserFrom::Subject),
+    ("dns", UserFrom::Dns),
+    ("email", UserFrom::Email),
+    ("uri", UserFrom::Uri),
+];
+
+/// TLS, where it is on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tls {
+    /// The certificates, and what is asked of clients.
+    pub settings: Settings,
+    /// The address for AMQP.
+    pub amqp: SocketAddr,
+    /// The address for HTTP.
+    pub http: SocketAddr,
+    /// Whether the plain AMQP port takes TLS too.
+    pub on_plain_port: bool,
+}
+
+impl Tls {
+    /// `None` if there is no certificate.
+    pub(super) fn read(section: &Section) -> Option<Tls> {
+        let file = |key| section.optional(key, text).filter(|path| !path.is_empty()).map(PathBuf::from);
+        let [certificate, key, client_authorities] = ["certificate", "key", "client_authorities"].map(file);
+        let [amqp, http] = ["amqp", "http"].map(|key| section.optional(key, address));
+        let on_plain_port = section.required("on_plain_port", boolean);
+        let require_client_certificate = section.required("require_client_certificate", boolean);
+        let user_from = section.required("user_from", choice(&USER_FROM));
+        for (name, is_given, needed, file) in [
+            ("certificate", certificate.is_some(), "key", &key),
+            ("key", key.is_some(), "certificate", &certificate),
+            ("on_plain_port", on_plain_port, "certificate", &certificate),
+            ("client_authorities", client_authorities.is_some(), "certificate", &certificate),
+            (
+                "require_client_certificate",
+                require_client_certificate,
+                "client_authorities",
+                &client_authorities,
+            ),
+        ] {
+            if is_given && file.is_none() {
+                section.fault(name, format!("given without tls.{needed}, expected both"));
+            }
+        }
+        let settings = Settings {
+            certificate: certificate?,
+            key: key?,
+            client_authorities,
+            require_client_certificate,
+            user_from,
+        };
+        Some(Tls { settings, amqp: amqp?, http: http?, on_plain_port })
+    }
+}

@@ -1,0 +1,42 @@
+//! The configuration of the issuers whose tokens are taken.
+
+use crate::config::yaml::section::Section;
+use crate::config::yaml::values::{choice, name, text};
+use fairlead_tokens::{ALGORITHMS, DEFAULT_ALGORITHMS, Issuer, KeySource, Kind};
+
+const KINDS: [(&str, Kind); 2] = [("oauth2", Kind::OAuth2), ("kubernetes", Kind::Kubernetes)];
+
+pub(super) fn read(item: &Section) -> Issuer {
+    let name_or = |key, default: &str| item.optional(key, name).unwrap_or_else(|| default.to_owned());
+    let audience = name_or("audience", "fairlead");
+    Issuer {
+        issuer: item.required("issuer", name),
+        kind: item.optional("kind", choice(&KINDS)).unwrap_or_default(),
+        keys: read_keys(item),
+        algorithms: match item.has("algorithms") {
+            true => item.values("algorithms", choice(&ALGORITHMS)),
+            false => DEFAULT_ALGORITHMS.to_vec(),
+        },
+        user_claim: name_or("user_claim", "sub"),
+        scope_claim: name_or("scope_claim", "scope"),
+        scope_prefix: item.optional("scope_prefix", text).unwrap_or_else(|| format!("{audience}.")),
+        audience,
+    }
+}
+
+fn read_keys(item: &Section) -> KeySource {
+    match ["jwks", "jwks_file", "jwks_url", "authorities"].map(|key| item.optional(key, text)) {
+        [Some(keys), None, None, None] => KeySource::Text(keys),
+        [None, Some(file), None, None] => KeySource::File(file.into()),
+        [None, None, Some(url), authorities] => {
+            KeySource::Url { url, authorities: authorities.map(Into::into) }
+        }
+        _ => {
+            item.fault(
+                "issuer",
+                "expected exactly one of jwks, jwks_file and jwks_url, and authorities only with jwks_url",
+            );
+            KeySource::Text(String::new())
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Certificates, and the keys of token issuers. Both change while the broker runs, and are kept current here.
+
+use crate::config::Config;
+use arc_swap::ArcSwapOption;
+use fairlead_engine::auth::token::{Token, TokenVerifier};
+use fairlead_kernel::Time;
+use fairlead_tls::{Acceptor, TlsError};
+use fairlead_tokens::{Issuer, Kind, TokenError, Verifier, is_token};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use tokio::task::spawn_blocking;
+
+/// How often it is checked whether something has changed or is due.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// Nanoseconds in a second.
+const SECOND: u64 = 1_000_000_000;
+
+/// Why certificates or keys cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum KeysError {
+    /// A certificate or its key.
+    #[error("tls: {0}")]
+    Tls(#[from] TlsError),
+    /// An issuer or its keys.
+    #[error("token_issuers: {0}")]
+    Tokens(#[from] TokenError),
+}
+
+/// The certificates and keys in force.
+#[derive(Debug)]
+pub struct Keys {
+    /// `None` if TLS is off.
+    pub(super) tls: Option<Arc<Acceptor>>,
+    /// `None` if there are no issuers.
+    pub(super) tokens: ArcSwapOption<Verifier>,
+}
+
+impl Keys {
+    /// Reads the files that the configuration names. Nothing is fetched yet.
+    pub fn read(config: &Config) -> Result<Keys, KeysError> {
+        let tls = config.tls.as_ref().map(|tls| Acceptor::new(tls.settings.clone()).map(Arc::new));
+        Ok(Keys { tls: tls.transpose()?, tokens: verifier(&config.token_issuers)?.into() })
+    }
+
+    /// Fetches the keys of issuers that are due.
+    pub(super) async fn refresh_issuers(&self) {
+        let Some(verifier) = self.tokens.load_full() else { return };
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        for error in spawn_blocking(move || verifier.refresh(now)).await.unwrap_or_default() {
+            tracing::error!("keys of a token issuer not read, the ones before stay: {error}");
+        }
+    }
+
+    /// Follows all changes for as long as the task lives. A slow issuer does not hold certificates up.
+    pub(super) async fn keep_current(self: Arc<Self>) {
+        let issuers = async {
+            loop {
+                tokio::time::sleep(CHECK_EVERY).await;
+                self.refresh_issuers().await;
+            }
+        };
+        let certificates = async {
+            while let Some(tls) = self.tls.clone() {
+                tokio::time::sleep(CHECK_EVERY).await;
+                match spawn_blocking(move || tls.reload_if_changed()).await {
+                    Ok(Ok(true)) => {
+                        tracing::info!(target: "audit", audit = "change", "certificates reloaded")
+                    }
+                    Ok(Err(error)) => {
+                        tracing::error!("certificates not reloaded, the ones before stay: {error}")
+                    }
+                    Ok(Ok(false)) | Err(_) => {}
+                }
+            }
+        };
+        tokio::join!(issuers, certificates);
+    }
+}
+
+/// Reads the keys of these issuers, if there are any.
+pub(super) fn verifier(issuers: &[Issuer]) -> Result<Option<Arc<Verifier>>, KeysError> {
+    Ok(if issuers.is_empty() { None } else { Some(Arc::new(Verifier::new(issuers.to_vec())?)) })
+}
+
+impl TokenVerifier for Keys {
+    fn verify(&self, secret: &[u8], now: Time) -> Option<Result<Token, &'static str>> {
+        let verifier = self.tokens.load_full().filter(|_| is_token(secret))?;
+        Some(verifier.verify(secret, now.0 / SECOND).map(|token| Token {
+            user: token.user,
+            expires: Time(token.expires.saturating_mul(SECOND)),
+            scopes: match token.kind {
+                Kind::OAuth2 => Some(token.scopes),
+                Kind::Kubernetes => None,
+            },
+        }))
+    }
+}

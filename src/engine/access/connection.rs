@@ -1,0 +1,224 @@
+//! Holds a connection to its user's rights.
+//!
+//! A request is checked when it comes. A publish is checked when its route is looked up, and only allowed routes are
+//! cached, so a message costs nothing. A consumer is checked when it begins, and after each change of permissions.
+
+use super::limits::Account;
+use super::{EVERYTHING, NOTHING, Principal, audit, check};
+use crate::administration::ADMINISTRATOR;
+use crate::connection::Connection;
+use crate::explain::explain;
+use crate::publish::route_cache::RouteCache;
+use crate::runtime::janitor::NEVER;
+use crate::topology::virtual_host::VirtualHost;
+use fairlead_auth::needs::{self, Need, Right};
+use fairlead_auth::rights::Rights;
+use fairlead_kernel::session::{CloseReason, Event, Publish, Request};
+use fairlead_kernel::{Refusal, Time};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// What a connection may do, and what it counts for.
+#[derive(Clone, Debug)]
+pub(crate) struct Access {
+    /// `None` before the login, for the broker itself, and where nobody has to log in.
+    pub(crate) principal: Option<Principal>,
+    rights: Arc<Rights>,
+    /// The version of the broker's permissions that `rights` are of.
+    version: u64,
+    /// When the token ends.
+    expires: Time,
+    /// Whether the connection was told to close. It gets no rights again.
+    shut_out: bool,
+    /// The limits of the user and of the virtual host, once that is open.
+    pub(super) accounts: Option<[Account; 2]>,
+    /// The sessions that the accounts count.
+    pub(super) sessions: u64,
+    /// Until when the connection is not read, because it is above a rate.
+    pub(super) paused_until: Option<Time>,
+}
+
+impl Default for Access {
+    fn default() -> Access {
+        Access {
+            principal: None,
+            rights: Arc::clone(&EVERYTHING),
+            version: 0,
+            expires: NEVER,
+            shut_out: false,
+            accounts: None,
+            sessions: 0,
+            paused_until: None,
+        }
+    }
+}
+
+impl Access {
+    /// The same rights and limits for a session's own handle.
+    pub(crate) fn for_handle(&self) -> Access {
+        Access { sessions: 0, paused_until: None, ..self.clone() }
+    }
+}
+
+impl Connection {
+    /// Enter a virtual host, if the user may and there is room.
+    pub(crate) fn admit_to(&mut self, host: Arc<VirtualHost>, now: Time) -> Result<(), Refusal> {
+        if self.user.is_some() {
+            let allowed =
+                self.rights_in(&host).ok_or_else(|| Refusal::ForbiddenHost(host.name().to_string()));
+            let admitted = allowed.and_then(|_| self.count_in(&host));
+            admitted
+                .inspect_err(|refusal| audit::refusal(&self.own_actor(), host.name(), &explain(refusal)))?;
+        }
+        self.host = Some(host);
+        self.renew_access(now);
+        Ok(())
+    }
+
+    fn rights_in(&self, host: &VirtualHost) -> Option<Arc<Rights>> {
+        match &self.access.principal {
+            Some(principal) => self.broker.rights(principal, host.name()),
+            None => Some(Arc::clone(&EVERYTHING)),
+        }
+    }
+
+    /// When [`Connection::check_access`] has to be called at the latest, because a token ends.
+    #[must_use]
+    pub fn access_ends(&self) -> Option<Time> {
+        Some(self.access.expires).filter(|expires| *expires != NEVER)
+    }
+
+    /// Follow changes of permissions, and the end of the token. A connection that may not go on gets
+    /// [`Event::Close`].
+    #[inline]
+    pub fn check_access(&mut self, now: Time) {
+        if self.access_has_changed() || now >= self.access.expires {
+            self.renew_access(now);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn access_has_changed(&self) -> bool {
+        self.access.version != self.broker.access.version.load(Ordering::Acquire)
+    }
+
+    #[cold]
+    pub(crate) fn renew_access(&mut self, now: Time) {
+        // The version is read first, so that a change during the rest is noticed next time.
+        self.access.version = self.broker.access.version.load(Ordering::Acquire);
+        // Whoever deletes a virtual host closes its connections.
+        let host = self.host.clone().filter(|host| !host.is_gone());
+        self.access.expires = NEVER;
+        let (Some(host), None, false) = (host, &self.internal, self.access.shut_out) else { return };
+        self.renew_accounts();
+        let token = self.access.principal.as_ref().and_then(|principal| principal.token.as_ref());
+        self.access.expires = token.map_or(NEVER, |token| token.expires);
+        if now >= self.access.expires {
+            return self.shut_out("the token has expired".to_owned(), now);
+        }
+        let Some(rights) = self.rights_in(&host) else {
+            return self.shut_out(Refusal::ForbiddenHost(host.name().to_string()).to_string(), now);
+        };
+        if Arc::ptr_eq(&rights, &self.access.rights) {
+            return;
+        }
+        // Addresses for direct replies are no queues, and need no permission.
+        let consumers = self
+            .consumers
+            .iter()
+            .filter(|it| !it.cancelled && self.broker.queues.get(it.cell.id()).is_some());
+        let needs: Vec<Need<'_>> = consumers.map(|consumer| Right::Read.queue(&consumer.cell.name)).collect();
+        match check(&rights, None, &needs) {
+            Ok(()) => self.set_rights(rights),
+            Err(refusal) => self.shut_out(refusal.to_string(), now),
+        }
+    }
+
+    fn set_rights(&mut self, rights: Arc<Rights>) {
+        self.access.rights = rights;
+        self.routes = RouteCache::default();
+    }
+
+    /// Take all rights and consumers away, and have the connection closed.
+    pub(super) fn shut_out(&mut self, reason: String, now: Time) {
+        self.audit_refusal(&reason);
+        self.set_rights(Arc::clone(&NOTHING));
+        (self.access.shut_out, self.access.expires) = (true, NEVER);
+        let close = Event::Close { reason: CloseReason::NotAllowed(reason) };
+        if self.counted {
+            return self.outbox().send_urgently(close);
+        }
+        // A session's own handle outlives its connection. It must get nothing more when it is resumed.
+        let consumers: Vec<_> = self.consumers.iter().filter(|it| !it.cancelled).map(|it| it.id).collect();
+        consumers.into_iter().for_each(|consumer| self.unsubscribe(consumer, now));
+        self.outbox().send_first(close);
+    }
+
+    /// Check that the user has these permissions.
+    ///
+    /// # Errors
+    /// One is missing. The audit trail has a line about it.
+    pub fn permit(&self, needs: &[Need<'_>]) -> Result<(), Refusal> {
+        check(&self.access.rights, self.host.as_deref(), needs).map_err(|refusal| self.refused(refusal))
+    }
+
+    /// Check that the user may do something that concerns the whole broker: an administrator may, and a user whom
+    /// no permissions restrict.
+    ///
+    /// # Errors
+    /// The user is neither. The audit trail has a line about it.
+    pub fn permit_operation(&self, what: &str) -> Result<(), Refusal> {
+        let everything = self.access.rights.allow_everything();
+        let allowed = self.access.principal.as_ref().map_or(everything, |principal| {
+            self.broker.identity_of(principal).tags.iter().any(|tag| tag == ADMINISTRATOR)
+                || (everything && self.broker.is_unrestricted(&principal.name) == Some(true))
+        });
+        if allowed {
+            Ok(())
+        } else {
+            Err(self.refused(Refusal::Forbidden(format!("{what} without the tag {ADMINISTRATOR}"))))
+        }
+    }
+
+    #[inline]
+    pub(crate) fn permit_request(&self, request: &Request) -> Result<(), Refusal> {
+        if self.access.rights.allow_everything() { Ok(()) } else { self.permit(&needs::of_request(request)) }
+    }
+
+    /// Check a publish with all its routing keys.
+    pub(crate) fn permit_publish(&self, publish: &Publish<'_>) -> Result<(), Refusal> {
+        if self.access.rights.allow_everything() {
+            return Ok(());
+        }
+        let message = &publish.message;
+        let reader = self.broker.readers.of(message.origin);
+        let extra = if publish.extra_keys { reader.extra_keys(message.head, true) } else { Vec::new() };
+        let mut keys = std::iter::once(message.routing_key).chain(extra.iter().map(String::as_str));
+        keys.try_for_each(|key| self.permit(&[Right::Write.topic(message.exchange, key)]))
+    }
+
+    /// Give the internal connection the rights that a client has now, or none if the client is not known.
+    pub(crate) fn take_rights_of(&mut self, client: Option<&Access>) {
+        self.access.principal = client.and_then(|client| client.principal.clone());
+        let rights = client.and(self.host.as_ref()).and_then(|host| self.rights_in(host));
+        self.set_rights(rights.unwrap_or_else(|| Arc::clone(&NOTHING)));
+    }
+
+    /// Write a change that no event tells of to the audit trail.
+    pub fn audit_change(&self, name: &str, what: &str) {
+        if let (Some(by), Some(host)) = (self.actor(), &self.host) {
+            audit::change(&by, host.name(), name, what);
+        }
+    }
+
+    /// Write a refusal to the audit trail, and return it.
+    pub(crate) fn refused(&self, refusal: Refusal) -> Refusal {
+        self.audit_refusal(&explain(&refusal));
+        refusal
+    }
+
+    fn audit_refusal(&self, reason: &str) {
+        let by = self.actor().unwrap_or_else(|| self.own_actor());
+        audit::refusal(&by, self.host.as_ref().map_or("", |host| host.name()), &reason);
+    }
+}

@@ -1,0 +1,47 @@
+//! What is put off for a connection: the answer to a login after wrong passwords, and the next read of a publisher
+//! that is above its rate. The janitor ends the delays.
+
+use crate::Broker;
+use crate::connection::outbox::Outbox;
+use fairlead_kernel::session::Event;
+use fairlead_kernel::{ConnectionId, Time};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::Waker;
+
+/// What happens at the end of a delay.
+pub(crate) enum Delayed {
+    /// The connection gets this event.
+    Event(Arc<Outbox>, Event),
+    /// The connection is read again.
+    Read(Waker),
+}
+
+/// Delays by their ends. Rank: leaf.
+pub(crate) type Delays = Mutex<BTreeMap<(Time, ConnectionId), Delayed>>;
+
+impl Broker {
+    pub(crate) fn delay(&self, connection: ConnectionId, until: Time, delayed: Delayed) {
+        if self.access.delays.lock().insert((until, connection), delayed).is_none() {
+            self.janitor.wake();
+        }
+    }
+
+    /// End the delays that are over. Returns when the next one is.
+    pub(crate) fn end_delays(&self, now: Time) -> Option<Time> {
+        loop {
+            let mut delays = self.access.delays.lock();
+            let first = delays.first_entry()?;
+            if first.key().0 > now {
+                return Some(first.key().0);
+            }
+            let delayed = first.remove();
+            drop(delays);
+            match delayed {
+                Delayed::Event(outbox, event) => outbox.send_first(event),
+                Delayed::Read(waker) => waker.wake(),
+            }
+        }
+    }
+}

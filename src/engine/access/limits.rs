@@ -1,0 +1,231 @@
+//! Limits of users and virtual hosts, and what their connections take together. A batch of publishes is counted
+//! as a whole, so it may overstep a limit.
+
+use super::delays::Delayed;
+use crate::Broker;
+use crate::connection::Connection;
+use crate::topology::virtual_host::VirtualHost;
+use fairlead_kernel::refusal::Bound;
+use fairlead_kernel::{Refusal, Time};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll};
+
+/// Nanoseconds in a second. Publishers may send a second's messages at once.
+const SECOND: u64 = 1_000_000_000;
+/// Nanoseconds for each queue that the sum of a virtual host's bytes is good for. So adding them up takes the same
+/// small share of the time, however many queues there are.
+const SUM_LASTS_A_QUEUE: u64 = 20_000;
+/// The value of a limit that is not set.
+const NONE: u64 = u64::MAX;
+
+/// Who has a limit. This is part of the journal's format.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Holder {
+    /// A user, over all virtual hosts.
+    User(Arc<str>),
+    /// A virtual host, over all users.
+    VirtualHost(Arc<str>),
+}
+
+/// A kind of limit. This is part of the journal's format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Limit {
+    /// Open connections.
+    Connections,
+    /// Open channels and sessions.
+    Channels,
+    /// Published messages in a second.
+    PublishRate,
+    /// Queues.
+    Queues,
+    /// Bytes of message bodies in all queues.
+    Bytes,
+}
+
+impl Holder {
+    /// The name of the user or the virtual host.
+    #[must_use]
+    pub fn name(&self) -> &Arc<str> {
+        let (Holder::User(name) | Holder::VirtualHost(name)) = self;
+        name
+    }
+
+    /// The limits that can be set. Queues and their messages belong to a virtual host, and to no user.
+    #[must_use]
+    pub fn limits(&self) -> &'static [Limit] {
+        use Limit::{Bytes, Channels, Connections, PublishRate, Queues};
+        match self {
+            Holder::User(_) => &[Connections, Channels, PublishRate],
+            Holder::VirtualHost(_) => &[Connections, Channels, PublishRate, Queues, Bytes],
+        }
+    }
+}
+
+impl Limit {
+    /// The name in the configuration and the HTTP API.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Limit::Connections => "max-connections",
+            Limit::Channels => "max-channels",
+            Limit::PublishRate => "max-publish-rate",
+            Limit::Queues => "max-queues",
+            Limit::Bytes => "max-bytes",
+        }
+    }
+
+    /// The lowest value. With a rate of 0, a publisher would wait for ever.
+    #[must_use]
+    pub fn least(self) -> u64 {
+        u64::from(self == Limit::PublishRate)
+    }
+}
+
+/// What the connections of a user or a virtual host take together.
+#[derive(Debug, Default)]
+pub(crate) struct Usage {
+    /// Connections of a virtual host. The registry counts those of users.
+    connections: AtomicU64,
+    channels: AtomicU64,
+    /// When the messages so far would have been sent at the allowed rate.
+    sent_until: AtomicU64,
+    /// The bytes in a virtual host's queues, and until when that sum is used.
+    bytes: AtomicU64,
+    bytes_until: AtomicU64,
+}
+
+/// A connection's copy of the limits of its user or its virtual host, with what counts against them.
+#[derive(Clone, Debug)]
+pub(crate) struct Account {
+    usage: Arc<Usage>,
+    channels: u64,
+    rate: u64,
+    bytes: u64,
+}
+
+impl Broker {
+    /// The value of a limit; the largest number if none is set.
+    pub(crate) fn limit(&self, holder: &Holder, limit: Limit) -> u64 {
+        let key = (holder.clone(), limit);
+        let of_file = self.settings().access.limits.get(&key).copied();
+        of_file.or_else(|| self.administered.load().limits.get(&key).copied()).unwrap_or(NONE)
+    }
+
+    fn account(&self, holder: &Holder, usage: Arc<Usage>) -> Account {
+        let [channels, rate, bytes] =
+            [Limit::Channels, Limit::PublishRate, Limit::Bytes].map(|limit| self.limit(holder, limit));
+        Account { usage, channels, rate, bytes }
+    }
+
+    fn bytes_in(&self, host: &VirtualHost, now: Time) -> u64 {
+        let usage = &host.usage;
+        if now.0 >= usage.bytes_until.load(Relaxed) {
+            let (topology, queues) = (host.topology(), self.queues.load());
+            usage.bytes_until.store(now.0 + SUM_LASTS_A_QUEUE * topology.queue_count() as u64, Relaxed);
+            let figures = topology.queues().filter_map(|queue| Some(&queues.get(&queue.id())?.figures));
+            let bytes = figures.map(|it| it.ready_bytes.load(Relaxed) + it.unsettled_bytes.load(Relaxed));
+            usage.bytes.store(bytes.sum(), Relaxed);
+        }
+        usage.bytes.load(Relaxed)
+    }
+}
+
+impl Connection {
+    /// Count this connection in a virtual host, if there is room.
+    pub(super) fn count_in(&self, host: &VirtualHost) -> Result<(), Refusal> {
+        let limit = self.broker.limit(&host.holder(), Limit::Connections);
+        let counted =
+            host.usage.connections.fetch_update(Relaxed, Relaxed, |open| (open < limit).then_some(open + 1));
+        counted.map(drop).map_err(|_| Refusal::TooMany { bound: Bound::HostConnections, limit })
+    }
+
+    /// Look the limits up again.
+    pub(super) fn renew_accounts(&mut self) {
+        let (Some(user), Some(host)) = (&self.user, &self.host) else { return };
+        let usage = match &self.access.accounts {
+            Some([of_user, _]) => Arc::clone(&of_user.usage),
+            None => self.broker.connections.usage_of(user),
+        };
+        self.access.accounts = Some([
+            self.broker.account(&Holder::User(Arc::clone(user)), usage),
+            self.broker.account(&host.holder(), Arc::clone(&host.usage)),
+        ]);
+    }
+
+    /// Count the sessions that were opened or closed. One too many closes the connection, as in RabbitMQ.
+    pub(crate) fn count_sessions(&mut self, now: Time) {
+        let open = self.sessions.len() as u64;
+        let before = std::mem::replace(&mut self.access.sessions, open);
+        let mut reached = None;
+        for (account, whose) in self.access.accounts.iter().flatten().zip(["user", "virtual host"]) {
+            let all_before = account.usage.channels.fetch_add(open.wrapping_sub(before), Relaxed);
+            if open > before && all_before >= account.channels {
+                reached = Some(format!("the {whose}'s limit of {} channels is reached", account.channels));
+            }
+        }
+        if let Some(reason) = reached {
+            self.shut_out(reason, now);
+        }
+    }
+
+    /// Give back all that this connection counts for. Its sessions have ended.
+    pub(crate) fn close_accounts(&mut self, now: Time) {
+        self.count_sessions(now);
+        self.set_pause(None);
+        if let (Some([_, host]), true) = (self.access.accounts.take(), self.counted) {
+            host.usage.connections.fetch_sub(1, Relaxed);
+        }
+    }
+
+    /// Check that the virtual host has room for more messages.
+    #[inline]
+    pub(crate) fn check_room(&self, now: Time) -> Result<(), Refusal> {
+        match (&self.access.accounts, &self.host) {
+            (Some([_, Account { bytes: limit, .. }]), Some(host))
+                if *limit != NONE && self.broker.bytes_in(host, now) >= *limit =>
+            {
+                Err(self.refused(Refusal::TooMany { bound: Bound::HostBytes, limit: *limit }))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Count publishes against the rates. Above one of them, the connection is not read for a while.
+    #[inline]
+    pub(crate) fn count_rate(&mut self, messages: u64, now: Time) {
+        let limited = self.access.accounts.iter().flatten().filter(|account| account.rate != NONE);
+        let until = limited.map(|account| {
+            let later = |until: u64| {
+                until.max(now.0.saturating_sub(SECOND)) + messages * SECOND / account.rate.max(1)
+            };
+            let (Ok(before) | Err(before)) =
+                account.usage.sent_until.fetch_update(Relaxed, Relaxed, |until| Some(later(until)));
+            Time(later(before))
+        });
+        if let Some(until) = until.max().filter(|until| *until > now) {
+            self.set_pause(Some(until));
+        }
+    }
+
+    fn set_pause(&mut self, until: Option<Time>) {
+        if let Some(before) = std::mem::replace(&mut self.access.paused_until, until) {
+            self.broker.access.delays.lock().remove(&(before, self.id));
+        }
+    }
+
+    /// Ready when the connection is within its rates, or has none any more. Otherwise the task is woken then.
+    #[inline]
+    pub(crate) fn poll_rate(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let Some(until) = self.access.paused_until else { return Poll::Ready(()) };
+        let is_limited = self.access.accounts.iter().flatten().any(|account| account.rate != NONE);
+        if is_limited && self.broker.clock.now() < until {
+            self.broker.delay(self.id, until, Delayed::Read(context.waker().clone()));
+            return Poll::Pending;
+        }
+        self.set_pause(None);
+        Poll::Ready(())
+    }
+}

@@ -1,0 +1,193 @@
+//! Who may do what: the rights of a user in a virtual host, from the configuration, from administrators or from a
+//! token.
+//!
+//! Every change gets a new version. A connection keeps its rights until it sees another version.
+//!
+//! - `connection`: holds a connection to its rights.
+//! - `limits`: what a user and a virtual host may take.
+//! - `delays`: answers and reads that are put off.
+//! - `audit`: log lines about logins, refusals and changes.
+
+pub(crate) mod audit;
+pub(crate) mod connection;
+pub(crate) mod delays;
+pub(crate) mod limits;
+
+pub use limits::{Holder, Limit};
+
+use crate::Broker;
+use crate::administration::{Identity, Permission, TopicPermission};
+use crate::management::events::Actor;
+use crate::topology::virtual_host::VirtualHost;
+use delays::Delays;
+use fairlead_auth::GUEST;
+use fairlead_auth::failed_logins::FailedLogins;
+use fairlead_auth::needs::Need;
+use fairlead_auth::rights::{Rights, Topic};
+use fairlead_auth::token::{Token, TokenVerifier};
+use fairlead_kernel::Refusal;
+use fairlead_kernel::settings::ExchangeKind;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock};
+
+/// The most compiled rights that are kept for the next connection.
+const COMPILED_MOST: usize = 4096;
+
+static EVERYTHING: LazyLock<Arc<Rights>> =
+    LazyLock::new(|| Arc::new(Rights::of_patterns(Rights::EVERYTHING, Vec::new())));
+static NOTHING: LazyLock<Arc<Rights>> = LazyLock::new(|| Arc::new(Rights::of_patterns([""; 3], Vec::new())));
+
+/// Permissions and limits that a configuration file has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DeclaredAccess {
+    /// All permissions of a user, by the user's name. A user of the file who is not here may do everything.
+    pub permissions: BTreeMap<String, Vec<Permission>>,
+    /// Topic permissions of all users.
+    pub topics: Vec<TopicPermission>,
+    /// Limits of users and virtual hosts.
+    pub limits: BTreeMap<(Holder, Limit), u64>,
+}
+
+/// A user who has logged in, with the token if it was by one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Principal {
+    /// The user's name.
+    pub name: Arc<str>,
+    /// The token of the login.
+    pub token: Option<Arc<Token>>,
+}
+
+impl Principal {
+    pub(crate) fn named(name: &str) -> Principal {
+        Principal { name: name.into(), token: None }
+    }
+
+    fn scopes(&self) -> Option<&[String]> {
+        self.token.as_ref()?.scopes.as_deref()
+    }
+}
+
+/// The texts that rights are compiled from.
+type RightsText = ([String; 3], Vec<TopicPermission>);
+
+/// What all connections share to decide about access.
+#[derive(Default)]
+pub(crate) struct AccessControl {
+    version: AtomicU64,
+    /// The version that all connections were woken for.
+    announced: AtomicU64,
+    /// Rank: leaf.
+    compiled: Mutex<HashMap<RightsText, Arc<Rights>>>,
+    pub(crate) tokens: OnceLock<Arc<dyn TokenVerifier>>,
+    /// Rank: leaf.
+    pub(crate) failed_logins: Mutex<FailedLogins>,
+    pub(crate) delays: Delays,
+}
+
+impl AccessControl {
+    fn compile(&self, text: RightsText) -> Arc<Rights> {
+        if let Some(known) = self.compiled.lock().get(&text) {
+            return Arc::clone(known);
+        }
+        let topics =
+            text.1.iter().map(|it| Topic::new(&it.exchange, [&it.write, &it.read], &it.user, &it.vhost));
+        let rights = Arc::new(Rights::of_patterns(text.0.each_ref().map(String::as_str), topics.collect()));
+        let mut compiled = self.compiled.lock();
+        if compiled.len() >= COMPILED_MOST {
+            compiled.clear();
+        }
+        compiled.insert(text, Arc::clone(&rights));
+        rights
+    }
+}
+
+impl Broker {
+    /// Take tokens in place of passwords. Only the first call has an effect.
+    pub fn set_token_verifier(&self, verifier: Arc<dyn TokenVerifier>) {
+        self.access.tokens.get_or_init(|| verifier);
+    }
+
+    /// Note that users, permissions or limits may have changed.
+    pub(crate) fn access_changed(&self) {
+        self.access.version.fetch_add(1, Ordering::Release);
+        self.janitor.wake();
+    }
+
+    /// Wake all connections after a change, so that idle ones notice it too.
+    pub(crate) fn announce_access(&self) {
+        let version = self.access.version.load(Ordering::Acquire);
+        if self.access.announced.swap(version, Ordering::Relaxed) != version {
+            self.connections.all().iter().for_each(|entry| entry.outbox.wake_reader());
+        }
+    }
+
+    /// A user's name with the tags of now.
+    pub(crate) fn identity_of(&self, principal: &Principal) -> Identity {
+        match principal.token.as_ref().and_then(|token| token.tags()) {
+            Some(tags) => Identity { name: Arc::clone(&principal.name), tags: tags.into() },
+            None => self.identity(&principal.name),
+        }
+    }
+
+    /// A user's rights in a virtual host. `None` if the user may not use it at all.
+    pub(crate) fn rights(&self, principal: &Principal, vhost: &Arc<str>) -> Option<Arc<Rights>> {
+        if let Some(scopes) = principal.scopes() {
+            return Rights::of_scopes(scopes, vhost).map(Arc::new);
+        }
+        let (user, settings, administered) = (&principal.name, self.settings(), self.administered.load());
+        let unrestricted = self.is_unrestricted(user)?;
+        let key = (Arc::clone(vhost), Arc::clone(user));
+        let patterns = match settings.access.permissions.get(&**user) {
+            Some(of_file) => {
+                of_file.iter().find(|it| it.vhost == **vhost).map(|it| [&*it.configure, &it.write, &it.read])
+            }
+            None => administered.permissions.get(&key).map(|it| [&*it.configure, &it.write, &it.read]),
+        };
+        let patterns = patterns.or(unrestricted.then_some(Rights::EVERYTHING))?;
+        let of_file = settings.access.topics.iter().filter(|it| it.user == **user && it.vhost == **vhost);
+        let topics = of_file.chain(administered.topics.get(&key).into_iter().flatten());
+        Some(self.access.compile((patterns.map(str::to_owned), topics.cloned().collect())))
+    }
+
+    /// Whether a user may do everything where no permission is set. `None` if there is no such user.
+    fn is_unrestricted(&self, user: &str) -> Option<bool> {
+        let settings = self.settings();
+        if settings.authentication.users.contains_key(user) {
+            return Some(!settings.access.permissions.contains_key(user));
+        }
+        let is_anonymous = user == GUEST && settings.authentication.anonymous;
+        self.administered_user(user).map(|user| !user.restricted).or(is_anonymous.then_some(true))
+    }
+
+    /// Check that a user without a connection may use a virtual host, and has these permissions in it.
+    pub(crate) fn permit_in(
+        &self,
+        principal: &Principal,
+        by: &Actor,
+        vhost: &str,
+        needs: &[Need<'_>],
+    ) -> Result<(), Refusal> {
+        let checked = match (self.rights(principal, &vhost.into()), self.host(vhost)) {
+            (None, _) => Err(Refusal::ForbiddenHost(vhost.to_owned())),
+            (Some(rights), host) => check(&rights, host.as_deref(), needs),
+        };
+        checked.inspect_err(|refusal| audit::refusal(by, vhost, refusal))
+    }
+}
+
+/// Check permissions. Keys count only at topic exchanges, and at those that do not exist yet.
+fn check(rights: &Rights, host: Option<&VirtualHost>, needs: &[Need<'_>]) -> Result<(), Refusal> {
+    for need in needs.iter().filter(|need| !rights.allows(need)) {
+        let whole = Need { key: None, ..*need };
+        if !rights.allows(&whole) {
+            return Err(Refusal::Forbidden(whole.to_string()));
+        }
+        let kind = host.and_then(|host| Some(host.topology().exchange(need.name)?.settings().kind));
+        if kind.is_none_or(|kind| kind == ExchangeKind::Topic) {
+            return Err(Refusal::Forbidden(need.to_string()));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,168 @@
+//! The commands of administrators, and the permissions that let other users give some of them.
+
+use super::{Permission, TopicPermission};
+use crate::access::{Holder, Limit};
+use fairlead_auth::Secret;
+use fairlead_auth::needs::{self, Need, Right};
+use fairlead_kernel::settings::{Binding, ExchangeSettings, QueueSettings};
+use fairlead_kernel::topology::PolicyDefinition;
+
+/// A command of an administrator.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Command {
+    /// Create a virtual host, or change its description and tags.
+    PutVirtualHost {
+        /// The virtual host's name.
+        name: String,
+        /// A text for people; `None` leaves it unchanged.
+        description: Option<String>,
+        /// Tags for people; `None` leaves them unchanged.
+        tags: Option<Vec<String>>,
+    },
+    /// Delete a virtual host with everything in it, and close its connections.
+    DeleteVirtualHost {
+        /// The virtual host's name.
+        name: String,
+    },
+    /// Create or change a user.
+    PutUser {
+        /// The user's name.
+        name: String,
+        /// The password or its hash. `None` leaves it unchanged; a new user then cannot log in by a password.
+        secret: Option<Secret>,
+        /// The tags, which say what the user may do; `None` leaves them unchanged.
+        tags: Option<Vec<String>>,
+    },
+    /// Delete a user with their permissions, and close their connections.
+    DeleteUser {
+        /// The user's name.
+        name: String,
+    },
+    /// Set a user's permissions in a virtual host.
+    PutPermission(Permission),
+    /// Delete a user's permissions in a virtual host.
+    DeletePermission {
+        /// The virtual host.
+        vhost: String,
+        /// The user.
+        user: String,
+    },
+    /// Set the keys that a user may use at a topic exchange.
+    PutTopicPermission(TopicPermission),
+    /// Delete topic permissions of a user in a virtual host.
+    DeleteTopicPermission {
+        /// The virtual host.
+        vhost: String,
+        /// The user.
+        user: String,
+        /// The exchange; `None` is all.
+        exchange: Option<String>,
+    },
+    /// Set or remove a limit.
+    SetLimit {
+        /// The user or virtual host.
+        holder: Holder,
+        /// One of [`Holder::limits`].
+        limit: Limit,
+        /// The new value; `None` is no limit.
+        value: Option<u64>,
+    },
+    /// Create or replace a policy.
+    PutPolicy {
+        /// The virtual host.
+        vhost: String,
+        /// The policy.
+        policy: PolicyDefinition,
+    },
+    /// Delete a policy.
+    DeletePolicy {
+        /// The virtual host.
+        vhost: String,
+        /// The policy's name.
+        name: String,
+    },
+    /// Declare an exchange: create it, or find that it exists with these settings.
+    DeclareExchange {
+        /// The virtual host.
+        vhost: String,
+        /// The exchange's name.
+        name: String,
+        /// The settings.
+        settings: ExchangeSettings,
+    },
+    /// Delete an exchange with its bindings.
+    DeleteExchange {
+        /// The virtual host.
+        vhost: String,
+        /// The exchange's name.
+        name: String,
+        /// Whether to delete the exchange only if it has no bindings.
+        if_unused: bool,
+    },
+    /// Declare a queue: create it, or find that it exists with these settings.
+    DeclareQueue {
+        /// The virtual host.
+        vhost: String,
+        /// The queue's name.
+        name: String,
+        /// The settings. Exclusive queues are refused, because they belong to a connection.
+        settings: Box<QueueSettings>,
+    },
+    /// Delete a queue with its messages.
+    DeleteQueue {
+        /// The virtual host.
+        vhost: String,
+        /// The queue's name.
+        name: String,
+        /// Whether to delete the queue only if it has no consumers.
+        if_unused: bool,
+        /// Whether to delete the queue only if it has no ready messages.
+        if_empty: bool,
+    },
+    /// Create a binding, or find that it exists.
+    Bind {
+        /// The virtual host.
+        vhost: String,
+        /// The binding.
+        binding: Binding,
+    },
+    /// Delete a binding.
+    Unbind {
+        /// The virtual host.
+        vhost: String,
+        /// The binding.
+        binding: Binding,
+    },
+}
+
+impl Command {
+    /// The virtual host of a command that AMQP has too, and the permissions that it needs there. `None` for
+    /// commands that need a tag.
+    #[must_use]
+    pub fn needs(&self) -> Option<(&str, Vec<Need<'_>>)> {
+        Some(match self {
+            Command::DeclareExchange { vhost, name, settings } => {
+                (vhost, needs::to_declare_exchange(name, settings))
+            }
+            Command::DeclareQueue { vhost, name, settings } => {
+                (vhost, needs::to_declare_queue(name, settings))
+            }
+            Command::DeleteExchange { vhost, name, .. } => (vhost, vec![Right::Configure.exchange(name)]),
+            Command::DeleteQueue { vhost, name, .. } => (vhost, vec![Right::Configure.queue(name)]),
+            Command::Bind { vhost, binding } | Command::Unbind { vhost, binding } => {
+                (vhost, needs::to_bind(binding))
+            }
+            Command::PutPermission(_)
+            | Command::PutTopicPermission(_)
+            | Command::PutVirtualHost { .. }
+            | Command::DeleteVirtualHost { .. }
+            | Command::PutUser { .. }
+            | Command::DeleteUser { .. }
+            | Command::DeletePermission { .. }
+            | Command::DeleteTopicPermission { .. }
+            | Command::SetLimit { .. }
+            | Command::PutPolicy { .. }
+            | Command::DeletePolicy { .. } => return None,
+        })
+    }
+}

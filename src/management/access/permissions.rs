@@ -1,0 +1,129 @@
+//! Holds users to their virtual hosts, and to their permissions there. Administrators are held to nothing, because
+//! they could give themselves any permission.
+
+use super::{ADMINISTRATOR, Caller, MANAGEMENT, MONITORING, Requester, check_tags};
+use crate::AppState;
+use crate::answers::Fault;
+use crate::api::check_vhost;
+use axum::extract::{FromRequestParts, RawPathParams, Request, State};
+use axum::http::Method;
+use axum::http::request::Parts;
+use axum::middleware::Next;
+use axum::response::Response;
+use fairlead_engine::access::Principal;
+use fairlead_engine::administration::Command;
+use fairlead_engine::auth::needs::{Need, Right};
+use fairlead_engine::events::Actor;
+use std::collections::HashSet;
+
+/// Users with one of these tags see all virtual hosts.
+const SEE_ALL: &[&str] = &[ADMINISTRATOR, MONITORING];
+/// Users with one of these tags may change queues, exchanges and bindings.
+const MANAGERS: &[&str] = &[MANAGEMENT, ADMINISTRATOR];
+
+impl Caller {
+    /// The user, unless one of these tags frees them from permissions.
+    fn restricted(&self, free: &'static [&'static str]) -> Option<&Principal> {
+        match &self.requester {
+            Requester::User(identity, principal) => check_tags(identity, free).is_err().then_some(principal),
+            Requester::LocalMachine | Requester::AnonymousReader(_) => None,
+        }
+    }
+
+    fn permit(&self, state: &AppState, vhost: &str, needs: &[Need<'_>]) -> Result<Actor, Fault> {
+        let by = self.tagged(MANAGERS)?;
+        if let Some(principal) = self.restricted(&[ADMINISTRATOR]) {
+            state.administration.permit(principal, &by, vhost, needs)?;
+        }
+        Ok(by)
+    }
+
+    /// Checks that the caller may purge this queue.
+    pub(crate) fn permit_purge(&self, state: &AppState, vhost: &str, queue: &str) -> Result<Actor, Fault> {
+        match self.requester {
+            Requester::LocalMachine => Ok(self.actor("")),
+            Requester::User(..) | Requester::AnonymousReader(_) => {
+                self.permit(state, vhost, &[Right::Read.queue(queue)])
+            }
+        }
+    }
+}
+
+/// A user who may change queues, exchanges and bindings as far as their permissions go.
+pub(crate) struct Manager(Caller);
+
+impl<S: Sync> FromRequestParts<S> for Manager {
+    type Rejection = Fault;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Manager, Fault> {
+        let caller = Caller::of(parts)?;
+        caller.tagged(MANAGERS).map(|_| Manager(caller))
+    }
+}
+
+impl Manager {
+    /// Checks that the user may give this command.
+    pub(crate) fn permit(&self, state: &AppState, command: &Command) -> Result<Actor, Fault> {
+        match command.needs() {
+            Some((vhost, needs)) => self.0.permit(state, vhost, &needs),
+            None => self.0.tagged(&[ADMINISTRATOR]),
+        }
+    }
+}
+
+/// The virtual host that a request's address names.
+async fn named_host(parts: &mut Parts) -> Result<Option<String>, Fault> {
+    let segments = RawPathParams::from_request_parts(parts, &()).await;
+    let segments = segments.map_err(|error| Fault::Address(error.body_text()))?;
+    Ok(segments.iter().find(|(name, _)| *name == "vhost").map(|(_, vhost)| vhost.to_owned()))
+}
+
+/// Refuses every address that names a virtual host which the caller may not use.
+pub(crate) async fn check_virtual_host(
+    State(state): State<AppState>,
+    caller: Caller,
+    request: Request,
+    next: Next,
+) -> Result<Response, Fault> {
+    let (mut parts, body) = request.into_parts();
+    let free = if matches!(parts.method, Method::GET | Method::HEAD) { SEE_ALL } else { &[ADMINISTRATOR] };
+    if let Some(principal) = caller.restricted(free)
+        && let Some(vhost) = named_host(&mut parts).await?
+    {
+        state.administration.permit(principal, &caller.actor(&principal.name), &vhost, &[])?;
+    }
+    Ok(next.run(Request::from_parts(parts, body)).await)
+}
+
+/// The virtual hosts that a list is about: the one that its address names, or those that the caller may see. `None`
+/// is all.
+pub(crate) struct Visible(Option<HashSet<std::sync::Arc<str>>>);
+
+impl FromRequestParts<AppState> for Visible {
+    type Rejection = Fault;
+
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Visible, Fault> {
+        if let Some(vhost) = named_host(parts).await? {
+            check_vhost(state, &vhost)?;
+            return Ok(Visible(Some([vhost.into()].into())));
+        }
+        Ok(Visible(Caller::of(parts)?.restricted(SEE_ALL).map(|principal| {
+            state
+                .source
+                .vhosts()
+                .into_iter()
+                .filter(|vhost| state.administration.may_use(principal, vhost))
+                .collect()
+        })))
+    }
+}
+
+impl Visible {
+    /// Keeps what is in these virtual hosts.
+    pub(crate) fn of<T>(&self, mut all: Vec<T>, vhost_of: impl Fn(&T) -> &str) -> Vec<T> {
+        if let Some(vhosts) = &self.0 {
+            all.retain(|one| vhosts.contains(vhost_of(one)));
+        }
+        all
+    }
+}
