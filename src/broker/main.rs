@@ -34,10 +34,21 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    let export = match fairlead_traces::start(&config.traces) {
+        Ok(export) => export,
+        Err(error) => {
+            logging::log_start_error(&error);
+            logging::finish();
+            return ExitCode::FAILURE;
+        }
+    };
     let code = lifecycle::run(config, &overrides, &levels).unwrap_or_else(|error| {
         logging::log_start_error(&error);
         if error.is_configuration_error() { ExitCode::from(cli::USAGE) } else { ExitCode::FAILURE }
     });
+    if let Some(export) = export {
+        export.finish();
+    }
     logging::finish();
     code
 }

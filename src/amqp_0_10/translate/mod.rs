@@ -4,6 +4,7 @@
 //! - `declared`: exchanges and bindings. `queues` and `queue_arguments`: queues.
 //! - `managed`: what management declares for a client.
 //! - `heads`: header segments of messages. `foreign`: those of other protocols.
+//! - `text_headers`: one header with a text.
 
 pub(crate) mod declared;
 mod foreign;
@@ -11,6 +12,7 @@ mod heads;
 mod managed;
 mod queue_arguments;
 pub(crate) mod queues;
+mod text_headers;
 mod values;
 
 pub use declared::kind_name;
@@ -19,4 +21,5 @@ pub(crate) use heads::{
 };
 pub use heads::{HEAD_READER, Heads, size_of, without_trace};
 pub use managed::{Declared, managed_binding, managed_exchange, managed_queue};
+pub use text_headers::{text_header, with_text_header};
 pub use values::{hyphenated, map_content, put_header_struct, put_value, to_map, to_properties, to_value};

@@ -7,6 +7,7 @@
 //! kernel::CommonProperties <-> encoded properties      foreign
 //! kernel::Overlay          -> headers when delivering  overlay
 //! headers of a publisher   -> kernel::History          history
+//! one header              <-> its text                 text_headers
 //! ```
 
 mod bindings;
@@ -20,12 +21,14 @@ mod history;
 pub mod names;
 mod overlay;
 mod queues;
+mod text_headers;
 mod values;
 
 pub use declared::{Declared, declared_binding, declared_exchange, declared_queue};
 pub use exchanges::{EXCHANGE_TYPES, exchange_type_of};
 pub use fairlead_arguments::OVERFLOWS;
 pub use heads::{HEAD_READER, Heads};
+pub use text_headers::{text_header, with_text_header};
 pub use values::{put_value, to_value};
 
 pub(crate) use values::to_map as table_fields;

@@ -12,8 +12,9 @@ use super::status::{self, ConnectionStatus};
 use fairlead_amqp_0_10::codec::frame;
 use fairlead_amqp_0_10::connection::{Batch, Connection as Adapter, ProtocolError, Scope};
 use fairlead_engine::{Broker, Connection, Description, Entry, SessionDescription};
-use fairlead_kernel::session::{Event, Request, Unsettled};
+use fairlead_kernel::session::{Event, Publish, Request, Unsettled};
 use fairlead_kernel::{SessionId, Time};
+use fairlead_traces::ConnectionTraces;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -26,6 +27,7 @@ pub struct Amqp010 {
     pub(super) adapter: Adapter,
     pub(super) sessions: Attachments,
     pub(super) status: ConnectionStatus,
+    pub(super) traces: Option<Box<ConnectionTraces>>,
     budget: PublishBudget,
 }
 
@@ -42,6 +44,7 @@ impl Amqp010 {
             adapter,
             sessions,
             status: ConnectionStatus::new(broker, entry),
+            traces: ConnectionTraces::if_on("0-10"),
             budget: PublishBudget::default(),
         }
     }
@@ -96,12 +99,12 @@ impl Amqp010 {
     fn flush(&mut self, batch: &mut Batch<'_>, engine: &mut Connection, now: Time) {
         let mut events = Vec::new();
         if !batch.complete.is_empty() {
-            let enqueued = self.sessions.publish(engine, &mut batch.complete, now, &mut events);
+            let enqueued = self.publish(engine, &mut batch.complete, now, &mut events);
             self.budget.record(batch.complete.len(), enqueued);
             batch.complete.clear();
         }
         while let Some(owned) = self.adapter.poll_published() {
-            let enqueued = self.sessions.publish(engine, &mut [owned.as_publish()], now, &mut events);
+            let enqueued = self.publish(engine, &mut [owned.as_publish()], now, &mut events);
             self.budget.record(1, enqueued);
         }
         for event in events.drain(..) {
@@ -111,6 +114,22 @@ impl Amqp010 {
         self.sessions.tell_confirms(engine, &mut events);
         for event in events {
             self.handle_event(event, now);
+        }
+    }
+
+    #[inline]
+    fn publish(
+        &mut self,
+        engine: &mut Connection,
+        publishes: &mut [Publish<'_>],
+        now: Time,
+        events: &mut Vec<Event>,
+    ) -> usize {
+        match &mut self.traces {
+            None => self.sessions.publish(engine, publishes, now, events),
+            Some(traces) => traces.publish(publishes, events, |publishes, events| {
+                self.sessions.publish(engine, publishes, now, events)
+            }),
         }
     }
 
@@ -127,6 +146,9 @@ impl Amqp010 {
 
     fn carry_out_one(&mut self, engine: &mut Connection, session: SessionId, request: Request, now: Time) {
         self.status.note_request(&request);
+        if let Some(traces) = &mut self.traces {
+            traces.note_request(session, &request);
+        }
         let opens = matches!(request, Request::OpenVirtualHost { .. });
         let enters = opens
             || matches!(
@@ -162,6 +184,9 @@ impl Amqp010 {
     }
 
     pub(super) fn handle_event(&mut self, event: Event, now: Time) {
+        if let Some(traces) = &mut self.traces {
+            traces.note_event(&event);
+        }
         if self.status.note_event(&event) {
             self.adapter.handle_event(event, now);
         }
@@ -197,8 +222,13 @@ impl Amqp010 {
         self.end_sessions(engine, &mut sessions, now);
         let unsettled: Vec<Unsettled> = sessions.into_values().flatten().collect();
         let end = self.adapter.end();
-        let asked = std::iter::from_fn(|| self.adapter.poll_request());
+        let asked = std::iter::from_fn(|| self.adapter.poll_request()).inspect(|(session, request)| {
+            if let Some(traces) = &mut self.traces {
+                traces.note_request(*session, request);
+            }
+        });
         status::end(engine, &unsettled, asked, end, now);
+        self.traces = None;
         self.free_names();
     }
 }

@@ -13,20 +13,27 @@ use fairlead_amqp_0_9_1::connection::{
 };
 use fairlead_engine::{Broker, Connection, Description, Entry, SessionDescription, Transactions};
 use fairlead_kernel::Time;
-use fairlead_kernel::session::{Event, Request, Unsettled};
+use fairlead_kernel::session::{Event, Publish, Request, Unsettled};
+use fairlead_traces::ConnectionTraces;
 use std::sync::Arc;
 
 /// An AMQP 0-9-1 adapter, and the state that the connection's task keeps for it.
 pub struct Amqp091 {
     pub(super) adapter: Adapter,
     pub(super) status: ConnectionStatus,
+    pub(super) traces: Option<Box<ConnectionTraces>>,
     budget: PublishBudget,
 }
 
 impl Amqp091 {
     /// Wraps an adapter at the start of its connection.
     pub fn new(adapter: Adapter, broker: Arc<Broker>, entry: Arc<Entry>) -> Amqp091 {
-        Amqp091 { adapter, status: ConnectionStatus::new(broker, entry), budget: PublishBudget::default() }
+        Amqp091 {
+            adapter,
+            status: ConnectionStatus::new(broker, entry),
+            traces: ConnectionTraces::if_on("0-9-1"),
+            budget: PublishBudget::default(),
+        }
     }
 
     pub(super) fn handle(&mut self, bytes: &[u8], engine: &mut Connection, now: Time) -> usize {
@@ -77,12 +84,12 @@ impl Amqp091 {
     fn flush(&mut self, batch: &mut Batch<'_>, engine: &mut Connection, now: Time) {
         let mut events = Vec::new();
         if !batch.complete.is_empty() {
-            let enqueued = engine.publish_batch(&batch.complete, now, &mut events);
+            let enqueued = self.publish(engine, &mut batch.complete, now, &mut events);
             self.budget.record(batch.complete.len(), enqueued);
             batch.complete.clear();
         }
         while let Some(owned) = self.adapter.poll_published() {
-            let enqueued = engine.publish_batch(&[owned.as_publish()], now, &mut events);
+            let enqueued = self.publish(engine, &mut [owned.as_publish()], now, &mut events);
             self.budget.record(1, enqueued);
         }
         for event in events.drain(..) {
@@ -95,9 +102,27 @@ impl Amqp091 {
         }
     }
 
+    #[inline]
+    fn publish(
+        &mut self,
+        engine: &mut Connection,
+        publishes: &mut [Publish<'_>],
+        now: Time,
+        events: &mut Vec<Event>,
+    ) -> usize {
+        match &mut self.traces {
+            None => engine.publish_batch(publishes, now, events),
+            Some(traces) => traces
+                .publish(publishes, events, |publishes, events| engine.publish_batch(publishes, now, events)),
+        }
+    }
+
     pub(super) fn carry_out(&mut self, engine: &mut Connection, now: Time) {
         while let Some((session, request)) = self.adapter.poll_request() {
             self.status.note_request(&request);
+            if let Some(traces) = &mut self.traces {
+                traces.note_request(session, &request);
+            }
             let opens = matches!(request, Request::OpenVirtualHost { .. });
             let enters = opens || matches!(request, Request::Authenticate { .. });
             if matches!(request, Request::CloseSession { .. }) && self.adapter.is_ending() {
@@ -127,6 +152,9 @@ impl Amqp091 {
     }
 
     pub(super) fn handle_event(&mut self, event: Event, now: Time) {
+        if let Some(traces) = &mut self.traces {
+            traces.note_event(&event);
+        }
         if self.status.note_event(&event) {
             self.adapter.handle_event(event, now);
         }
@@ -161,7 +189,12 @@ impl Amqp091 {
         let sessions = self.adapter.take_unsettled();
         let unsettled: Vec<Unsettled> = sessions.into_iter().flat_map(|(_, of_session)| of_session).collect();
         let end = self.adapter.end();
-        let asked = std::iter::from_fn(|| self.adapter.poll_request());
+        let asked = std::iter::from_fn(|| self.adapter.poll_request()).inspect(|(session, request)| {
+            if let Some(traces) = &mut self.traces {
+                traces.note_request(*session, request);
+            }
+        });
         status::end(engine, &unsettled, asked, end, now);
+        self.traces = None;
     }
 }

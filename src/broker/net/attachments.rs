@@ -8,6 +8,7 @@
 //! for a sleeping one, a notice in the mailbox wakes it.
 
 use super::amqp_0_10::Amqp010;
+use super::protocol::walk;
 use super::sessions::{
     AttachResult, Mailbox, ONLY_SESSION, SessionName, SessionNotice, SessionRegistry, StoredSession,
 };
@@ -17,7 +18,6 @@ use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Delivery, Event, Publish, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{SessionId, Time};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -270,6 +270,9 @@ impl Amqp010 {
 
     /// Hands a session to the registry. `end` is how the session ends if nobody attaches it.
     fn store_session(&mut self, channel: u16, session: Box<DetachedSession>, end: SessionEnd) {
+        if let Some(traces) = &mut self.traces {
+            traces.end_session(SessionId(channel));
+        }
         let Attachments { registry, mailbox, names, own, .. } = &mut self.sessions;
         let (Some(name), Some(mut engine)) = (names.remove(&channel), own.remove(&channel)) else { return };
         engine.rest();
@@ -278,6 +281,9 @@ impl Amqp010 {
 
     /// Ends a session.
     fn end_session(&mut self, channel: u16, unsettled: &[Unsettled], now: Time) {
+        if let Some(traces) = &mut self.traces {
+            traces.end_session(SessionId(channel));
+        }
         let Attachments { registry, mailbox, names, own, .. } = &mut self.sessions;
         if let Some(mut own) = own.remove(&channel) {
             own.end(unsettled, self.adapter.end(), now);
@@ -372,7 +378,7 @@ impl Amqp010 {
         let session = SessionId(channel);
         let mut moved = false;
         while output.pending() < bound {
-            let Amqp010 { adapter, sessions, .. } = self;
+            let Amqp010 { adapter, sessions, traces, .. } = self;
             let Some(own) = sessions.own.get_mut(&channel).filter(|own| own.is_filled()) else { break };
             if let Some(event) = own.next_event() {
                 self.handle_event(with_session(event, session), now);
@@ -380,12 +386,14 @@ impl Amqp010 {
                 moved = true;
                 continue;
             }
-            let mut any = false;
-            own.walk_deliveries(|delivery| {
-                any = true;
-                adapter.deliver(&Delivery { session, ..*delivery }, now, output);
-                if output.pending() < bound { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            });
+            let any = match traces {
+                None => walk(own, output, bound, &mut 0, |it, output| {
+                    adapter.deliver(&Delivery { session, ..*it }, now, output);
+                }),
+                Some(traces) => walk(own, output, bound, &mut 0, |it, output| {
+                    traces.deliver(adapter, &Delivery { session, ..*it }, now, output);
+                }),
+            };
             if self.adapter.has_request() {
                 self.carry_out(engine, now);
             }

@@ -6,7 +6,7 @@ use crate::net::amqp_0_10::Amqp010;
 use fairlead_engine::{Connection, Description};
 use fairlead_kernel::Time;
 use fairlead_kernel::output::Output;
-use fairlead_kernel::session::Event;
+use fairlead_kernel::session::{Delivery, Event};
 use std::ops::ControlFlow;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -110,23 +110,19 @@ impl Protocol {
         bound: usize,
         answers: &mut usize,
     ) -> bool {
-        let mut any = false;
         each!(self, protocol => {
             let adapter = &mut protocol.adapter;
-            engine.walk_deliveries(|delivery| {
-                any = true;
-                let before = output.pending();
-                adapter.deliver(delivery, now, output);
-                if delivery.consumer.is_none() {
-                    *answers += output.pending() - before;
+            let any = match &mut protocol.traces {
+                None => walk(engine, output, bound, answers, |it, output| adapter.deliver(it, now, output)),
+                Some(traces) => {
+                    walk(engine, output, bound, answers, |it, output| traces.deliver(adapter, it, now, output))
                 }
-                if output.pending() < bound { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            });
+            };
             if protocol.adapter.has_request() {
                 protocol.carry_out(engine, now);
             }
-        });
-        any
+            any
+        })
     }
 
     /// Encodes deliveries for sessions with their own handles to the engine, up to the same limit. Returns
@@ -230,4 +226,26 @@ impl Protocol {
     pub fn end(&mut self, engine: &mut Connection, now: Time) {
         each!(self, protocol => protocol.end(engine, now));
     }
+}
+
+/// Has deliveries encoded, as [`Protocol::deliver`] says.
+#[inline]
+pub(super) fn walk(
+    engine: &mut Connection,
+    output: &mut Output,
+    bound: usize,
+    answers: &mut usize,
+    mut encode: impl FnMut(&Delivery<'_>, &mut Output),
+) -> bool {
+    let mut any = false;
+    engine.walk_deliveries(|delivery| {
+        any = true;
+        let before = output.pending();
+        encode(delivery, output);
+        if delivery.consumer.is_none() {
+            *answers += output.pending() - before;
+        }
+        if output.pending() < bound { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    any
 }

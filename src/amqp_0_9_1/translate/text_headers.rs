@@ -1,0 +1,28 @@
+//! Finds and adds a header with a text in encoded properties. All other headers keep their types and values.
+
+use super::heads::headers_of;
+use crate::codec::{TableWriter, Value as Field};
+use crate::spec::BasicProperties;
+
+/// The text of a header, as a part of `head`. It is empty if the header has another type.
+#[must_use]
+pub fn text_header<'a>(head: &'a [u8], name: &str) -> Option<&'a [u8]> {
+    match headers_of(head)?.get(name)? {
+        Field::LongString(text) | Field::Bytes(text) => Some(text),
+        _ => Some(&[]),
+    }
+}
+
+/// A copy of `head` with one more header. `None` if `head` cannot be read.
+#[must_use]
+pub fn with_text_header(head: &[u8], name: &str, text: &str) -> Option<Vec<u8>> {
+    let properties = BasicProperties::decode(head).ok()?;
+    let mut headers = TableWriter::new();
+    for (name, value) in properties.headers.unwrap_or_default() {
+        headers.put(name, value);
+    }
+    headers.put_str(name, text);
+    let mut out = Vec::new();
+    BasicProperties { headers: Some(headers.as_table()), ..properties }.encode(&mut out);
+    Some(out)
+}

@@ -1,0 +1,279 @@
+//! The spans of one connection: when they begin and end.
+//!
+//! ```text
+//! publish            until the confirm
+//!   route            the engine routes the batch and enters the queues
+//!   store            from then until the confirm of a persistent message
+//!   deliver          in the consumer's connection, which finds its parent in the message
+//!     settle         from then until the consumer settles
+//! ```
+//!
+//! The engine gets the same batches with traces as without, so it decides the same.
+
+use crate::context::{self, Carried};
+use crate::tracer::{Place, Step, Tracer, context_of, describe_message, set_count, set_error, set_outcome};
+use fairlead_kernel::output::Output;
+use fairlead_kernel::session::{Delivery, Event, Outcome, Publish, Request, Unsettled};
+use fairlead_kernel::{ConsumerId, Message, MessageView, QueueId, Sequence, SessionId, Time};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tracing::Span;
+use tracing_opentelemetry::OpenTelemetrySpanExt;
+
+/// The most messages of a connection whose spans wait for a confirm or a settlement.
+const WAITING_MAX: usize = 1024;
+/// The most consumers of a connection whose queues are known by name.
+const NAMES_MAX: usize = 256;
+
+/// An adapter, as far as it encodes deliveries. These calls are compiled here, so that the broker's path
+/// without traces stays the only caller there, and is inlined.
+pub trait Encoder {
+    /// Encodes a delivery.
+    fn encode(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output);
+}
+
+impl Encoder for fairlead_amqp_0_9_1::connection::Connection {
+    fn encode(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
+        self.deliver(delivery, now, output);
+    }
+}
+
+impl Encoder for fairlead_amqp_0_10::connection::Connection {
+    fn encode(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
+        self.deliver(delivery, now, output);
+    }
+}
+
+/// A traced message of a batch.
+struct Incoming {
+    index: usize,
+    /// The message with the context of `span`.
+    message: Arc<Message>,
+    span: Span,
+}
+
+/// Spans that wait for a confirm or a settlement. They end in the order of the fields.
+struct Waiting {
+    _store: Option<Span>,
+    span: Span,
+    _place: Place,
+}
+
+/// The traces of one connection. Spans that still wait end with it, without an outcome.
+pub struct ConnectionTraces {
+    tracer: &'static Tracer,
+    version: &'static str,
+    virtual_host: String,
+    /// The queues of consumers, and of each session's latest Get.
+    queues: BTreeMap<(SessionId, Option<ConsumerId>), String>,
+    unconfirmed: BTreeMap<(SessionId, u64), Waiting>,
+    unsettled: BTreeMap<(SessionId, QueueId, Sequence), Waiting>,
+}
+
+impl ConnectionTraces {
+    /// The traces of a new connection with this version of AMQP; `None` if traces are off.
+    #[must_use]
+    pub fn if_on(version: &'static str) -> Option<Box<ConnectionTraces>> {
+        Some(Box::new(ConnectionTraces {
+            tracer: crate::TRACER.get()?,
+            version,
+            virtual_host: String::new(),
+            queues: BTreeMap::new(),
+            unconfirmed: BTreeMap::new(),
+            unsettled: BTreeMap::new(),
+        }))
+    }
+
+    /// Gives a batch to `engine`, with our context in its sampled messages, and returns what that returns.
+    /// The events must come to [`ConnectionTraces::note_event`] later, like all others.
+    #[inline(never)]
+    pub fn publish(
+        &mut self,
+        publishes: &mut [Publish<'_>],
+        events: &mut Vec<Event>,
+        engine: impl FnOnce(&mut [Publish<'_>], &mut Vec<Event>) -> usize,
+    ) -> usize {
+        let traced: Vec<Incoming> =
+            publishes.iter().enumerate().filter_map(|(index, it)| self.receive(index, &it.message)).collect();
+        if traced.is_empty() {
+            return engine(publishes, events);
+        }
+        let mut changed = publishes.to_vec();
+        let mut routes = Vec::new();
+        for Incoming { index, message, span } in &traced {
+            let publish = &mut changed[*index];
+            publish.message = Message::view(message);
+            if publish.transacted {
+                // It is routed at the commit.
+                set_outcome(span, "transacted");
+            } else {
+                let route = self.tracer.span(Step::Route, Some(context_of(span)), &publish.message);
+                if publishes.len() > 1 {
+                    set_count(&route, "messaging.batch.message_count", publishes.len());
+                }
+                routes.push(route);
+            }
+        }
+        let before = events.len();
+        let enqueued = engine(&mut changed, events);
+        drop(routes);
+        for incoming in traced {
+            self.routed(incoming, publishes, &events[before..]);
+        }
+        enqueued
+    }
+
+    fn receive(&self, index: usize, message: &MessageView<'_>) -> Option<Incoming> {
+        let parent = match context::read(message) {
+            Carried::Sampled(parent) => Some(parent),
+            Carried::Nothing if self.tracer.samples_next() => None,
+            Carried::Nothing | Carried::Untraced => return None,
+        };
+        let span = self.tracer.span(Step::Publish, parent, message);
+        self.describe(&span, message);
+        let head = context::write(message, &context_of(&span))?;
+        Some(Incoming {
+            index,
+            message: MessageView { head: &head, shared: None, ..*message }.to_shared(),
+            span,
+        })
+    }
+
+    /// Ends the span of a publish by what the engine said at once, or lets it wait for its confirm.
+    fn routed(&mut self, incoming: Incoming, publishes: &[Publish<'_>], events: &[Event]) {
+        let Incoming { index, message: ours, span } = incoming;
+        let publish = &publishes[index];
+        // A refusal does not name its message. It ends the session, so it is certain only for the last one.
+        let is_last = || publishes[index + 1..].iter().all(|later| later.session != publish.session);
+        for event in events {
+            match event {
+                Event::Returned { message, .. } if Arc::ptr_eq(message, &ours) => {
+                    return set_error(&span, "unroutable");
+                }
+                Event::PublishRefused { session, .. } if *session == publish.session && is_last() => {
+                    return set_error(&span, "refused");
+                }
+                Event::Confirmed { session, from, to, accepted }
+                    if *session == publish.session
+                        && publish.confirm.is_some_and(|number| (*from..=*to).contains(&number)) =>
+                {
+                    return confirmed(&span, *accepted);
+                }
+                _ => {}
+            }
+        }
+        let Some(number) = publish.confirm else { return };
+        let Some(place) = self.place() else { return };
+        let message = &publish.message;
+        let store =
+            message.persistent.then(|| self.tracer.span(Step::Store, Some(context_of(&span)), message));
+        self.unconfirmed.insert((publish.session, number), Waiting { _store: store, span, _place: place });
+    }
+
+    /// Has `adapter` encode a delivery, with our context if its message is sampled.
+    pub fn deliver(
+        &mut self,
+        adapter: &mut dyn Encoder,
+        delivery: &Delivery<'_>,
+        now: Time,
+        output: &mut Output,
+    ) {
+        let message = &delivery.message;
+        let Carried::Sampled(parent) = context::read(message) else {
+            return adapter.encode(delivery, now, output);
+        };
+        let span = self.tracer.span(Step::Deliver, Some(parent), message);
+        self.describe(&span, message);
+        span.set_attribute("messaging.fairlead.redelivered", delivery.redelivered);
+        if let Some(queue) = self.queues.get(&(delivery.session, delivery.consumer)) {
+            span.set_attribute("messaging.destination.subscription.name", queue.clone());
+        }
+        let ours = context_of(&span);
+        let head = context::write(message, &ours);
+        let changed = MessageView { head: head.as_deref().unwrap_or(message.head), shared: None, ..*message };
+        adapter.encode(&Delivery { message: changed, ..*delivery }, now, output);
+        drop(span);
+        if delivery.acknowledge
+            && let Some(place) = self.place()
+        {
+            let span = self.tracer.span(Step::Settle, Some(ours), message);
+            let key = (delivery.session, delivery.queue, delivery.sequence);
+            self.unsettled.insert(key, Waiting { _store: None, span, _place: place });
+        }
+    }
+
+    /// Notes a request on its way to the engine.
+    pub fn note_request(&mut self, session: SessionId, request: &Request) {
+        match request {
+            Request::OpenVirtualHost { name } => self.virtual_host.clone_from(name),
+            Request::Subscribe { consumer, queue, .. } => self.name_queue((session, Some(*consumer)), queue),
+            Request::Get { queue, .. } => self.name_queue((session, None), queue),
+            Request::Unsubscribe { consumer } => drop(self.queues.remove(&(session, Some(*consumer)))),
+            Request::Settle { outcome, deliveries } => self.settle(session, *outcome, deliveries),
+            Request::Commit { settlements } => {
+                for (outcome, deliveries) in settlements {
+                    self.settle(session, *outcome, deliveries);
+                }
+            }
+            Request::CloseSession { .. } => self.end_session(session),
+            _ => {}
+        }
+    }
+
+    /// Notes an event on its way to the adapter.
+    pub fn note_event(&mut self, event: &Event) {
+        match *event {
+            Event::Confirmed { session, from, to, accepted } => {
+                for (_, waiting) in self.unconfirmed.extract_if((session, from)..=(session, to), |_, _| true)
+                {
+                    confirmed(&waiting.span, accepted);
+                }
+            }
+            Event::ConsumerCancelled { session, consumer } => {
+                drop(self.queues.remove(&(session, Some(consumer))))
+            }
+            _ => {}
+        }
+    }
+
+    /// Ends the spans of a session that ends or leaves this connection.
+    pub fn end_session(&mut self, session: SessionId) {
+        self.queues.retain(|key, _| key.0 != session);
+        self.unconfirmed.retain(|key, _| key.0 != session);
+        self.unsettled.retain(|key, _| key.0 != session);
+    }
+
+    fn settle(&mut self, session: SessionId, outcome: Outcome, deliveries: &[Unsettled]) {
+        let outcome = match outcome {
+            Outcome::Accepted => "accepted",
+            Outcome::Rejected => "rejected",
+            Outcome::Released { .. } | Outcome::Returned => "released",
+        };
+        for delivery in deliveries {
+            if let Some(waiting) = self.unsettled.remove(&(session, delivery.queue, delivery.sequence)) {
+                set_outcome(&waiting.span, outcome);
+            }
+        }
+    }
+
+    fn name_queue(&mut self, key: (SessionId, Option<ConsumerId>), queue: &str) {
+        if self.queues.len() < NAMES_MAX || self.queues.contains_key(&key) {
+            self.queues.insert(key, queue.to_owned());
+        }
+    }
+
+    fn place(&self) -> Option<Place> {
+        if self.unconfirmed.len() + self.unsettled.len() < WAITING_MAX { self.tracer.place() } else { None }
+    }
+
+    fn describe(&self, span: &Span, message: &MessageView<'_>) {
+        span.set_attribute("network.protocol.name", "amqp");
+        span.set_attribute("network.protocol.version", self.version);
+        span.set_attribute("messaging.fairlead.vhost", self.virtual_host.clone());
+        describe_message(span, message);
+    }
+}
+
+fn confirmed(span: &Span, accepted: bool) {
+    if accepted { set_outcome(span, "confirmed") } else { set_error(span, "refused") }
+}
