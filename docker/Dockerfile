@@ -1,5 +1,5 @@
 # The broker in an image: docker build -f docker/Dockerfile -t fairlead .
-# Clients outside of the container can log in only with a configuration that names users and allows PLAIN without TLS:
+# Clients outside of the container can log in only with a configuration that names users and has TLS, or allows PLAIN without:
 # docs/operating/running.md, "Container".
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /build
@@ -11,9 +11,10 @@ RUN useradd --system --uid 10001 --no-create-home fairlead \
     && install -d -o fairlead -g fairlead -m 0700 /var/lib/fairlead
 COPY --from=build /build/target/release/fairlead /usr/bin/fairlead
 COPY --from=build /build/LICENSE /build/NOTICE /usr/share/doc/fairlead/
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 USER 10001
 ENV FAIRLEAD_DATA_DIR=/var/lib/fairlead
 VOLUME /var/lib/fairlead
-# AMQP; metrics, health and management.
-EXPOSE 5672 15672
+# AMQP; metrics, health and management; both by TLS.
+EXPOSE 5672 15672 5671 15671
 ENTRYPOINT ["/usr/bin/fairlead"]

@@ -16,6 +16,6 @@ COPY --from=build --chown=10001:10001 /data/ /var/lib/fairlead/
 USER 10001:10001
 ENV FAIRLEAD_DATA_DIR=/var/lib/fairlead
 VOLUME /var/lib/fairlead
-# AMQP; metrics, health and management.
-EXPOSE 5672 15672
+# AMQP; metrics, health and management; both by TLS.
+EXPOSE 5672 15672 5671 15671
 ENTRYPOINT ["/usr/bin/fairlead"]

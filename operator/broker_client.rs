@@ -8,8 +8,9 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::client::legacy::Client;
+use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::{Builder, Client};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -27,9 +28,14 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 
 /// A client of a broker's HTTP API, with its login.
 pub struct BrokerClient {
-    http: Client<HttpConnector, Full<Bytes>>,
+    transport: Transport,
     address: String,
     login: HeaderValue,
+}
+
+enum Transport {
+    Plain(Client<HttpConnector, Full<Bytes>>),
+    Tls(Client<HttpsConnector<HttpConnector>, Full<Bytes>>),
 }
 
 /// The result of a write.
@@ -182,14 +188,14 @@ impl BrokerClient {
         let login = format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")));
         let mut login = HeaderValue::try_from(login).map_err(|error| Error::Login(error.to_string()))?;
         login.set_sensitive(true);
-        let mut connector = HttpConnector::new();
-        connector.set_connect_timeout(Some(TIMEOUT / 4));
-        let http = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(TIMEOUT * 6)
-            .pool_max_idle_per_host(4)
-            .build(connector);
-        Ok(Self { http, address, login })
+        Ok(Self { transport: Transport::Plain(pool().build(connector())), address, login })
+    }
+
+    /// Lets it speak https.
+    pub fn with_tls(self, config: rustls::ClientConfig) -> Self {
+        let mut connector = connector();
+        connector.enforce_http(false);
+        Self { transport: Transport::Tls(pool().build(HttpsConnector::from((connector, config)))), ..self }
     }
 
     /// Reads an object or a list.
@@ -252,15 +258,23 @@ impl BrokerClient {
         body: Option<&Value>,
     ) -> Result<Option<(StatusCode, Bytes)>, Error> {
         let content = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
+        let scheme = match self.transport {
+            Transport::Plain(_) => "http",
+            Transport::Tls(_) => "https",
+        };
         let request = Request::builder()
             .method(method)
-            .uri(format!("http://{}{path}", self.address))
+            .uri(format!("{scheme}://{}{path}", self.address))
             .header(AUTHORIZATION, self.login.clone())
             .header(CONTENT_TYPE, HeaderValue::from_static("application/json"))
             .body(Full::new(content))
             .map_err(|error| self.unreachable(error.to_string()))?;
         let exchange = async {
-            let answer = self.http.request(request).await.map_err(|error| self.unreachable(chain(&error)))?;
+            let answer = match &self.transport {
+                Transport::Plain(client) => client.request(request),
+                Transport::Tls(client) => client.request(request),
+            };
+            let answer = answer.await.map_err(|error| self.unreachable(chain(&error)))?;
             let status = answer.status();
             match Limited::new(answer.into_body(), ANSWER_BYTES).collect().await {
                 Ok(body) => Ok(Some((status, body.to_bytes()))),
@@ -295,6 +309,18 @@ impl BrokerClient {
     fn unreachable(&self, words: String) -> Error {
         Error::Unreachable { address: self.address.clone(), words }
     }
+}
+
+fn connector() -> HttpConnector {
+    let mut connector = HttpConnector::new();
+    connector.set_connect_timeout(Some(TIMEOUT / 4));
+    connector
+}
+
+fn pool() -> Builder {
+    let mut builder = Client::builder(TokioExecutor::new());
+    builder.pool_timer(TokioTimer::new()).pool_idle_timeout(TIMEOUT * 6).pool_max_idle_per_host(4);
+    builder
 }
 
 /// The last cause of an error. The error itself often says only "client error".

@@ -6,8 +6,9 @@ use crate::broker_client::{
     FoundVhost, ReadResult,
 };
 use crate::error::Error;
-use crate::resources::{HTTP_PORT, admin_secret, labels};
+use crate::resources::{HTTP_PORT, HTTPS_PORT, admin_secret, client_service, labels, stateful_set};
 use crate::secrets;
+use crate::tls::Certificates;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::Client;
 use kube::api::{Api, ListParams};
@@ -52,6 +53,8 @@ pub struct Broker {
     pub client: BrokerClient,
     /// The lists of its objects.
     pub lists: Lists,
+    /// Its certificates at the time when it was found, if it has TLS.
+    pub tls: Option<Certificates>,
 }
 
 /// The lists of a broker's objects, each cached for some seconds.
@@ -146,7 +149,7 @@ impl Broker {
             users: SharedList::new("/api/users"),
             permissions: SharedList::new("/api/permissions"),
         };
-        Self { client, lists }
+        Self { client, lists, tls: None }
     }
 }
 
@@ -172,7 +175,7 @@ impl Brokers {
         };
         let found = search.found.get_or_try_init(async || match self.find(namespace, cluster).await {
             Ok(broker) => Ok(Ok(broker)),
-            Err(Error::Waiting(lack)) => Ok(Err(lack)),
+            Err(Error::Waiting(lack) | Error::Missing(lack)) => Ok(Err(lack)),
             Err(error) => Err(error),
         });
         found.await?.clone().map_err(Error::Waiting)
@@ -206,7 +209,7 @@ impl Brokers {
     async fn find(&self, namespace: &str, cluster: &str) -> Result<Arc<Broker>, Error> {
         let pods: Api<Pod> = Api::namespaced(self.kubernetes.clone(), namespace);
         let pods = pods.list(&ListParams::default().labels(&labels::selector(cluster))).await?;
-        let address = pods.iter().find_map(address).ok_or_else(|| {
+        let (pod, address) = pods.iter().find_map(|pod| Some((pod, address(pod)?))).ok_or_else(|| {
             Error::Waiting(format!("BrokerCluster '{cluster}' has no pod with an address yet"))
         })?;
         let of_namespace: Api<Secret> = Api::namespaced(self.kubernetes.clone(), namespace);
@@ -215,7 +218,10 @@ impl Brokers {
             Error::Waiting(format!("Secret '{}' is not there yet", admin_secret::name(cluster)))
         })?;
         let client = BrokerClient::new(address.to_string(), &login.user, &login.password)?;
-        Ok(Arc::new(Broker::new(client)))
+        let Some(secret) = stateful_set::tls_secret(pod) else { return Ok(Arc::new(Broker::new(client))) };
+        let tls = Certificates::read(&self.kubernetes, namespace, secret).await?;
+        let client = client.with_tls(tls.client_config(&client_service::host(namespace, cluster))?);
+        Ok(Arc::new(Broker { tls: Some(tls), ..Broker::new(client) }))
     }
 }
 
@@ -225,7 +231,7 @@ fn address(pod: &Pod) -> Option<SocketAddr> {
         return None;
     }
     let ip: IpAddr = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
-    Some(SocketAddr::new(ip, HTTP_PORT))
+    Some(SocketAddr::new(ip, if stateful_set::tls_secret(pod).is_some() { HTTPS_PORT } else { HTTP_PORT }))
 }
 
 #[cfg(test)]

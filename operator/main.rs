@@ -3,7 +3,7 @@
 //!
 //! - `controllers`: one controller for each kind. `crd`: the kinds themselves.
 //! - `resources`: the Kubernetes objects that a cluster needs.
-//! - `broker_client`, `brokers`: access to the brokers.
+//! - `broker_client`, `brokers`, `tls`: access to the brokers.
 //! - `lease`: decides which replica works.
 //! - `release`: the command that removes finalizers.
 //! - `status`, `events`, `metrics`, `error`: what the operator reports.
@@ -24,6 +24,7 @@ mod resources;
 mod secrets;
 mod server;
 mod status;
+mod tls;
 
 use clap::{Parser, Subcommand};
 use error::Error;

@@ -1,5 +1,5 @@
 //! Creates Secrets with passwords, and completes those that lack something. Only Secrets with the label of a
-//! cluster are read, because others may belong to anybody.
+//! cluster are read, because others may belong to anybody. (`tls` reads the one that a cluster names.)
 
 use crate::context::MANAGER;
 use crate::error::Error;

@@ -17,7 +17,7 @@ cluster:
       type: LoadBalancer
       loadBalancerClass: service.k8s.aws/nlb
       annotations:
-        # Reachable within the VPC only: passwords and messages cross the network in clear. The HTTP port is on it too.
+        # Reachable within the VPC only: without spec.tls, passwords and messages cross the network in clear. The HTTP port is on it too.
         service.beta.kubernetes.io/aws-load-balancer-scheme: internal
         # Straight to the pod, in whichever zone it runs.
         service.beta.kubernetes.io/aws-load-balancer-nlb-target-type: ip

@@ -53,6 +53,7 @@ cluster:
   enabled: false
   name: ""                  # the release's
   # As in `kubectl explain brokercluster.spec`.
+  # TLS: {tls: {secretName: broker-tls}}. Tokens of service accounts: {serviceAccountLogins: true}.
   spec: {}
   # Each by the name of its object, with the spec of its kind; the cluster is filled in.
   vhosts: {}

@@ -1249,6 +1249,11 @@ spec:
                 x-kubernetes-validations:
                 - message: service.loadBalancerClass is only for type LoadBalancer
                   rule: "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'"
+              serviceAccountLogins:
+                description: |-
+                  Whether a service account's token for the audience fairlead logs in, as the User whose name is
+                  system:serviceaccount:NAMESPACE:NAME.
+                type: boolean
               storage:
                 default:
                   size: 10Gi
@@ -1275,6 +1280,22 @@ spec:
                   rule: >-
                     has(self.className) == has(oldSelf.className) && (!has(self.className) ||
                     self.className == oldSelf.className)
+              tls:
+                description: >-
+                  TLS, on the ports 5671 and 15671. Passwords are then refused without it. A
+                  change here restarts the broker.
+                nullable: true
+                properties:
+                  secretName:
+                    description: |-
+                      A Secret of type kubernetes.io/tls in this namespace: tls.crt, tls.key, and ca.crt if clients are to be told
+                      the authority. Its content can change without a restart.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - secretName
+                type: object
             type: object
           status:
             description: How a broker is.
@@ -1359,8 +1380,16 @@ spec:
                   amqp:
                     description: For AMQP.
                     type: string
+                  amqps:
+                    description: For AMQP over TLS.
+                    nullable: true
+                    type: string
                   http:
                     description: For metrics, health and management.
+                    type: string
+                  https:
+                    description: For management over TLS.
+                    nullable: true
                     type: string
                 required:
                 - amqp

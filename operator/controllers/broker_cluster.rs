@@ -5,18 +5,19 @@ use super::apply::{apply, apply_over, find, remove};
 use super::configuration::{self, ConfigurationState, WantedFile};
 use super::pods::{self, PodState};
 use super::watched::{self, Changes};
-use super::{Stop, live, missing, refused_configuration, reports};
+use super::{Stop, live, missing, refused_configuration, reports, service_accounts};
 use crate::broker_client::{Overview, ReadResult};
 use crate::brokers::Broker;
 use crate::context::{Context, Guarded};
 use crate::crd::{BrokerCluster, BrokerClusterStatus, Configuration, Endpoints};
 use crate::error::{Error, backoff};
 use crate::resources::{
-    AMQP_PORT, HTTP_PORT, admin_secret, client_service, config_map, labels, pod_monitor, pods_service,
-    quantity, stateful_set,
+    AMQP_PORT, AMQPS_PORT, HTTP_PORT, HTTPS_PORT, admin_secret, client_service, config_map, labels,
+    pod_monitor, pods_service, quantity, stateful_set,
 };
 use crate::secrets;
 use crate::status::{self, Health};
+use crate::tls::Certificates;
 use futures::StreamExt;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service};
@@ -114,7 +115,13 @@ async fn apply_spec(
     match pods::find_state(&pods, &image) {
         PodState::Ready(pod) => {
             *serves = true;
-            check_configuration(context, cluster, pod, files?, status).await
+            let files = files?;
+            // The old pod may refuse a configuration that is right for the new one, so it is not asked.
+            if stateful_set::tls_secret(pod) != cluster.spec.tls_secret() {
+                *serves = false;
+                return Err(Error::Waiting(format!("pod '{}' is replaced for spec.tls", pod.name_any())));
+            }
+            check_configuration(context, cluster, pod, files, status).await
         }
         PodState::Not(error) => {
             // The next pod will have another address.
@@ -130,6 +137,8 @@ struct Files {
     files: [WantedFile; 2],
     /// Why the files do not match the spec. The previous ones stay then.
     fault: Option<Error>,
+    /// What the Secret of `spec.tls` has now.
+    tls: Option<Certificates>,
 }
 
 /// Writes the cluster's objects.
@@ -139,8 +148,13 @@ async fn objects(
     image: &str,
     status: &BrokerClusterStatus,
 ) -> Result<Files, Error> {
-    let client = &context.client;
-    let of_namespace: Api<Secret> = Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
+    let (client, namespace) = (&context.client, cluster.namespace().unwrap_or_default());
+    // First of all, so that a broker that runs is not replaced by one that waits for its Secret.
+    let tls = match cluster.spec.tls_secret() {
+        Some(secret) => Some(Certificates::read(client, &namespace, secret).await?),
+        None => None,
+    };
+    let of_namespace: Api<Secret> = Api::namespaced(client.clone(), &namespace);
     let (name, wanted) = (cluster.name_any(), |password: &str| admin_secret::admin_secret(cluster, password));
     let password = secrets::ensure(&of_namespace, &admin_secret::name(&name), &name, wanted).await?;
     let users = admin_secret::users_yaml(cluster, &password.text)?;
@@ -152,7 +166,7 @@ async fn objects(
     apply_over(client, cluster, &kind::<StatefulSet>(), set, stateful_set::keep).await?;
     monitor(context, cluster).await?;
     let files = [(config_map::FILE, broker_yaml), (admin_secret::FILE, users)];
-    Ok(Files { files: files.map(|(name, content)| WantedFile::new(name, &content)), fault })
+    Ok(Files { files: files.map(|(name, content)| WantedFile::new(name, &content)), fault, tls })
 }
 
 /// Writes broker.yaml as the spec says. If that is not possible, the existing file stays, and is returned
@@ -164,7 +178,12 @@ async fn broker_yaml(
     status: &BrokerClusterStatus,
 ) -> Result<(String, Option<Error>), Error> {
     let there = find(client, cluster, &kind::<ConfigMap>(), &config_map::name(&cluster.name_any())).await?;
-    let wanted = config_map::broker_yaml(&cluster.spec.config).and_then(|file| {
+    let issuer = if cluster.spec.service_account_logins {
+        service_accounts::issuer(client).await.map(Some)
+    } else {
+        Ok(None)
+    };
+    let wanted = issuer.and_then(|issuer| config_map::broker_yaml(&cluster.spec, issuer)).and_then(|file| {
         match refused_configuration::reason(there.as_ref(), &file, image) {
             Some(reason) => Err(Error::Configuration(reason)),
             None => Ok(file),
@@ -181,9 +200,11 @@ async fn broker_yaml(
             apply_over(client, cluster, &kind::<ConfigMap>(), config_map, keep).await?;
             Ok((file, None))
         }
-        (Err(fault), Some(file)) => Ok((file.to_owned(), Some(fault))),
-        // A new broker would have no file to start with.
-        (Err(fault), None) => Err(fault),
+        (Err(fault), Some(file)) if config_map::has_tls(file) == cluster.spec.tls.is_some() => {
+            Ok((file.to_owned(), Some(fault)))
+        }
+        // A new pod would have no file that it can start with.
+        (Err(fault), _) => Err(fault),
     }
 }
 
@@ -207,7 +228,14 @@ fn image(
 
 fn endpoints(cluster: &BrokerCluster) -> Endpoints {
     let host = client_service::host(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
-    Endpoints { amqp: format!("{host}:{AMQP_PORT}"), http: format!("{host}:{HTTP_PORT}") }
+    let at = |port: u16| format!("{host}:{port}");
+    let with_tls = |port| cluster.spec.tls.is_some().then(|| at(port));
+    Endpoints {
+        amqp: at(AMQP_PORT),
+        http: at(HTTP_PORT),
+        amqps: with_tls(AMQPS_PORT),
+        https: with_tls(HTTPS_PORT),
+    }
 }
 
 /// Writes the PodMonitor, if the Prometheus operator is installed.
@@ -241,6 +269,11 @@ async fn check_configuration(
             context.brokers.forget(&namespace, &name).await;
             context.brokers.get(&namespace, &name).await?
         }
+        Ok(broker) if broker.tls != wanted.tls => {
+            configuration::request_refresh(&context.client, pod).await?;
+            context.brokers.forget(&namespace, &name).await;
+            context.brokers.get(&namespace, &name).await?
+        }
         found => found?,
     };
     match compare(cluster, &broker, &wanted, status).await {
@@ -264,8 +297,8 @@ async fn check_configuration(
             Err(Error::Waiting("the new configuration is on its way to the broker".into()))
         }
         Err(error) => {
-            // A new password in the Secret is a new configuration too.
-            if matches!(error, Error::Login(_)) {
+            // A new password or certificate in a Secret is a new configuration too.
+            if matches!(error, Error::Login(_)) || wanted.tls.is_some() {
                 configuration::request_refresh(&context.client, pod).await?;
             }
             context.brokers.forget(&namespace, &name).await;

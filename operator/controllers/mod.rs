@@ -6,6 +6,7 @@
 //!   them.
 //! - `broker_cluster`: a broker's objects in Kubernetes. `apply` writes them, `pods` and `missing` explain
 //!   why a pod does not run, and `configuration` and `refused_configuration` follow its configuration.
+//!   `service_accounts` finds the keys that it checks their tokens with.
 //! - `finalizers`: deletes objects in the broker before they are deleted in Kubernetes.
 //! - `live`, `watched`, `resync`: reading objects. `reports`: writing their status.
 
@@ -28,6 +29,7 @@ mod queue;
 mod refused_configuration;
 mod reports;
 mod resync;
+mod service_accounts;
 mod user;
 mod vhost;
 mod watched;

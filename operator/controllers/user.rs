@@ -3,13 +3,13 @@
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
-use crate::broker_client::{BrokerClient, FoundPermission, FoundUser, ReadResult, path};
+use crate::broker_client::{BrokerClient, FoundPermission, FoundUser, FoundVhost, ReadResult, path};
 use crate::brokers::Broker;
 use crate::context::Guarded;
 use crate::crd::{DataDeletionPolicy, DeclaredStatus, Permission, SecretName, User};
 use crate::error::Error;
 use crate::events::{self, EventType};
-use crate::resources::binding_secret;
+use crate::resources::{binding_secret, config_map};
 use crate::secrets;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
@@ -18,6 +18,8 @@ use kube::core::PartialObjectMeta;
 use kube::runtime::reflector::ObjectRef;
 use serde_json::json;
 use std::collections::BTreeSet;
+
+const VHOSTS: &str = "/api/vhosts";
 
 /// The user that a Secret belongs to.
 pub fn of_secret(secret: PartialObjectMeta<Secret>) -> Option<ObjectRef<Guarded<User>>> {
@@ -49,6 +51,11 @@ impl Declared for User {
         if version.is_none() || version.as_deref() != known_version(self.status.as_ref()) {
             return Ok(false);
         }
+        let Some(status) = &self.status else { return Ok(false) };
+        let authority = status.binding.as_ref().and_then(|binding| binding.authority_sha256.clone());
+        if authority != authority_sha256(access.broker) || status.restricted != is_restricted(self, status) {
+            return Ok(false);
+        }
         let (client, lists) = (&access.broker.client, &access.broker.lists);
         let place = path(&["api", "users", name(self)]);
         let there = lists.users.find(client, &place, |there| there.name == name(self)).await?;
@@ -59,14 +66,18 @@ impl Declared for User {
         let has = |wanted: &Permission| {
             permissions.iter().any(|there| there.user == name(self) && is(there, wanted))
         };
+        if gets_all(self, status) {
+            return Ok(everything_in(&lists.vhosts.part(client, VHOSTS).await?).iter().all(has));
+        }
         Ok(self.spec.permissions.iter().all(has))
     }
 
     async fn apply(&self, access: &BrokerAccess<'_>, status: &mut DeclaredStatus) -> Result<bool, Error> {
-        let client = &access.broker.client;
+        status.restricted = is_restricted(self, status);
+        let (client, tls) = (&access.broker.client, access.broker.tls.as_ref());
         let name_of_secret = binding_secret::name(&self.name_any());
         let of_namespace: Api<Secret> = Api::namespaced(access.context.client.clone(), access.namespace);
-        let wanted = |password: &str| Ok(binding_secret::binding_secret(self, password));
+        let wanted = |password: &str| Ok(binding_secret::binding_secret(self, password, tls));
         let password = secrets::ensure(&of_namespace, &name_of_secret, self.cluster(), wanted).await?;
         if password.is_new && status.binding.is_some() {
             let note = format!(
@@ -84,8 +95,12 @@ impl Declared for User {
             )
         };
         let changed = declared_object(self, &password.text).apply(client, status, compare).await?;
-        status.binding = Some(SecretName { name: name_of_secret, resource_version: password.version });
-        Ok(permit(client, self, status.created).await? || changed)
+        status.binding = Some(SecretName {
+            name: name_of_secret,
+            resource_version: password.version,
+            authority_sha256: authority_sha256(access.broker),
+        });
+        Ok(permit(client, self, status).await? || changed)
     }
 
     async fn remove(&self, broker: &Broker, _: &mut DeclaredStatus, _: bool) -> Result<(), Error> {
@@ -106,6 +121,10 @@ fn known_version(status: Option<&DeclaredStatus>) -> Option<&str> {
     status?.binding.as_ref()?.resource_version.as_deref()
 }
 
+fn authority_sha256(broker: &Broker) -> Option<String> {
+    Some(config_map::sha256(broker.tls.as_ref()?.authority.as_deref().unwrap_or_default()))
+}
+
 fn declared_object(user: &User, password: &str) -> DeclaredObject {
     let name = name(user);
     DeclaredObject {
@@ -121,9 +140,42 @@ fn wanted_tags(user: &User) -> BTreeSet<String> {
     user.spec.tags.iter().cloned().collect()
 }
 
+/// This is remembered, so that taking away the last permission does not give all of them.
+fn is_restricted(user: &User, status: &DeclaredStatus) -> bool {
+    status.restricted || !user.spec.permissions.is_empty()
+}
+
+/// A user without permissions gets all, like one in a configuration file. An adopted one keeps what it has.
+fn gets_all(user: &User, status: &DeclaredStatus) -> bool {
+    status.created && !is_restricted(user, status)
+}
+
+fn everything_in(vhosts: &[FoundVhost]) -> Vec<Permission> {
+    let all = || ".*".to_owned();
+    let of = |vhost| Permission { vhost, configure: all(), write: all(), read: all() };
+    vhosts.iter().map(|vhost| of(vhost.name.clone())).collect()
+}
+
+async fn wanted_permissions(
+    client: &BrokerClient,
+    user: &User,
+    status: &DeclaredStatus,
+) -> Result<Vec<Permission>, Error> {
+    if !gets_all(user, status) {
+        return Ok(user.spec.permissions.clone());
+    }
+    match client.get::<Vec<FoundVhost>>(VHOSTS).await? {
+        ReadResult::Found(vhosts) => Ok(everything_in(&vhosts)),
+        ReadResult::Missing => Ok(Vec::new()),
+        ReadResult::TooLarge => {
+            Err(Error::Refused("too many virtual hosts: expected spec.permissions".into()))
+        }
+    }
+}
+
 /// Sets a user's permissions, and returns whether anything changed. Other permissions are deleted if this
 /// object has created the user.
-async fn permit(client: &BrokerClient, user: &User, ours: bool) -> Result<bool, Error> {
+async fn permit(client: &BrokerClient, user: &User, status: &DeclaredStatus) -> Result<bool, Error> {
     let (name, mut changed) = (name(user), false);
     let there: Vec<FoundPermission> = match client.get(&permissions(name)).await? {
         ReadResult::Found(there) => there,
@@ -132,16 +184,16 @@ async fn permit(client: &BrokerClient, user: &User, ours: bool) -> Result<bool, 
             return Err(Error::Refused(format!("user '{name}' has too many permissions")));
         }
     };
-    for wanted in &user.spec.permissions {
+    let wanted = wanted_permissions(client, user, status).await?;
+    for wanted in &wanted {
         if !there.iter().any(|there| is(there, wanted)) {
             let body = json!({ "configure": wanted.configure, "write": wanted.write, "read": wanted.read });
             client.put(&path(&["api", "permissions", &wanted.vhost, name]), &body).await?;
             changed = true;
         }
     }
-    let unwanted = |there: &&FoundPermission| {
-        ours && !user.spec.permissions.iter().any(|wanted| wanted.vhost == there.vhost)
-    };
+    let unwanted =
+        |there: &&FoundPermission| status.created && !wanted.iter().any(|wanted| wanted.vhost == there.vhost);
     for there in there.iter().filter(unwanted) {
         client.delete(&path(&["api", "permissions", &there.vhost, name])).await?;
         changed = true;
@@ -162,7 +214,39 @@ mod tests {
     use super::*;
     use crate::resources::snapshot;
     use axum::Router;
-    use axum::http::{Method, StatusCode};
+    use axum::http::{Method, StatusCode, Uri};
+    use std::sync::{Arc, Mutex};
+
+    #[tokio::test]
+    async fn a_user_without_permissions_gets_all_unless_it_has_had_some_or_is_adopted() {
+        let written = Arc::<Mutex<Vec<String>>>::default();
+        let seen = Arc::clone(&written);
+        let router = Router::new().fallback(move |method: Method, uri: Uri| async move {
+            seen.lock().unwrap().extend(uri.path().strip_prefix("/api/permissions/").map(str::to_owned));
+            match (method, uri.path()) {
+                (Method::GET, VHOSTS) => (StatusCode::OK, r#"[{"name":"a"},{"name":"b"}]"#.into()),
+                (Method::GET, "/api/users/old") => (StatusCode::OK, r#"{"name":"old","tags":[]}"#.into()),
+                (Method::GET, _) => fake_kubernetes::nothing(),
+                _ => (StatusCode::CREATED, String::new()),
+            }
+        });
+        let (context, serving) = fake_kubernetes::context(&Arc::default(), router).await;
+        let broker = context.brokers.get("shop", "broker").await.unwrap();
+        let access = BrokerAccess { context: &context, namespace: "shop", broker: &broker };
+        let mut status = DeclaredStatus::default();
+        for (name, permissions, expected) in [
+            ("old", json!([]), ""),
+            ("new", json!([]), "a/new b/new"),
+            ("new", json!([{ "vhost": "b" }]), "b/new"),
+            ("new", json!([]), ""),
+        ] {
+            let spec =
+                json!({ "clusterRef": { "name": "broker" }, "name": name, "permissions": permissions });
+            snapshot::user(spec).apply(&access, &mut status).await.unwrap();
+            assert_eq!(std::mem::take(&mut *written.lock().unwrap()).join(" "), expected);
+        }
+        serving.abort();
+    }
 
     #[tokio::test]
     async fn a_password_made_again_after_its_secret_was_lost_is_reported() {

@@ -55,6 +55,13 @@ pub struct BrokerClusterSpec {
     #[serde(default)]
     #[schemars(schema_with = "free_form")]
     pub config: Map<String, Value>,
+    /// TLS, on the ports 5671 and 15671. Passwords are then refused without it. A change here restarts the broker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<Tls>,
+    /// Whether a service account's token for the audience fairlead logs in, as the User whose name is
+    /// system:serviceaccount:NAMESPACE:NAME.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub service_account_logins: bool,
     /// The Service that clients connect to.
     #[serde(default)]
     pub service: Service,
@@ -64,6 +71,23 @@ pub struct BrokerClusterSpec {
     /// What others are told about its metrics.
     #[serde(default)]
     pub monitoring: Monitoring,
+}
+
+impl BrokerClusterSpec {
+    /// The name of the Secret with the certificate, if the cluster has TLS.
+    pub fn tls_secret(&self) -> Option<&str> {
+        self.tls.as_ref().map(|tls| &*tls.secret_name)
+    }
+}
+
+/// A broker's certificate.
+#[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Tls {
+    /// A Secret of type kubernetes.io/tls in this namespace: tls.crt, tls.key, and ca.crt if clients are to be told
+    /// the authority. Its content can change without a restart.
+    #[schemars(length(min = 1, max = 253))]
+    pub secret_name: String,
 }
 
 /// When a node gets an image.
@@ -204,6 +228,12 @@ pub struct Endpoints {
     pub amqp: String,
     /// For metrics, health and management.
     pub http: String,
+    /// For AMQP over TLS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub amqps: Option<String>,
+    /// For management over TLS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub https: Option<String>,
 }
 
 /// The configuration of a broker that runs.

@@ -119,6 +119,9 @@ pub struct DeclaredStatus {
     /// The Secret that clients take address, name and password from (users only).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binding: Option<SecretName>,
+    /// Whether its spec has ever listed permissions. An empty list then means none, not all (users only).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restricted: bool,
 }
 
 /// A Secret in the same namespace.
@@ -130,6 +133,9 @@ pub struct SecretName {
     /// Its version whose password the broker has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resource_version: Option<String>,
+    /// If it is for TLS: the SHA-256 of the authority that was written into it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authority_sha256: Option<String>,
 }
 
 /// The schema of an object with any keys and values. The broker validates them.

@@ -10,7 +10,7 @@ mod queue;
 mod user;
 mod vhost;
 
-pub use broker_cluster::{BrokerCluster, BrokerClusterStatus, Configuration, Endpoints};
+pub use broker_cluster::{BrokerCluster, BrokerClusterSpec, BrokerClusterStatus, Configuration, Endpoints};
 pub use common::{AdoptionPolicy, Arguments, Binding, DataDeletionPolicy, DeclaredStatus};
 pub use common::{SecretName, UpdatePolicy};
 pub use exchange::Exchange;

@@ -44,7 +44,8 @@ pub struct Permission {
 pub struct UserSpec {
     /// The broker that has it.
     pub cluster_ref: ClusterRef,
-    /// Its name in the broker; the object's own if it is not given.
+    /// Its name in the broker; the object's own if it is not given. For a service account it is
+    /// system:serviceaccount:NAMESPACE:NAME.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub name: Option<String>,
@@ -52,7 +53,8 @@ pub struct UserSpec {
     #[serde(default)]
     #[schemars(length(max = 16), inner(length(min = 1, max = 64)))]
     pub tags: Vec<String>,
-    /// What it may do, by virtual host. Clients are told to use the first.
+    /// What it may do, by virtual host. Clients are told to use the first. A user that has never had an entry here
+    /// may do everything in every virtual host.
     #[serde(default)]
     #[schemars(length(max = 100))]
     #[x_kube(validation = ("self.all(a, self.exists_one(b, a.vhost == b.vhost))", "two entries have the same vhost"))]

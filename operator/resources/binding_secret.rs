@@ -1,8 +1,9 @@
 //! The Secret `NAME-binding`, with everything that a client needs to connect as a User, in the layout of the
 //! Service Binding specification.
 
-use super::{AMQP_PORT, client_service, labels};
+use super::{AMQP_PORT, AMQPS_PORT, client_service, labels};
 use crate::crd::User;
+use crate::tls::Certificates;
 use kube::{Resource, ResourceExt};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -17,28 +18,31 @@ pub fn name(user: &str) -> String {
 }
 
 /// The content of the Secret for this password.
-pub fn content(user: &User, password: &str) -> BTreeMap<&'static str, String> {
+pub fn content(user: &User, password: &str, tls: Option<&Certificates>) -> BTreeMap<&'static str, String> {
     let name = user.spec.name.clone().unwrap_or_else(|| user.name_any());
     let host = client_service::host(&user.namespace().unwrap_or_default(), &user.spec.cluster_ref.name);
     let vhost = user.spec.permissions.first().map_or("/", |permission| &*permission.vhost).to_owned();
     let escaped = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
+    let (scheme, port) = if tls.is_some() { ("amqps", AMQPS_PORT) } else { ("amqp", AMQP_PORT) };
     let uri =
-        format!("amqp://{}:{}@{host}:{AMQP_PORT}/{}", escaped(&name), escaped(password), escaped(&vhost));
+        format!("{scheme}://{}:{}@{host}:{port}/{}", escaped(&name), escaped(password), escaped(&vhost));
     [
         ("type", "rabbitmq".to_owned()),
         ("provider", "fairlead".to_owned()),
         ("host", host),
-        ("port", AMQP_PORT.to_string()),
+        ("port", port.to_string()),
         ("username", name),
         ("password", password.to_owned()),
         ("virtual-host", vhost),
         ("uri", uri),
     ]
-    .into()
+    .into_iter()
+    .chain(tls.and_then(|tls| Some(("ca.crt", tls.authority.clone()?))))
+    .collect()
 }
 
 /// Creates the Secret. It is deleted with its User.
-pub fn binding_secret(user: &User, password: &str) -> Value {
+pub fn binding_secret(user: &User, password: &str, tls: Option<&Certificates>) -> Value {
     let cluster = &user.spec.cluster_ref.name;
     let mut labels = labels::of(cluster);
     labels.insert("app.kubernetes.io/component", "binding".to_owned());
@@ -53,7 +57,7 @@ pub fn binding_secret(user: &User, password: &str) -> Value {
             "ownerReferences": [user.controller_owner_ref(&())],
         },
         "type": "servicebinding.io/rabbitmq",
-        "stringData": content(user, password),
+        "stringData": content(user, password, tls),
     })
 }
 
@@ -67,6 +71,15 @@ mod tests {
         let user = snapshot::user(
             json!({ "clusterRef": { "name": "broker" }, "permissions": [{ "vhost": "a/b" }] }),
         );
-        snapshot::check("binding_secret", &binding_secret(&user, "p@ss word"));
+        snapshot::check("binding_secret", &binding_secret(&user, "p@ss word", None));
+    }
+
+    #[test]
+    fn with_tls_it_has_that_address_and_the_authority() {
+        let user = snapshot::user(json!({ "clusterRef": { "name": "broker" } }));
+        let tls = Certificates { own: Vec::new().into(), authority: Some("PEM".into()) };
+        let content = content(&user, "p", Some(&tls));
+        let expected = ["amqps://orders:p@broker.shop.svc:5671/%2F", "5671", "PEM"];
+        assert_eq!(["uri", "port", "ca.crt"].map(|key| &*content[key]), expected);
     }
 }

@@ -1,6 +1,6 @@
 //! The Service `NAME`, through which clients connect as soon as the broker is ready.
 
-use super::{AMQP_PORT, HTTP_PORT, labels, metadata};
+use super::{labels, metadata, service_ports};
 use crate::crd::BrokerCluster;
 use kube::ResourceExt;
 use serde_json::{Value, json};
@@ -16,10 +16,7 @@ pub fn client_service(cluster: &BrokerCluster) -> Value {
     let mut spec = json!({
         "type": wanted.type_,
         "selector": labels::selecting(&name),
-        "ports": [
-            { "name": "amqp", "port": AMQP_PORT, "protocol": "TCP", "targetPort": "amqp" },
-            { "name": "http", "port": HTTP_PORT, "protocol": "TCP", "targetPort": "http" },
-        ],
+        "ports": service_ports(cluster),
     });
     if let Some(class) = &wanted.load_balancer_class {
         spec["loadBalancerClass"] = json!(class);

@@ -1,7 +1,7 @@
 //! The ConfigMap `NAME-config` with broker.yaml: the user's `spec.config`, and what the operator needs.
 
-use super::metadata;
-use crate::crd::BrokerCluster;
+use super::{TLS_FOLDER, metadata};
+use crate::crd::{BrokerCluster, BrokerClusterSpec};
 use crate::error::Error;
 use kube::ResourceExt;
 use serde_json::{Map, Value, json};
@@ -25,21 +25,37 @@ pub fn config_map(cluster: &BrokerCluster, broker_yaml: &str) -> Value {
     })
 }
 
-/// Creates broker.yaml for a `spec.config`.
+/// Creates broker.yaml for a spec. `issuer` comes after the `token_issuers` of `spec.config`.
 ///
 /// # Errors
-/// `config` has a key that only the operator may set.
-pub fn broker_yaml(config: &Map<String, Value>) -> Result<String, Error> {
-    refuse_own(config)?;
+/// `spec.config` has a key that only the operator may set.
+pub fn broker_yaml(spec: &BrokerClusterSpec, issuer: Option<Value>) -> Result<String, Error> {
+    refuse_own(spec)?;
     let mut whole = own();
-    overlay(&mut whole, config);
+    if spec.tls.is_some() {
+        whole.remove("authentication");
+        let [certificate, key] = ["tls.crt", "tls.key"].map(|file| format!("{TLS_FOLDER}/{file}"));
+        whole.insert("tls".into(), json!({ "certificate": certificate, "key": key }));
+    }
+    overlay(&mut whole, &spec.config);
+    if let Some(issuer) = issuer {
+        match whole.entry("token_issuers").or_insert(json!([])) {
+            Value::Array(issuers) => issuers.push(issuer),
+            other => return Err(invalid("token_issuers", other, "a list")),
+        }
+    }
     yaml(&Value::Object(whole))
+}
+
+/// Whether a broker.yaml is for a pod with a certificate.
+pub fn has_tls(file: &str) -> bool {
+    serde_yaml::from_str::<Value>(file).is_ok_and(|file| file["tls"]["certificate"].is_string())
 }
 
 /// The values that the operator sets unless the user does.
 fn own() -> Map<String, Value> {
     let Value::Object(own) = json!({
-        // TLS is not supported yet, and clients run in other pods.
+        // For clusters without TLS: clients run in other pods.
         "authentication": { "plain_without_tls": true },
         "data_dir": "/var/lib/fairlead",
         "logging": { "format": "json" },
@@ -54,26 +70,38 @@ fn own() -> Map<String, Value> {
 }
 
 /// Refuses keys that pods, Services and the operator depend on.
-fn refuse_own(config: &Map<String, Value>) -> Result<(), Error> {
+fn refuse_own(spec: &BrokerClusterSpec) -> Result<(), Error> {
+    let config = &spec.config;
     for (key, why) in [
         ("listeners", "nothing: the ports are those of the Services"),
         ("data_dir", "nothing: it is where the volume is"),
     ] {
         if let Some(value) = config.get(key) {
-            return Err(Error::Invalid {
-                field: format!("spec.config.{key}"),
-                value: value.to_string(),
-                expected: why.into(),
-            });
+            return Err(invalid(key, value, why));
+        }
+    }
+    if let Some(tls) = config.get("tls") {
+        let tls = tls.as_object().ok_or_else(|| invalid("tls", tls, "a mapping"))?;
+        // The value is not repeated: somebody may have put the private key itself there.
+        if let Some(key) = ["certificate", "key", "amqp", "http"].iter().find(|key| tls.contains_key(**key)) {
+            return Err(invalid(&format!("tls.{key}"), "set", "nothing: spec.tls.secretName sets it"));
         }
     }
     match config.get("authentication").and_then(|value| value.get("plain_without_tls")) {
-        None | Some(Value::Bool(true)) => Ok(()),
-        Some(other) => Err(Error::Invalid {
-            field: "spec.config.authentication.plain_without_tls".into(),
-            value: other.to_string(),
-            expected: "true: this version has no TLS, and the operator logs in without".into(),
-        }),
+        Some(value) if value.as_bool() != Some(true) && spec.tls.is_none() => Err(invalid(
+            "authentication.plain_without_tls",
+            value,
+            "true, or spec.tls: the operator has to log in",
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn invalid(key: &str, value: impl ToString, expected: &str) -> Error {
+    Error::Invalid {
+        field: format!("spec.config.{key}"),
+        value: value.to_string(),
+        expected: expected.into(),
     }
 }
 
@@ -112,6 +140,10 @@ mod tests {
         serde_json::from_value(value).unwrap()
     }
 
+    fn broker_yaml(config: &Map<String, Value>) -> Result<String, Error> {
+        super::broker_yaml(&snapshot::cluster(json!({ "config": config })).spec, None)
+    }
+
     #[test]
     fn it_is_as_before() {
         let config = map(json!({ "logging": { "level": "debug" }, "limits": { "queues": 10 } }));
@@ -123,6 +155,7 @@ mod tests {
     fn keys_that_the_operator_sets_are_refused_by_name() {
         for (config, expected) in [
             (json!({ "data_dir": "/data" }), "spec.config.data_dir is \"/data\": expected nothing"),
+            (json!({ "tls": { "key": "a" } }), "spec.config.tls.key is set: expected nothing"),
             (json!({ "listeners": {} }), "spec.config.listeners is {}: expected nothing"),
             (
                 json!({ "authentication": { "plain_without_tls": false } }),

@@ -27,6 +27,24 @@ use serde_json::{Value, json};
 pub const AMQP_PORT: u16 = 5672;
 /// The port of a broker's pod for metrics, health and management.
 pub const HTTP_PORT: u16 = 15672;
+/// The port for AMQP over TLS.
+pub const AMQPS_PORT: u16 = 5671;
+/// The port for management over TLS.
+pub const HTTPS_PORT: u16 = 15671;
+/// Where a pod has the Secret of `spec.tls`.
+const TLS_FOLDER: &str = "/etc/fairlead/tls";
+
+/// The ports of a cluster's pods, with their names.
+fn ports(cluster: &BrokerCluster) -> impl Iterator<Item = (&'static str, u16)> {
+    let tls = cluster.spec.tls.iter().flat_map(|_| [("amqps", AMQPS_PORT), ("https", HTTPS_PORT)]);
+    [("amqp", AMQP_PORT), ("http", HTTP_PORT)].into_iter().chain(tls)
+}
+
+/// The ports of a cluster's Services.
+fn service_ports(cluster: &BrokerCluster) -> Value {
+    let port = |(name, port)| json!({ "name": name, "port": port, "protocol": "TCP", "targetPort": name });
+    ports(cluster).map(port).collect()
+}
 
 /// The metadata of a cluster's object: name, labels, and the owner with which it is deleted.
 pub fn metadata(cluster: &BrokerCluster, name: &str) -> Value {

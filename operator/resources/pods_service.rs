@@ -1,6 +1,6 @@
 //! The Service `NAME-pods`, which gives each pod a host name, even while it is not ready.
 
-use super::{AMQP_PORT, HTTP_PORT, labels, metadata};
+use super::{labels, metadata, service_ports};
 use crate::crd::BrokerCluster;
 use kube::ResourceExt;
 use serde_json::{Value, json};
@@ -21,10 +21,7 @@ pub fn pods_service(cluster: &BrokerCluster) -> Value {
             "clusterIP": "None",
             "publishNotReadyAddresses": true,
             "selector": labels::selecting(&cluster_name),
-            "ports": [
-                { "name": "amqp", "port": AMQP_PORT, "protocol": "TCP", "targetPort": "amqp" },
-                { "name": "http", "port": HTTP_PORT, "protocol": "TCP", "targetPort": "http" },
-            ],
+            "ports": service_ports(cluster),
         },
     })
 }

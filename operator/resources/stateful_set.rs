@@ -5,8 +5,9 @@
 
 use super::config_map::sha256;
 use super::covers::without_empty;
-use super::{AMQP_PORT, HTTP_PORT, admin_secret, config_map, labels, metadata, pods_service};
+use super::{HTTP_PORT, TLS_FOLDER, admin_secret, config_map, labels, metadata, pods_service, ports};
 use crate::crd::BrokerCluster;
+use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
@@ -16,6 +17,8 @@ const REQUESTED: &str = "fairlead.dev/asked-of-pod";
 const FIXED: [&str; 4] = ["serviceName", "podManagementPolicy", "selector", "volumeClaimTemplates"];
 /// The name of the volume, with which its claim's name begins.
 const DATA: &str = "data";
+/// The name of the volume with the Secret of `spec.tls`.
+const TLS: &str = "tls";
 
 /// Creates the StatefulSet for this image.
 pub fn stateful_set(cluster: &BrokerCluster, image: &str) -> Value {
@@ -32,7 +35,7 @@ pub fn stateful_set(cluster: &BrokerCluster, image: &str) -> Value {
             // A pod that does not start must not block others, nor its own replacement.
             "podManagementPolicy": "Parallel",
             "selector": { "matchLabels": labels::selecting(&name) },
-            "template": template(cluster, image),
+            "template": with_tls(template(cluster, image), cluster),
             "volumeClaimTemplates": [claim(cluster)],
         },
     })
@@ -48,6 +51,7 @@ fn requested(cluster: &BrokerCluster, image: &str) -> Value {
         "imagePullSecrets": spec.image_pull_secrets,
         "resources": spec.resources,
         "placement": spec.placement,
+        "tls": spec.tls,
     }))
 }
 
@@ -122,16 +126,32 @@ fn template(cluster: &BrokerCluster, image: &str) -> Value {
     })
 }
 
+/// Mounts the Secret of `spec.tls`, if there is one.
+fn with_tls(mut template: Value, cluster: &BrokerCluster) -> Value {
+    let Some(secret) = cluster.spec.tls_secret() else { return template };
+    if let Value::Array(volumes) = &mut template["spec"]["volumes"] {
+        volumes.push(json!({ "name": TLS, "secret": { "secretName": secret, "defaultMode": 0o440 } }));
+    }
+    if let Value::Array(mounts) = &mut template["spec"]["containers"][0]["volumeMounts"] {
+        mounts.push(json!({ "name": TLS, "mountPath": TLS_FOLDER, "readOnly": true }));
+    }
+    template
+}
+
+/// The Secret that a pod has its certificate from. Until the pod is replaced, the spec may name another.
+pub fn tls_secret(pod: &Pod) -> Option<&str> {
+    let volume = pod.spec.as_ref()?.volumes.as_ref()?.iter().find(|volume| volume.name == TLS)?;
+    volume.secret.as_ref()?.secret_name.as_deref()
+}
+
 fn container(cluster: &BrokerCluster, image: &str) -> Value {
+    let port = |(name, port)| json!({ "name": name, "containerPort": port, "protocol": "TCP" });
     json!({
         "name": "broker",
         "image": image,
         "imagePullPolicy": cluster.spec.image_pull_policy,
         "args": ["--config", "/etc/fairlead/config", "--config", "/etc/fairlead/secrets"],
-        "ports": [
-            { "name": "amqp", "containerPort": AMQP_PORT, "protocol": "TCP" },
-            { "name": "http", "containerPort": HTTP_PORT, "protocol": "TCP" },
-        ],
+        "ports": ports(cluster).map(port).collect::<Value>(),
         "resources": cluster.spec.resources,
         // Reading a long journal takes time.
         "startupProbe": {
@@ -211,6 +231,7 @@ mod tests {
             "config": { "limits": { "queues": 1 } },
             "service": { "type": "LoadBalancer" },
             "monitoring": { "podMonitor": false },
+            "serviceAccountLogins": true,
         }));
         assert_eq!(before, after);
     }

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import ssl
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -11,7 +12,7 @@ import pika
 API = "fairlead.dev/v1alpha1"
 
 
-def declared(kind, name, **spec):
+def declared(kind, name, /, **spec):
     """An object of one of our kinds."""
     return {"apiVersion": API, "kind": kind, "metadata": {"name": name}, "spec": spec}
 
@@ -33,7 +34,7 @@ class Broker:
         """Waits until the operator says that clients can use it."""
         self.namespace.until_condition("brokercluster", self.name, "Ready")
 
-    def declare(self, kind, name, **spec):
+    def declare(self, kind, name, /, **spec):
         """Declares something on it, and waits until it is there."""
         self.namespace.apply(declared(kind, name, clusterRef={"name": self.name}, **spec))
         self.namespace.until_condition(kind, name, "Ready")
@@ -66,9 +67,12 @@ class Broker:
         except (urllib.error.URLError, OSError) as fault:
             return 0, str(fault)
 
-    def connect(self, user):
-        """A connection with name and password of a User's Secret."""
-        login = self.namespace.secret(f"{user}-binding")
+    def connect(self, user, **changes):
+        """A connection as a User's Secret says, with `changes` to its keys."""
+        login = self.namespace.secret(f"{user}-binding") | changes
+        tls = None
+        if login["port"] == "5671":
+            tls = pika.SSLOptions(ssl.create_default_context(cadata=login["ca.crt"]), login["host"])
         credentials = pika.PlainCredentials(login["username"], login["password"])
         # The name in the Secret is one of the cluster's own DNS, which this process does not ask.
         return pika.BlockingConnection(
@@ -77,6 +81,7 @@ class Broker:
                 int(login["port"]),
                 login.get("virtual-host", "/"),
                 credentials,
+                ssl_options=tls,
                 socket_timeout=5,
                 blocked_connection_timeout=30,
             )

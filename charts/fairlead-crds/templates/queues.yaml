@@ -143,6 +143,10 @@ spec:
                 description: The Secret that clients take address, name and password from (users only).
                 nullable: true
                 properties:
+                  authoritySha256:
+                    description: "If it is for TLS: the SHA-256 of the authority that was written into it."
+                    nullable: true
+                    type: string
                   name:
                     description: Its name.
                     type: string
@@ -239,6 +243,11 @@ spec:
                 description: The generation of the spec that this is about.
                 format: int64
                 type: integer
+              restricted:
+                description: >-
+                  Whether its spec has ever listed permissions. An empty list then means none,
+                  not all (users only).
+                type: boolean
             type: object
         required:
         - spec

@@ -72,14 +72,18 @@ spec:
                 - Retain
                 type: string
               name:
-                description: Its name in the broker; the object's own if it is not given.
+                description: |-
+                  Its name in the broker; the object's own if it is not given. For a service account it is
+                  system:serviceaccount:NAMESPACE:NAME.
                 maxLength: 255
                 minLength: 1
                 nullable: true
                 type: string
               permissions:
                 default: []
-                description: What it may do, by virtual host. Clients are told to use the first.
+                description: |-
+                  What it may do, by virtual host. Clients are told to use the first. A user that has never had an entry here
+                  may do everything in every virtual host.
                 items:
                   description: "What a user may do in a virtual host: regular expressions for names of exchanges and queues."
                   properties:
@@ -135,6 +139,10 @@ spec:
                 description: The Secret that clients take address, name and password from (users only).
                 nullable: true
                 properties:
+                  authoritySha256:
+                    description: "If it is for TLS: the SHA-256 of the authority that was written into it."
+                    nullable: true
+                    type: string
                   name:
                     description: Its name.
                     type: string
@@ -231,6 +239,11 @@ spec:
                 description: The generation of the spec that this is about.
                 format: int64
                 type: integer
+              restricted:
+                description: >-
+                  Whether its spec has ever listed permissions. An empty list then means none,
+                  not all (users only).
+                type: boolean
             type: object
         required:
         - spec

@@ -55,7 +55,14 @@ image: {{ include "fairlead.brokerImage" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 envFrom:
   - secretRef: {name: {{ include "fairlead.cluster" . }}-test-binding}
+{{- if .Values.cluster.spec.tls }}
+env:
+  - {name: FAIRLEAD_BROKER, value: "amqps://$(username)/$(password)@$(host):$(port)?cacertfile=/binding/ca.crt"}
+volumeMounts:
+  - {name: binding, mountPath: /binding, readOnly: true}
+{{- else }}
 env:
   - {name: FAIRLEAD_BROKER, value: $(username)/$(password)@$(host):$(port)}
+{{- end }}
 securityContext: {{- include "fairlead.containerSecurity" . | nindent 2 }}
 {{- end }}

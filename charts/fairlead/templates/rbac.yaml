@@ -24,7 +24,7 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch]
-  # Of Secrets it reads those with the label fairlead.dev/cluster; a role cannot say so.
+  # Of Secrets it reads those with the label fairlead.dev/cluster, and those that a spec.tls names; a role cannot say so.
   - apiGroups: [""]
     resources: [services, configmaps, secrets]
     verbs: [get, list, watch, create, patch]
@@ -45,6 +45,9 @@ rules:
   - apiGroups: [monitoring.coreos.com]
     resources: [podmonitors]
     verbs: [get, create, patch, delete]
+  # The public keys that brokers check tokens of service accounts with.
+  - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -172,3 +172,54 @@ fn an_image_changes_only_when_its_user_changes_it() {
     assert_eq!(of(json!({ "image": "" }), Some("old:1"), None), Ok("old:1".into()));
     assert!(of(json!({}), None, None).unwrap_err().starts_with("spec.image is not given: expected an image"));
 }
+
+#[tokio::test]
+async fn tls_replaces_the_pod_only_when_its_secret_and_configuration_are_there() {
+    let fixture = Fixture::new().await;
+    let before = (fixture.object(SET), fixture.file());
+    change(&fixture.kubernetes, CLUSTER, json!({ "spec": { "tls": { "secretName": "pair" } } }));
+    fixture.reconcile().await;
+    assert_eq!(fixture.ready().1, "Secret 'pair' of spec.tls.secretName does not exist");
+
+    let certificate = rcgen::generate_simple_self_signed([]).unwrap().cert.pem();
+    let data = json!({ "tls.crt": k8s_openapi::ByteString(certificate.into()), "tls.key": "a2V5" });
+    let place = "/api/v1/namespaces/shop/secrets/pair";
+    fixture.kubernetes.lock().unwrap().objects.insert(place.into(), json!({ "metadata": {}, "data": data }));
+    fixture.configure(json!({ "data_dir": "a" }));
+    fixture.reconcile().await;
+    assert_eq!(fixture.ready().0, "InvalidSpec");
+    assert_eq!((fixture.object(SET), fixture.file()), before);
+
+    fixture.configure(Value::Null);
+    fixture.reconcile().await;
+    assert!(config_map::has_tls(&fixture.file()) && !fixture.file().contains("plain_without_tls"));
+    let template = fixture.object(SET)["spec"]["template"].take();
+    assert_eq!(template["spec"]["containers"][0]["volumeMounts"][3]["mountPath"], "/etc/fairlead/tls");
+    assert_eq!(stateful_set::tls_secret(&serde_json::from_value(template).unwrap()), Some("pair"));
+    assert_eq!(fixture.object("/api/v1/namespaces/shop/services/broker")["spec"]["ports"][2]["port"], 5671);
+    let status = fixture.object(CLUSTER)["status"].take();
+    assert_eq!(status["conditions"][0]["message"], "pod 'broker-0' is replaced for spec.tls");
+    assert_eq!(status["endpoints"]["https"], "broker.shop.svc:15671");
+}
+
+#[tokio::test]
+async fn the_keys_of_kubernetes_join_the_issuers_and_stay_when_they_cannot_be_read() {
+    let fixture = Fixture::new().await;
+    let keys = json!({ "keys": [{ "kty": "RSA", "n": "a-_".repeat(114), "e": "AQAB" }] });
+    fixture.kubernetes.lock().unwrap().objects.extend([
+        ("/.well-known/openid-configuration".into(), json!({ "issuer": "cluster" })),
+        ("/openid/v1/jwks".into(), keys.clone()),
+    ]);
+    fixture.configure(json!({ "token_issuers": [{ "issuer": "shop" }] }));
+    change(&fixture.kubernetes, CLUSTER, json!({ "spec": { "serviceAccountLogins": true } }));
+    fixture.reconcile().await;
+    fixture.broker.lock().unwrap().in_force = fixture.written();
+    fixture.kubernetes.lock().unwrap().objects.remove("/openid/v1/jwks");
+    fixture.reconcile().await;
+    assert!(fixture.ready().1.starts_with("spec.serviceAccountLogins needs /openid/v1/jwks"));
+
+    let issuers = serde_yaml::from_str::<Value>(&fixture.file()).unwrap()["token_issuers"].take();
+    assert_eq!(issuers[0], json!({ "issuer": "shop" }));
+    assert_eq!([&issuers[1]["issuer"], &issuers[1]["kind"]], ["cluster", "kubernetes"]);
+    assert_eq!(issuers[1]["jwks"], keys.to_string());
+}

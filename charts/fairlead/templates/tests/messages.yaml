@@ -27,6 +27,10 @@ spec:
   {{- with .Values.imagePullSecrets }}
   imagePullSecrets: {{- toYaml . | nindent 4 }}
   {{- end }}
+  {{- if .Values.cluster.spec.tls }}
+  volumes:
+    - {name: binding, secret: {secretName: {{ $name }}-binding}}
+  {{- end }}
   {{- $client := printf "%s; {create: always, delete: receiver}" $name }}
   initContainers:
     - name: send
