@@ -1,6 +1,7 @@
 //! The command line.
 
 use crate::settings::Settings;
+use crate::tls::Transport;
 use crate::wire::Protocol;
 use clap::{Args, Parser, Subcommand};
 use fairlead_client::Address;
@@ -67,7 +68,7 @@ pub struct Compare {
 /// The broker that is measured.
 #[derive(Args, Debug)]
 pub struct Broker {
-    /// A running broker: amqp://user:password@host:port/vhost
+    /// A running broker: amqp://user:password@host:port/vhost, or amqps://...?cacertfile=FILE[&certfile=FILE&keyfile=FILE]
     #[arg(long, default_value = "amqp://guest:guest@127.0.0.1:5672", value_name = "URL")]
     pub url: Address,
     /// A Fairlead to start instead, on free ports; memory is then measured on fresh ones
@@ -76,6 +77,9 @@ pub struct Broker {
     /// How messages go through it. Given twice, both are measured in turn and compared; peers are measured by 0-9-1
     #[arg(long, value_enum, default_value = "0-9-1", value_name = "PROTOCOL")]
     pub protocol: Vec<Protocol>,
+    /// How the Fairlead of --binary is reached. Given twice, both are measured in turn and compared
+    #[arg(long, value_enum, default_value = "plain", requires = "binary", conflicts_with = "url")]
+    pub transport: Vec<Transport>,
     /// An argument for it, such as --binary-arg=--config=FILE; may be given more than once
     #[arg(long, requires = "binary", allow_hyphen_values = true, value_name = "ARGUMENT")]
     pub binary_arg: Vec<String>,

@@ -24,6 +24,7 @@ mod runner;
 mod scenario;
 mod settings;
 mod target;
+mod tls;
 mod wire;
 
 use clap::Parser;
@@ -36,6 +37,7 @@ use runner::{Row, Runner};
 use scenario::Scenario;
 use std::process::ExitCode;
 use target::{FairleadBinary, Place, Source};
+use tls::Transport;
 use tokio::runtime::Builder;
 use tokio::task::LocalSet;
 use wire::Protocol;
@@ -65,17 +67,19 @@ fn list() {
     }
 }
 
-/// The broker by each protocol that is wanted, then its peers and the relay.
+/// The broker by each transport and protocol that is wanted, then its peers and the relay.
 fn sources(broker: &Broker, peers: Vec<Place>, limit: bool) -> Vec<Source> {
-    let place = match &broker.binary {
-        Some(path) => {
-            let arguments = broker.binary_arg.clone();
-            Place::Binary(FairleadBinary { path: path.clone(), arguments, peer: None })
-        }
-        None => Place::Url(broker.url.clone()),
-    };
-    let own = broker.protocol.iter().map(|protocol| Source { place: place.clone(), protocol: *protocol });
-    let mut sources: Vec<_> = own.collect();
+    let mut sources = Vec::new();
+    for &transport in &broker.transport {
+        let place = match &broker.binary {
+            Some(path) => {
+                let arguments = broker.binary_arg.clone();
+                Place::Binary(FairleadBinary { path: path.clone(), arguments, peer: None, transport })
+            }
+            None => Place::Url(broker.url.clone()),
+        };
+        sources.extend(broker.protocol.iter().map(|&protocol| Source { place: place.clone(), protocol }));
+    }
     sources.extend(peers.into_iter().map(usual));
     sources.extend(limit.then_some(Place::Relay).map(usual));
     sources
@@ -84,7 +88,12 @@ fn sources(broker: &Broker, peers: Vec<Place>, limit: bool) -> Vec<Source> {
 /// What a broker is compared with: binaries first, then what runs already.
 fn peers(compare: &Compare) -> Vec<Place> {
     let binaries = compare.peer_binary.iter().zip(1..).map(|(path, number)| {
-        Place::Binary(FairleadBinary { path: path.clone(), arguments: Vec::new(), peer: Some(number) })
+        Place::Binary(FairleadBinary {
+            path: path.clone(),
+            arguments: Vec::new(),
+            peer: Some(number),
+            transport: Transport::Plain,
+        })
     });
     binaries.chain(compare.peer.iter().cloned().map(Place::Url)).collect()
 }

@@ -14,12 +14,18 @@ pub enum Metric {
     MessagesPerSecond,
     /// Connections, bindings or queues made in a second, one after another.
     OperationsPerSecond,
+    /// Logins that succeeded in a second.
+    LoginsPerSecond,
     /// Megabytes (10^6) of bodies received in a second.
     MegabytesPerSecond,
     /// Megabytes (10^6) of bodies stored and confirmed in a second.
     StoredMegabytesPerSecond,
     /// Half of the messages took no longer, in microseconds.
     LatencyP50,
+    /// The same while nobody logs in.
+    LatencyP50Alone,
+    /// The first as a multiple of the second.
+    LatencyP50Factor,
     /// 99 % took no longer, in microseconds.
     LatencyP99,
     /// 99.9 % took no longer, in microseconds.
@@ -96,9 +102,12 @@ impl Metric {
         match self {
             Self::MessagesPerSecond => "messages_per_second",
             Self::OperationsPerSecond => "operations_per_second",
+            Self::LoginsPerSecond => "logins_per_second",
             Self::MegabytesPerSecond => "megabytes_per_second",
             Self::StoredMegabytesPerSecond => "stored_megabytes_per_second",
             Self::LatencyP50 => "latency_p50_microseconds",
+            Self::LatencyP50Alone => "latency_p50_without_logins_microseconds",
+            Self::LatencyP50Factor => "latency_p50_factor",
             Self::LatencyP99 => "latency_p99_microseconds",
             Self::LatencyP999 => "latency_p999_microseconds",
             Self::LatencyMax => "latency_max_microseconds",
@@ -141,6 +150,7 @@ impl Metric {
         match self {
             Self::MessagesPerSecond
             | Self::OperationsPerSecond
+            | Self::LoginsPerSecond
             | Self::MegabytesPerSecond
             | Self::StoredMegabytesPerSecond
             | Self::SlowestShare
@@ -157,6 +167,8 @@ impl Metric {
             | Self::DiskMegabytesPerSecond
             | Self::DiskLimit => None,
             Self::LatencyP50
+            | Self::LatencyP50Alone
+            | Self::LatencyP50Factor
             | Self::LatencyP99
             | Self::LatencyP999
             | Self::LatencyMax

@@ -24,9 +24,12 @@ pub struct Settings {
     /// Messages between a publisher and its consumers at most [default: 8 MiB of bodies, 128 to 50,000]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub window: Option<u64>,
-    /// Messages in a second in the latency scenario
+    /// Messages in a second in the scenarios latency and logins
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub rate: u32,
+    /// Logins in a second in the logins scenario
+    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    pub login_rate: u32,
     /// Connections in idle-connections
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub connections: u32,

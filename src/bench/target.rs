@@ -7,6 +7,7 @@ use crate::machine::listener::process_of;
 use crate::machine::pin::{Pinned, started_on};
 use crate::machine::process::Process;
 use crate::program::Program;
+use crate::tls::{self, Transport};
 use crate::wire::{Protocol, Wire};
 use fairlead_client::{Address, Connection, Consumer, Options};
 use std::net::{IpAddr, Ipv4Addr};
@@ -55,6 +56,9 @@ impl Source {
         if target.protocol == Protocol::Amqp010 {
             target.name.push_str(" by 0-10");
         }
+        if target.address.tls.is_some() {
+            target.name.push_str(" with TLS");
+        }
         Ok(target)
     }
 }
@@ -68,6 +72,8 @@ pub struct FairleadBinary {
     pub arguments: Vec<String>,
     /// Its number among the binaries that another one is compared with: they may all say that they are the same version.
     pub peer: Option<usize>,
+    /// How it is reached.
+    pub transport: Transport,
 }
 
 /// A broker to be measured.
@@ -105,6 +111,9 @@ impl Launch {
         command.args(["--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0", "--data-dir"]).arg(self.data());
         if self.configured {
             command.arg("--config").arg(self.configuration());
+        }
+        if self.binary.transport == Transport::Tls {
+            command.arg("--config").arg(self.folder.path().join(tls::CONFIGURATION));
         }
         command.args(&self.binary.arguments);
         on_core(self.core, || Program::start(command, "Broker running"))
@@ -155,8 +164,11 @@ impl Target {
             let path = launch.configuration();
             std::fs::write(&path, configuration).map_err(|source| Error::File { path, source })?;
         }
+        let tls =
+            (binary.transport == Transport::Tls).then(|| tls::prepare(launch.folder.path())).transpose()?;
         let program = launch.start()?;
         let mut target = Self::started("fairlead", 0, &program);
+        target.address.tls = tls;
         target.launch = Some(launch);
         target.runs(program)?;
         Ok(target)
@@ -164,7 +176,8 @@ impl Target {
 
     /// Takes over a Fairlead that has just been started.
     fn runs(&mut self, program: Program) -> Result<(), Error> {
-        self.address.port = program.number_after("Listening on TCP/TCP6 port")?;
+        let listening = if self.address.tls.is_some() { "Listening for TLS" } else { "Listening" };
+        self.address.port = program.number_after(&format!("{listening} on TCP/TCP6 port"))?;
         // An argument may have given it another address, or none.
         self.http = program.number_after("HTTP listening on 127.0.0.1:").ok();
         self.process = Some(program.process());
@@ -190,6 +203,7 @@ impl Target {
             user: "guest".to_owned(),
             password: "guest".to_owned(),
             vhost: "/".to_owned(),
+            tls: None,
         };
         let process = Some(program.process());
         Self {

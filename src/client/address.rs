@@ -1,34 +1,62 @@
-//! Where a broker is and who asks: `amqp://user:password@host:port/vhost`.
+//! Where a broker is and who asks: `amqp://user:password@host:port/vhost`, or `amqps://` with the parameters of
+//! [`Tls`].
 
 use crate::host_and_port::host_and_port;
+use crate::{Error, ParameterError, Tls, socket};
+use fairlead_tls::Stream;
 use percent_encoding::percent_decode_str;
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 
-/// A broker's address with credentials. What the URL leaves out is `guest`, `guest`, port 5672 and vhost `/`.
+/// A broker's address with credentials. What the URL leaves out is `guest`, `guest`, port 5672 (5671 with TLS)
+/// and vhost `/`. With a certificate, a user that is left out stays empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     /// Host name or IP address, without brackets.
     pub host: String,
     /// TCP port.
     pub port: u16,
-    /// User for SASL PLAIN.
+    /// User for SASL PLAIN. If it is empty and there is a certificate, the login is EXTERNAL.
     pub user: String,
     /// Password for SASL PLAIN.
     pub password: String,
     /// Virtual host.
     pub vhost: String,
+    /// `None` for a plain connection.
+    pub tls: Option<Tls>,
+}
+
+impl Address {
+    /// Connects, from the `source` address if one is given, and says nothing in AMQP yet.
+    pub async fn connect(&self, source: Option<IpAddr>) -> Result<Stream, Error> {
+        let connected = socket::connect(&self.host, self.port, self.tls.as_ref(), source).await;
+        connected.map_err(|source| Error::Connect { address: self.to_string(), source })
+    }
+
+    /// The SASL mechanism to log in with, and its response.
+    #[must_use]
+    pub fn login(&self) -> (&'static str, String) {
+        if self.user.is_empty() && self.tls.as_ref().is_some_and(Tls::has_certificate) {
+            ("EXTERNAL", String::new())
+        } else {
+            ("PLAIN", format!("\0{}\0{}", self.user, self.password))
+        }
+    }
 }
 
 /// Why a text is no broker's address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// Not `amqp://`.
+    /// Neither `amqp://` nor `amqps://`.
     #[error("`{0}` is not an AMQP address: expected amqp://user:password@host:port/vhost")]
     Scheme(String),
-    /// TLS is not spoken here.
-    #[error("amqps:// is not supported by this client: expected amqp://user:password@host:port/vhost")]
+    /// Parameters of TLS in a plain address.
+    #[error("the address has parameters of TLS: expected amqps:// with them")]
     Tls,
+    /// The parameters of TLS.
+    #[error(transparent)]
+    Parameter(#[from] ParameterError),
     /// No host between `//` (or `@`) and the port or path.
     #[error("`{0}` names no host: expected amqp://user:password@host:port/vhost")]
     NoHost(String),
@@ -38,8 +66,8 @@ pub enum AddressError {
     /// `%xx` sequences that are not UTF-8.
     #[error("`{0}` is not UTF-8 after percent decoding")]
     Encoding(String),
-    /// A `?query`, of which none is known.
-    #[error("`?{0}` is not understood: addresses take no options")]
+    /// Another `?query` in a plain address.
+    #[error("`?{0}` is not understood: addresses without TLS take no options")]
     Query(String),
 }
 
@@ -47,13 +75,16 @@ impl FromStr for Address {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Self, AddressError> {
-        if text.starts_with("amqps://") {
-            return Err(AddressError::Tls);
-        }
-        let rest = text.strip_prefix("amqp://").ok_or_else(|| AddressError::Scheme(text.to_owned()))?;
-        if let Some((_, query)) = rest.split_once('?') {
-            return Err(AddressError::Query(query.to_owned()));
-        }
+        let Some((scheme @ ("amqp" | "amqps"), rest)) = text.split_once("://") else {
+            return Err(AddressError::Scheme(text.to_owned()));
+        };
+        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let tls = match Tls::from_query(query) {
+            tls if scheme == "amqps" => Some(tls?),
+            _ if query.is_empty() => None,
+            Ok(_) => return Err(AddressError::Tls),
+            Err(_) => return Err(AddressError::Query(query.to_owned())),
+        };
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
         let (credentials, place) = match authority.rsplit_once('@') {
             Some((credentials, place)) => (Some(credentials), place),
@@ -64,24 +95,27 @@ impl FromStr for Address {
                 let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
                 (decoded(user)?, decoded(password)?)
             }
+            None if tls.as_ref().is_some_and(Tls::has_certificate) => (String::new(), String::new()),
             None => ("guest".to_owned(), "guest".to_owned()),
         };
-        let (host, port) = host_and_port(place).map_err(|port| AddressError::Port(port.to_owned()))?;
+        let (host, port) =
+            host_and_port(place, tls.is_some()).map_err(|port| AddressError::Port(port.to_owned()))?;
         if host.is_empty() {
             return Err(AddressError::NoHost(text.to_owned()));
         }
         let vhost = if path.is_empty() { "/".to_owned() } else { decoded(path)? };
-        Ok(Self { host: decoded(host)?, port, user, password, vhost })
+        Ok(Self { host: decoded(host)?, port, user, password, vhost, tls })
     }
 }
 
 /// The address without its password, for people.
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme = if self.tls.is_some() { "amqps" } else { "amqp" };
         if self.host.contains(':') {
-            write!(f, "amqp://[{}]:{}", self.host, self.port)
+            write!(f, "{scheme}://[{}]:{}", self.host, self.port)
         } else {
-            write!(f, "amqp://{}:{}", self.host, self.port)
+            write!(f, "{scheme}://{}:{}", self.host, self.port)
         }
     }
 }
@@ -102,6 +136,7 @@ mod tests {
             user: user.into(),
             password: password.into(),
             vhost: vhost.into(),
+            tls: None,
         });
         assert_eq!(text.parse(), expected, "{text}");
     }
@@ -118,9 +153,21 @@ mod tests {
     }
 
     #[test]
+    fn with_tls_a_certificate_logs_in_unless_there_is_a_user() {
+        for (text, mechanism) in [
+            ("amqps://h", "PLAIN"),
+            ("amqps://h/v?certfile=/a@b", "EXTERNAL"),
+            ("amqps://u:p@h?certfile=a", "PLAIN"),
+        ] {
+            let address: Address = text.parse().unwrap();
+            assert_eq!((address.to_string().as_str(), address.login().0), ("amqps://h:5671", mechanism));
+        }
+    }
+
+    #[test]
     fn faults_are_named() {
         check("http://h", Err(AddressError::Scheme("http://h".into())));
-        check("amqps://h", Err(AddressError::Tls));
+        check("amqp://h?cacertfile=a", Err(AddressError::Tls));
         check("amqp://", Err(AddressError::NoHost("amqp://".into())));
         check("amqp://h:0", Err(AddressError::Port("0".into())));
         check("amqp://h:99999", Err(AddressError::Port("99999".into())));

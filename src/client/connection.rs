@@ -1,12 +1,13 @@
 //! One TCP connection to a broker: reading, writing, and calls that wait for their reply.
 
 use crate::inbox::Inbox;
-use crate::{Address, ClosedBy, Error, handshake, socket};
+use crate::{Address, ClosedBy, Error, handshake};
 use fairlead_amqp_0_9_1::codec::{EncodeMethod, Frame, Payload, frame};
 use fairlead_amqp_0_9_1::spec::{Method, basic, channel, connection};
+use fairlead_tls::Stream;
 use std::io;
 use std::net::IpAddr;
-use tokio::net::TcpStream;
+use tokio::io::Interest;
 
 /// How a connection is opened.
 #[derive(Clone, Debug)]
@@ -28,7 +29,7 @@ impl Default for Options {
 /// An open connection. Dropping it closes the socket; [`Connection::close`] says goodbye first.
 #[derive(Debug)]
 pub struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     inbox: Inbox,
     /// Encoded frames of calls.
     outgoing: Vec<u8>,
@@ -40,11 +41,9 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects, logs in with SASL PLAIN and opens the virtual host.
+    /// Connects, logs in with SASL PLAIN or EXTERNAL and opens the virtual host.
     pub async fn open(address: &Address, options: &Options) -> Result<Self, Error> {
-        let stream = socket::connect(&address.host, address.port, options.source)
-            .await
-            .map_err(|source| Error::Connect { address: address.to_string(), source })?;
+        let stream = address.connect(options.source).await?;
         let mut connection = Self {
             stream,
             inbox: Inbox::default(),
@@ -72,7 +71,10 @@ impl Connection {
     /// Waits until the broker has sent something and reads it; gives the number of bytes.
     pub async fn read(&mut self) -> Result<usize, Error> {
         loop {
-            self.stream.readable().await.map_err(|source| Error::Io { action: "read", source })?;
+            self.stream
+                .ready(Interest::READABLE)
+                .await
+                .map_err(|source| Error::Io { action: "read", source })?;
             if let Some(count) = self.try_read()? {
                 return Ok(count);
             }
@@ -81,8 +83,8 @@ impl Connection {
 
     /// Reads what has come, without waiting; `None` if nothing has.
     pub fn try_read(&mut self) -> Result<Option<usize>, Error> {
-        let room = self.inbox.room()?;
-        match self.stream.try_read(room) {
+        let mut room = self.inbox.room()?;
+        match self.stream.try_read_buf(&mut room) {
             Ok(0) => Err(Error::EndOfStream("while more was expected")),
             Ok(count) => {
                 self.inbox.filled(count);
@@ -107,16 +109,18 @@ impl Connection {
 
     /// Writes encoded frames, all of them.
     pub async fn write(&mut self, mut bytes: &[u8]) -> Result<(), Error> {
-        while !bytes.is_empty() {
-            match self.stream.try_write(bytes) {
-                Ok(count) => bytes = &bytes[count..],
+        loop {
+            match self.stream.try_write_all(&mut bytes) {
+                Ok(()) => return Ok(()),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.stream.writable().await.map_err(|source| Error::Io { action: "write", source })?;
+                    self.stream
+                        .ready(Interest::WRITABLE)
+                        .await
+                        .map_err(|source| Error::Io { action: "write", source })?;
                 }
                 Err(source) => return Err(self.why_broken(source)),
             }
         }
-        Ok(())
     }
 
     /// Sends a method that has no reply, or whose reply is not awaited.

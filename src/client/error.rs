@@ -15,7 +15,7 @@ pub enum ClosedBy {
 /// A failed operation. Except for [`ClosedBy::Channel`], the connection is of no further use.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// No TCP connection.
+    /// No TCP connection, or no TLS on it.
     #[error("cannot connect to {address}: {source}")]
     Connect {
         /// Where to.
@@ -40,6 +40,9 @@ pub enum Error {
     /// The broker offers no PLAIN.
     #[error("the broker does not offer SASL PLAIN, only `{0}`")]
     NoPlain(String),
+    /// The broker offers no login by the client's certificate.
+    #[error("the broker does not offer SASL EXTERNAL for this certificate, only `{0}`")]
+    NoExternal(String),
     /// The broker closed a channel or the connection.
     #[error("the broker closed {by:?}: {code} {text} (method {class_id},{method_id})")]
     Closed {

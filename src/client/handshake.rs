@@ -10,12 +10,12 @@ use fairlead_amqp_0_9_1::spec::{FRAME_MIN_SIZE, Method, connection};
 /// Logs in over a fresh socket and leaves `connection` open.
 pub async fn run(connection: &mut Connection, address: &Address, options: &Options) -> Result<(), Error> {
     connection.write(&PROTOCOL_HEADER).await?;
-    await_start(connection).await?;
+    let (mechanism, response) = address.login();
+    await_start(connection, mechanism).await?;
     let properties = client_properties(&options.name);
-    let response = format!("\0{}\0{}", address.user, address.password);
     let start_ok = connection::StartOk {
         client_properties: properties.as_table(),
-        mechanism: "PLAIN",
+        mechanism,
         response: response.as_bytes(),
         locale: "en_US",
     };
@@ -28,8 +28,8 @@ pub async fn run(connection: &mut Connection, address: &Address, options: &Optio
     Ok(())
 }
 
-/// Connection.start must offer PLAIN. A broker that speaks another protocol answers with that one's header.
-async fn await_start(connection: &mut Connection) -> Result<(), Error> {
+/// Connection.start must offer the mechanism. A broker that speaks another protocol answers with that one's header.
+async fn await_start(connection: &mut Connection, mechanism: &str) -> Result<(), Error> {
     while connection.pending().len() < PROTOCOL_HEADER.len() {
         connection.read().await?;
     }
@@ -41,8 +41,9 @@ async fn await_start(connection: &mut Connection) -> Result<(), Error> {
     let start = connection.reply(0, &[connection::Start::ID]).await?;
     let Method::ConnectionStart(start) = start else { return Err(unexpected(&start, "connection.start")) };
     let mechanisms = String::from_utf8_lossy(start.mechanisms);
-    if !mechanisms.split(' ').any(|offered| offered == "PLAIN") {
-        return Err(Error::NoPlain(mechanisms.into_owned()));
+    if !mechanisms.split(' ').any(|offered| offered == mechanism) {
+        let missing = if mechanism == "PLAIN" { Error::NoPlain } else { Error::NoExternal };
+        return Err(missing(mechanisms.into_owned()));
     }
     connection.server = product(&start.server_properties);
     Ok(())

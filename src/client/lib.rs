@@ -2,7 +2,7 @@
 //! [`amqp_0_10`].
 //!
 //! ```text
-//! Address ("amqp://...") -> Connection::open -> open_channel, declare_queue, bind, consume, get, ...   one reply awaited each
+//! Address ("amqp[s]://...") -> Connection::open -> open_channel, declare_queue, bind, consume, get, ...   one reply awaited each
 //! PublishTemplate -> many publishes in one buffer -> Connection::write -> socket
 //! socket -> Connection::read -> next_frame: frames borrowed from the read buffer -> ContentProgress, ConfirmWindow
 //! ```
@@ -22,6 +22,7 @@ mod inbox;
 mod operations;
 mod publish;
 mod socket;
+mod tls;
 
 pub use address::{Address, AddressError};
 pub use confirms::ConfirmWindow;
@@ -30,3 +31,4 @@ pub use content::{ContentProgress, Message};
 pub use error::{ClosedBy, Error};
 pub use operations::{Consumer, Exchange, Queue, QueueState};
 pub use publish::PublishTemplate;
+pub use tls::{ParameterError, Tls};

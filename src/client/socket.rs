@@ -1,11 +1,21 @@
-//! A TCP connection to the first address of a host that answers.
+//! A TCP connection to the first address of a host that answers, with TLS if that is asked for.
 
+use crate::Tls;
+use fairlead_tls::Stream;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 
 /// Connects, from the `source` address if one is given.
-pub async fn connect(host: &str, port: u16, source: Option<IpAddr>) -> io::Result<TcpStream> {
+pub async fn connect(host: &str, port: u16, tls: Option<&Tls>, source: Option<IpAddr>) -> io::Result<Stream> {
+    let socket = connect_plain(host, port, source).await?;
+    match tls {
+        Some(tls) => tls.connect(host, socket).await,
+        None => Ok(socket.into()),
+    }
+}
+
+async fn connect_plain(host: &str, port: u16, source: Option<IpAddr>) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
     for place in lookup_host((host, port)).await? {
         match connect_to(place, source).await {

@@ -2,10 +2,12 @@
 //! a flow. What is declared is declared by AMQP 0-9-1.
 
 mod consume;
+mod scram;
 mod session;
 mod transfer;
 
 pub use consume::{consume, ends_message};
+pub use scram::Scram;
 pub use session::{Session, decode_control};
 pub use transfer::TransferTemplate;
 

@@ -1,15 +1,17 @@
 //! A connection with one session, on channel 1.
 
-use super::{CHANNEL, unreadable};
+use super::{CHANNEL, Scram, unreadable};
 use fairlead_amqp_0_10::codec::frame::{self, put_command, put_control, split_command};
 use fairlead_amqp_0_10::codec::protocol_header::PROTOCOL_HEADER;
 use fairlead_amqp_0_10::codec::{Composite, Frame, SegmentKind};
-use fairlead_amqp_0_10::spec::connection::{Open, StartOk, TuneOk};
+use fairlead_amqp_0_10::spec::connection::{Close, CloseCode, Open, SecureOk, StartOk, TuneOk};
 use fairlead_amqp_0_10::spec::session::{Attach, CommandPoint};
 use fairlead_amqp_0_10::spec::{Command, Control};
+use fairlead_client::amqp_0_10::random_uuid;
 use fairlead_client::{Address, Error};
+use fairlead_tls::Stream;
 use std::io;
-use tokio::net::TcpStream;
+use tokio::io::Interest;
 
 /// Bytes that one read takes at most, and the longest frame fits in.
 const BUFFER: usize = 256 * 1024;
@@ -17,7 +19,7 @@ const BUFFER: usize = 256 * 1024;
 /// An attached session. Dropping it closes the socket.
 #[derive(Debug)]
 pub struct Session {
-    stream: TcpStream,
+    stream: Stream,
     buffer: Vec<u8>,
     /// What has been read and not taken is from `start` to `end`.
     start: usize,
@@ -28,19 +30,12 @@ pub struct Session {
 }
 
 impl Session {
-    /// Connects, logs in with SASL PLAIN and attaches a session of that name.
+    /// Connects, logs in with SASL PLAIN or EXTERNAL and attaches a session of that name.
     pub async fn open(address: &Address, name: &str) -> Result<Self, Error> {
-        let place = (address.host.as_str(), address.port);
-        let stream = TcpStream::connect(place)
-            .await
-            .map_err(|source| Error::Connect { address: address.to_string(), source })?;
-        // Batches are made here, on purpose: the kernel must not wait to make its own.
-        stream.set_nodelay(true).map_err(|source| Error::Io { action: "set TCP_NODELAY", source })?;
-        let mut session =
-            Self { stream, buffer: vec![0; BUFFER], start: 0, end: 0, frame_max: u16::MAX, next: 0 };
-        session.write(&PROTOCOL_HEADER).await?;
-        session.take_header().await?;
-        session.log_in(address).await?;
+        let mut session = Self::connect(address).await?;
+        let (mechanism, response) = address.login();
+        session.start_ok(mechanism, &response).await?;
+        session.tune_and_open(address).await?;
         session.control(CHANNEL, &Attach { name: Some(name.as_bytes()), force: false }).await?;
         let first = CommandPoint { command_id: Some(0), command_offset: Some(0) };
         session.control(CHANNEL, &first).await?;
@@ -49,6 +44,37 @@ impl Session {
                 matches!(control, Control::SessionAttached(_)).then_some(())
             })
             .await?;
+        Ok(session)
+    }
+
+    /// Connects, logs in with SCRAM-SHA-256, opens the virtual host and closes the connection.
+    pub async fn visit(address: &Address, scram: &Scram) -> Result<(), Error> {
+        let mut session = Self::connect(address).await?;
+        let nonce = random_uuid()
+            .map_err(|error| Error::Io { action: "make a nonce", source: io::Error::other(error) })?;
+        session.start_ok("SCRAM-SHA-256", &scram.first(&nonce)).await?;
+        let found = session.challenge().await?;
+        let Some((last, verifier)) = scram.last(&nonce, &found) else {
+            return Err(Error::Unexpected { found, expected: "SCRAM's server-first" });
+        };
+        session.control(0, &SecureOk { response: Some(last.as_bytes()) }).await?;
+        let found = session.challenge().await?;
+        if found != verifier {
+            return Err(Error::Unexpected { found, expected: "its proof that it knows the password" });
+        }
+        session.control(0, &SecureOk { response: Some(&[]) }).await?;
+        session.tune_and_open(address).await?;
+        session.control(0, &Close { reply_code: Some(CloseCode::NORMAL), reply_text: None }).await?;
+        let closed = |control: &Control<'_>| matches!(control, Control::ConnectionCloseOk(_)).then_some(());
+        session.await_control("connection.close-ok", closed).await
+    }
+
+    async fn connect(address: &Address) -> Result<Self, Error> {
+        let stream = address.connect(None).await?;
+        let mut session =
+            Self { stream, buffer: vec![0; BUFFER], start: 0, end: 0, frame_max: u16::MAX, next: 0 };
+        session.write(&PROTOCOL_HEADER).await?;
+        session.take_header().await?;
         Ok(session)
     }
 
@@ -66,11 +92,21 @@ impl Session {
         }
     }
 
-    async fn log_in(&mut self, address: &Address) -> Result<(), Error> {
-        let response = format!("\0{}\0{}", address.user, address.password);
-        let (mechanism, response) = (Some("PLAIN"), Some(response.as_bytes()));
+    async fn start_ok(&mut self, mechanism: &str, response: &str) -> Result<(), Error> {
+        let (mechanism, response) = (Some(mechanism), Some(response.as_bytes()));
         let start_ok = StartOk { client_properties: None, mechanism, response, locale: Some("en_US") };
-        self.control(0, &start_ok).await?;
+        self.control(0, &start_ok).await
+    }
+
+    async fn challenge(&mut self) -> Result<String, Error> {
+        self.await_control("connection.secure", |control| {
+            let Control::ConnectionSecure(secure) = control else { return None };
+            Some(String::from_utf8_lossy(secure.challenge.unwrap_or_default()).into_owned())
+        })
+        .await
+    }
+
+    async fn tune_and_open(&mut self, address: &Address) -> Result<(), Error> {
         let (channel_max, frame_max) = self
             .await_control("connection.tune", |control| match control {
                 Control::ConnectionTune(tune) => Some((tune.channel_max, tune.max_frame_size)),
@@ -160,7 +196,10 @@ impl Session {
     /// Waits until the broker has sent something and reads it.
     pub async fn read(&mut self) -> Result<(), Error> {
         loop {
-            self.stream.readable().await.map_err(|source| Error::Io { action: "read", source })?;
+            self.stream
+                .ready(Interest::READABLE)
+                .await
+                .map_err(|source| Error::Io { action: "read", source })?;
             if self.try_read()? {
                 return Ok(());
             }
@@ -172,7 +211,7 @@ impl Session {
         self.buffer.copy_within(self.start..self.end, 0);
         self.end -= self.start;
         self.start = 0;
-        match self.stream.try_read(&mut self.buffer[self.end..]) {
+        match self.stream.try_read_buf(&mut &mut self.buffer[self.end..]) {
             Ok(0) => Err(Error::EndOfStream("while more was expected")),
             Ok(count) => {
                 self.end += count;
@@ -185,16 +224,18 @@ impl Session {
 
     /// Writes encoded frames, all of them.
     pub async fn write(&mut self, mut bytes: &[u8]) -> Result<(), Error> {
-        while !bytes.is_empty() {
-            match self.stream.try_write(bytes) {
-                Ok(count) => bytes = &bytes[count..],
+        loop {
+            match self.stream.try_write_all(&mut bytes) {
+                Ok(()) => return Ok(()),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.stream.writable().await.map_err(|source| Error::Io { action: "write", source })?;
+                    self.stream
+                        .ready(Interest::WRITABLE)
+                        .await
+                        .map_err(|source| Error::Io { action: "write", source })?;
                 }
                 Err(source) => return Err(Error::Io { action: "write", source }),
             }
         }
-        Ok(())
     }
 }
 

@@ -41,6 +41,7 @@ fn document(rows: &[Row], ratios: &[Ratio], common: &Common, machine: &Machine) 
             "acknowledge": settings.ack,
             "prefetch": settings.prefetch,
             "latency_rate": settings.rate,
+            "login_rate": settings.login_rate,
         },
         "results": rows.iter().map(result).collect::<Vec<_>>(),
         "ratios": ratios.iter().map(|ratio| json!({

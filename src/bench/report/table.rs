@@ -55,9 +55,12 @@ fn short_name(metric: Metric) -> &'static str {
     match metric {
         Metric::MessagesPerSecond => "rate",
         Metric::OperationsPerSecond => "operations",
+        Metric::LoginsPerSecond => "logins",
         Metric::MegabytesPerSecond => "bodies",
         Metric::StoredMegabytesPerSecond => "stored",
         Metric::LatencyP50 => "p50",
+        Metric::LatencyP50Alone => "p50 without logins",
+        Metric::LatencyP50Factor => "p50 with/without logins",
         Metric::LatencyP99 => "p99",
         Metric::LatencyP999 => "p99.9",
         Metric::LatencyMax => "max",

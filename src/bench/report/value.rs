@@ -8,6 +8,7 @@ pub fn text(metric: Metric, value: f64) -> String {
     match metric {
         Metric::MessagesPerSecond
         | Metric::OperationsPerSecond
+        | Metric::LoginsPerSecond
         | Metric::DiskLimit
         | Metric::FillRate
         | Metric::DrainRate
@@ -17,12 +18,20 @@ pub fn text(metric: Metric, value: f64) -> String {
         Metric::MegabytesPerSecond | Metric::StoredMegabytesPerSecond | Metric::DiskMegabytesPerSecond => {
             format!("{value:.0} MB/s")
         }
-        Metric::LatencyP50 | Metric::LatencyP99 | Metric::LatencyP999 | Metric::LatencyMax => {
-            if value < 10_000.0 { format!("{value:.0} us") } else { format!("{:.1} ms", value / 1e3) }
+        Metric::LatencyP50
+        | Metric::LatencyP50Alone
+        | Metric::LatencyP99
+        | Metric::LatencyP999
+        | Metric::LatencyMax => {
+            if value < 10_000.0 {
+                format!("{value:.0} us")
+            } else {
+                format!("{:.1} ms", value / 1e3)
+            }
         }
         Metric::SlowestShare | Metric::DiskLimitShare | Metric::DrainShare => format!("{value:.2}"),
         Metric::BytesEach => format!("{value:.0} B"),
-        Metric::BodyCopies => format!("{value:.2} x"),
+        Metric::BodyCopies | Metric::LatencyP50Factor => format!("{value:.2} x"),
         Metric::StartMilliseconds
         | Metric::StartCpuMilliseconds
         | Metric::HealthMilliseconds

@@ -44,6 +44,7 @@ enum Work {
     Crowd(crowd::Shape),
     Calls(calls::What),
     Latency,
+    Logins,
     Idle(idle::What),
     Stored { body_size: usize, share: u32 },
     Start,
@@ -117,6 +118,7 @@ scenarios! {
     "crowd-durable", BrokerCpuPerMessage, Work::Crowd(crowd::Shape::Durable), "the same, persistent messages with confirms in a durable queue";
     "crowd-queues", BrokerCpuPerMessage, Work::Crowd(crowd::Shape::Queues), "the same by 1,000 connections, each with a queue of its own";
     "latency", LatencyP99, Work::Latency, "publish to delivery at a fixed 20,000 messages/s of 16 B";
+    "logins", LatencyP50Factor, Work::Logins, "p50 of latency during 1,000 logins/s by SCRAM-SHA-256 over 0-10, as a multiple of that without (only when named)";
     "open-close", OperationsPerSecond, Work::Calls(calls::What::Connections), "connections opened with a channel and closed again, one at a time (only when named)";
     "bind", OperationsPerSecond, Work::Calls(calls::What::Bindings { durable: false }), "bindings of one queue to a direct exchange, each answer awaited (only when named)";
     "bind-durable", OperationsPerSecond, Work::Calls(calls::What::Bindings { durable: true }), "the same, durable queue and exchange";
@@ -154,7 +156,12 @@ impl Scenario {
     fn usual(&self) -> bool {
         match self.work {
             Work::Persistent(shape) => !shape.quorum,
-            Work::Queue(_) | Work::Crowd(_) | Work::Calls(_) | Work::Large { .. } | Work::Restart(_) => false,
+            Work::Queue(_)
+            | Work::Crowd(_)
+            | Work::Calls(_)
+            | Work::Logins
+            | Work::Large { .. }
+            | Work::Restart(_) => false,
             Work::Flow(_) | Work::Latency | Work::Idle(_) | Work::Stored { .. } | Work::Start => true,
         }
     }
@@ -168,7 +175,7 @@ impl Scenario {
             Work::Flow(shape) => shape.relayed() || !matches!(place, Place::Relay),
             Work::Latency => true,
             Work::Start | Work::Restart(_) => usual && matches!(place, Place::Binary(_)),
-            Work::Persistent(_) => !matches!(place, Place::Relay),
+            Work::Persistent(_) | Work::Logins => !matches!(place, Place::Relay),
             Work::Queue(_)
             | Work::Crowd(_)
             | Work::Calls(_)
@@ -192,6 +199,7 @@ impl Scenario {
             | Work::Queue(_)
             | Work::Crowd(_)
             | Work::Calls(_)
+            | Work::Logins
             | Work::Latency => false,
         }
     }
@@ -218,6 +226,7 @@ impl Scenario {
             | Work::Queue(_)
             | Work::Crowd(_)
             | Work::Calls(_)
+            | Work::Logins
             | Work::Latency
             | Work::Start => settings.rounds,
         }
@@ -237,6 +246,7 @@ impl Scenario {
             Work::Crowd(shape) => crowd::run(shape, target, settings, report).await,
             Work::Calls(what) => calls::run(what, target, settings, report).await,
             Work::Latency => latency::run(target, settings, report).await,
+            Work::Logins => latency::logins::run(target, settings, report).await,
             Work::Idle(what) => idle::run(what, target, settings, report).await,
             Work::Stored { body_size, share } => {
                 stored::run(body_size, settings.messages / share, target, report).await

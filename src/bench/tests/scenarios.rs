@@ -71,6 +71,13 @@ fn messages_go_by_amqp_0_10_too() {
 }
 
 #[test]
+fn messages_and_logins_go_by_tls() {
+    check("1x1-1kb", &["--transport", "tls"], &["messages_per_second"]);
+    check("1x1-1kb", &["--transport", "tls", "--protocol", "0-10"], &["messages_per_second"]);
+    check("logins", &["--transport", "tls", "--login-rate", "20", "--rate", "1000"], &["logins_per_second"]);
+}
+
+#[test]
 fn a_backlog_outlives_a_kill_and_is_drained() {
     let figures = [
         "start_milliseconds",

@@ -3,10 +3,14 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::Args;
+use fairlead_tls::TlsError;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
+use std::ffi::OsString;
+use std::path::Path;
 use std::time::Duration;
 use ureq::http::{Response, StatusCode};
+use ureq::tls::{Certificate, TlsConfig};
 use ureq::{Agent, Body, RequestBuilder};
 
 /// The default address of a broker on this machine.
@@ -21,7 +25,7 @@ const PASSWORD: &str = "FAIRLEAD_PASSWORD";
 /// Where a broker is, and who asks it.
 #[derive(Args, Clone, Debug)]
 pub struct Target {
-    /// Where the broker listens for HTTP
+    /// Where the broker listens for HTTP or HTTPS
     #[arg(long, value_name = "URL", default_value = DEFAULT_URL, env = "FAIRLEAD_URL", global = true)]
     pub url: String,
     /// Log in as this user; the password may stand in FAIRLEAD_PASSWORD instead
@@ -33,6 +37,9 @@ pub struct Target {
         global = true
     )]
     pub user: Option<String>,
+    /// For https: a file in PEM with the authorities to trust [default: those of the system]
+    #[arg(long, value_name = "FILE", env = "FAIRLEAD_CACERT", global = true)]
+    pub cacert: Option<OsString>,
 }
 
 /// Why a request failed.
@@ -41,6 +48,20 @@ pub enum CtlError {
     /// A user was given without a password.
     #[error("no password for the user {0:?}, expected --user NAME:PASSWORD, or the password in {PASSWORD}")]
     NoPassword(String),
+    /// There are no authorities to trust.
+    #[error(transparent)]
+    Authorities(#[from] TlsError),
+    /// Authorities were given for an address without TLS, where the password would go in clear.
+    #[error("{0}: --cacert is given for an address without TLS, expected --url https://HOST:PORT")]
+    NotHttps(String),
+    /// The TLS handshake failed.
+    #[error("{url}: {source}; is --url the broker's HTTPS address, and --cacert its authority?")]
+    Handshake {
+        /// The address.
+        url: String,
+        /// The reason.
+        source: std::io::Error,
+    },
     /// The broker did not answer, or not in HTTP.
     #[error("{url}: {source}; is a broker running there, and --url its HTTP address?")]
     Unreachable {
@@ -87,14 +108,26 @@ impl Api {
     /// given.
     ///
     /// # Errors
-    /// There is a user without a password.
+    /// There is a user without a password, or the authorities cannot be used.
     pub fn new(target: &Target) -> Result<Api, CtlError> {
         let password = std::env::var(PASSWORD).ok();
         let login = target.user.as_deref().filter(|user| !user.is_empty());
         let login = login.map(|user| authorization(user, password)).transpose()?;
+        let base = base(&target.url);
+        let cacert = target.cacert.as_ref().filter(|file| !file.is_empty()).map(Path::new);
+        let authorities = if base.to_ascii_lowercase().starts_with("https://") {
+            fairlead_tls::authorities(cacert)?
+        } else if cacert.is_some() {
+            return Err(CtlError::NotHttps(base));
+        } else {
+            Vec::new()
+        };
+        let tls = TlsConfig::builder()
+            .unversioned_rustls_crypto_provider(fairlead_tls::provider())
+            .root_certs(authorities.iter().map(|der| Certificate::from_der(der).to_owned()).into());
         let config =
             Agent::config_builder().timeout_global(Some(TIMEOUT)).http_status_as_error(false).proxy(None);
-        Ok(Api { agent: config.build().new_agent(), base: base(&target.url), login })
+        Ok(Api { agent: config.tls_config(tls.build()).build().new_agent(), base, login })
     }
 
     fn logged_in<T>(&self, request: RequestBuilder<T>) -> RequestBuilder<T> {
@@ -174,7 +207,12 @@ fn read(url: &str, mut answer: Response<Body>) -> Result<Value, CtlError> {
 
 /// Returns the answer, or the broker's refusal as an error.
 fn accepted(url: &str, answer: Result<Response<Body>, ureq::Error>) -> Result<Response<Body>, CtlError> {
-    let mut answer = answer.map_err(|source| CtlError::Unreachable { url: url.to_owned(), source })?;
+    let mut answer = answer.map_err(|error| match error {
+        ureq::Error::Io(source) if source.kind() == std::io::ErrorKind::InvalidData => {
+            CtlError::Handshake { url: url.to_owned(), source }
+        }
+        source => CtlError::Unreachable { url: url.to_owned(), source },
+    })?;
     let status = answer.status();
     if status.is_success() {
         return Ok(answer);
@@ -201,6 +239,16 @@ mod tests {
         ] {
             assert_eq!(super::base(url), base, "{url}");
         }
+    }
+
+    #[test]
+    fn authorities_need_https_and_a_file() {
+        let api = |url: &str, file: &str| {
+            Api::new(&Target { url: url.into(), user: None, cacert: Some(file.into()) })
+        };
+        assert!(matches!(api("broker:15671", "ca.pem"), Err(CtlError::NotHttps(_))));
+        assert!(matches!(api("https://broker", "missing.pem"), Err(CtlError::Authorities(_))));
+        assert!(api("broker", "").is_ok());
     }
 
     #[test]

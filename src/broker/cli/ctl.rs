@@ -226,7 +226,7 @@ mod tests {
             reader.get_mut().write_all(answer.as_bytes()).unwrap();
             request[0].clone()
         });
-        let result = Ctl { target: Target { url, user: None }, json, action }.run();
+        let result = Ctl { target: Target { url, user: None, cacert: None }, json, action }.run();
         (result, server.join().unwrap())
     }
 
@@ -293,7 +293,7 @@ mod tests {
         let (other, _) = against("200 OK", "<html>", false, all(Kind::Queues));
         assert!(matches!(other, Err(CtlError::Unexpected { .. })), "{other:?}");
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let target = Target { url: format!("http://{free}"), user: None };
+        let target = Target { url: format!("http://{free}"), user: None, cacert: None };
         let nobody = Ctl { target, json: false, action: all(Kind::Queues) };
         assert!(matches!(nobody.run(), Err(CtlError::Unreachable { .. })));
     }

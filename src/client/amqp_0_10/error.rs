@@ -66,7 +66,7 @@ fn error_name(code: u16) -> &'static str {
 /// A failed operation. Except for [`Error::Session`], [`Error::Management`] and those of addresses, the connection is of no further use.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// No TCP connection.
+    /// No TCP connection, or no TLS on it.
     #[error("cannot connect to {address}: {source}")]
     Connect {
         /// Where to.

@@ -1,6 +1,7 @@
 //! The opening of a connection: header, start, tune, open. Spec: AMQP 0-10, class `connection`.
 
-use super::{Address, Connection, Error, Options};
+use super::{Address, Connection, Credentials, Error, Options};
+use crate::Tls;
 use fairlead_amqp_0_10::codec::{Array, Map, Value as Field, protocol_header::PROTOCOL_HEADER};
 use fairlead_amqp_0_10::spec::Control;
 use fairlead_amqp_0_10::spec::connection::{Open, StartOk, TuneOk};
@@ -68,18 +69,17 @@ async fn await_start(
         })
         .await?;
     connection.server = server;
-    let offers = |name: &str| offered.iter().any(|offer| offer == name);
-    match &address.credentials {
-        Some(credentials) if offers("PLAIN") => {
-            Ok(("PLAIN", format!("\0{}\0{}", credentials.user, credentials.password).into_bytes()))
-        }
-        None if offers("ANONYMOUS") => Ok(("ANONYMOUS", b"anonymous".to_vec())),
-        given => Err(Error::NoMechanism {
-            wanted: if given.is_some() { "PLAIN" } else { "ANONYMOUS" },
-            offered: offered.join(" "),
-            hint: if given.is_some() { "" } else { "; give user and password: user/password@host" },
-        }),
+    let (wanted, response) = match &address.credentials {
+        Some(Credentials { user, password }) => ("PLAIN", format!("\0{user}\0{password}").into_bytes()),
+        None if address.tls.as_ref().is_some_and(Tls::has_certificate) => ("EXTERNAL", Vec::new()),
+        None => ("ANONYMOUS", b"anonymous".to_vec()),
+    };
+    if offered.iter().any(|offer| offer == wanted) {
+        return Ok((wanted, response));
     }
+    let hint =
+        if address.credentials.is_some() { "" } else { "; give user and password: user/password@host" };
+    Err(Error::NoMechanism { wanted, offered: offered.join(" "), hint })
 }
 
 fn texts(array: Array<'_>) -> Vec<String> {

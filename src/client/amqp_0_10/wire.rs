@@ -3,10 +3,10 @@
 use super::{Address, Error};
 use crate::socket;
 use fairlead_amqp_0_10::codec::{Frame, frame};
+use fairlead_tls::Stream;
 use std::io;
 use std::net::IpAddr;
 use tokio::io::Interest;
-use tokio::net::TcpStream;
 
 /// Bytes that one read takes at most.
 const READ: usize = 64 * 1024;
@@ -16,7 +16,7 @@ const HELD_MAX: usize = 64 * 1024 * 1024;
 
 #[derive(Debug)]
 pub struct Wire {
-    stream: TcpStream,
+    stream: Stream,
     buffer: Vec<u8>,
     /// Where in the buffer the bytes begin that were not taken.
     start: usize,
@@ -26,7 +26,7 @@ pub struct Wire {
 
 impl Wire {
     pub async fn connect(address: &Address, source: Option<IpAddr>) -> Result<Wire, Error> {
-        let stream = socket::connect(&address.host, address.port, source)
+        let stream = socket::connect(&address.host, address.port, address.tls.as_ref(), source)
             .await
             .map_err(|source| Error::Connect { address: address.to_string(), source })?;
         Ok(Wire { stream, buffer: Vec::new(), start: 0, frame_max: u16::MAX })
@@ -35,7 +35,7 @@ impl Wire {
     /// Waits until the broker has sent something and reads it. Nothing is lost when the wait is given up.
     pub async fn read(&mut self) -> Result<(), Error> {
         loop {
-            self.stream.readable().await.map_err(read_error)?;
+            self.stream.ready(Interest::READABLE).await.map_err(read_error)?;
             if self.try_read()? {
                 return Ok(());
             }
@@ -62,9 +62,9 @@ impl Wire {
     /// Writes all of it. Meanwhile it reads, so that a broker which waits for us to read goes on.
     pub async fn write(&mut self, mut bytes: &[u8]) -> Result<(), Error> {
         let write_error = |source| Error::Io { action: "write", source };
-        while !bytes.is_empty() {
-            match self.stream.try_write(bytes) {
-                Ok(count) => bytes = &bytes[count..],
+        loop {
+            match self.stream.try_write_all(&mut bytes) {
+                Ok(()) => return Ok(()),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     let interest = Interest::READABLE | Interest::WRITABLE;
                     let ready = self.stream.ready(interest).await.map_err(write_error)?;
@@ -75,7 +75,6 @@ impl Wire {
                 Err(source) => return Err(write_error(source)),
             }
         }
-        Ok(())
     }
 
     /// The bytes that were read and not taken.

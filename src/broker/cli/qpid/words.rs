@@ -9,7 +9,8 @@ use std::time::Duration;
 /// Where the broker is.
 #[derive(Args, Clone, Debug)]
 pub struct BrokerArgument {
-    /// The broker's address: [user/password@]host[:port]
+    /// The broker's address: [user/password@]host[:port]. With TLS: amqps:// before it, and if needed
+    /// ?cacertfile=FILE&certfile=FILE&keyfile=FILE behind it
     #[arg(short, long, value_name = "BROKER", default_value = super::DEFAULT_BROKER, env = "FAIRLEAD_BROKER")]
     pub broker: String,
 }

@@ -21,7 +21,8 @@ use std::process::ExitCode;
 /// Without a command it counts exchanges and queues.
 #[derive(Args, Debug)]
 pub struct Config {
-    /// The broker's address: [user/password@]host[:port]
+    /// The broker's address: [user/password@]host[:port]. With TLS: amqps:// before it, and if needed
+    /// ?cacertfile=FILE&certfile=FILE&keyfile=FILE behind it
     #[arg(short, long, value_name = "BROKER", env = "FAIRLEAD_BROKER", global = true)]
     broker: Option<String>,
     /// The same, as older tools have it

@@ -6,6 +6,8 @@
 //! The generator never sleeps, so it can tell when the machine has taken its core away: messages that were on their way
 //! then say nothing of the broker. They are left out, and their share is a figure of its own.
 
+pub mod logins;
+
 use super::Report;
 use super::objects::with_objects;
 use crate::error::Error;

@@ -1,0 +1,46 @@
+//! TLS for a Fairlead that is started: a certificate that is made for it, and its configuration.
+
+use crate::error::Error;
+use clap::ValueEnum;
+use fairlead_client::Tls;
+use fairlead_tls::ClientSettings;
+use serde_json::json;
+use std::io;
+use std::path::Path;
+
+/// The name of the configuration's file.
+pub const CONFIGURATION: &str = "tls.yaml";
+
+/// What carries the bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Transport {
+    /// TCP alone
+    Plain,
+    /// TLS 1.3, with a certificate of ECDSA P-256 that is made for the measurement
+    Tls,
+}
+
+/// Writes certificate, key and [`CONFIGURATION`] into `folder`. Returns what a client needs.
+pub fn prepare(folder: &Path) -> Result<Tls, Error> {
+    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]);
+    let made = made.map_err(io::Error::other).map_err(Error::system("make a certificate"))?;
+    let write = |name: &str, text: String| {
+        let path =
+            std::path::absolute(folder.join(name)).map_err(Error::system("find the current folder"))?;
+        match std::fs::write(&path, text) {
+            Ok(()) => Ok(path),
+            Err(source) => Err(Error::File { path, source }),
+        }
+    };
+    let certificate = write("tls.crt", made.cert.pem())?;
+    let key = write("tls.key", made.signing_key.serialize_pem())?;
+    // JSON is YAML, with every path quoted properly.
+    let configuration = json!({"tls": {
+        "certificate": certificate.to_string_lossy(),
+        "key": key.to_string_lossy(),
+        "amqp": "127.0.0.1:0",
+        "http": "127.0.0.1:0",
+    }});
+    write(CONFIGURATION, format!("{configuration:#}"))?;
+    Ok(Tls::new(ClientSettings { authorities: Some(certificate), identity: None }))
+}
