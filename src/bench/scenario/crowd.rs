@@ -259,6 +259,6 @@ mod tests {
     fn a_latency_counts_from_when_the_message_was_due() {
         let tally = Tally::new().unwrap();
         tally.take([5_000u64.to_be_bytes(); 2].as_flattened(), 12_000);
-        assert_eq!(tally.latencies.borrow().max(), 7_000);
+        assert_eq!(tally.latencies.borrow().count_at(7_000), 1);
     }
 }
