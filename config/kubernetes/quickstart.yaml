@@ -19,8 +19,7 @@ metadata:
 spec:
   clusterRef: {name: broker}
   permissions:
-    # Regular expressions of names: it is to use every queue and exchange, and to make or delete none. They are kept, and
-    # not enforced yet.
+    # Regular expressions of names: it is to use every queue and exchange, and to make or delete none.
     - {vhost: /, configure: "", write: ".*", read: ".*"}
 ---
 # Where applications publish. A topic exchange hands a message to each queue whose binding fits its routing key.

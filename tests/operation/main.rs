@@ -18,5 +18,6 @@ mod open_files;
 mod recovery;
 mod reload;
 mod socket;
+mod tls;
 mod unread_log;
 mod volume;

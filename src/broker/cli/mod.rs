@@ -96,6 +96,10 @@ fn check_config(files: Vec<PathBuf>, mut overrides: Overrides) -> ExitCode {
     }
     match config::load(&overrides) {
         Ok(config) => {
+            if let Err(error) = crate::lifecycle::check_files(&config) {
+                eprintln!("{error}");
+                return ExitCode::from(USAGE);
+            }
             let names: Vec<&str> = config.files.iter().map(|file| &*file.name).collect();
             match &names[..] {
                 [] => println!("the built-in configuration is valid"),

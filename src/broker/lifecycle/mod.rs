@@ -22,8 +22,6 @@ mod service_manager;
 mod storage;
 mod translate;
 
-pub use keys::Keys;
-
 use crate::config::{Config, Overrides};
 use crate::logging::Levels;
 use crate::net::accept::listener;
@@ -35,6 +33,7 @@ use fairlead_engine::{Broker, SettingsError};
 use fairlead_journal::Progress;
 use fairlead_kernel::message::HeadReaders;
 use fairlead_management::{Life, Recovery, StartupServer};
+use keys::Keys;
 use reload::CurrentConfig;
 use service_manager::Stage;
 use std::fs;
@@ -133,6 +132,15 @@ pub fn run(config: Config, overrides: &Overrides, levels: &Levels) -> Result<Exi
     let code = runtime.block_on(run_broker(config, overrides, levels));
     shut_down(runtime);
     code
+}
+
+/// Reads the files that a configuration names, as a start would.
+///
+/// # Errors
+/// One of them cannot be used.
+pub fn check_files(config: &Config) -> Result<(), StartError> {
+    Keys::read(config)?;
+    Ok(())
 }
 
 /// Ends the runtime. Tasks that are still running are dropped.

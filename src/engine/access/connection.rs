@@ -149,8 +149,7 @@ impl Connection {
             return self.outbox().send_urgently(close);
         }
         // A session's own handle outlives its connection. It must get nothing more when it is resumed.
-        let consumers: Vec<_> = self.consumers.iter().filter(|it| !it.cancelled).map(|it| it.id).collect();
-        consumers.into_iter().for_each(|consumer| self.unsubscribe(consumer, now));
+        self.drop_consumers(now);
         self.outbox().send_first(close);
     }
 

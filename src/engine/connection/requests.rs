@@ -1,5 +1,6 @@
 //! Requests of sessions, carried out one at a time and in order.
 
+use crate::connection::outbox::TakenEvents;
 use crate::connection::{Connection, Consumer, Session};
 use crate::management::counters::Counter;
 use crate::queue::cell::QueueCell;
@@ -8,6 +9,7 @@ use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::session::{Event, Outcome, Reply, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{Refusal, SessionId, Time};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
 
@@ -251,6 +253,22 @@ impl Connection {
     pub(crate) fn queue(&self, name: &str) -> Result<Arc<QueueCell>, Refusal> {
         let id = self.opened_host()?.topology().queue_for(name, self.id)?.id();
         self.broker.queues.get(id).ok_or_else(|| Refusal::NotFound(Resource::Queue, name.to_owned()))
+    }
+
+    /// End all consumers, and return to their queues what was not sent to them yet.
+    pub(crate) fn drop_consumers(&mut self, now: Time) {
+        let gone = std::mem::take(&mut self.consumers);
+        self.leave_queues(&gone, || self.waiting(|_| true), &[], Outcome::Released { delivered: false }, now);
+        gone.iter().for_each(|consumer| self.emit_unsubscribed(consumer));
+        // Otherwise the end of the connection would return them again, when others may have them.
+        let mut unsent = TakenEvents::default();
+        self.outbox().take(&mut unsent);
+        for mut taken in [std::mem::take(&mut self.taken_events), unsent] {
+            while !taken.is_empty() {
+                taken.walk(|_| false, |_| ControlFlow::Continue(()));
+                taken.next_event().into_iter().for_each(|event| self.send_later(event));
+            }
+        }
     }
 
     fn close_session(&mut self, session: SessionId, unsettled: &[Unsettled], end: SessionEnd, now: Time) {

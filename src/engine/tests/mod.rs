@@ -1,5 +1,6 @@
 //! Tests of the engine without sockets: tests drive connections and look at what comes out of them.
 
+mod access;
 mod administration;
 mod consuming;
 mod dead_letters;

@@ -3,6 +3,7 @@
 
 use crate::net::protocol::Protocol;
 use fairlead_amqp_0_9_1::translate::HEAD_READER;
+use fairlead_engine::administration::Permission;
 use fairlead_engine::auth::Authentication;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection, Endpoints, Settings};
@@ -50,8 +51,15 @@ pub fn run<C: Client>(rounds: u32) -> Result<u64, String> {
 
 fn broker() -> Result<Arc<Broker>, String> {
     let readers = readers();
-    let authentication = Authentication { disabled: true, ..Authentication::default() };
-    let settings = Settings { authentication, ..Settings::default() };
+    let authentication = Authentication { built_in_guest: true, ..Authentication::default() };
+    // Real patterns, so that the cost of permissions is in the count.
+    let [vhost, user, configure, write, read] =
+        ["/", "guest", "^[a-z]", "^[a-z]", "^[a-z]"].map(str::to_owned);
+    let mut settings = Settings { authentication, ..Settings::default() };
+    settings
+        .access
+        .permissions
+        .insert(user.clone(), vec![Permission { vhost, user, configure, write, read }]);
     Broker::new(settings, readers).map_err(|fault| fault.to_string())
 }
 

@@ -251,9 +251,10 @@ impl Service {
         if !transport.takes_secrets(config.allow_plain) {
             self.log_mechanisms(&name, &sniffed, &config.mechanisms);
         }
+        let before_login = config.initial_frame_max as usize;
+        stream.allow_before_login(before_login);
         let protocol = self.protocol(&sniffed, &transport, &engine)?;
-        let pump =
-            Pump::new(stream, Arc::clone(&self.broker), protocol, engine, config.initial_frame_max as usize);
+        let pump = Pump::new(stream, Arc::clone(&self.broker), protocol, engine, before_login);
         // Without the box, the task would keep room for each place that the pump was moved through.
         Ok(Some((Box::new(pump), name)))
     }

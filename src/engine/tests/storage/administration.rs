@@ -3,7 +3,8 @@
 
 use super::super::administration::{permission, put_host, put_policy, put_user};
 use super::*;
-use crate::administration::{Administration, Command, Outcome, Permission};
+use crate::access::{Holder, Limit, Principal};
+use crate::administration::{Administration, Command, Outcome, Permission, TopicPermission};
 use crate::management::report::Source;
 use crate::{Describer, Detail};
 use fairlead_auth::LoginFault;
@@ -28,12 +29,23 @@ fn in_orders(name: &str) -> Command {
     Command::DeclareQueue { vhost: "orders".to_owned(), name: name.to_owned(), settings }
 }
 
+fn put_topic(vhost: &str, user: &str) -> Command {
+    let [vhost, user, exchange, write, read] = [vhost, user, "amq.topic", "^a", "^b"].map(str::to_owned);
+    Command::PutTopicPermission(TopicPermission { vhost, user, exchange, write, read })
+}
+
+fn set_limit(holder: Holder) -> Command {
+    Command::SetLimit { holder, limit: Limit::Channels, value: Some(3) }
+}
+
 /// The administered state, in a few words.
 fn seen(opened: &Opened) -> String {
     let broker = &opened.broker;
     let users: Vec<_> = broker.users().into_iter().map(|user| (user.name, user.tags)).collect();
     let policies: Vec<_> = broker.policies().into_iter().map(|policy| policy.definition).collect();
-    format!("{:?} {users:?} {:?} {policies:?}", broker.virtual_hosts(), broker.permissions())
+    let more =
+        (broker.topic_permissions(), broker.limits(), broker.may_use(&Principal::named("ann"), &"/".into()));
+    format!("{:?} {users:?} {:?} {policies:?} {more:?}", broker.virtual_hosts(), broker.permissions())
 }
 
 #[test]
@@ -49,6 +61,12 @@ fn what_administrators_made_is_there_after_a_crash_and_no_password_is_on_the_dis
         Command::PutPermission(permission("gone", "ann")),
         Command::PutPermission(permission("/", "bob")),
         put_policy("short", 7),
+        put_topic("orders", "ann"),
+        put_topic("gone", "ann"),
+        put_topic("/", "bob"),
+        set_limit(Holder::User("ann".into())),
+        set_limit(Holder::User("bob".into())),
+        set_limit(Holder::VirtualHost("gone".into())),
         Command::DeleteUser { name: "bob".to_owned() },
         Command::DeleteVirtualHost { name: "gone".to_owned() },
     ] {
@@ -195,6 +213,11 @@ fn a_data_folder_of_format_2_opens_whole() {
     let permission =
         Permission { configure: "^a".into(), read: String::new(), ..permission("orders", "ann") };
     assert_eq!(broker.permissions(), [permission]);
+    let may_use = |user| ["/", "orders"].map(|vhost| broker.may_use(&Principal::named(user), &vhost.into()));
+    assert_eq!(may_use("ann"), [false, true], "permissions that were set hold");
+    assert_eq!(may_use("bob"), [true, true], "who never had any keeps all");
+    administer(&opened, Command::DeletePermission { vhost: "orders".into(), user: "ann".into() });
+    assert_eq!(may_use("ann"), [false, false], "who loses the last one has none");
     let policies = broker.policies();
     let limits =
         policies.iter().map(|policy| (&*policy.definition.name, policy.definition.limits.max_messages));
@@ -215,7 +238,7 @@ fn a_data_folder_of_format_1_opens_whole_and_goes_on_in_the_next() {
         assert_eq!(disk.open(name).unwrap().read_at(&mut header, 0).unwrap(), 12);
         header[8]
     };
-    assert_eq!([format("0000000000000000.segment"), format("0000000000000001.segment")], [1, 2]);
+    assert_eq!([format("0000000000000000.segment"), format("0000000000000001.segment")], [1, 3]);
     for opened in [open(&disk.crash(1)), open(&disk.killed())] {
         let mut opened = opened;
         let hosts = opened.broker.virtual_hosts();
