@@ -150,14 +150,37 @@ pub fn spring_archives(root: &Path) -> PathBuf {
 pub fn libraries(root: &Path, logs: &Path) -> Result<(), MachineError> {
     python_libraries(root, logs)?;
     need(&PHP, logs)?;
+    rabbitmq_clients(root, logs)?;
+    let mut go = Command::new("go");
+    go.args(["build", "-o"]).arg(watermill(root)).arg(".");
+    step(logs, "watermill", go.current_dir(root.join("tests/libraries/watermill")))
+}
+
+/// The clients of AMQP 0-9-1 for Java, which comes with Spring AMQP, for JavaScript and for Go.
+fn rabbitmq_clients(root: &Path, logs: &Path) -> Result<(), MachineError> {
     need(&JAVA, logs)?;
     need(&JAVA_17, logs)?;
     java_archives(root, logs, "tests/libraries/spring/pom.xml", SPRING, &spring_archives(root))?;
     javascript(root, logs)?;
-    go(root, logs)?;
-    let mut go = Command::new("go");
-    go.args(["build", "-o"]).arg(watermill(root)).arg(".");
-    step(logs, "watermill", go.current_dir(root.join("tests/libraries/watermill")))
+    go(root, logs)
+}
+
+/// The clients of both protocols, in Python, Java, JavaScript and Go.
+///
+/// # Errors
+/// What is missing, or the step that did not work.
+pub fn security(root: &Path, logs: &Path) -> Result<(), MachineError> {
+    qpid_clients(root, logs)?;
+    rabbitmq_clients(root, logs)
+}
+
+/// The clients of both protocols in Python, and the one in JavaScript.
+///
+/// # Errors
+/// What is missing, or the step that did not work.
+pub fn traces(root: &Path, logs: &Path) -> Result<(), MachineError> {
+    python_and_qpid(root, logs)?;
+    javascript(root, logs)
 }
 
 /// The program that stands on Watermill.

@@ -75,7 +75,7 @@ const GO: Suite = Suite {
 
 /// All, in the order in which they run. `rust` is the whole workspace; its cases start their own brokers, and so do
 /// those about what is on disk.
-pub static ALL: [Suite; 16] = [
+pub static ALL: [Suite; 18] = [
     Suite {
         name: "rust",
         set_up: set_up::nothing,
@@ -110,6 +110,10 @@ pub static ALL: [Suite; 16] = [
     pytest("libraries", "tests/libraries", set_up::libraries),
     // Our tools beside Apache Qpid's.
     pytest("tools", "tests/tools", set_up::python_and_qpid),
+    // TLS, logins, permissions and the audit trail.
+    pytest("security", "tests/security", set_up::security),
+    // Traces, as an OTLP receiver gets them.
+    pytest("traces", "tests/traces", set_up::traces),
     // Brokers that are stopped, killed and started again, and what clients find then.
     pytest("durability", "tests/durability", set_up::python_and_qpid),
     // Charts, operator and broker on a real Kubernetes.
