@@ -104,6 +104,18 @@ impl Rights {
         matches!(&self.0, Source::Patterns { names: [Names::All, Names::All, Names::All], topics } if topics.is_empty())
     }
 
+    /// Whether the user has this permission to write, whatever the key is.
+    #[must_use]
+    pub fn allow_any_key(&self, need: &Need<'_>) -> bool {
+        match &self.0 {
+            Source::Scopes(scopes) => scopes.iter().any(|scope| scope.allows(need) && scope.has_any_key()),
+            Source::Patterns { topics, .. } => {
+                let topic = topics.iter().find(|topic| topic.exchange == need.name);
+                self.allows(need) && topic.is_none_or(|topic| matches!(topic.write, Names::All))
+            }
+        }
+    }
+
     /// Whether the user has this permission. An exchange without topic permissions takes every key.
     #[must_use]
     pub fn allows(&self, need: &Need<'_>) -> bool {

@@ -337,7 +337,8 @@ impl KeyCache {
         // Two callers at once do the work twice, but nobody else has to wait.
         let keys = Arc::new(Keys::derive(hash, password, &self.salt_of(user)));
         let mut known = self.known.lock();
-        if known.len() >= users * 2 {
+        // Each user has keys for three hashes.
+        if known.len() >= users * 3 {
             known.clear();
         }
         let learnt = CachedKeys { secret: secret.clone(), keys: Arc::clone(&keys) };
@@ -362,7 +363,7 @@ mod tests {
         for user in 0..9 {
             keys_of(&user.to_string(), "a");
         }
-        assert!(cache.known_users() <= 2);
+        assert!(cache.known_users() <= 3);
         assert_ne!(cache.salt_of("ann"), cache.salt_of("bob"));
         assert_ne!(cache.salt_of("ann"), KeyCache::new(2).salt_of("ann"));
     }

@@ -52,6 +52,10 @@ impl Scope {
         is_here.then(|| Scope { right, name: Wildcard::new(name), key: Wildcard::new(key) })
     }
 
+    pub(crate) fn has_any_key(&self) -> bool {
+        self.key.0 == ["", ""]
+    }
+
     pub(crate) fn allows(&self, need: &Need<'_>) -> bool {
         self.right == need.right
             && self.name.matches(need.name)

@@ -35,7 +35,7 @@ fn changes_are_told_as_they_were_written_and_the_level_is_taken() {
         .reload("timeouts: {drain: 0}\nauthentication: {mechanisms: [PLAIN, ANONYMOUS]}\nlogging: {level: warn}\n")
         .unwrap();
     for line in [
-        "reloaded authentication.mechanisms: [SCRAM-SHA-256, SCRAM-SHA-1, PLAIN, AMQPLAIN] -> [PLAIN, ANONYMOUS]\n",
+        "reloaded authentication.mechanisms: [EXTERNAL, SCRAM-SHA-256, SCRAM-SHA-1, PLAIN, AMQPLAIN] -> [PLAIN, ANONYMOUS]\n",
         "reloaded logging.level: info -> warn\n",
         "reloaded timeouts.drain: 20 s -> 0\n",
     ] {

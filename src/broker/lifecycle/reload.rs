@@ -175,12 +175,12 @@ fn log_changes(lines: &[String], level: &str, levels: &Levels) {
     // Changes that need a restart come first, so that they are never among those left out.
     listed.sort_by_key(|line| !line.ends_with(AT_RESTART));
     for line in listed.into_iter().take(MOST_LINES) {
-        tracing::info!(target: "audit", audit = "change", "reloaded {line}");
+        tracing::info!(target: "audit", "reloaded {line}");
     }
     if lines.len() > MOST_LINES {
         tracing::info!("reloaded {} more, which are not listed", lines.len() - MOST_LINES);
     }
-    tracing::info!(changes = lines.len(), "configuration reloaded");
+    tracing::info!(target: "audit", changes = lines.len(), audit = "change", "configuration reloaded");
     if shown_before {
         set();
     }

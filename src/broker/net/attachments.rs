@@ -98,8 +98,8 @@ impl Attachments {
             let waker = mailbox.waker_of(*channel);
             let has_something = own.poll_filled(&mut Context::from_waker(&waker)).is_ready();
             filled |= has_something;
-            // Its unfinished journal records decide whether the peer may be read, so it stays awake.
-            has_something || own.has_recorded()
+            // Its journal records and its rate decide whether the peer may be read, so it stays awake.
+            has_something || own.has_recorded() || own.is_paused()
         });
         filled
     }
@@ -219,7 +219,7 @@ impl Amqp010 {
                     let Attachments { registry, mailbox, .. } = &self.sessions;
                     let result = registry.attach(&name, force, mailbox);
                     self.sessions.attaching = Some((channel, name));
-                    self.finish_attach(result, now);
+                    self.finish_attach(result, engine, now);
                 }
                 SessionEvent::Kept { channel, window } => {
                     let id = SessionId(channel);
@@ -243,13 +243,14 @@ impl Amqp010 {
     }
 
     /// Answers the attach request that waits.
-    fn finish_attach(&mut self, result: AttachResult, now: Time) {
+    fn finish_attach(&mut self, result: AttachResult, engine: &Connection, now: Time) {
         let Some((attachment, own)) = result.split() else { return };
         let Some((channel, name)) = self.sessions.attaching.take() else { return };
         if !matches!(attachment, fairlead_amqp_0_10::connection::Attachment::Busy) {
             self.sessions.names.insert(channel, name);
         }
-        if let Some(own) = own {
+        if let Some(mut own) = own {
+            own.resume_on(engine, now);
             let Some(name) = self.sessions.names.get(&channel) else { return };
             if let Some(withheld) = self.sessions.registry.may_log() {
                 let (connection, session) = (self.status.name(), name.for_log());
@@ -302,7 +303,9 @@ impl Amqp010 {
         let any = !notices.is_empty();
         for notice in notices {
             match notice {
-                SessionNotice::Attached(name, result) => self.handle_attach_result(&name, result, now),
+                SessionNotice::Attached(name, result) => {
+                    self.handle_attach_result(&name, result, engine, now)
+                }
                 SessionNotice::GiveUp(name) => self.sessions.to_give_up.push(name),
                 SessionNotice::Filled(channel) => self.sessions.wake(channel),
             }
@@ -314,9 +317,15 @@ impl Amqp010 {
         any
     }
 
-    fn handle_attach_result(&mut self, name: &Arc<SessionName>, result: AttachResult, now: Time) {
+    fn handle_attach_result(
+        &mut self,
+        name: &Arc<SessionName>,
+        result: AttachResult,
+        engine: &Connection,
+        now: Time,
+    ) {
         if self.sessions.attaching.as_ref().is_some_and(|(_, waits)| waits == name) {
-            return self.finish_attach(result, now);
+            return self.finish_attach(result, engine, now);
         }
         let Attachments { registry, mailbox, .. } = &self.sessions;
         match result {
@@ -426,7 +435,7 @@ impl Amqp010 {
             match notice {
                 SessionNotice::Attached(name, result) => {
                     self.sessions.attaching = None;
-                    self.handle_attach_result(&name, result, now);
+                    self.handle_attach_result(&name, result, engine, now);
                 }
                 SessionNotice::GiveUp(_) | SessionNotice::Filled(_) => {}
             }

@@ -241,6 +241,7 @@ impl Pump {
         if self.engine.poll_filled(context).is_ready()
             && (has_room || self.engine.poll_urgent(context).is_ready())
             || own.is_ready()
+            || self.engine.access_has_changed()
         {
             return Poll::Ready(Ok(Turn::Moved));
         }

@@ -54,6 +54,10 @@ impl Default for Access {
 }
 
 impl Access {
+    pub(crate) fn allows_everything(&self) -> bool {
+        self.rights.allow_everything()
+    }
+
     /// The same rights and limits for a session's own handle.
     pub(crate) fn for_handle(&self) -> Access {
         Access { sessions: 0, paused_until: None, ..self.clone() }
@@ -72,7 +76,16 @@ impl Connection {
         }
         self.host = Some(host);
         self.renew_access(now);
+        // A client must not get round its rate by a new connection.
+        self.count_rate(0, now);
         Ok(())
+    }
+
+    /// Hold a session's own handle to the login of the connection that resumes it. That may be by another token.
+    pub fn resume_on(&mut self, connection: &Connection, now: Time) {
+        self.access.principal.clone_from(&connection.access.principal);
+        self.access.shut_out = false;
+        self.renew_access(now);
     }
 
     fn rights_in(&self, host: &VirtualHost) -> Option<Arc<Rights>> {
@@ -97,8 +110,10 @@ impl Connection {
         }
     }
 
+    /// Whether [`Connection::check_access`] has a change to follow.
     #[inline]
-    pub(crate) fn access_has_changed(&self) -> bool {
+    #[must_use]
+    pub fn access_has_changed(&self) -> bool {
         self.access.version != self.broker.access.version.load(Ordering::Acquire)
     }
 
@@ -110,7 +125,7 @@ impl Connection {
         let host = self.host.clone().filter(|host| !host.is_gone());
         self.access.expires = NEVER;
         let (Some(host), None, false) = (host, &self.internal, self.access.shut_out) else { return };
-        self.renew_accounts();
+        self.renew_accounts(now);
         let token = self.access.principal.as_ref().and_then(|principal| principal.token.as_ref());
         self.access.expires = token.map_or(NEVER, |token| token.expires);
         if now >= self.access.expires {
@@ -177,6 +192,18 @@ impl Connection {
         } else {
             Err(self.refused(Refusal::Forbidden(format!("{what} without the tag {ADMINISTRATOR}"))))
         }
+    }
+
+    /// Check that the user may send messages with whatever keys to an exchange.
+    ///
+    /// # Errors
+    /// A topic permission restricts the keys. The audit trail has a line about it.
+    pub fn permit_any_key(&self, exchange: &str) -> Result<(), Refusal> {
+        let need = Right::Write.exchange(exchange);
+        if self.access.rights.allow_any_key(&need) {
+            return Ok(());
+        }
+        Err(self.refused(Refusal::Forbidden(format!("{need} with any key"))))
     }
 
     #[inline]

@@ -8,6 +8,7 @@ use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::{Refusal, Time};
 use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -92,9 +93,27 @@ pub(crate) struct Usage {
     channels: AtomicU64,
     /// When the messages so far would have been sent at the allowed rate.
     sent_until: AtomicU64,
+    /// The rate that `sent_until` was counted with.
+    rate: AtomicU64,
     /// The bytes in a virtual host's queues, and until when that sum is used.
     bytes: AtomicU64,
     bytes_until: AtomicU64,
+}
+
+/// The usage of each user. It outlives connections while sessions or a rate need it.
+#[derive(Debug, Default)]
+pub(crate) struct UserUsage(HashMap<Arc<str>, Arc<Usage>>);
+
+impl UserUsage {
+    fn of(&mut self, user: &Arc<str>, now: Time) -> Arc<Usage> {
+        if self.0.len() == self.0.capacity() {
+            self.0.retain(|_, usage| {
+                Arc::strong_count(usage) > 1 || usage.sent_until.load(Relaxed) + SECOND > now.0
+            });
+            self.0.reserve(self.0.len());
+        }
+        Arc::clone(self.0.entry(Arc::clone(user)).or_default())
+    }
 }
 
 /// A connection's copy of the limits of its user or its virtual host, with what counts against them.
@@ -117,6 +136,9 @@ impl Broker {
     fn account(&self, holder: &Holder, usage: Arc<Usage>) -> Account {
         let [channels, rate, bytes] =
             [Limit::Channels, Limit::PublishRate, Limit::Bytes].map(|limit| self.limit(holder, limit));
+        if usage.rate.swap(rate, Relaxed) != rate {
+            usage.sent_until.store(0, Relaxed);
+        }
         Account { usage, channels, rate, bytes }
     }
 
@@ -143,16 +165,17 @@ impl Connection {
     }
 
     /// Look the limits up again.
-    pub(super) fn renew_accounts(&mut self) {
+    pub(super) fn renew_accounts(&mut self, now: Time) {
         let (Some(user), Some(host)) = (&self.user, &self.host) else { return };
-        let usage = match &self.access.accounts {
-            Some([of_user, _]) => Arc::clone(&of_user.usage),
-            None => self.broker.connections.usage_of(user),
-        };
+        let usage = self.broker.access.user_usage.lock().of(user, now);
         self.access.accounts = Some([
             self.broker.account(&Holder::User(Arc::clone(user)), usage),
             self.broker.account(&host.holder(), Arc::clone(&host.usage)),
         ]);
+        if let Some(before) = self.access.paused_until {
+            // The rate may be another one now.
+            self.set_pause(self.add_to_rates(0, now).map(|until| until.min(before)));
+        }
     }
 
     /// Count the sessions that were opened or closed. One too many closes the connection, as in RabbitMQ.
@@ -196,6 +219,14 @@ impl Connection {
     /// Count publishes against the rates. Above one of them, the connection is not read for a while.
     #[inline]
     pub(crate) fn count_rate(&mut self, messages: u64, now: Time) {
+        if let Some(until) = self.add_to_rates(messages, now) {
+            self.set_pause(Some(until));
+        }
+    }
+
+    /// Returns until when publishers are above a rate, if they are.
+    #[inline]
+    fn add_to_rates(&self, messages: u64, now: Time) -> Option<Time> {
         let limited = self.access.accounts.iter().flatten().filter(|account| account.rate != NONE);
         let until = limited.map(|account| {
             let later = |until: u64| {
@@ -205,9 +236,13 @@ impl Connection {
                 account.usage.sent_until.fetch_update(Relaxed, Relaxed, |until| Some(later(until)));
             Time(later(before))
         });
-        if let Some(until) = until.max().filter(|until| *until > now) {
-            self.set_pause(Some(until));
-        }
+        until.max().filter(|until| *until > now)
+    }
+
+    /// Whether the connection is not to be read, because it is above a rate.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.access.paused_until.is_some()
     }
 
     fn set_pause(&mut self, until: Option<Time>) {
@@ -216,12 +251,11 @@ impl Connection {
         }
     }
 
-    /// Ready when the connection is within its rates, or has none any more. Otherwise the task is woken then.
+    /// Ready when the connection is within its rates. Otherwise the task is woken then.
     #[inline]
     pub(crate) fn poll_rate(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Some(until) = self.access.paused_until else { return Poll::Ready(()) };
-        let is_limited = self.access.accounts.iter().flatten().any(|account| account.rate != NONE);
-        if is_limited && self.broker.clock.now() < until {
+        if self.broker.clock.now() < until {
             self.broker.delay(self.id, until, Delayed::Read(context.waker().clone()));
             return Poll::Pending;
         }

@@ -84,6 +84,8 @@ pub(crate) struct AccessControl {
     /// Rank: leaf.
     pub(crate) failed_logins: Mutex<FailedLogins>,
     pub(crate) delays: Delays,
+    /// Rank: leaf.
+    user_usage: Mutex<limits::UserUsage>,
 }
 
 impl AccessControl {

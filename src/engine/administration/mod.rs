@@ -7,6 +7,7 @@
 //! - `topology`, `policies`, `users`, `hosts`, `restrictions`: carry out a `command`
 //! - `check`, `fault`: what commands may contain, and what can be wrong
 //! - `administered`: the state that commands have made
+//! - `trial`: tries commands without an effect
 //! - `logins`: checks of names and passwords
 
 mod administered;
@@ -18,6 +19,7 @@ mod logins;
 mod policies;
 mod restrictions;
 mod topology;
+mod trial;
 mod users;
 
 pub(crate) use administered::{AdministeredChange, AdministeredState};
@@ -26,7 +28,7 @@ pub use fault::{Fault, Thing};
 pub(crate) use logins::{ADMINISTRATOR, VerifiedPasswords};
 
 use crate::Broker;
-use crate::access::{Holder, Limit, Principal};
+use crate::access::{DeclaredAccess, Holder, Limit, Principal};
 use crate::management::counters::Counter;
 use crate::management::events::Actor;
 use crate::management::report::NotOnDisk;
@@ -198,6 +200,11 @@ pub trait Administration: Send + Sync + 'static {
     /// # Errors
     /// The command cannot be carried out, and nothing has changed.
     fn administer(&self, command: Command, by: Option<Actor>) -> Result<Done, Fault>;
+    /// Find out whether all these commands can be carried out in this order. Nothing changes.
+    ///
+    /// # Errors
+    /// The index of the first one that cannot, and why.
+    fn try_out(&self, commands: &[Command]) -> Result<(), (usize, Fault)>;
     /// All virtual hosts, by name.
     fn virtual_hosts(&self) -> Vec<VirtualHostReport>;
     /// All users, by name.
@@ -206,6 +213,8 @@ pub trait Administration: Send + Sync + 'static {
     fn permissions(&self) -> Vec<Permission>;
     /// All topic permissions.
     fn topic_permissions(&self) -> Vec<TopicPermission>;
+    /// The permissions and limits that a configuration file has, which can be changed only there.
+    fn configured_access(&self) -> DeclaredAccess;
     /// All limits that are set.
     fn limits(&self) -> BTreeMap<(Holder, Limit), u64>;
     /// All policies, by virtual host and name.
@@ -273,6 +282,14 @@ impl Administration for Broker {
         needs: &[Need<'_>],
     ) -> Result<(), Refusal> {
         self.permit_in(principal, by, vhost, needs)
+    }
+
+    fn try_out(&self, commands: &[Command]) -> Result<(), (usize, Fault)> {
+        self.try_on_copy(commands)
+    }
+
+    fn configured_access(&self) -> DeclaredAccess {
+        self.settings().access.clone()
     }
 
     fn topic_permissions(&self) -> Vec<TopicPermission> {

@@ -40,8 +40,8 @@ pub type Addressed = fn(exchange: &str, key: &str) -> bool;
 pub(crate) struct InternalQueue {
     cell: Arc<QueueCell>,
     addressed: Addressed,
-    /// Who has sent messages lately. A client may be gone when its message is read. Rank: leaf.
-    senders: Mutex<BTreeMap<ConnectionId, (Actor, Access)>>,
+    /// Who has sent messages lately, and before that. A client may be gone when its message is read. Rank: leaf.
+    senders: Mutex<[BTreeMap<ConnectionId, (Actor, Access)>; 2]>,
 }
 
 impl InternalQueue {
@@ -50,9 +50,9 @@ impl InternalQueue {
         if !Arc::ptr_eq(from.host.as_ref()?, &self.cell.host) || !(self.addressed)(exchange, key) {
             return None;
         }
-        let mut senders = self.senders.lock();
+        let [senders, earlier] = &mut *self.senders.lock();
         if senders.len() >= WAITING_MESSAGES as usize {
-            senders.pop_first();
+            *earlier = std::mem::take(senders);
         }
         senders.insert(from.id, (from.own_actor(), from.access.clone()));
         Some(Arc::clone(&self.cell))
@@ -156,7 +156,9 @@ impl Connection {
     /// and events name that client.
     pub fn act_for(&mut self, connection: ConnectionId) {
         let sender =
-            self.broker.internal_queue.get().and_then(|queue| queue.senders.lock().get(&connection).cloned());
+            self.broker.internal_queue.get().and_then(|queue| {
+                queue.senders.lock().iter().find_map(|some| some.get(&connection)).cloned()
+            });
         let (actor, access) = sender.unzip();
         self.internal = Some(InternalConnection { actor });
         self.take_rights_of(access.as_ref());

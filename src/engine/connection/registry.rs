@@ -2,7 +2,6 @@
 //!
 //! A connection's own task publishes a [`Description`]. Management reads the last one and never waits.
 
-use crate::access::limits::Usage;
 use crate::connection::outbox::Outbox;
 use crate::queue::cell::QueueCell;
 use crate::store::ConnectionWaits;
@@ -198,7 +197,6 @@ struct OpenConnections {
 struct UserConnections {
     connections: u64,
     incomplete: Arc<AtomicU64>,
-    usage: Arc<Usage>,
 }
 
 impl OpenConnections {
@@ -259,11 +257,6 @@ impl Connections {
         }
         user_connections.connections += 1;
         Ok(Arc::clone(&user_connections.incomplete))
-    }
-
-    /// What the connections of a user take of that user's limits.
-    pub(crate) fn usage_of(&self, user: &str) -> Arc<Usage> {
-        self.open.lock().users.get(user).map(|user| Arc::clone(&user.usage)).unwrap_or_default()
     }
 
     /// Store a connection's new description.

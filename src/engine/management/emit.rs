@@ -21,6 +21,7 @@ impl Broker {
     /// Raise an event. No lock may be held. The event is built only if there is a sink.
     #[inline]
     pub(crate) fn emit(&self, event: impl FnOnce() -> BrokerEvent) {
+        // A broker that serves clients always has a sink, so the audit trail gets every event.
         self.events.emit(&self.clock, || {
             let event = event();
             audit::event(&event);

@@ -53,6 +53,19 @@ impl<'b, 'p> Batch<'b, 'p> {
         self.events.push(Event::PublishRefused { session, refusal });
     }
 
+    /// How many publishes were not refused, and come behind no refused one.
+    #[inline]
+    pub(crate) fn not_refused(&self) -> usize {
+        if self.ended.is_empty() {
+            return self.publishes.len();
+        }
+        self.publishes
+            .iter()
+            .enumerate()
+            .filter(|(index, it)| !self.comes_after_refusal(*index, it.session))
+            .count()
+    }
+
     /// Refuse the first publish of each session.
     #[cold]
     pub(crate) fn refuse_all(&mut self, refusal: &Refusal) {

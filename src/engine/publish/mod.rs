@@ -51,7 +51,6 @@ impl Connection {
             return 0;
         }
         self.check_access(now);
-        self.count_rate(publishes.len() as u64, now);
         let Some(mut batch) = Batch::new(self, publishes, now, events) else { return 0 };
         if let Err(refusal) = self.check_room(now) {
             batch.refuse_all(&refusal);
@@ -59,6 +58,7 @@ impl Connection {
         }
         Scratch::with(|scratch| {
             let published = self.place_batch(&mut batch, scratch);
+            self.count_rate(batch.not_refused() as u64, now);
             self.count_published(batch.publishes.iter().filter(|publish| !publish.transacted), published);
             let ((), recorded) = with_recorded_position(|| {
                 self.enqueue_in_order(&mut batch, scratch, |this, batch, scratch| {

@@ -174,12 +174,16 @@ impl Connection {
 
 impl Client {
     pub(super) fn new(broker: &Arc<Broker>) -> Client {
+        Client::of_user(broker, "guest")
+    }
+
+    pub(super) fn of_user(broker: &Arc<Broker>, user: &str) -> Client {
         let now = broker.clock().now();
         let connection = broker.connect(endpoints(), now).unwrap();
         let mut client = Client { connection, now, next_consumer: 0 };
         let login = Request::Authenticate {
             mechanism: Mechanism::Plain,
-            user: "guest".to_owned(),
+            user: user.to_owned(),
             secret: b"guest".to_vec(),
         };
         client.ask(login).unwrap();

@@ -143,6 +143,11 @@ impl Connection {
             return Ok(PreparedParts::default());
         };
         Scratch::with(|scratch| {
+            if !publishes.is_empty()
+                && let Err(refusal) = self.check_room(now)
+            {
+                batch.refuse_all(&refusal);
+            }
             self.committing = true;
             let published = self.place_batch(&mut batch, scratch);
             self.committing = false;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fairlead_journal::{
     Error, Events, Folder, Journal, Kind, LiveCounts, Need, Opened, Options, Part, Position, Record,
-    Rejected, Replay, Stored, StreamId,
+    Rejected, Replay, Step, Stored, StreamId,
 };
 
 struct Nothing;
@@ -49,7 +49,7 @@ fn open(folder: &Path) -> Outcome<Opened> {
 fn append(opened: &mut Opened, number: u8) -> Outcome<Position> {
     let record = Record { stream: StreamId(1), kind: Kind(1), live: true, need: Need::Refusable };
     let position = opened.journal.append(record, &[Part::Slice(&[number; 150])])?;
-    opened.writer.step();
+    while matches!(opened.writer.step(), Step::Durable(_)) {}
     Ok(position)
 }
 

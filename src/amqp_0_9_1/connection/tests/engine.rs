@@ -40,6 +40,7 @@ fn usual_answer(request: &Request) -> Option<Reply> {
         Request::BeginScram { .. }
         | Request::ContinueScram { .. }
         | Request::OpenVirtualHost { .. }
+        | Request::UpdateSecret { .. }
         | Request::CloseSession { .. }
         | Request::EnsureExchange { .. }
         | Request::EnsureQueue { .. }

@@ -48,7 +48,13 @@ fn the_defaults_are_complete_and_as_documented() {
     assert_eq!((config.journal.segment_size, config.journal.pending), (None, 64 << 20));
     assert_eq!(
         config.authentication.mechanisms,
-        [Mechanism::ScramSha256, Mechanism::ScramSha1, Mechanism::Plain, Mechanism::AmqPlain]
+        [
+            Mechanism::External,
+            Mechanism::ScramSha256,
+            Mechanism::ScramSha1,
+            Mechanism::Plain,
+            Mechanism::AmqPlain
+        ]
     );
     assert!(config.authentication.required && !config.authentication.plain_without_tls);
     let [guest] = &config.users[..] else { panic!("{:?}", config.users) };
@@ -303,7 +309,7 @@ fn a_reload_shows_values_as_they_were_written() {
     assert_eq!(
         Config::difference(&old, &new.unwrap()),
         [
-            "authentication.mechanisms: [SCRAM-SHA-256, SCRAM-SHA-1, PLAIN, AMQPLAIN] -> [PLAIN, ANONYMOUS]",
+            "authentication.mechanisms: [EXTERNAL, SCRAM-SHA-256, SCRAM-SHA-1, PLAIN, AMQPLAIN] -> [PLAIN, ANONYMOUS]",
             "timeouts.drain: 20 s -> 0",
             "topology.queues[q].arguments: added: {x-max-length: 5, note: \"a, b\"}",
             "topology.queues[q].name: added: q",

@@ -32,7 +32,8 @@ pub(crate) enum CatalogueItem {
     #[serde(rename = "Bequest")]
     EmptyingQueue(QueueId, Arc<str>, Arc<QueueSettings>),
     /// The branch with that transaction number was prepared. `prepared_branches` keeps it, and no topology.
-    Prepared(u64, Xid),
+    /// The user who began it comes last; formats before 3 have none.
+    Prepared(u64, Xid, #[serde(default)] Option<Arc<str>>),
     /// The prepared branch with that transaction number was rolled back. A commit has a record of its own.
     Undone(u64),
     /// What was in a queue before its time to live was set, or `None` if no such time to live is in force any

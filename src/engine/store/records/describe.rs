@@ -119,7 +119,7 @@ fn describe_item(item: &CatalogueItem) -> (&'static str, Details) {
         }
         CatalogueItem::Binding(binding) => ("bound", binding_details(binding)),
         CatalogueItem::NoBinding(binding) => ("unbound", binding_details(binding)),
-        CatalogueItem::Prepared(number, xid) => {
+        CatalogueItem::Prepared(number, xid, _) => {
             let details =
                 vec![("transaction", Detail::Number(*number)), ("xid", Detail::Text(xid.to_string()))];
             ("branch prepared", details)

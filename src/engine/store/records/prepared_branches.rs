@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Prepared branches by transaction number, each with its virtual host.
-pub(crate) type BranchesByNumber = BTreeMap<u64, (Arc<str>, Xid)>;
+/// Prepared branches by transaction number, each with its virtual host and its user.
+pub(crate) type BranchesByNumber = BTreeMap<u64, (Arc<str>, Xid, Option<Arc<str>>)>;
 
 /// The list of prepared branches. Rank: leaf, except that the journal's intake is locked under it.
 #[derive(Debug, Default)]
@@ -34,8 +34,10 @@ impl PreparedBranches {
     /// The prepared branches of a virtual host, for a checkpoint.
     pub(crate) fn items_in(&self, host: &str) -> Vec<CatalogueItem> {
         let listed = self.0.lock();
-        let of_host = listed.iter().filter(|(_, (name, _))| **name == *host);
-        of_host.map(|(number, (_, xid))| CatalogueItem::Prepared(*number, xid.clone())).collect()
+        let of_host = listed.iter().filter(|(_, (name, ..))| **name == *host);
+        of_host
+            .map(|(number, (_, xid, owner))| CatalogueItem::Prepared(*number, xid.clone(), owner.clone()))
+            .collect()
     }
 }
 
@@ -44,8 +46,8 @@ impl Store {
     pub(crate) fn record_prepared(&self, cell: &BranchCell) {
         let host = cell.host.name();
         let mut listed = self.prepared.0.lock();
-        self.record_item(host, &CatalogueItem::Prepared(cell.number, cell.xid.clone()));
-        listed.insert(cell.number, (Arc::clone(host), cell.xid.clone()));
+        self.record_item(host, &CatalogueItem::Prepared(cell.number, cell.xid.clone(), cell.owner.clone()));
+        listed.insert(cell.number, (Arc::clone(host), cell.xid.clone(), cell.owner.clone()));
     }
 
     /// Record that a prepared branch is committed.
@@ -60,5 +62,23 @@ impl Store {
         let mut listed = self.prepared.0.lock();
         listed.remove(&number);
         self.record_item(host, &CatalogueItem::Undone(number));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_branch_of_an_earlier_format_has_no_user() {
+        #[derive(serde::Serialize)]
+        enum Earlier {
+            Prepared(u64, Xid),
+        }
+        let xid: Xid = "1:61:62".parse().unwrap();
+        let stored =
+            rmp_serde::to_vec_named(&[7, 8].map(|number| Earlier::Prepared(number, xid.clone()))).unwrap();
+        let read: Vec<CatalogueItem> = rmp_serde::from_slice(&stored).unwrap();
+        assert!(matches!(&read[..], [_, CatalogueItem::Prepared(8, same, None)] if *same == xid));
     }
 }

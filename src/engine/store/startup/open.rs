@@ -199,11 +199,11 @@ impl Broker {
                 self.follow_up(scratch, now);
             });
         }
-        for (number, (host, xid)) in prepared {
+        for (number, (host, xid, owner)) in prepared {
             let queues = waiting.remove(&number).unwrap_or_default();
             if let Some(host) = self.host(&host) {
                 tracing::info!(vhost = &**host.name(), %xid, queues = queues.len(), "a branch is prepared and waits");
-                self.add_prepared(&host, xid, number, queues);
+                self.add_prepared(&host, (xid, owner), number, queues);
             }
         }
     }

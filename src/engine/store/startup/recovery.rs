@@ -301,7 +301,7 @@ impl Recovery {
             if self.hosts.get(name).is_some_and(HostCatalogue::is_empty) {
                 self.hosts.remove(name);
             }
-            self.prepared.retain(|_, (host, _)| host != name);
+            self.prepared.retain(|_, (host, ..)| host != name);
         }
         self.administered.apply(&change);
         Ok(())
@@ -310,9 +310,9 @@ impl Recovery {
     /// Note a branch that was prepared or rolled back.
     fn note_branch(&mut self, host: &Arc<str>, item: &CatalogueItem) {
         match item {
-            CatalogueItem::Prepared(number, xid) => {
+            CatalogueItem::Prepared(number, xid, owner) => {
                 self.last_transaction = self.last_transaction.max(*number);
-                self.prepared.insert(*number, (Arc::clone(host), xid.clone()));
+                self.prepared.insert(*number, (Arc::clone(host), xid.clone(), owner.clone()));
             }
             CatalogueItem::Undone(number) => {
                 self.prepared.remove(number);

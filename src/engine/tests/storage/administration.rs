@@ -215,7 +215,11 @@ fn a_data_folder_of_format_2_opens_whole() {
     assert_eq!(broker.permissions(), [permission]);
     let may_use = |user| ["/", "orders"].map(|vhost| broker.may_use(&Principal::named(user), &vhost.into()));
     assert_eq!(may_use("ann"), [false, true], "permissions that were set hold");
-    assert_eq!(may_use("bob"), [true, true], "who never had any keeps all");
+    assert_eq!(may_use("bob"), [false, false], "his were taken away");
+    // The record of a user as format 2 has it.
+    let old = b"\x81\xa4User\x92\xa3cyd\x84\xa4tags\x90\xa4hash\xc0\xa9verifiers\xc0\xa8built_in\xc2";
+    broker.change_administered(|_, records| records.push(rmp_serde::from_slice(old).unwrap()));
+    assert_eq!(may_use("cyd"), [true, true], "who never had any keeps all");
     administer(&opened, Command::DeletePermission { vhost: "orders".into(), user: "ann".into() });
     assert_eq!(may_use("ann"), [false, false], "who loses the last one has none");
     let policies = broker.policies();

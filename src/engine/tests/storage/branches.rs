@@ -1,7 +1,11 @@
 //! Tests of prepared branches on disk: they survive whatever happens, and keep what they have accepted.
 
 use super::*;
+use crate::administration::Permission;
+use crate::tests::administration::permission;
 use crate::tests::transactions::distributed::{COMMIT, END, START, step, xid};
+use crate::tests::with_password;
+use fairlead_kernel::Refusal;
 use fairlead_kernel::branch::{BranchFault, BranchStep, Standing, Xid};
 
 fn transacted<'a>(key: &'a str, body: &'a str) -> Publish<'a> {
@@ -295,4 +299,21 @@ fn a_prepared_branch_takes_no_message_that_came_after_a_restart() {
         let rest: &[&str] = if commit { &["1", "2", "3"] } else { &["kept", "1", "2", "3"] };
         assert_eq!(drain(&mut opened, "work"), rest);
     }
+}
+
+#[test]
+fn a_restricted_user_sees_and_ends_only_their_own_branches_also_after_a_crash() {
+    let disk = Disk::new(1, 1 << 30);
+    prepare(&mut open(&disk));
+    let mut settings = Settings::default();
+    for user in ["guest", "other"] {
+        settings.authentication.users.insert(user.into(), with_password("guest"));
+        let permission = Permission { configure: String::new(), ..permission("/", user) };
+        settings.access.permissions.insert(user.into(), vec![permission]);
+    }
+    let opened = open_with(&disk.crash(1), settings).unwrap();
+    let mut other = Client::of_user(&opened.broker, "other");
+    assert_eq!(other.ask(Request::RecoverBranches), Ok(Reply::Branches(Vec::new())));
+    assert!(matches!(other.ask(step("t", BranchStep::RollBack)), Err(Refusal::Forbidden(_))));
+    assert_eq!(in_doubt(&opened), [xid("t")]);
 }

@@ -275,11 +275,11 @@ impl Broker {
     pub(crate) fn add_prepared(
         &self,
         host: &Arc<VirtualHost>,
-        xid: Xid,
+        (xid, owner): (Xid, Option<Arc<str>>),
         number: u64,
         queues: Vec<(Arc<QueueCell>, u64)>,
     ) {
-        let cell = BranchCell::new(host, xid, number, Branch::found_prepared());
+        let cell = BranchCell::new(host, xid, owner, number, Branch::found_prepared());
         let bytes = queues.iter().map(|(_, bytes)| bytes).sum();
         {
             let mut state = cell.state.lock();

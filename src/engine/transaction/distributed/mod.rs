@@ -50,6 +50,8 @@ impl BranchUsage {
 pub(crate) struct BranchCell {
     pub(crate) host: Arc<VirtualHost>,
     pub(crate) xid: Xid,
+    /// The user who began the branch, if that is known.
+    pub(crate) owner: Option<Arc<str>>,
     /// The branch's transaction number, in queues and in the journal.
     pub(crate) number: u64,
     /// Rank: leaf, except that the list of deadlines is locked under it.
@@ -90,7 +92,13 @@ pub(crate) struct Branches {
 }
 
 impl BranchCell {
-    fn new(host: &Arc<VirtualHost>, xid: Xid, number: u64, branch: Branch) -> Arc<BranchCell> {
+    fn new(
+        host: &Arc<VirtualHost>,
+        xid: Xid,
+        owner: Option<Arc<str>>,
+        number: u64,
+        branch: Branch,
+    ) -> Arc<BranchCell> {
         let state = BranchState {
             branch,
             timeout: TIMEOUT,
@@ -99,7 +107,7 @@ impl BranchCell {
             prepared_parts: PreparedParts::recovered(number),
             bytes: 0,
         };
-        Arc::new(BranchCell { host: Arc::clone(host), xid, number, state: Mutex::new(state) })
+        Arc::new(BranchCell { host: Arc::clone(host), xid, owner, number, state: Mutex::new(state) })
     }
 
     fn key(&self) -> BranchKey {
@@ -118,10 +126,10 @@ impl Branches {
         &self,
         (host, xid): (&Arc<VirtualHost>, &Xid),
         number: u64,
-        by: Member,
+        (by, owner): (Member, Option<Arc<str>>),
         limit: u64,
     ) -> Result<Arc<BranchCell>, Refusal> {
-        let cell = BranchCell::new(host, xid.clone(), number, Branch::start(by));
+        let cell = BranchCell::new(host, xid.clone(), owner, number, Branch::start(by));
         let mut known = self.known.lock();
         if known.contains_key(&cell.key()) {
             return Err(BranchFault::Known.into());

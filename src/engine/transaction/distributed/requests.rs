@@ -66,11 +66,22 @@ impl Connection {
     /// The branches that wait for their transaction manager.
     pub(crate) fn recover_branches(&self) -> Answer {
         let prepared = self.broker.branches.prepared(Some(self.opened_host()?.name()));
-        Ok(Reply::Branches(prepared.iter().map(|cell| cell.xid.clone()).collect()))
+        Ok(Reply::Branches(
+            prepared.iter().filter(|cell| self.may_touch(cell)).map(|cell| cell.xid.clone()).collect(),
+        ))
     }
 
     fn known_branch(&self, xid: &Xid) -> Result<Arc<BranchCell>, Refusal> {
-        Ok(self.broker.branch(self.opened_host()?, xid)?)
+        let cell = self.broker.branch(self.opened_host()?, xid)?;
+        if !self.may_touch(&cell) {
+            return Err(self.refused(Refusal::Forbidden(format!("access to branch {xid} of another user"))));
+        }
+        Ok(cell)
+    }
+
+    /// Whoever ends a branch decides about messages, so only its own user may, and those who may do everything.
+    fn may_touch(&self, cell: &BranchCell) -> bool {
+        cell.owner.is_none() || cell.owner == self.user || self.access.allows_everything()
     }
 
     fn member(&self, session: SessionId) -> Member {
@@ -96,7 +107,7 @@ impl Connection {
             let limit = self.broker.settings().branches;
             let host = Arc::clone(self.opened_host()?);
             let number = self.broker.next_transaction();
-            let cell = self.broker.branches.start((&host, xid), number, by, limit)?;
+            let cell = self.broker.branches.start((&host, xid), number, (by, self.user.clone()), limit)?;
             self.set_branch_timeout(&cell, 0, now)?;
             (cell, Standing::Sound)
         };

@@ -96,11 +96,11 @@ impl AgentTask {
         (most, wanted): (Option<u64>, Option<(String, Value)>),
         rewrite: &(dyn Fn(Arc<Message>) -> Arc<Message> + Sync),
     ) -> Outcome {
-        let destination = match to {
-            MoveTo::Queue(name) => Right::Write.queue(name),
-            MoveTo::Exchange(name) => Right::Write.exchange(name),
-        };
-        self.connection.permit(&[Right::Read.queue(queue), destination])?;
+        self.connection.permit(&[Right::Read.queue(queue)])?;
+        match to {
+            MoveTo::Queue(name) => self.connection.permit(&[Right::Write.queue(name)])?,
+            MoveTo::Exchange(name) => self.connection.permit_any_key(name)?,
+        }
         let operated = {
             let picks = message_filter(*self.agent.broker.readers(), wanted);
             let selection = Selection { most, picks: &picks, rewrite };

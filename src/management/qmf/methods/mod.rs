@@ -128,8 +128,8 @@ impl AgentTask {
                     key,
                     method = name,
                     code = fault.code,
-                    "management method: {}",
-                    fault.text
+                    text = fault.text,
+                    "management method"
                 );
             }
         }
@@ -147,8 +147,9 @@ impl AgentTask {
             "setLogLevel" => {
                 self.connection.permit_operation(method)?;
                 let level = arguments.text("level").unwrap_or_default();
+                // This comes first, because the new level may hide it.
+                self.connection.audit_change(level, "a management console sets the log level");
                 self.agent.logging.set_level(level).map_err(Fault::parameter)?;
-                self.connection.audit_change(level, "log level set by a management console");
                 nothing()
             }
             "getTimestampConfig" => one("receive", Value::Boolean(self.agent.broker.stamps_messages())),
