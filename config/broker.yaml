@@ -38,7 +38,8 @@ tls:
   on_plain_port: false
   # A file in PEM with the authorities that sign certificates of clients. "": clients are not asked for one.
   client_authorities: ""
-  # Whether AMQP clients without a certificate are turned away. This needs client_authorities.
+  # Whether AMQP clients that come by TLS without a certificate are turned away. This needs client_authorities, and does
+  # not close listeners.amqp.
   require_client_certificate: false
   # Which name in a client's certificate is its user for EXTERNAL: common_name, subject (as in "CN=ann,O=Shop"), or the
   # first alternative name of a kind: dns, email or uri.
@@ -47,6 +48,11 @@ tls:
 # The broker's folder; it is made if missing, and has the journal. A relative path begins in the folder that the broker was
 # started in. FAIRLEAD_DATA_DIR, --data-dir
 data_dir: ./fairlead-data
+
+# A file of definitions as RabbitMQ exports them: users, virtual hosts, permissions, policies, exchanges, queues and
+# bindings. What of it does not exist is made at each start; what exists stays as it is. With such a file there is no
+# built-in `guest`. "" is none.
+definitions: ""
 
 # How long things may take. [reload]
 timeouts:

@@ -6,6 +6,7 @@
 //!
 //! - `access`: who sent a request, and what that client may do.
 //! - `api`: one file for each kind of object; `api::changes` has the engine carry out changes.
+//! - `definitions`: all that is declared and administered, as one file.
 //! - `answers`: errors, and their HTTP form.
 //! - `port`: the connections, their limits, and the answers while the broker starts.
 //! - `qmf`: management inside AMQP 0-10, for the qpid tools.
@@ -15,6 +16,7 @@ mod access;
 mod answers;
 mod api;
 pub mod configuration;
+mod definitions;
 mod health;
 mod life;
 mod metrics;
@@ -27,6 +29,7 @@ mod tests;
 mod to_json;
 
 pub use api::RABBITMQ_VERSION;
+pub use definitions::{DefinitionsError, Imported, check_definitions, import_at_start};
 pub use life::Life;
 pub use metrics::MetricsError;
 pub use port::startup::{Recovery, StartupServer};
@@ -145,6 +148,8 @@ fn status_routes() -> Router<AppState> {
 /// Routes for virtual hosts and what is declared in them.
 fn topology_routes() -> Router<AppState> {
     Router::new()
+        .route("/api/definitions", get(definitions::show).post(definitions::take))
+        .route("/api/definitions/{vhost}", get(definitions::show).post(definitions::take))
         .route("/api/vhosts", get(vhosts::all))
         .route("/api/vhosts/{vhost}", get(vhosts::one).put(vhosts::put).delete(vhosts::delete))
         .route("/api/aliveness-test/{vhost}", get(vhosts::is_alive))

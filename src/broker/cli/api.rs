@@ -7,7 +7,7 @@ use fairlead_tls::TlsError;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use ureq::http::{Response, StatusCode};
 use ureq::tls::{Certificate, TlsConfig};
@@ -61,6 +61,14 @@ pub enum CtlError {
         url: String,
         /// The reason.
         source: std::io::Error,
+    },
+    /// A file that was named cannot be used.
+    #[error("{}: {reason}", file.display())]
+    File {
+        /// The path of the file.
+        file: PathBuf,
+        /// What is wrong with it.
+        reason: String,
     },
     /// The broker did not answer, or not in HTTP.
     #[error("{url}: {source}; is a broker running there, and --url its HTTP address?")]

@@ -1,6 +1,7 @@
 //! `fairlead ctl`: uses the HTTP API of a running broker from the command line.
 
 use super::api::{Api, CtlError, Target, segment};
+use super::definitions::Definitions;
 use super::table;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
@@ -46,6 +47,9 @@ enum Action {
         #[arg(long, default_value = "/")]
         vhost: String,
     },
+    /// Save or load all that is declared and administered, as RabbitMQ's tools do
+    #[command(subcommand)]
+    Definitions(Definitions),
     /// Close a connection
     Close {
         /// Its name, as `list connections` shows it
@@ -187,6 +191,7 @@ impl Ctl {
                 let answer = api.delete(&path)?;
                 Ok(self.done(&answer, &format!("{done} branch {xid} in virtual host {vhost:?}")))
             }
+            Action::Definitions(definitions) => definitions.run(&api, self.json),
             Action::Close { connection, reason } => {
                 let reason = reason.as_ref().map(|reason| format!("?reason={}", segment(reason)));
                 api.delete(&format!("connections/{}{}", segment(connection), reason.unwrap_or_default()))?;

@@ -6,6 +6,7 @@
 
 mod api;
 mod ctl;
+mod definitions;
 mod journal;
 mod qpid;
 mod table;

@@ -58,6 +58,8 @@ pub struct Config {
     pub token_issuers: Vec<fairlead_tokens::Issuer>,
     /// The data folder.
     pub data_dir: PathBuf,
+    /// The file of definitions that is imported at a start; empty for none.
+    pub definitions: PathBuf,
     /// Limits for times.
     pub timeouts: Timeouts,
     /// Limits for amounts.
@@ -189,6 +191,7 @@ impl Config {
             tls: root.section("tls", Tls::read),
             token_issuers: root.items("token_issuers", &["issuer"], token_issuers::read),
             data_dir: root.required("data_dir", text).into(),
+            definitions: root.required("definitions", text).into(),
             timeouts: root.section("timeouts", Timeouts::read),
             limits,
             memory: root.section("memory", MemoryMarks::read),

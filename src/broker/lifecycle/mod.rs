@@ -4,21 +4,25 @@
 //! for signals. SIGHUP makes it read the configuration again. SIGTERM and SIGINT stop it: no more clients are
 //! accepted, connected ones are told and get a limited time, then the process ends.
 //!
+//! - `definitions`: imports a file of definitions.
 //! - `file_limit`: raises the limit of open files.
 //! - `keys`: keeps certificates and the keys of token issuers current.
 //! - `management`: starts the QMF agent.
 //! - `release_memory`: returns free memory to the system.
 //! - `reload`: reads the configuration again.
 //! - `service_manager`: tells systemd about the broker's state.
+//! - `signals`: waits for signals.
 //! - `storage`: opens the journal and runs its threads.
 //! - `translate`: turns the configuration into the settings of other crates.
 
+mod definitions;
 mod file_limit;
 mod keys;
 mod management;
 mod release_memory;
 mod reload;
 mod service_manager;
+mod signals;
 mod storage;
 mod translate;
 
@@ -32,10 +36,11 @@ use fairlead_amqp_0_9_1::translate::names::NameKey;
 use fairlead_engine::{Broker, SettingsError};
 use fairlead_journal::Progress;
 use fairlead_kernel::message::HeadReaders;
-use fairlead_management::{Life, Recovery, StartupServer};
+use fairlead_management::{DefinitionsError, Life, Recovery, StartupServer};
 use keys::Keys;
 use reload::CurrentConfig;
 use service_manager::Stage;
+use signals::{SignalAction, Signals};
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
@@ -45,7 +50,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
@@ -83,6 +87,14 @@ pub enum StartError {
     /// Certificates or keys cannot be used.
     #[error(transparent)]
     Keys(#[from] keys::KeysError),
+    /// The file of definitions cannot be read, or asks for something that cannot be made.
+    #[error("definitions: {}: {source}", file.display())]
+    Definitions {
+        /// The path of the file.
+        file: PathBuf,
+        /// The reason.
+        source: Box<DefinitionsError>,
+    },
     /// The default virtual host, which management serves, does not exist.
     #[error("management: {0}")]
     Management(#[from] fairlead_kernel::Refusal),
@@ -100,7 +112,7 @@ impl StartError {
     /// Whether the configuration is wrong, and not the machine.
     pub fn is_configuration_error(&self) -> bool {
         match self {
-            StartError::Settings(_) | StartError::Keys(_) => true,
+            StartError::Settings(_) | StartError::Keys(_) | StartError::Definitions { .. } => true,
             StartError::System(_)
             | StartError::Management(_)
             | StartError::Randomness(_)
@@ -140,7 +152,7 @@ pub fn run(config: Config, overrides: &Overrides, levels: &Levels) -> Result<Exi
 /// One of them cannot be used.
 pub fn check_files(config: &Config) -> Result<(), StartError> {
     Keys::read(config)?;
-    Ok(())
+    definitions::check(&config.definitions)
 }
 
 /// Ends the runtime. Tasks that are still running are dropped.
@@ -189,6 +201,7 @@ async fn serve(
     mut signals: Signals,
 ) -> Result<(), StartError> {
     let config = current.config();
+    definitions::import(&config.definitions, broker)?;
     warn_if_open(config);
     broker.set_token_verifier(Arc::<Keys>::clone(&current.keys));
     current.keys.refresh_issuers().await;
@@ -357,47 +370,5 @@ async fn drain(broker: &Broker, time: Duration, signals: &mut Signals) {
                 return;
             }
         }
-    }
-}
-
-/// What a signal asks the process to do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SignalAction {
-    Reload,
-    Stop,
-}
-
-struct Signals {
-    hangup: Signal,
-    terminate: Signal,
-    interrupt: Signal,
-}
-
-impl Signals {
-    fn new() -> io::Result<Signals> {
-        Ok(Signals {
-            hangup: signal(SignalKind::hangup())?,
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-        })
-    }
-
-    async fn next(&mut self) -> SignalAction {
-        tokio::select! {
-            _ = self.hangup.recv() => SignalAction::Reload,
-            () = stop(&mut self.terminate, &mut self.interrupt) => SignalAction::Stop,
-        }
-    }
-
-    /// Waits until the process is told to stop. Other signals are left for [`Signals::next`].
-    async fn stop(&mut self) {
-        stop(&mut self.terminate, &mut self.interrupt).await;
-    }
-}
-
-async fn stop(terminate: &mut Signal, interrupt: &mut Signal) {
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
     }
 }

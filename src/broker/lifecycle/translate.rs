@@ -57,7 +57,7 @@ fn authentication(config: &Config) -> Authentication {
     let of_files = config.users.iter().filter(|_| config.users_given);
     Authentication {
         users: of_files.map(declared).collect(),
-        built_in_guest: !config.users_given,
+        built_in_guest: !config.users_given && config.definitions.as_os_str().is_empty(),
         disabled: !config.authentication.required,
         anonymous: config.authentication.mechanisms.contains(&Mechanism::Anonymous),
         plain_without_tls: config.authentication.plain_without_tls,

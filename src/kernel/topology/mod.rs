@@ -50,6 +50,12 @@ const PREDECLARED: [(&str, ExchangeKind); 9] = [
     ("qpid.management", ExchangeKind::Topic),
 ];
 
+/// Whether every virtual host has an exchange of this name from the beginning.
+#[must_use]
+pub fn is_predeclared(name: &str) -> bool {
+    PREDECLARED.iter().any(|(predeclared, _)| *predeclared == name)
+}
+
 /// How much a virtual host may have. Only decisions check this. A command from the log is always applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopologyBounds {

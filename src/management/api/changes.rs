@@ -5,7 +5,7 @@ use crate::answers::{Answer, Fault};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use fairlead_engine::access::Holder;
-use fairlead_engine::administration::{self, Command, Outcome, Thing, TopicPermission};
+use fairlead_engine::administration::{self, Administration, Command, Done, Outcome, Thing, TopicPermission};
 use fairlead_engine::events::Actor;
 use fairlead_kernel::settings::Destination;
 use serde::Deserialize;
@@ -14,12 +14,7 @@ use std::sync::Arc;
 /// Carries out a command. One that has begun is finished and logged even if its client goes away meanwhile.
 pub(crate) async fn carry_out(state: &AppState, command: Command, by: Actor) -> Result<Outcome, Fault> {
     let administration = Arc::clone(&state.administration);
-    let done = tokio::task::spawn_blocking(move || {
-        let subject = Subject::of(&command);
-        let done = administration.administer(command, Some(by.clone()))?;
-        subject.log(done.outcome(), &by);
-        Ok::<_, administration::Fault>(done)
-    });
+    let done = tokio::task::spawn_blocking(move || administer(&*administration, command, Some(&by)));
     let done = done.await.map_err(|_| Fault::Ending)??;
     Ok(done.on_disk().await?)
 }
@@ -69,6 +64,28 @@ fn condition(name: &str, given: Option<&str>) -> Result<bool, Fault> {
         None | Some("false") => Ok(false),
         Some(other) => Err(Fault::Body(format!("{name} is {other:?}, expected true or false"))),
     }
+}
+
+/// Has the engine carry out a command, and logs it if a client wanted it. This may block.
+pub(crate) fn administer(
+    administration: &dyn Administration,
+    command: Command,
+    by: Option<&Actor>,
+) -> Result<Done, administration::Fault> {
+    let subject = Subject::of(&command);
+    let done = administration.administer(command, by.cloned())?;
+    if let Some(by) = by {
+        subject.log(done.outcome(), by);
+    }
+    Ok(done)
+}
+
+/// What a command is about, in words.
+pub(crate) fn subject(command: &Command) -> String {
+    let Subject { thing, vhost, name, destination, .. } = Subject::of(command);
+    let to = destination.map(|name| format!(" to '{name}'")).unwrap_or_default();
+    let of = vhost.map(|vhost| format!(" in virtual host '{vhost}'")).unwrap_or_default();
+    format!("{thing} '{name}'{to}{of}")
 }
 
 /// What a command is about, for the log.
@@ -135,6 +152,10 @@ impl Subject {
             Outcome::Deleted { messages } => ("deleted", (messages > 0).then_some(messages)),
             Outcome::Unchanged => return,
         };
+        if matches!(thing, Thing::Queue | Thing::Exchange | Thing::Binding) {
+            // The engine has written these to the audit trail.
+            return tracing::info!(%peer, user, vhost, name, destination, messages, "{thing} {done} over HTTP");
+        }
         tracing::info!(
             target: "audit", audit = "change", %peer, user, vhost, name, destination, messages, to,
             "{thing} {done} over HTTP"

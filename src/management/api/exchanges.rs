@@ -48,7 +48,7 @@ pub(crate) async fn one(
     Ok(Json(to_json::exchange(&find(&state, &vhost, name)?)).into_response())
 }
 
-/// Declares an exchange, as an AMQP 0-9-1 client would.
+/// Declares an exchange.
 pub(crate) async fn put(
     State(state): State<AppState>,
     manager: Manager,
@@ -56,7 +56,13 @@ pub(crate) async fn put(
     fields: Fields,
 ) -> Answer {
     check_vhost(&state, &vhost)?;
-    let name = name_of(name);
+    let command = declaration(vhost, name_of(name), &fields)?;
+    let by = manager.permit(&state, &command)?;
+    changes::put(&state, command, by).await
+}
+
+/// The command that declares an exchange as an AMQP 0-9-1 client would.
+pub(crate) fn declaration(vhost: String, name: String, fields: &Fields) -> Result<Command, Fault> {
     let kind = fields.choice("type", &EXCHANGE_TYPES)?.unwrap_or(ExchangeKind::Direct);
     let arguments = fields.arguments()?;
     let declared = Declared {
@@ -67,9 +73,7 @@ pub(crate) async fn put(
         arguments: &arguments,
     };
     let settings = declared_exchange(&declared, kind, fields.flag("internal")?).map_err(Fault::Body)?;
-    let command = Command::DeclareExchange { vhost, name, settings };
-    let by = manager.permit(&state, &command)?;
-    changes::put(&state, command, by).await
+    Ok(Command::DeclareExchange { vhost, name, settings })
 }
 
 /// Deletes an exchange with its bindings.

@@ -4,7 +4,7 @@
 //! given as text, an empty body counts as an empty object, and unknown fields are ignored.
 
 use crate::answers::Fault;
-use axum::body::to_bytes;
+use axum::body::{Bytes, to_bytes};
 use axum::extract::{FromRequest, Request};
 use fairlead_kernel::Value;
 use serde_json::{Map, Value as Json};
@@ -28,18 +28,21 @@ impl<S: Sync> FromRequest<S> for Fields {
     type Rejection = Fault;
 
     async fn from_request(request: Request, _: &S) -> Result<Fields, Fault> {
-        let body = timeout(BODY_TIME, to_bytes(request.into_body(), BODY_BYTES)).await;
-        let body =
-            body.map_err(|_| Fault::Body(format!("the body was not there after {} s", BODY_TIME.as_secs())))?;
-        let body = body.map_err(|_| {
-            Fault::Body(format!("the body did not come whole, or has more than {BODY_BYTES} bytes"))
-        })?;
-        Fields::parse(&body)
+        Fields::parse(&read_body(request, BODY_BYTES).await?)
     }
 }
 
+/// Reads the body of a request, which has at most this many bytes.
+pub(crate) async fn read_body(request: Request, most: usize) -> Result<Bytes, Fault> {
+    let body = timeout(BODY_TIME, to_bytes(request.into_body(), most)).await;
+    let body =
+        body.map_err(|_| Fault::Body(format!("the body was not there after {} s", BODY_TIME.as_secs())))?;
+    body.map_err(|_| Fault::Body(format!("the body did not come whole, or has more than {most} bytes")))
+}
+
 impl Fields {
-    pub(super) fn parse(body: &[u8]) -> Result<Fields, Fault> {
+    pub(crate) fn parse(body: &[u8]) -> Result<Fields, Fault> {
+        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
         if body.is_empty() {
             return Ok(Fields::default());
         }
@@ -137,6 +140,19 @@ impl Fields {
             // Clients whose language has no separate type for objects send an empty one as a list.
             Some(Json::Array(items)) if items.is_empty() => Ok(Fields::default()),
             Some(other) => Err(wrong(name, other, "an object")),
+        }
+    }
+
+    /// Reads a list of objects; an empty one if it is missing.
+    pub(crate) fn objects(&self, name: &str) -> Result<Vec<Fields>, Fault> {
+        let object = |(value, number): (&Json, usize)| match value {
+            Json::Object(fields) => Ok(Fields(fields.clone())),
+            other => Err(wrong(&format!("{name}[{number}]"), other, "an object")),
+        };
+        match self.get(name) {
+            None => Ok(Vec::new()),
+            Some(Json::Array(items)) => items.iter().zip(0..).map(object).collect(),
+            Some(other) => Err(wrong(name, other, "a list of objects")),
         }
     }
 

@@ -21,7 +21,8 @@ pub(crate) mod restrictions;
 pub(crate) mod users;
 pub(crate) mod vhosts;
 
-pub(crate) use fields::Fields;
+pub(crate) use changes::{administer, subject};
+pub(crate) use fields::{Fields, read_body};
 
 use crate::AppState;
 use crate::answers::Fault;

@@ -22,7 +22,7 @@ fn word_of<T: PartialEq>(words: &[(&'static str, T)], wanted: &T) -> Option<&'st
     words.iter().find(|(_, one)| one == wanted).map(|(word, _)| *word)
 }
 
-fn policy(report: &PolicyReport) -> Value {
+pub(crate) fn policy(report: &PolicyReport) -> Value {
     let policy = &report.definition;
     json!({
         "vhost": &*report.vhost,
@@ -105,14 +105,29 @@ pub(crate) async fn delete(
 }
 
 fn read(name: String, fields: &Fields) -> Result<PolicyDefinition, Fault> {
-    let given = fields.object("definition")?;
-    let known = || QUEUE_ARGUMENTS.iter().filter_map(|argument| argument.policy_key).chain([ALTERNATE]);
-    if let Some(unknown) = given.names().find(|name| !known().any(|key| key == *name)) {
-        let known = known().collect::<Vec<_>>().join(", ");
+    if let Some(unknown) = unknown_keys(fields)?.first() {
+        let known = known_keys().collect::<Vec<_>>().join(", ");
         return Err(Fault::Body(format!(
             "definition has the unknown key {unknown:?}, expected some of {known}"
         )));
     }
+    read_known(name, fields)
+}
+
+fn known_keys() -> impl Iterator<Item = &'static str> {
+    QUEUE_ARGUMENTS.iter().filter_map(|argument| argument.policy_key).chain([ALTERNATE])
+}
+
+/// The keys of a definition that have no meaning here.
+pub(crate) fn unknown_keys(fields: &Fields) -> Result<Vec<String>, Fault> {
+    let given = fields.object("definition")?;
+    let unknown = given.names().filter(|name| !known_keys().any(|key| key == *name));
+    Ok(unknown.map(str::to_owned).collect())
+}
+
+/// Reads a policy by the keys that are known.
+pub(crate) fn read_known(name: String, fields: &Fields) -> Result<PolicyDefinition, Fault> {
+    let given = fields.object("definition")?;
     let policy = PolicyDefinition {
         name,
         pattern: fields.needed_text("pattern")?,

@@ -43,7 +43,7 @@ pub(crate) async fn one(
     Ok(Json(to_json::queue(&find(&state, vhost, name)?, &state.options.node)).into_response())
 }
 
-/// Declares a queue, as an AMQP 0-9-1 client would.
+/// Declares a queue.
 pub(crate) async fn put(
     State(state): State<AppState>,
     manager: Manager,
@@ -51,6 +51,13 @@ pub(crate) async fn put(
     fields: Fields,
 ) -> Answer {
     check_vhost(&state, &vhost)?;
+    let command = declaration(vhost, name, &fields)?;
+    let by = manager.permit(&state, &command)?;
+    changes::put(&state, command, by).await
+}
+
+/// The command that declares a queue as an AMQP 0-9-1 client would.
+pub(crate) fn declaration(vhost: String, name: String, fields: &Fields) -> Result<Command, Fault> {
     if fields.flag("exclusive")? {
         let why = "exclusive is true, expected false: an exclusive queue belongs to an AMQP connection";
         return Err(Fault::Body(why.to_owned()));
@@ -63,11 +70,8 @@ pub(crate) async fn put(
         auto_delete: fields.flag("auto_delete")?,
         arguments: &arguments,
     };
-    let settings = declared_queue(&declared);
-    let settings = Box::new(settings.map_err(Fault::Body)?);
-    let command = Command::DeclareQueue { vhost, name, settings };
-    let by = manager.permit(&state, &command)?;
-    changes::put(&state, command, by).await
+    let settings = Box::new(declared_queue(&declared).map_err(Fault::Body)?);
+    Ok(Command::DeclareQueue { vhost, name, settings })
 }
 
 /// Deletes a queue with its messages.

@@ -10,7 +10,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use fairlead_engine::access::Holder;
-use fairlead_engine::administration::{Command, TopicPermission};
+use fairlead_engine::administration::{Administration, Command, TopicPermission};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -36,13 +36,17 @@ impl Named {
             Some(vhost) => Holder::VirtualHost(vhost.into()),
             None => Holder::User(self.name.unwrap_or_default().into()),
         };
-        let name = self.limit.unwrap_or_default();
-        let Some(limit) = holder.limits().iter().copied().find(|limit| limit.name() == name) else {
-            let known: Vec<_> = holder.limits().iter().map(|limit| limit.name()).collect();
-            return Err(Fault::Address(format!("no limit {name:?}, expected one of {}", known.join(", "))));
-        };
-        Ok(Command::SetLimit { holder, limit, value })
+        limit(holder, &self.limit.unwrap_or_default(), value)
     }
+}
+
+/// The command that sets the limit of this name.
+pub(crate) fn limit(holder: Holder, name: &str, value: Option<u64>) -> Result<Command, Fault> {
+    let Some(limit) = holder.limits().iter().copied().find(|limit| limit.name() == name) else {
+        let known: Vec<_> = holder.limits().iter().map(|limit| limit.name()).collect();
+        return Err(Fault::Address(format!("no limit {name:?}, expected one of {}", known.join(", "))));
+    };
+    Ok(Command::SetLimit { holder, limit, value })
 }
 
 fn fits(wanted: Option<&String>, name: &str) -> bool {
@@ -98,9 +102,9 @@ pub(crate) async fn delete_topics(
 }
 
 /// The limits of each user and virtual host that has some, as an object.
-pub(crate) fn limits(state: &AppState) -> BTreeMap<Holder, Value> {
+pub(crate) fn limits(administration: &dyn Administration) -> BTreeMap<Holder, Value> {
     let mut all = BTreeMap::<Holder, Value>::new();
-    for ((holder, limit), value) in state.administration.limits() {
+    for ((holder, limit), value) in administration.limits() {
         all.entry(holder).or_default()[limit.name()] = value.into();
     }
     all
@@ -113,7 +117,7 @@ pub(crate) async fn user_limits(
     Path(named): Path<Named>,
 ) -> Answer {
     named.check(&state)?;
-    let of_users = limits(&state)
+    let of_users = limits(&*state.administration)
         .into_iter()
         .filter(|(holder, _)| matches!(holder, Holder::User(name) if fits(named.name.as_ref(), name)));
     let shown = of_users.map(|(user, value)| json!({ "user": &**user.name(), "value": value }));
@@ -122,7 +126,9 @@ pub(crate) async fn user_limits(
 
 /// Lists the limits of all virtual hosts, or of one.
 pub(crate) async fn host_limits(State(state): State<AppState>, visible: Visible) -> Json<Value> {
-    let of_hosts = limits(&state).into_iter().filter(|(holder, _)| matches!(holder, Holder::VirtualHost(_)));
+    let of_hosts = limits(&*state.administration)
+        .into_iter()
+        .filter(|(holder, _)| matches!(holder, Holder::VirtualHost(_)));
     let of_hosts = visible.of(of_hosts.collect(), |(host, _)| host.name());
     Json(of_hosts.iter().map(|(host, value)| json!({ "vhost": &**host.name(), "value": value })).collect())
 }

@@ -19,9 +19,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The only password hash that RabbitMQ still enables by default.
-const HASHING: &str = "rabbit_password_hashing_sha256";
+pub(crate) const HASHING: &str = "rabbit_password_hashing_sha256";
 
-fn user(user: &UserReport, limits: &BTreeMap<Holder, Value>) -> Value {
+pub(crate) fn user(user: &UserReport, limits: &BTreeMap<Holder, Value>) -> Value {
     let hash = user.password_hash.map(|hash| hash.to_string());
     json!({
         "name": &*user.name,
@@ -32,7 +32,7 @@ fn user(user: &UserReport, limits: &BTreeMap<Holder, Value>) -> Value {
     })
 }
 
-fn permission(permission: &Permission) -> Value {
+pub(crate) fn permission(permission: &Permission) -> Value {
     json!({
         "user": permission.user,
         "vhost": permission.vhost,
@@ -54,7 +54,7 @@ pub(crate) async fn all(
     _: Administrator,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    let limits = limits(&state);
+    let limits = limits(&*state.administration);
     paging.answer(&state.administration.users(), |user| &user.name, |one| user(one, &limits))
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn find(state: &AppState, name: &str) -> Result<UserReport, Fault> {
 
 /// Shows one user.
 pub(crate) async fn one(State(state): State<AppState>, _: Administrator, Path(name): Path<String>) -> Answer {
-    Ok(Json(user(&find(&state, &name)?, &limits(&state))).into_response())
+    Ok(Json(user(&find(&state, &name)?, &limits(&*state.administration))).into_response())
 }
 
 /// Creates or changes a user.
@@ -79,8 +79,10 @@ pub(crate) async fn put(
     changes::put(&state, Command::PutUser { name, secret, tags }, by).await
 }
 
-fn secret(fields: &Fields) -> Result<Option<Secret>, Fault> {
+pub(crate) fn secret(fields: &Fields) -> Result<Option<Secret>, Fault> {
     let (password, hash) = (fields.secret("password")?, fields.secret("password_hash")?);
+    // RabbitMQ shows an empty hash for a user without a password.
+    let hash = hash.filter(|hash| !hash.is_empty());
     fields.choice("hashing_algorithm", &[(HASHING, ())])?;
     match (password, hash) {
         (Some(_), Some(_)) => {

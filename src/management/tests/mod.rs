@@ -2,6 +2,7 @@
 
 mod access;
 mod changes;
+mod definitions;
 mod nodes;
 
 use crate::access::LocalAddress;

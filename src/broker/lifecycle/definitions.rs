@@ -1,0 +1,34 @@
+//! The file of definitions that the configuration names.
+
+use super::StartError;
+use fairlead_engine::Broker;
+use fairlead_management::{DefinitionsError, check_definitions, import_at_start};
+use std::path::Path;
+
+fn with_file(file: &Path, work: impl FnOnce() -> Result<(), DefinitionsError>) -> Result<(), StartError> {
+    if file.as_os_str().is_empty() {
+        return Ok(());
+    }
+    work().map_err(|source| StartError::Definitions { file: file.to_path_buf(), source: Box::new(source) })
+}
+
+/// Checks the form of the file.
+pub(super) fn check(file: &Path) -> Result<(), StartError> {
+    with_file(file, || check_definitions(file))
+}
+
+/// Makes what the file has and the broker has not, before clients come.
+pub(super) fn import(file: &Path, broker: &Broker) -> Result<(), StartError> {
+    with_file(file, || {
+        let imported = import_at_start(broker, file)?;
+        let (file, made, unchanged) = (file.display(), imported.made.len(), imported.unchanged);
+        tracing::info!(target: "audit", audit = "change", %file, made, unchanged, "definitions imported");
+        for what in imported.differing {
+            tracing::warn!(what, "this differs from the definitions, and stays as it is");
+        }
+        for what in imported.left_out {
+            tracing::warn!(what, "this is in the definitions, and has no counterpart here");
+        }
+        Ok(())
+    })
+}

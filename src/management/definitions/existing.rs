@@ -1,0 +1,194 @@
+//! What the broker has already, to compare definitions with it.
+
+use fairlead_engine::access::{DeclaredAccess, Holder, Limit, Principal};
+use fairlead_engine::administration::{
+    Administration, Command, Permission, PolicyReport, TopicPermission, UserReport, VirtualHostReport,
+};
+use fairlead_engine::auth::Secret;
+use fairlead_engine::report::Source;
+use fairlead_kernel::settings::Destination;
+use fairlead_kernel::settings::{Binding, ExchangeSettings, QueueSettings};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+/// A virtual host and a name in it.
+type Key = (Arc<str>, Arc<str>);
+
+/// The difference between a command's aim and what there is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Difference {
+    /// It does not exist yet.
+    New,
+    /// It exists, and would be changed.
+    Changed,
+    /// It is so already.
+    None,
+    /// It exists with settings that cannot be changed.
+    Fixed,
+    /// It belongs to the configuration file.
+    OfConfiguration,
+}
+
+/// Everything that definitions can name.
+pub(super) struct Existing {
+    hosts: HashMap<Arc<str>, VirtualHostReport>,
+    users: HashMap<Arc<str>, UserReport>,
+    permissions: HashMap<Key, Permission>,
+    /// Topic permissions by virtual host, user and exchange.
+    topics: HashMap<(Key, String), TopicPermission>,
+    limits: BTreeMap<(Holder, Limit), u64>,
+    configured: DeclaredAccess,
+    policies: HashMap<Key, PolicyReport>,
+    exchanges: HashMap<Key, Arc<ExchangeSettings>>,
+    queues: HashMap<Key, Arc<QueueSettings>>,
+    /// Bindings by their virtual host, source, destination and key.
+    bindings: HashMap<[Key; 2], Vec<Binding>>,
+}
+
+fn key(vhost: &str, name: &str) -> Key {
+    (vhost.into(), name.into())
+}
+
+fn topic_key(topic: &TopicPermission) -> (Key, String) {
+    (key(&topic.vhost, &topic.user), topic.exchange.clone())
+}
+
+fn binding_key(vhost: &str, binding: &Binding) -> [Key; 2] {
+    let (Destination::Queue(destination) | Destination::Exchange(destination)) = &binding.destination;
+    [key(vhost, &binding.source), key(destination, &binding.key)]
+}
+
+fn compared<T>(before: Option<&T>, same: impl FnOnce(&T) -> bool, other: Difference) -> Difference {
+    match before {
+        None => Difference::New,
+        Some(before) if same(before) => Difference::None,
+        Some(_) => other,
+    }
+}
+
+/// Whether two queues behave alike. The same arguments may have been given by other types of numbers.
+fn alike(left: &QueueSettings, right: &QueueSettings) -> bool {
+    let bare = |settings: &QueueSettings| QueueSettings { arguments: Vec::new(), ..settings.clone() };
+    bare(left) == bare(right)
+}
+
+fn alike_exchanges(left: &ExchangeSettings, right: &ExchangeSettings) -> bool {
+    let bare = |settings: &ExchangeSettings| ExchangeSettings { arguments: Vec::new(), ..settings.clone() };
+    bare(left) == bare(right)
+}
+
+impl Existing {
+    pub(super) fn of(source: &dyn Source, administration: &dyn Administration) -> Existing {
+        let mut bindings: HashMap<[Key; 2], Vec<Binding>> = HashMap::new();
+        for report in source.bindings() {
+            bindings.entry(binding_key(&report.vhost, &report.binding)).or_default().push(report.binding);
+        }
+        let permissions = administration.permissions().into_iter();
+        let policies = administration.policies().into_iter();
+        Existing {
+            hosts: administration.virtual_hosts().into_iter().map(|it| (Arc::clone(&it.name), it)).collect(),
+            users: administration.users().into_iter().map(|it| (Arc::clone(&it.name), it)).collect(),
+            permissions: permissions.map(|it| (key(&it.vhost, &it.user), it)).collect(),
+            policies: policies.map(|it| (key(&it.vhost, &it.definition.name), it)).collect(),
+            exchanges: source.exchanges().into_iter().map(|it| ((it.vhost, it.name), it.settings)).collect(),
+            queues: source.queues().into_iter().map(|it| ((it.vhost, it.name), it.settings)).collect(),
+            bindings,
+            configured: administration.configured_access(),
+            topics: administration.topic_permissions().into_iter().map(|it| (topic_key(&it), it)).collect(),
+            limits: administration.limits(),
+        }
+    }
+
+    /// What a command would change.
+    pub(super) fn difference(&self, command: &Command) -> Difference {
+        let DeclaredAccess { permissions, topics, limits } = &self.configured;
+        let is_configured = match command {
+            Command::PutPermission(permission) => permissions.contains_key(&permission.user),
+            Command::PutTopicPermission(topic) => topics.iter().any(|it| topic_key(it) == topic_key(topic)),
+            Command::SetLimit { holder, limit, .. } => limits.contains_key(&(holder.clone(), *limit)),
+            Command::PutUser { name, .. } => {
+                self.users.get(name.as_str()).is_some_and(|it| it.of_configuration)
+            }
+            Command::PutPolicy { vhost, policy } => {
+                self.policies.get(&key(vhost, &policy.name)).is_some_and(|it| it.of_configuration)
+            }
+            _ => false,
+        };
+        match self.compare(command) {
+            Difference::New | Difference::Changed if is_configured => Difference::OfConfiguration,
+            difference => difference,
+        }
+    }
+
+    /// Whether a user may use a virtual host without a permission there.
+    pub(super) fn is_unrestricted(&self, user: &str, administration: &dyn Administration) -> bool {
+        let without = self.hosts.keys().find(|vhost| !self.permissions.contains_key(&key(vhost, user)));
+        without
+            .is_some_and(|vhost| administration.may_use(&Principal { name: user.into(), token: None }, vhost))
+    }
+
+    fn compare(&self, command: &Command) -> Difference {
+        match command {
+            Command::PutVirtualHost { name, description, tags } => {
+                let same = |host: &VirtualHostReport| {
+                    description.as_ref().is_none_or(|it| *it == host.description)
+                        && tags.as_ref().is_none_or(|it| *it == host.tags)
+                };
+                compared(self.hosts.get(name.as_str()), same, Difference::Changed)
+            }
+            Command::PutUser { name, secret, tags } => {
+                let user = self.users.get(name.as_str());
+                let same_secret = |user: &UserReport| match secret {
+                    None => true,
+                    Some(Secret::Hash(hash)) => user.password_hash.as_ref() == Some(hash),
+                    Some(Secret::Password(_)) => false,
+                };
+                let same = |user: &UserReport| {
+                    tags.as_ref().is_none_or(|it| **it == *user.tags) && same_secret(user)
+                };
+                compared(user, same, Difference::Changed)
+            }
+            Command::PutPermission(permission) => {
+                let before = self.permissions.get(&key(&permission.vhost, &permission.user));
+                compared(before, |before| before == permission, Difference::Changed)
+            }
+            Command::PutPolicy { vhost, policy } => compared(
+                self.policies.get(&key(vhost, &policy.name)),
+                |before| before.definition == *policy,
+                Difference::Changed,
+            ),
+            Command::DeclareExchange { vhost, name, settings } => {
+                let before = self.exchanges.get(&key(vhost, name));
+                compared(before, |before| alike_exchanges(before, settings), Difference::Fixed)
+            }
+            Command::DeclareQueue { vhost, name, settings } => {
+                let before = self.queues.get(&key(vhost, name));
+                compared(before, |before| alike(before, settings), Difference::Fixed)
+            }
+            Command::Bind { vhost, binding } => {
+                let there = self
+                    .bindings
+                    .get(&binding_key(vhost, binding))
+                    .is_some_and(|bindings| bindings.contains(binding));
+                if there { Difference::None } else { Difference::New }
+            }
+            Command::PutTopicPermission(topic) => {
+                compared(self.topics.get(&topic_key(topic)), |before| before == topic, Difference::Changed)
+            }
+            Command::SetLimit { holder, limit, value } => compared(
+                self.limits.get(&(holder.clone(), *limit)),
+                |before| Some(*before) == *value,
+                Difference::Changed,
+            ),
+            // Definitions delete nothing.
+            Command::DeleteTopicPermission { .. }
+            | Command::DeleteVirtualHost { .. }
+            | Command::DeleteUser { .. }
+            | Command::DeletePermission { .. }
+            | Command::DeletePolicy { .. }
+            | Command::DeleteExchange { .. }
+            | Command::DeleteQueue { .. }
+            | Command::Unbind { .. } => Difference::None,
+        }
+    }
+}
