@@ -187,4 +187,5 @@ def test_refusals_that_anybody_can_cause_are_limited_and_counted(start, issuer):
     for _ in range(100):
         refuse()
     until(all_are_counted, "a line or a count for each", pause=0.2)
-    assert len(broker.lines("login refused")) <= 20 * (time.monotonic() - began + 1)
+    # The first and the last of the broker's seconds count whole.
+    assert len(broker.lines("login refused")) <= 20 * (time.monotonic() - began + 2)

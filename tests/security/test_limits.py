@@ -42,7 +42,9 @@ def test_max_channels(broker, tenant, name, face, owner):
     first, second = tenant(face), tenant(face)
     broker.admin("PUT", owner, name, "max-channels", value=3)
     second.open_channel()
-    assert outcome(second.open_channel) == face.CLOSED
+    # The connection may be closed in place of the answer, or after it.
+    answer = outcome(second.open_channel)
+    assert (second.await_close() if answer == DONE else answer) == face.CLOSED
     round_trip(first, name)
     until(lambda: outcome(lambda: tenant(face).open_channel()) == DONE, "room for the two channels of the closed connection")
 

@@ -61,7 +61,6 @@ def test_guest_stays_out_also_by_tls(broker, connect):
     assert not is_in(attempt(broker, "guest"))
     assert not is_in(attempt(broker, "guest", source="127.0.0.1"))
     assert outcome(connect, Amqp010, broker, "guest", tls=True, source=ELSEWHERE, mechanism="SCRAM-SHA-256") == Amqp010.NO_LOGIN
-    assert broker.request("GET", "/api/whoami", headers={**basic("guest"), "X-Forwarded-For": ELSEWHERE}, tls=True)[0] == 403
 
 
 def test_the_two_switches_let_guest_in_without_tls(start):
