@@ -22,8 +22,10 @@ pub enum Transport {
 
 /// Writes certificate, key and [`CONFIGURATION`] into `folder`. Returns what a client needs.
 pub fn prepare(folder: &Path) -> Result<Tls, Error> {
-    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]);
-    let made = made.map_err(io::Error::other).map_err(Error::system("make a certificate"))?;
+    let made = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).and_then(|key| {
+        Ok((rcgen::CertificateParams::new(["127.0.0.1".to_owned()])?.self_signed(&key)?, key))
+    });
+    let (certificate, key) = made.map_err(io::Error::other).map_err(Error::system("make a certificate"))?;
     let write = |name: &str, text: String| {
         let path =
             std::path::absolute(folder.join(name)).map_err(Error::system("find the current folder"))?;
@@ -32,8 +34,8 @@ pub fn prepare(folder: &Path) -> Result<Tls, Error> {
             Err(source) => Err(Error::File { path, source }),
         }
     };
-    let certificate = write("tls.crt", made.cert.pem())?;
-    let key = write("tls.key", made.signing_key.serialize_pem())?;
+    let certificate = write("tls.crt", certificate.pem())?;
+    let key = write("tls.key", key.serialize_pem())?;
     // JSON is YAML, with every path quoted properly.
     let configuration = json!({"tls": {
         "certificate": certificate.to_string_lossy(),

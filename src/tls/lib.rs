@@ -21,11 +21,11 @@ pub use error::TlsError;
 pub use names::UserFrom;
 pub use stream::Stream;
 
-use rustls::CipherSuite;
 use rustls::crypto::{CryptoProvider, ring};
+use rustls::{CipherSuite, NamedGroup};
 use std::sync::Arc;
 
-/// The algorithms of ring. AES-128-GCM comes first, since it is the fastest on processors for servers.
+/// The algorithms of ring. AES-128-GCM and X25519 come first, since they are the fastest on processors for servers.
 pub fn provider() -> Arc<CryptoProvider> {
     const FIRST: [CipherSuite; 3] = [
         CipherSuite::TLS13_AES_128_GCM_SHA256,
@@ -35,5 +35,6 @@ pub fn provider() -> Arc<CryptoProvider> {
     #[allow(deprecated, reason = "ring has no post-quantum key exchange; that would take aws-lc")]
     let mut provider = ring::default_provider();
     provider.cipher_suites.sort_by_key(|suite| !FIRST.contains(&suite.suite()));
+    provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
     Arc::new(provider)
 }
