@@ -140,7 +140,11 @@ struct Configs {
 impl Configs {
     fn new(files: &Files, settings: &Settings) -> Result<Configs, TlsError> {
         let pair = files.certificate.with_key(&files.key)?;
-        let builder = ServerConfig::builder_with_provider(provider())
+        // rustls would choose P-384 whenever a client knows it: one more round trip, and a millisecond for each
+        // handshake. Every client has P-256 (RFC 8446, clause 9.1).
+        let mut provider = Arc::unwrap_or_clone(provider());
+        provider.kx_groups.retain(|group| group.name() != rustls::NamedGroup::secp384r1);
+        let builder = ServerConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()
             .map_err(TlsError::setup)?;
         let mut http = builder.clone().with_no_client_auth().with_cert_resolver(pair.clone());
