@@ -14,7 +14,7 @@ use tracing_subscriber::fmt::MakeWriter;
 const WAITING_MOST: usize = 1 << 20;
 /// How long the thread rests after it has written. Lines that come meanwhile are written together, so that a
 /// thousand new connections do not wake it a thousand times.
-const GATHER: Duration = Duration::from_millis(10);
+const GATHER: Duration = Duration::from_millis(1);
 /// How much memory of the buffer is kept when it is empty, in bytes.
 const KEPT: usize = 16 << 10;
 
