@@ -1,5 +1,5 @@
 //! Real handshakes on loopback, with certificates that are made for each test.
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::unwrap_used, reason = "a failed test is what these are for")]
 
 use fairlead_tls::*;
 use rcgen::{
