@@ -75,7 +75,7 @@ const GO: Suite = Suite {
 
 /// All, in the order in which they run. `rust` is the whole workspace; its cases start their own brokers, and so do
 /// those about what is on disk.
-pub static ALL: [Suite; 18] = [
+pub static ALL: [Suite; 19] = [
     Suite {
         name: "rust",
         set_up: set_up::nothing,
@@ -112,6 +112,8 @@ pub static ALL: [Suite; 18] = [
     pytest("tools", "tests/tools", set_up::python_and_qpid),
     // TLS, logins, permissions and the audit trail.
     pytest("security", "tests/security", set_up::security),
+    // The HTTP API, definitions and `fairlead ctl`, beside RabbitMQ and with its tools.
+    pytest("management", "tests/management", set_up::python),
     // Traces, as an OTLP receiver gets them.
     pytest("traces", "tests/traces", set_up::traces),
     // Brokers that are stopped, killed and started again, and what clients find then.
