@@ -17,6 +17,7 @@
 //! - `branch`: branches of distributed transactions.
 
 pub mod branch;
+pub mod cluster;
 pub mod command;
 pub mod effect;
 pub mod extensions;
