@@ -46,7 +46,7 @@ mod tests;
 pub use broker::Broker;
 pub use connection::outbox;
 pub use fairlead_auth as auth;
-pub use management::{counters, details, events, operations, report};
+pub use management::{counters, details, events, operations, report, samples};
 // Other crates use these without the names of their folders.
 pub use connection::Connection;
 pub use connection::internal::Addressed;

@@ -83,6 +83,9 @@ pub(crate) enum Fault {
     /// No such connection.
     #[error("no connection '{0}'")]
     NoConnection(String),
+    /// No such channel.
+    #[error("no channel '{0}'")]
+    NoChannel(String),
     /// No such branch of a distributed transaction.
     #[error("no branch '{xid}' in virtual host '{vhost}'")]
     NoBranch {
@@ -176,6 +179,7 @@ impl Fault {
             | Fault::NoUser(_)
             | Fault::NoPermission { .. }
             | Fault::NoConnection(_)
+            | Fault::NoChannel(_)
             | Fault::NoBranch { .. } => (StatusCode::NOT_FOUND, "Object Not Found"),
             Fault::Command(fault) if fault.is_not_found() => (StatusCode::NOT_FOUND, "Object Not Found"),
             Fault::LoginNeeded(_)

@@ -7,6 +7,7 @@
 //! - `access`: who sent a request, and what that client may do.
 //! - `api`: one file for each kind of object; `api::changes` has the engine carry out changes.
 //! - `definitions`: all that is declared and administered, as one file.
+//! - `lists`: columns, order, rates and samples.
 //! - `answers`: errors, and their HTTP form.
 //! - `port`: the connections, their limits, and the answers while the broker starts.
 //! - `qmf`: management inside AMQP 0-10, for the qpid tools.
@@ -19,6 +20,7 @@ pub mod configuration;
 mod definitions;
 mod health;
 mod life;
+mod lists;
 mod metrics;
 pub mod open_files;
 mod port;
@@ -81,6 +83,7 @@ struct AppState {
     logins: Arc<Logins>,
     options: Options,
     snapshots: snapshot::Snapshots,
+    samples: Arc<fairlead_engine::samples::Samples>,
 }
 
 /// Answers requests for as long as the future is polled.
@@ -99,6 +102,7 @@ pub async fn serve_tls(listener: TcpListener, startup: Arc<StartupServer>, tls: 
 /// All routes of the port.
 fn router<B: Source + Administration>(broker: Arc<B>, options: Options) -> Router {
     let state = AppState {
+        samples: lists::rates::start_sampling(&broker),
         source: Arc::clone(&broker) as Arc<dyn Source>,
         administration: broker,
         logins: Arc::default(),
@@ -117,9 +121,11 @@ fn router<B: Source + Administration>(broker: Arc<B>, options: Options) -> Route
         .layer(from_fn_with_state(state.clone(), identify));
     Router::new()
         .route("/metrics", get(metrics::metrics))
+        .route("/metrics/rabbitmq", get(metrics::rabbitmq::metrics))
         .layer(from_fn_with_state(unread, port::unread::limit_unread))
         .route("/health/live", get(health::live))
         .route("/health/ready", get(health::ready))
+        .method_not_allowed_fallback(api::no_method)
         .merge(api)
         .with_state(state)
 }
@@ -130,6 +136,9 @@ fn status_routes() -> Router<AppState> {
         .route("/api/overview", get(api::overview))
         .route("/api/nodes", get(nodes::all))
         .route("/api/nodes/{name}", get(nodes::one))
+        .route("/api/nodes/{name}/memory", get(nodes::memory))
+        .route("/api/federation-links", get(api::federation_links))
+        .route("/api/federation-links/{vhost}", get(api::federation_links))
         .route("/api/queues/{vhost}/{name}/contents", delete(queues::purge))
         .route("/api/branches", get(api::branches::branches))
         .route("/api/branches/{vhost}", get(api::branches::branches))
@@ -137,6 +146,12 @@ fn status_routes() -> Router<AppState> {
         .route("/api/configuration", get(configuration::configuration))
         .route("/api/connections", get(connections::all))
         .route("/api/connections/{name}", get(connections::one).delete(connections::close))
+        .route("/api/connections/{name}/channels", get(connections::channels_of))
+        .route(
+            "/api/connections/username/{user}",
+            get(connections::of_user).delete(connections::close_of_user),
+        )
+        .route("/api/channels/{name}", get(connections::channel))
         .route("/api/channels", get(connections::channels))
         .route("/api/consumers", get(connections::consumers))
         .route("/api/consumers/{vhost}", get(connections::consumers))
@@ -154,6 +169,7 @@ fn topology_routes() -> Router<AppState> {
         .route("/api/vhosts/{vhost}", get(vhosts::one).put(vhosts::put).delete(vhosts::delete))
         .route("/api/aliveness-test/{vhost}", get(vhosts::is_alive))
         .route("/api/queues", get(queues::all))
+        .route("/api/queues/detailed", get(queues::detailed))
         .route("/api/queues/{vhost}", get(queues::all))
         .route("/api/queues/{vhost}/{name}", get(queues::one).put(queues::put).delete(queues::delete))
         .route("/api/queues/{vhost}/{name}/bindings", get(queues::bindings))

@@ -1,7 +1,6 @@
 //! Converts reports to the JSON of RabbitMQ's management API.
 
 use crate::api::properties_key;
-use crate::api::vhosts::Messages;
 use fairlead_amqp_0_9_1::translate::exchange_type_of;
 use fairlead_engine::administration::VirtualHostReport;
 use fairlead_engine::report::{
@@ -63,7 +62,7 @@ pub(crate) fn queue_type(kind: QueueKind) -> &'static str {
     }
 }
 
-/// Converts a queue. `node` is the name of its node.
+/// Converts the declaration of a queue. `node` is the name of its node.
 pub(crate) fn queue(queue: &QueueReport, node: &str) -> Json {
     let settings = &queue.settings;
     json!({
@@ -73,34 +72,7 @@ pub(crate) fn queue(queue: &QueueReport, node: &str) -> Json {
         "type": queue_type(settings.kind),
         "durable": settings.durable,
         "auto_delete": settings.auto_delete,
-        "exclusive": settings.exclusive.is_some(),
-        "owner_pid_details": queue.owner.as_ref().map(|name| json!({ "name": name })),
         "arguments": arguments(&settings.arguments),
-        "policy": queue.policy.as_deref(),
-        "state": "running",
-        "messages": queue.ready + queue.unacknowledged,
-        "messages_ready": queue.ready,
-        "messages_unacknowledged": queue.unacknowledged,
-        "message_bytes": queue.bytes,
-        "message_bytes_ready": queue.ready_bytes,
-        "message_bytes_unacknowledged": queue.bytes.saturating_sub(queue.ready_bytes),
-        "memory": queue.memory,
-        "consumers": queue.consumers,
-        "message_stats": {
-            "publish": queue.published,
-            "publish_details": { "rate": queue.rates.published },
-            "deliver": queue.to_acknowledge,
-            "deliver_get": queue.delivered,
-            "deliver_get_details": { "rate": queue.rates.delivered },
-            "ack": queue.acknowledged,
-            "ack_details": { "rate": queue.rates.acknowledged },
-            "redeliver": queue.redelivered,
-            "refused": queue.refused,
-            "expired": queue.expired,
-            "displaced": queue.displaced,
-            "exhausted": queue.exhausted,
-            "dead_lettered": queue.dead_lettered,
-        },
     })
 }
 
@@ -138,21 +110,20 @@ pub(crate) fn binding(report: &BindingReport) -> Json {
 }
 
 /// Converts a virtual host.
-pub(crate) fn vhost(host: &VirtualHostReport, messages: Messages) -> Json {
-    let Messages { ready, unacknowledged } = messages;
+pub(crate) fn vhost(host: &VirtualHostReport, node: &str) -> Json {
     json!({
         "name": &*host.name,
         "description": host.description,
         "tags": host.tags,
         "tracing": false,
-        "messages": ready + unacknowledged,
-        "messages_ready": ready,
-        "messages_unacknowledged": unacknowledged,
+        "metadata": { "description": host.description, "tags": host.tags },
+        "default_queue_type": "classic",
+        "cluster_state": { node: "running" },
     })
 }
 
 /// Converts a connection.
-pub(crate) fn connection(connection: &ConnectionReport) -> Json {
+pub(crate) fn connection(connection: &ConnectionReport, node: &str) -> Json {
     json!({
         "name": connection.name,
         "vhost": connection.vhost,
@@ -169,8 +140,8 @@ pub(crate) fn connection(connection: &ConnectionReport) -> Json {
         "frame_max": connection.frame_max,
         "timeout": connection.heartbeat,
         "channels": connection.channels,
-        "recv_oct": connection.bytes_in,
-        "send_oct": connection.bytes_out,
+        "node": node,
+        "type": "network",
         "user_provided_name": user_provided_name(&connection.client_properties),
         "client_properties": map(&connection.client_properties),
     })
@@ -182,13 +153,25 @@ fn user_provided_name(properties: &[(String, Value)]) -> Json {
     named.map_or(Json::Null, |(_, name)| value(name))
 }
 
+/// The name of a channel or session.
+pub(crate) fn channel_name(connection: &str, number: u16) -> String {
+    format!("{connection} ({number})")
+}
+
 /// Converts a channel or session.
-pub(crate) fn channel(channel: &ChannelReport) -> Json {
+pub(crate) fn channel(channel: &ChannelReport, node: &str) -> Json {
     json!({
-        "name": format!("{} ({})", channel.connection, channel.number),
+        "name": channel_name(&channel.connection, channel.number),
         "number": channel.number,
         "session_name": channel.name,
-        "connection_details": { "name": channel.connection },
+        "connection_details": {
+            "name": channel.connection,
+            "peer_host": channel.peer.ip().to_string(),
+            "peer_port": channel.peer.port(),
+        },
+        "node": node,
+        // Connections do not report this, but clients cannot read a channel without it.
+        "messages_unconfirmed": 0,
         "vhost": channel.vhost,
         "user": channel.user,
         "state": "running",
@@ -202,21 +185,27 @@ pub(crate) fn channel(channel: &ChannelReport) -> Json {
 }
 
 /// Converts a consumer.
-pub(crate) fn consumer(consumer: &ConsumerReport) -> Json {
+pub(crate) fn consumer(consumer: &ConsumerReport, node: &str) -> Json {
     let settings = &consumer.settings;
     json!({
         "consumer_tag": settings.tag,
         "queue": { "name": &*consumer.queue, "vhost": &*consumer.vhost },
         "channel_details": {
-            "name": format!("{} ({})", consumer.connection, consumer.channel),
+            "name": channel_name(&consumer.connection, consumer.channel),
             "number": consumer.channel,
             "connection_name": consumer.connection,
+            "node": node,
+            "peer_host": consumer.peer.ip().to_string(),
+            "peer_port": consumer.peer.port(),
+            "user": consumer.user,
         },
         "ack_required": settings.acknowledge,
         "exclusive": settings.exclusive,
         "prefetch_count": settings.window.unwrap_or(0),
         "priority": settings.priority,
         "active": consumer.active,
+        "activity_status": if consumer.active { "up" } else { "waiting" },
+        "consumer_timeout": consumer.timeout.unwrap_or(0),
         "arguments": map(&settings.arguments),
     })
 }

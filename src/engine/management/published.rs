@@ -6,20 +6,22 @@ use crate::connection::registry::{Description, Entry};
 use crate::management::counters::Counter;
 use crate::management::report::{
     BindingReport, BranchEnded, BranchReport, ChannelReport, ConnectionReport, ConsumerReport,
-    ExchangeReport, JournalReport, NotReady, Overview, Purged, QueueReport, Source,
+    ExchangeReport, JournalReport, NotReady, Overview, Purged, QueueReport, Rates, Source,
 };
+use crate::management::samples::Samples;
 use crate::queue::cell::QueueCell;
 use crate::store::{Snapshot, SnapshotError, with_recorded_position};
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_journal::Space;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::refusal::Resource;
-use fairlead_kernel::session::{CloseReason, Event};
+use fairlead_kernel::session::{CloseReason, Event, SettlementBounds};
 use fairlead_kernel::topology::QueueRecord;
 use fairlead_kernel::{Refusal, Time};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 fn read(figure: &AtomicU64) -> u64 {
     figure.load(Ordering::Relaxed)
@@ -45,8 +47,8 @@ impl Broker {
         cell: &QueueCell,
     ) -> QueueReport {
         let figures = &cell.figures;
-        let (published, delivered, acknowledged) =
-            (read(&figures.published), read(&figures.delivered), read(&figures.accepted));
+        let history = figures.samples.lock().clone();
+        let [_, _, published, delivered, _, acknowledged, _] = history.rates();
         let owner = record.settings().exclusive.and_then(|id| self.connections.get(id));
         QueueReport {
             vhost: Arc::clone(host.name()),
@@ -60,11 +62,12 @@ impl Broker {
             ready_bytes: read(&figures.ready_bytes),
             memory: read(&figures.memory),
             consumers: read(&figures.consumers),
-            published,
-            delivered,
+            published: read(&figures.published),
+            delivered: read(&figures.delivered),
             to_acknowledge: read(&figures.to_acknowledge),
-            acknowledged,
-            rates: figures.samples.rates([published, delivered, acknowledged], self.clock.now()),
+            acknowledged: read(&figures.accepted),
+            rates: Rates { published, delivered, acknowledged },
+            history,
             redelivered: read(&figures.redelivered),
             refused: read(&figures.unconsumed.refused),
             expired: read(&figures.unconsumed.expired),
@@ -109,6 +112,8 @@ impl Source for Broker {
             uptime_seconds: self.clock.now().since(self.clock.started()).as_secs(),
             counters: Counter::ALL.iter().map(|counter| (*counter, self.counters.get(*counter))).collect(),
             connections: self.connections.len() as u64,
+            connections_limit: self.settings().connections,
+            publishers: described.iter().filter(|(entry, _)| entry.messages().0 > 0).count() as u64,
             channels: described.iter().map(|(_, it)| it.sessions.len() as u64).sum(),
             consumers: sum(|cell| read(&cell.figures.consumers)),
             queues: (cells.len() - self.emptying_queues.len().min(cells.len())) as u64,
@@ -135,7 +140,7 @@ impl Source for Broker {
 
     fn queues(&self) -> Vec<QueueReport> {
         let queues = self.queues.load();
-        let mut reports = Vec::new();
+        let mut reports = Vec::with_capacity(queues.size());
         for host in self.all_hosts() {
             for record in host.topology().queues() {
                 if let Some(cell) = queues.get(&record.id()) {
@@ -146,10 +151,21 @@ impl Source for Broker {
         reports
     }
 
+    fn queue(&self, vhost: &str, name: &str) -> Option<QueueReport> {
+        let host = self.host(vhost)?;
+        let record = Arc::clone(host.topology().queue(name)?);
+        self.queues.get(record.id()).map(|cell| self.queue_report(&host, &record, &cell))
+    }
+
+    fn sample(&self, samples: &Samples) -> Duration {
+        samples.take(self, self.clock.now()).since(self.clock.now())
+    }
+
     fn exchanges(&self) -> Vec<ExchangeReport> {
         let mut reports = Vec::new();
         for host in self.all_hosts() {
             reports.extend(host.topology().exchanges().map(|record| ExchangeReport {
+                traffic: host.exchange_traffic(record.name()),
                 vhost: Arc::clone(host.name()),
                 name: Arc::clone(record.name()),
                 settings: Arc::clone(record.settings()),
@@ -175,6 +191,7 @@ impl Source for Broker {
             let (bytes_in, bytes_out) = entry.bytes();
             let (messages_in, messages_out) = entry.messages();
             ConnectionReport {
+                id: entry.id,
                 name: entry.name(),
                 peer: entry.endpoints.peer,
                 local: entry.endpoints.local,
@@ -203,6 +220,7 @@ impl Source for Broker {
         for (entry, it) in self.described() {
             let name = entry.name();
             reports.extend(it.sessions.iter().map(|session| ChannelReport {
+                peer: entry.endpoints.peer,
                 connection: name.clone(),
                 number: session.number,
                 name: session.name.clone(),
@@ -229,6 +247,9 @@ impl Source for Broker {
                 vhost: Arc::clone(&consumer.vhost),
                 queue: Arc::clone(&consumer.queue),
                 connection: name.clone(),
+                peer: entry.endpoints.peer,
+                user: it.user.clone(),
+                timeout: self.of_queue(consumer.cell.id()),
                 channel: consumer.session,
                 settings: Arc::clone(&consumer.settings),
                 active: consumer.is_active(),
@@ -275,6 +296,15 @@ impl Source for Broker {
 
     fn snapshot(&self, folder: &Path) -> Result<Snapshot, SnapshotError> {
         self.snapshot_to(folder)
+    }
+
+    fn close_connections_of(&self, user: &str, reason: &str) -> Vec<String> {
+        let mut names = Vec::new();
+        for (entry, _) in self.described().iter().filter(|(_, it)| it.user == user) {
+            entry.outbox.send_urgently(Event::Close { reason: CloseReason::Operator(reason.to_owned()) });
+            names.push(entry.name());
+        }
+        names
     }
 
     fn close_connection(&self, name: &str, reason: &str) -> bool {

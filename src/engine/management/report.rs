@@ -3,17 +3,20 @@
 //! The HTTP API, the metrics and the command line read them through [`Source`], which also has the few things
 //! that an operator may do. The broker is its only implementation.
 
-use fairlead_kernel::Refusal;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::settings::{Binding, ConsumerSettings, ExchangeSettings, QueueSettings};
+use fairlead_kernel::{ConnectionId, Refusal};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::connection::registry::Transactions;
 use crate::management::counters::Counter;
+use crate::management::samples::{QueueHistory, Samples};
 pub use crate::management::traffic::{TotalTraffic, Traffic};
 use crate::store::{Snapshot, SnapshotError};
+use crate::topology::exchange_traffic::ExchangeTraffic;
 use tokio::sync::oneshot;
 
 /// Sums over the whole broker.
@@ -25,6 +28,10 @@ pub struct Overview {
     pub counters: Vec<(Counter, u64)>,
     /// Open connections.
     pub connections: u64,
+    /// Most connections.
+    pub connections_limit: u64,
+    /// Open connections that have published.
+    pub publishers: u64,
     /// Open sessions.
     pub channels: u64,
     /// Consumers.
@@ -51,6 +58,14 @@ pub struct Overview {
     pub memory_alarm: bool,
     /// Whether publishers are stopped for the disk.
     pub disk_alarm: bool,
+}
+
+impl Overview {
+    /// The value of a counter.
+    #[must_use]
+    pub fn count(&self, wanted: Counter) -> u64 {
+        self.counters.iter().find(|(counter, _)| *counter == wanted).map_or(0, |(_, count)| *count)
+    }
 }
 
 /// How often a measured value was how large.
@@ -151,6 +166,8 @@ pub struct QueueReport {
     pub acknowledged: u64,
     /// How fast these counts grow.
     pub rates: Rates,
+    /// Lengths and counts over time.
+    pub history: QueueHistory,
     /// Deliveries so far that may have been made before.
     pub redelivered: u64,
     /// Messages ever refused by the queue's limit.
@@ -178,6 +195,8 @@ pub struct ExchangeReport {
     pub name: Arc<str>,
     /// The declared settings.
     pub settings: Arc<ExchangeSettings>,
+    /// Messages that have come to the exchange.
+    pub traffic: ExchangeTraffic,
     /// The name of the policy that applies.
     pub policy: Option<Arc<str>>,
 }
@@ -194,6 +213,8 @@ pub struct BindingReport {
 /// A connection with its figures.
 #[derive(Clone, Debug)]
 pub struct ConnectionReport {
+    /// The connection's number in this process.
+    pub id: ConnectionId,
     /// The connection's name, `PEER:PORT -> HOST:PORT`. It is unique among open connections.
     pub name: String,
     /// The client's address.
@@ -235,6 +256,8 @@ pub struct ConnectionReport {
 /// A session with its figures.
 #[derive(Clone, Debug)]
 pub struct ChannelReport {
+    /// The client's address.
+    pub peer: SocketAddr,
     /// The connection's name.
     pub connection: String,
     /// The session's number in its connection.
@@ -270,6 +293,12 @@ pub struct ConsumerReport {
     pub queue: Arc<str>,
     /// The connection's name.
     pub connection: String,
+    /// The client's address.
+    pub peer: SocketAddr,
+    /// The user's name.
+    pub user: String,
+    /// The queue's own acknowledgement timeout, in milliseconds.
+    pub timeout: Option<u64>,
     /// The session's number.
     pub channel: u16,
     /// The settings that the client asked for, including the tag.
@@ -361,6 +390,10 @@ pub trait Source: Send + Sync + 'static {
     fn vhosts(&self) -> Vec<Arc<str>>;
     /// All queues, by virtual host and name.
     fn queues(&self) -> Vec<QueueReport>;
+    /// One queue.
+    fn queue(&self, vhost: &str, name: &str) -> Option<QueueReport>;
+    /// Take a round of samples if one is due. Returns the time until the next.
+    fn sample(&self, samples: &Samples) -> Duration;
     /// All exchanges, by virtual host and name.
     fn exchanges(&self) -> Vec<ExchangeReport>;
     /// All bindings, without the default exchange's implicit ones.
@@ -393,4 +426,6 @@ pub trait Source: Send + Sync + 'static {
     fn end_branch(&self, vhost: &str, xid: &Xid, commit: bool) -> Result<BranchEnded, Refusal>;
     /// Close a connection by name, and tell its client why. Returns false if there is no such connection.
     fn close_connection(&self, name: &str, reason: &str) -> bool;
+    /// Close all connections of a user. Returns their names.
+    fn close_connections_of(&self, user: &str, reason: &str) -> Vec<String>;
 }

@@ -10,7 +10,6 @@ use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::Paging;
 use crate::{AppState, to_json};
-use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
@@ -20,7 +19,6 @@ use fairlead_engine::report::BindingReport;
 use fairlead_kernel::settings::Destination;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
-use serde_json::Value;
 
 /// The kind of a binding's destination, by its letter in addresses.
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -82,12 +80,21 @@ pub(crate) async fn all(
     Query(paging): Query<Paging>,
 ) -> Answer {
     let bindings = visible.of(state.source.bindings(), |report| &report.vhost);
-    paging.answer(&bindings, |report| &report.binding.source, to_json::binding)
+    answer(&paging, &bindings)
+}
+
+/// Answers with a list of bindings.
+pub(super) fn answer(paging: &Paging, bindings: &[BindingReport]) -> Answer {
+    paging.answer(bindings, |report| &report.binding.source, to_json::binding)
 }
 
 /// Lists the bindings between an exchange and a destination.
-pub(crate) async fn between(State(state): State<AppState>, Path(ends): Path<BindingEnds>) -> Answer {
-    Ok(Json(ends.bindings(&state)?.iter().map(to_json::binding).collect::<Value>()).into_response())
+pub(crate) async fn between(
+    State(state): State<AppState>,
+    Path(ends): Path<BindingEnds>,
+    Query(paging): Query<Paging>,
+) -> Answer {
+    answer(&paging, &ends.bindings(&state)?)
 }
 
 /// Makes a binding. The answer's `Location` is the address of the binding.
@@ -138,8 +145,13 @@ impl BindingLocation {
 }
 
 /// Shows one binding.
-pub(crate) async fn one(State(state): State<AppState>, Path(location): Path<BindingLocation>) -> Answer {
-    Ok(Json(to_json::binding(&location.find(&state)?)).into_response())
+pub(crate) async fn one(
+    State(state): State<AppState>,
+    Path(location): Path<BindingLocation>,
+    Query(paging): Query<Paging>,
+) -> Answer {
+    let binding = to_json::binding(&location.find(&state)?);
+    paging.one(|object| object.members(&binding))
 }
 
 /// Deletes a binding.

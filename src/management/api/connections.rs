@@ -4,11 +4,14 @@
 use crate::access::{Operator, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::pages::Paging;
+use crate::lists::object::Object;
+use crate::lists::rates::Figures;
 use crate::{AppState, to_json};
-use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
+use fairlead_engine::events::Actor;
+use fairlead_engine::report::{ChannelReport, ConnectionReport};
 use serde::Deserialize;
 use tracing::info;
 
@@ -22,16 +25,41 @@ pub(crate) async fn all(
     Query(paging): Query<Paging>,
 ) -> Answer {
     let connections = visible.of(state.source.connections(), |connection| &connection.vhost);
-    paging.answer(&connections, |connection| &connection.name, to_json::connection)
+    paging.list(&connections, |one| &one.name, |one, object| put_connection(object, &state, one))
+}
+
+/// Lists the connections of a user.
+pub(crate) async fn of_user(
+    State(state): State<AppState>,
+    visible: Visible,
+    Path(name): Path<String>,
+    Query(paging): Query<Paging>,
+) -> Answer {
+    let mut connections = visible.of(state.source.connections(), |connection| &connection.vhost);
+    connections.retain(|connection| connection.user == name);
+    paging.list(&connections, |one| &one.name, |one, object| put_connection(object, &state, one))
+}
+
+fn find(state: &AppState, visible: &Visible, name: String) -> Result<ConnectionReport, Fault> {
+    let connections = visible.of(state.source.connections(), |connection| &connection.vhost);
+    connections.into_iter().find(|connection| connection.name == name).ok_or(Fault::NoConnection(name))
 }
 
 /// Shows one connection.
-pub(crate) async fn one(State(state): State<AppState>, visible: Visible, Path(name): Path<String>) -> Answer {
-    let connections = visible.of(state.source.connections(), |connection| &connection.vhost);
-    let connection = connections.iter().find(|connection| connection.name == name);
-    connection
-        .map(|connection| Json(to_json::connection(connection)).into_response())
-        .ok_or(Fault::NoConnection(name))
+pub(crate) async fn one(
+    State(state): State<AppState>,
+    visible: Visible,
+    Path(name): Path<String>,
+    Query(paging): Query<Paging>,
+) -> Answer {
+    let connection = find(&state, &visible, name)?;
+    paging.one(|object| put_connection(object, &state, &connection))
+}
+
+fn put_connection(object: &mut Object<'_>, state: &AppState, connection: &ConnectionReport) {
+    object.members(&to_json::connection(connection, &state.options.node));
+    let history = state.samples.connection(connection.id);
+    Figures::new([connection.bytes_in, connection.bytes_out], &history).put_bytes(object);
 }
 
 /// Lists all channels and sessions, or those of one virtual host.
@@ -41,7 +69,43 @@ pub(crate) async fn channels(
     Query(paging): Query<Paging>,
 ) -> Answer {
     let channels = visible.of(state.source.channels(), |channel| &channel.vhost);
-    paging.answer(&channels, |channel| &channel.connection, to_json::channel)
+    answer_channels(&state, &paging, &channels)
+}
+
+/// Lists the channels or sessions of a connection.
+pub(crate) async fn channels_of(
+    State(state): State<AppState>,
+    visible: Visible,
+    Path(name): Path<String>,
+    Query(paging): Query<Paging>,
+) -> Answer {
+    let connection = find(&state, &visible, name)?;
+    let mut channels = state.source.channels();
+    channels.retain(|channel| channel.connection == connection.name);
+    answer_channels(&state, &paging, &channels)
+}
+
+fn answer_channels(state: &AppState, paging: &Paging, channels: &[ChannelReport]) -> Answer {
+    paging.answer(channels, |one| &one.connection, |one| to_json::channel(one, &state.options.node))
+}
+
+/// Shows one channel or session with its consumers.
+pub(crate) async fn channel(
+    State(state): State<AppState>,
+    visible: Visible,
+    Path(name): Path<String>,
+    Query(paging): Query<Paging>,
+) -> Answer {
+    let channels = visible.of(state.source.channels(), |channel| &channel.vhost);
+    let found = channels.iter().find(|one| to_json::channel_name(&one.connection, one.number) == name);
+    let (channel, node) = (found.ok_or(Fault::NoChannel(name))?, &state.options.node);
+    let mut consumers = state.source.consumers();
+    consumers.retain(|one| one.channel == channel.number && one.connection == channel.connection);
+    paging.one(|object| {
+        object.members(&to_json::channel(channel, node));
+        object
+            .member("consumer_details", &consumers.iter().map(|one| to_json::consumer(one, node)).collect());
+    })
 }
 
 /// Lists all consumers, or those of one virtual host's queues.
@@ -51,7 +115,7 @@ pub(crate) async fn consumers(
     Query(paging): Query<Paging>,
 ) -> Answer {
     let consumers = visible.of(state.source.consumers(), |consumer| &consumer.vhost);
-    paging.answer(&consumers, |consumer| &consumer.queue, to_json::consumer)
+    paging.answer(&consumers, |consumer| &consumer.queue, |one| to_json::consumer(one, &state.options.node))
 }
 
 /// The query parameters of a request that closes a connection.
@@ -59,6 +123,13 @@ pub(crate) async fn consumers(
 pub(crate) struct CloseQuery {
     /// The reason that the client hears.
     reason: Option<String>,
+}
+
+impl CloseQuery {
+    fn reason<'a>(&'a self, headers: &'a HeaderMap) -> &'a str {
+        let of_header = headers.get("x-reason").and_then(|reason| reason.to_str().ok());
+        self.reason.as_deref().or(of_header).unwrap_or(CLOSED_BY_OPERATOR)
+    }
 }
 
 /// Closes a connection.
@@ -69,12 +140,32 @@ pub(crate) async fn close(
     Query(query): Query<CloseQuery>,
     headers: HeaderMap,
 ) -> Answer {
-    let of_header = headers.get("x-reason").and_then(|reason| reason.to_str().ok());
-    let reason = query.reason.as_deref().or(of_header).unwrap_or(CLOSED_BY_OPERATOR);
+    let reason = query.reason(&headers);
     if !state.source.close_connection(&name, reason) {
         return Err(Fault::NoConnection(name));
     }
+    log_closed(&by, &name, reason);
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Closes all connections of a user.
+pub(crate) async fn close_of_user(
+    State(state): State<AppState>,
+    Operator(by): Operator,
+    Path(user): Path<String>,
+    Query(query): Query<CloseQuery>,
+    headers: HeaderMap,
+) -> StatusCode {
+    let reason = query.reason(&headers);
+    // The reason is copied for each connection, and no client is told more than this.
+    let reason = &format!("{reason:.255}");
+    for name in state.source.close_connections_of(&user, reason) {
+        log_closed(&by, &name, reason);
+    }
+    StatusCode::NO_CONTENT
+}
+
+fn log_closed(by: &Actor, name: &str, reason: &str) {
     let (peer, user) = (by.peer, &*by.user);
     info!(target: "audit", audit = "change", %peer, user, connection = name, reason, "connection closed over HTTP");
-    Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -7,15 +7,14 @@ use crate::access::{Manager, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::Paging;
+use crate::lists::object::Object;
+use crate::lists::rates::{Figures, Kind, named};
 use crate::{AppState, to_json};
-use axum::Json;
 use axum::extract::{Path, Query, State};
-use axum::response::IntoResponse;
 use fairlead_amqp_0_9_1::translate::{Declared, EXCHANGE_TYPES, declared_exchange};
 use fairlead_engine::administration::Command;
 use fairlead_engine::report::{BindingReport, ExchangeReport};
 use fairlead_kernel::settings::{Destination, ExchangeKind};
-use serde_json::Value;
 
 /// The name of the exchange that this segment of an address means.
 pub(crate) fn name_of(segment: String) -> String {
@@ -37,15 +36,32 @@ pub(crate) async fn all(
     Query(paging): Query<Paging>,
 ) -> Answer {
     let exchanges = visible.of(state.source.exchanges(), |exchange| &exchange.vhost);
-    paging.answer(&exchanges, |exchange| &exchange.name, to_json::exchange)
+    paging.list(
+        &exchanges,
+        |exchange| &exchange.name,
+        |exchange, object| put_exchange(object, &state, exchange),
+    )
 }
 
 /// Shows one exchange.
 pub(crate) async fn one(
     State(state): State<AppState>,
     Path((vhost, name)): Path<(String, String)>,
+    Query(paging): Query<Paging>,
 ) -> Answer {
-    Ok(Json(to_json::exchange(&find(&state, &vhost, name)?)).into_response())
+    let exchange = find(&state, &vhost, name)?;
+    paging.one(|object| put_exchange(object, &state, &exchange))
+}
+
+fn put_exchange(object: &mut Object<'_>, state: &AppState, exchange: &ExchangeReport) {
+    object.members(&to_json::exchange(exchange));
+    object.object("message_stats", |stats| {
+        let (routed, dropped) = (exchange.traffic.routed.messages, exchange.traffic.dropped.messages);
+        let history = state.samples.exchange(&exchange.vhost, &exchange.name);
+        let figures = Figures::new([routed + dropped, routed], &history);
+        figures.put(stats, Kind::Messages, named!("publish_in"), &[0]);
+        figures.put(stats, Kind::Messages, named!("publish_out"), &[1]);
+    });
 }
 
 /// Declares an exchange.
@@ -93,27 +109,32 @@ pub(crate) async fn delete(
 pub(crate) async fn bindings_from(
     State(state): State<AppState>,
     Path((vhost, name)): Path<(String, String)>,
+    Query(paging): Query<Paging>,
 ) -> Answer {
     let exchange = find(&state, &vhost, name)?;
-    Ok(bindings(&state, &exchange, |one| *one.binding.source == *exchange.name))
+    super::bindings::answer(
+        &paging,
+        &bindings(&state, &exchange, |one| *one.binding.source == *exchange.name),
+    )
 }
 
 /// Lists the bindings that lead to an exchange.
 pub(crate) async fn bindings_to(
     State(state): State<AppState>,
     Path((vhost, name)): Path<(String, String)>,
+    Query(paging): Query<Paging>,
 ) -> Answer {
     let exchange = find(&state, &vhost, name)?;
     let to = Destination::Exchange(exchange.name.to_string());
-    Ok(bindings(&state, &exchange, |one| one.binding.destination == to))
+    super::bindings::answer(&paging, &bindings(&state, &exchange, |one| one.binding.destination == to))
 }
 
 fn bindings(
     state: &AppState,
     exchange: &ExchangeReport,
     wanted: impl Fn(&BindingReport) -> bool,
-) -> axum::response::Response {
-    let bindings = state.source.bindings();
-    let bindings = bindings.iter().filter(|one| one.vhost == exchange.vhost && wanted(one));
-    Json(bindings.map(to_json::binding).collect::<Value>()).into_response()
+) -> Vec<BindingReport> {
+    let mut bindings = state.source.bindings();
+    bindings.retain(|one| one.vhost == exchange.vhost && wanted(one));
+    bindings
 }

@@ -3,7 +3,7 @@
 //!
 //! - `changes`: carries out all changes.
 //! - `fields`: reads the body of a request.
-//! - `pages`: lists in pages, filtered by name.
+//! - `pages`: pages, order, columns and samples, as a request asks for them.
 //! - `properties_key`: the last segment of a binding's address.
 
 pub(crate) mod bindings;
@@ -25,12 +25,17 @@ pub(crate) use changes::{administer, subject};
 pub(crate) use fields::{Fields, read_body};
 
 use crate::AppState;
-use crate::answers::Fault;
-use axum::Json;
-use axum::extract::State;
+use crate::access::Visible;
+use crate::answers::{Answer, Fault};
+use crate::lists::object::Object;
+use crate::lists::rates::{Figures, Kind, named};
+use axum::extract::{Query, State};
 use axum::http::{Method, Uri};
+use fairlead_amqp_0_9_1::translate::EXCHANGE_TYPES;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::report::Overview;
+use fairlead_engine::samples::RETENTION;
+use pages::Paging;
 use serde_json::{Value, json};
 
 /// The RabbitMQ version that this API and the broker's AMQP 0-9-1 are compatible with. Clients ask for it.
@@ -52,17 +57,50 @@ pub(crate) fn check_vhost(state: &AppState, vhost: &str) -> Result<(), Fault> {
     if exists { Ok(()) } else { Err(Fault::NoVirtualHost(vhost.to_owned())) }
 }
 
+/// The name of the cluster.
+pub(crate) fn cluster_name(state: &AppState) -> String {
+    state.options.node.to_string()
+}
+
+/// Lists the links of RabbitMQ's federation. There are none, but Telegraf reports an error without this list.
+pub(crate) async fn federation_links(_: Visible, Query(paging): Query<Paging>) -> Answer {
+    paging.list::<()>(&[], |()| "", |(), _| {})
+}
+
 /// Shows the broker's version and totals.
-pub(crate) async fn overview(State(state): State<AppState>) -> Json<Value> {
-    let overview = state.source.overview();
+pub(crate) async fn overview(State(state): State<AppState>, Query(paging): Query<Paging>) -> Answer {
+    let (overview, histories) = (state.source.overview(), state.samples.broker());
+    let lengths =
+        Figures::new([overview.messages_ready, overview.messages_unacknowledged], &histories.lengths);
+    let counts = std::array::from_fn(|place| overview.count(Counter::ALL[place]));
+    let counts = Figures::new(counts, &histories.counters);
+    paging.one(|object| {
+        object.members(&summary(&state, &overview));
+        object.object("queue_totals", |totals| lengths.put_lengths(totals));
+        object.object("message_stats", |stats| put_message_stats(stats, &counts));
+        object.object("churn_rates", |churn| put_churn(churn, &counts));
+    })
+}
+
+/// The part of the overview that has no rates.
+fn summary(state: &AppState, overview: &Overview) -> Value {
     let journal = state.source.journal();
-    Json(json!({
+    let ages = RETENTION.map(|(age, _)| age);
+    json!({
         "product_name": "Fairlead",
         "product_version": env!("CARGO_PKG_VERSION"),
         "rabbitmq_version": RABBITMQ_VERSION,
         "management_version": RABBITMQ_VERSION,
         "node": &*state.options.node,
-        "listeners": nodes::listeners(&state),
+        "listeners": nodes::listeners(state),
+        "cluster_name": cluster_name(state),
+        "exchange_types": EXCHANGE_TYPES.map(|(name, _)| json!({ "name": name, "enabled": true })),
+        "rates_mode": "basic",
+        "sample_retention_policies": { "global": ages, "basic": ages, "detailed": [] },
+        // Clients cannot read an overview without these three.
+        "erlang_version": "",
+        "erlang_full_version": "",
+        "statistics_db_event_queue": 0,
         "uptime": overview.uptime_seconds * 1000,
         "object_totals": {
             "connections": overview.connections,
@@ -71,35 +109,45 @@ pub(crate) async fn overview(State(state): State<AppState>) -> Json<Value> {
             "queues": overview.queues,
             "exchanges": overview.exchanges,
         },
-        "queue_totals": {
-            "messages": overview.messages_ready + overview.messages_unacknowledged,
-            "messages_ready": overview.messages_ready,
-            "messages_unacknowledged": overview.messages_unacknowledged,
-        },
-        "message_stats": message_stats(&overview),
         "mem_used": overview.memory_used,
         "mem_limit": overview.memory_limit,
         "mem_alarm": overview.memory_alarm,
         "disk_free": journal.as_ref().map(|journal| journal.free_bytes),
         "disk_free_limit": journal.as_ref().map(|journal| journal.free_mark),
         "disk_free_alarm": overview.disk_alarm,
-    }))
+    })
 }
 
-fn message_stats(overview: &Overview) -> Value {
-    let count = |wanted| overview.counters.iter().find(|(c, _)| *c == wanted).map_or(0, |(_, count)| *count);
-    let delivered: u64 =
-        [Counter::Delivered, Counter::DeliveredSettled, Counter::Got].into_iter().map(count).sum();
-    json!({
-        "publish": count(Counter::Published),
-        "confirm": count(Counter::Confirmed),
-        "return_unroutable": count(Counter::UnroutableReturned),
-        "drop_unroutable": count(Counter::UnroutableDropped),
-        "deliver": count(Counter::Delivered),
-        "deliver_no_ack": count(Counter::DeliveredSettled),
-        "get": count(Counter::Got),
-        "deliver_get": delivered,
-        "redeliver": count(Counter::Redelivered),
-        "ack": count(Counter::Acknowledged),
-    })
+type Counts<'a> = Figures<'a, { Counter::ALL.len() }>;
+
+fn put_message_stats(stats: &mut Object<'_>, counts: &Counts<'_>) {
+    for (names, counter) in [
+        (named!("publish"), Counter::Published),
+        (named!("confirm"), Counter::Confirmed),
+        (named!("return_unroutable"), Counter::UnroutableReturned),
+        (named!("drop_unroutable"), Counter::UnroutableDropped),
+        (named!("deliver"), Counter::Delivered),
+        (named!("deliver_no_ack"), Counter::DeliveredSettled),
+        (named!("get"), Counter::Got),
+        (named!("get_empty"), Counter::GotEmpty),
+        (named!("redeliver"), Counter::Redelivered),
+        (named!("ack"), Counter::Acknowledged),
+    ] {
+        counts.put(stats, Kind::Messages, names, &[counter as usize]);
+    }
+    let deliveries = [Counter::Delivered, Counter::DeliveredSettled, Counter::Got].map(|it| it as usize);
+    counts.put(stats, Kind::Messages, named!("deliver_get"), &deliveries);
+}
+
+fn put_churn(churn: &mut Object<'_>, counts: &Counts<'_>) {
+    for (names, counter) in [
+        (named!("connection_created"), Counter::ConnectionsOpened),
+        (named!("connection_closed"), Counter::ConnectionsClosed),
+        (named!("channel_created"), Counter::SessionsOpened),
+        (named!("channel_closed"), Counter::SessionsClosed),
+        (named!("queue_created"), Counter::QueuesCreated),
+        (named!("queue_deleted"), Counter::QueuesDeleted),
+    ] {
+        counts.put(churn, Kind::Node, names, &[counter as usize]);
+    }
 }

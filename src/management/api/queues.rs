@@ -2,11 +2,12 @@
 
 use super::changes::{self, Conditions};
 use super::fields::Fields;
+use crate::AppState;
 use crate::access::{Caller, Manager, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::Paging;
-use crate::{AppState, to_json};
+use crate::lists::queue::QueueWriter;
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::response::IntoResponse;
@@ -16,7 +17,7 @@ use fairlead_engine::report::QueueReport;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::settings::Destination;
-use serde_json::{Value, json};
+use serde_json::json;
 use tracing::info;
 
 /// Lists all queues, or those of one virtual host.
@@ -25,22 +26,45 @@ pub(crate) async fn all(
     visible: Visible,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    let queues = visible.of(state.source.queues(), |queue| &queue.vhost);
-    paging.answer(&queues, |queue| &queue.name, |queue| to_json::queue(queue, &state.options.node))
+    answer(&state, &paging, &visible.of(state.source.queues(), |queue| &queue.vhost))
+}
+
+/// Lists all queues: RabbitMQ has this address because its usual list has fewer fields. A virtual host with
+/// the name `detailed` had the address first, and keeps it.
+pub(crate) async fn detailed(
+    State(state): State<AppState>,
+    visible: Visible,
+    Query(paging): Query<Paging>,
+) -> Answer {
+    let mut queues = visible.of(state.source.queues(), |queue| &queue.vhost);
+    if check_vhost(&state, "detailed").is_ok() {
+        queues.retain(|queue| &*queue.vhost == "detailed");
+    }
+    answer(&state, &paging, &queues)
+}
+
+fn answer(state: &AppState, paging: &Paging, queues: &[QueueReport]) -> Answer {
+    let writer = QueueWriter::new(state, paging.statistics()?);
+    paging.list(queues, |queue| &queue.name, |queue, object| writer.put(object, queue))
 }
 
 fn find(state: &AppState, vhost: String, name: String) -> Result<QueueReport, Fault> {
     check_vhost(state, &vhost)?;
-    let found = state.source.queues().into_iter().find(|one| *one.vhost == *vhost && *one.name == *name);
-    found.ok_or(Fault::NoQueue { vhost, name })
+    state.source.queue(&vhost, &name).ok_or(Fault::NoQueue { vhost, name })
 }
 
 /// Shows one queue.
 pub(crate) async fn one(
     State(state): State<AppState>,
     Path((vhost, name)): Path<(String, String)>,
+    Query(paging): Query<Paging>,
 ) -> Answer {
-    Ok(Json(to_json::queue(&find(&state, vhost, name)?, &state.options.node)).into_response())
+    let queue = find(&state, vhost, name)?;
+    let writer = QueueWriter::new(&state, paging.statistics()?);
+    paging.one(|object| {
+        writer.put(object, &queue);
+        writer.put_consumers(object, &queue);
+    })
 }
 
 /// Declares a queue.
@@ -109,10 +133,11 @@ pub(crate) async fn purge(
 pub(crate) async fn bindings(
     State(state): State<AppState>,
     Path((vhost, name)): Path<(String, String)>,
+    Query(paging): Query<Paging>,
 ) -> Answer {
     let queue = find(&state, vhost, name)?;
     let to = Destination::Queue(queue.name.to_string());
-    let bindings = state.source.bindings();
-    let bindings = bindings.iter().filter(|one| one.vhost == queue.vhost && one.binding.destination == to);
-    Ok(Json(bindings.map(to_json::binding).collect::<Value>()).into_response())
+    let mut bindings = state.source.bindings();
+    bindings.retain(|one| one.vhost == queue.vhost && one.binding.destination == to);
+    super::bindings::answer(&paging, &bindings)
 }

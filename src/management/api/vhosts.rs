@@ -6,22 +6,24 @@ use crate::access::{Administrator, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::Paging;
+use crate::lists::object::Object;
+use crate::lists::rates::Figures;
 use crate::{AppState, to_json};
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::response::IntoResponse;
-use fairlead_engine::administration::Command;
+use fairlead_engine::administration::{Command, VirtualHostReport};
 use fairlead_engine::report::QueueReport;
 use serde_json::json;
 use std::collections::HashMap;
 
 /// The numbers of messages in all queues of a virtual host.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Messages {
+struct Messages {
     /// Messages that are ready for delivery.
-    pub(crate) ready: u64,
+    ready: u64,
     /// Messages that were delivered and are not acknowledged yet.
-    pub(crate) unacknowledged: u64,
+    unacknowledged: u64,
 }
 
 /// Counts the messages of each virtual host that has queues.
@@ -45,16 +47,31 @@ pub(crate) async fn all(
     let messages = messages(&queues);
     let hosts = visible.of(state.administration.virtual_hosts(), |host| &host.name);
     let of = |name: &str| messages.get(name).copied().unwrap_or_default();
-    paging.answer(&hosts, |host| &host.name, |host| to_json::vhost(host, of(&host.name)))
+    paging.list(&hosts, |host| &host.name, |host, object| put_host(object, &state, host, of(&host.name)))
 }
 
 /// Shows one virtual host.
-pub(crate) async fn one(State(state): State<AppState>, Path(name): Path<String>) -> Answer {
+pub(crate) async fn one(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+    Query(paging): Query<Paging>,
+) -> Answer {
     let found = state.administration.virtual_hosts().into_iter().find(|host| *host.name == *name);
     let host = found.ok_or(Fault::NoVirtualHost(name))?;
     let queues = state.source.queues();
     let messages = messages(&queues).get(&*host.name).copied().unwrap_or_default();
-    Ok(Json(to_json::vhost(&host, messages)).into_response())
+    paging.one(|object| put_host(object, &state, &host, messages))
+}
+
+fn put_host(object: &mut Object<'_>, state: &AppState, host: &VirtualHostReport, messages: Messages) {
+    object.members(&to_json::vhost(host, &state.options.node));
+    let histories = state.samples.host(&host.name);
+    let mut now = histories.messages.newest();
+    now[..2].copy_from_slice(&[messages.ready, messages.unacknowledged]);
+    let figures = Figures::new(now, &histories.messages);
+    figures.put_lengths(object);
+    object.object("message_stats", |stats| figures.put_counts(stats));
+    Figures::new(histories.bytes.newest(), &histories.bytes).put_bytes(object);
 }
 
 /// Answers that clients can use this virtual host. Many clients of RabbitMQ's API ask this first. RabbitMQ 4

@@ -5,6 +5,8 @@
 //! include all queues.
 
 pub(crate) mod journal;
+pub(crate) mod process;
+pub(crate) mod rabbitmq;
 
 use crate::AppState;
 use axum::extract::State;
@@ -30,7 +32,11 @@ pub(crate) async fn metrics(State(state): State<AppState>) -> Response {
     let source = &state.source;
     let mut families = source.journal().as_ref().map(journal::families).unwrap_or_default();
     families.extend(state.options.configuration.families());
-    match render(&source.overview(), families, source.queues(), state.options.queue_metrics) {
+    respond(render(&source.overview(), families, source.queues(), state.options.queue_metrics))
+}
+
+fn respond(rendered: Result<Vec<u8>, MetricsError>) -> Response {
+    match rendered {
         Ok(text) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
         Err(fault) => {
             error!(%fault, "metrics");
@@ -251,6 +257,7 @@ mod tests {
             to_acknowledge: 0,
             acknowledged: 0,
             rates: fairlead_engine::report::Rates::default(),
+            history: fairlead_engine::samples::History::default(),
             redelivered: 0,
             refused: 3,
             expired: 4,

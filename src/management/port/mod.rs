@@ -119,9 +119,12 @@ async fn answer(stream: Stream, router: Router, slot: ConnectionSlot, evicted: o
     let _ = timeout(CLOSING_TIME, connection).await;
 }
 
-/// Treats `/api/queues/` as `/api/queues`.
+/// Treats `/api/queues/` as `/api/queues`. Flower even asks for `/api/queues//`.
 fn strip_trailing_slash(uri: &mut Uri) {
-    let Some(path) = uri.path().strip_suffix('/').filter(|path| !path.is_empty()) else { return };
+    let path = uri.path().trim_end_matches('/');
+    if path.is_empty() || path.len() == uri.path().len() {
+        return;
+    }
     let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     let Ok(stripped) = PathAndQuery::try_from(format!("{path}{query}")) else { return };
     let mut parts = uri.clone().into_parts();
@@ -139,6 +142,7 @@ mod tests {
     fn a_trailing_slash_is_stripped_and_an_encoded_one_is_a_name() {
         for (asked, found) in [
             ("/", "/"),
+            ("/api/queues//", "/api/queues"),
             ("/api/queues/", "/api/queues"),
             ("/api/queues", "/api/queues"),
             ("/api/queues/%2F", "/api/queues/%2F"),

@@ -185,8 +185,10 @@ def test_a_queue_as_the_api_shows_it(channel, names):
     channel.queue_declare(queue, auto_delete=True, arguments=arguments)
     fill(channel, queue, b"12", b"345")
     (shown,) = listed("/api/queues", name=queue)
-    assert json.loads(ask(f"/api/queues/%2F/{quote(queue, safe='')}").text) == shown
-    assert listed("/api/queues/%2F", name=queue) == [shown]
+    # Rates may change from one request to the next.
+    steady = {name: value for name, value in shown.items() if not name.endswith(("_details", "_stats"))}
+    assert json.loads(ask(f"/api/queues/%2F/{quote(queue, safe='')}").text).items() >= steady.items()
+    assert len(listed("/api/queues/%2F", **steady)) == 1
     assert shown["arguments"] == arguments
     figures = ("vhost", "type", "durable", "auto_delete", "exclusive", "messages_ready", "messages", "message_bytes")
     assert [shown[figure] for figure in figures] == ["/", "classic", False, True, False, 2, 2, 5]

@@ -1,0 +1,253 @@
+//! Samples of the broker's figures over time.
+//!
+//! Every 5 s one round reads what queues, exchanges and connections publish anyway, so a message costs nothing
+//! more. Objects of one kind share a fixed amount of memory: the more of them are busy, the shorter are their
+//! histories.
+
+use crate::Broker;
+use crate::management::counters::Counter;
+pub use crate::management::history::{History, RETENTION};
+use crate::management::history::{Round, TICK_SECONDS, tick_of};
+use fairlead_kernel::{ConnectionId, Time};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Ready and unacknowledged messages; then published, delivered, delivered to be acknowledged, acknowledged
+/// and redelivered ones.
+pub type QueueHistory = History<7>;
+/// What came in and what went out: messages of an exchange, or bytes of a connection.
+pub type FlowHistory = History<2>;
+
+/// The memory that the histories of all queues share.
+const QUEUE_BYTES: usize = 2_500_000;
+/// The memory that the histories of each other kind share.
+const OTHER_BYTES: usize = 250_000;
+/// Every history may have this many bytes. One that has more than half of them counts as busy.
+const LEAST_BYTES: usize = 96;
+/// No history has more bytes.
+const MOST_BYTES: usize = 8192;
+
+/// Divides memory among the histories that were busy in the round before.
+#[derive(Debug, Default)]
+struct Share {
+    busy: usize,
+    each: usize,
+}
+
+impl Share {
+    fn divide(&mut self, bytes: usize) {
+        self.each = (bytes / std::mem::take(&mut self.busy).max(1)).clamp(LEAST_BYTES, MOST_BYTES);
+    }
+
+    /// Record figures. Returns by how much they have grown.
+    fn record<const N: usize>(&mut self, history: &mut History<N>, round: Round, now: [u64; N]) -> [u64; N] {
+        let before = history.record(round, now, self.each);
+        self.busy += usize::from(history.bytes() > LEAST_BYTES / 2);
+        std::array::from_fn(|figure| now[figure].saturating_sub(before[figure]))
+    }
+}
+
+/// The histories of a virtual host. Its counts add up what each round finds new, so they do not fall when a
+/// queue or connection goes.
+#[derive(Clone, Debug, Default)]
+pub struct HostHistories {
+    /// Sums over its queues, except that published messages are those that came to its exchanges.
+    pub messages: QueueHistory,
+    /// Sums over its connections.
+    pub bytes: FlowHistory,
+}
+
+#[derive(Debug, Default)]
+struct Host {
+    histories: HostHistories,
+    messages: [u64; 7],
+    bytes: [u64; 2],
+    /// Only exchanges that have had traffic.
+    exchanges: BTreeMap<Arc<str>, FlowHistory>,
+}
+
+/// The histories of the whole broker.
+#[derive(Clone, Debug, Default)]
+pub struct BrokerHistories {
+    /// Ready and unacknowledged messages.
+    pub lengths: History<2>,
+    /// The counters, in the order of [`Counter::ALL`].
+    pub counters: History<{ Counter::ALL.len() }>,
+    /// Bytes of memory for messages, connections, free bytes of the disk, and bytes and syncs of the journal.
+    pub node: History<5>,
+}
+
+#[derive(Debug, Default)]
+struct Kept {
+    last: Option<u64>,
+    broker: BrokerHistories,
+    hosts: BTreeMap<Arc<str>, Host>,
+    connections: BTreeMap<ConnectionId, FlowHistory>,
+    of_queues: Share,
+    of_exchanges: Share,
+    of_connections: Share,
+    of_hosts: Share,
+}
+
+/// The histories of everything but queues, which have theirs in their reports.
+#[derive(Debug, Default)]
+pub struct Samples {
+    /// Taken with no other lock held. A round takes leaves under it.
+    kept: Mutex<Kept>,
+}
+
+impl Samples {
+    /// The histories of the whole broker.
+    #[must_use]
+    pub fn broker(&self) -> BrokerHistories {
+        self.kept.lock().broker.clone()
+    }
+
+    /// The histories of a virtual host.
+    #[must_use]
+    pub fn host(&self, name: &str) -> HostHistories {
+        self.kept.lock().hosts.get(name).map(|host| host.histories.clone()).unwrap_or_default()
+    }
+
+    /// The history of an exchange.
+    #[must_use]
+    pub fn exchange(&self, vhost: &str, name: &str) -> FlowHistory {
+        self.kept
+            .lock()
+            .hosts
+            .get(vhost)
+            .and_then(|host| host.exchanges.get(name))
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    /// The history of a connection.
+    #[must_use]
+    pub fn connection(&self, id: ConnectionId) -> FlowHistory {
+        self.kept.lock().connections.get(&id).cloned().unwrap_or_default()
+    }
+
+    /// Make the round of this tick, unless it was made. Returns when the next one is due.
+    pub(crate) fn take(&self, broker: &Broker, now: Time) -> Time {
+        let kept = &mut *self.kept.lock();
+        let round = Round { tick: tick_of(now), previous: kept.last };
+        if kept.last < Some(round.tick) {
+            kept.last = Some(round.tick);
+            kept.sample_exchanges(broker, round);
+            kept.sample_queues(broker, round);
+            kept.sample_connections(broker, round);
+            kept.sample_sums(broker, round);
+        }
+        Time(0).after(Duration::from_secs((round.tick + 1) * TICK_SECONDS))
+    }
+}
+
+fn add<const N: usize>(sums: &mut [u64; N], values: [u64; N]) {
+    sums.iter_mut().zip(values).for_each(|(sum, value)| *sum += value);
+}
+
+impl Kept {
+    /// This also finds which virtual hosts there are.
+    fn sample_exchanges(&mut self, broker: &Broker, round: Round) {
+        self.of_exchanges.divide(OTHER_BYTES);
+        let hosts = broker.hosts.load();
+        self.hosts.retain(|name, _| hosts.contains_key(name));
+        for host in hosts.values() {
+            let kept = self.hosts.entry(Arc::clone(host.name())).or_default();
+            for exchange in host.topology().exchanges() {
+                let traffic = host.exchange_traffic(exchange.name());
+                let now = [traffic.routed.messages + traffic.dropped.messages, traffic.routed.messages];
+                if now == [0, 0] {
+                    continue;
+                }
+                let history = kept.exchanges.entry(Arc::clone(exchange.name())).or_default();
+                if now.iter().zip(history.newest()).any(|(now, before)| *now < before) {
+                    // The exchange was deleted and declared again.
+                    *history = History::default();
+                }
+                let [_, _, published, ..] = &mut kept.messages;
+                *published += self.of_exchanges.record(history, round, now)[0];
+            }
+            kept.exchanges.retain(|_, history| history.last_tick() == round.tick);
+        }
+    }
+
+    fn sample_queues(&mut self, broker: &Broker, round: Round) {
+        self.of_queues.divide(QUEUE_BYTES);
+        self.hosts.values_mut().for_each(|host| host.messages[..2].fill(0));
+        for cell in broker.queues.load().values() {
+            let it = &cell.figures;
+            let now = [
+                &it.ready,
+                &it.unsettled,
+                &it.published,
+                &it.delivered,
+                &it.to_acknowledge,
+                &it.accepted,
+                &it.redelivered,
+            ]
+            .map(|figure| figure.load(Ordering::Relaxed));
+            let mut part = self.of_queues.record(&mut it.samples.lock(), round, now);
+            // Lengths count as they are, and publishes were counted at the exchanges.
+            part[..3].copy_from_slice(&[now[0], now[1], 0]);
+            if part != [0; 7]
+                && let Some(host) = self.hosts.get_mut(cell.host.name())
+            {
+                add(&mut host.messages, part);
+            }
+        }
+    }
+
+    fn sample_connections(&mut self, broker: &Broker, round: Round) {
+        self.of_connections.divide(OTHER_BYTES);
+        for entry in broker.connections.all() {
+            let Some(host) = entry.vhost.get().and_then(|host| self.hosts.get_mut(host.name())) else {
+                continue;
+            };
+            let history = self.connections.entry(entry.id).or_default();
+            add(&mut host.bytes, self.of_connections.record(history, round, entry.bytes().into()));
+        }
+        self.connections.retain(|_, history| history.last_tick() == round.tick);
+    }
+
+    fn sample_sums(&mut self, broker: &Broker, round: Round) {
+        self.of_hosts.divide(OTHER_BYTES);
+        let mut lengths = [0; 2];
+        for host in self.hosts.values_mut() {
+            self.of_hosts.record(&mut host.histories.messages, round, host.messages);
+            self.of_hosts.record(&mut host.histories.bytes, round, host.bytes);
+            add(&mut lengths, [host.messages[0], host.messages[1]]);
+        }
+        self.broker.lengths.record(round, lengths, MOST_BYTES);
+        let counters = std::array::from_fn(|number| broker.counters.get(Counter::ALL[number]));
+        self.broker.counters.record(round, counters, 8 * MOST_BYTES);
+        let journal = broker.store.as_ref().map(|store| store.report()).unwrap_or_default();
+        let connections = broker.connections.len() as u64;
+        let node =
+            [broker.memory.used(), connections, journal.free_bytes, journal.written_bytes, journal.syncs];
+        self.broker.node.record(round, node, MOST_BYTES);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn busy_histories_share_their_memory_and_resting_ones_leave_it_to_them() {
+        let (mut share, mut histories) = (Share::default(), vec![FlowHistory::default(); 100]);
+        for tick in 1000..1120 {
+            share.divide(4000);
+            for (number, history) in histories.iter_mut().enumerate() {
+                let count = if number < 20 { tick * 100 } else { 7 };
+                share.record(history, Round { tick, previous: Some(tick - 1) }, [count; 2]);
+            }
+        }
+        let (busy, resting) = histories.split_at(20);
+        assert!(busy.iter().all(|history| (190..=200).contains(&history.bytes())));
+        assert!(resting.iter().all(|history| history.bytes() < 10 && history.samples(600, 5).len() == 121));
+    }
+}

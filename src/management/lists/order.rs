@@ -1,0 +1,45 @@
+//! Sorts a list by any column. The column is written alone and read back, so that whatever an answer can show
+//! can be sorted by.
+
+use super::object::{Columns, DEPTH, Object, Output};
+use super::rates::Ranges;
+use crate::answers::Fault;
+use serde_json::Value;
+use std::cmp::Ordering;
+
+/// What an item is sorted by.
+#[derive(PartialEq, PartialOrd)]
+enum Key {
+    /// The column is missing, null, a list or an object.
+    Nothing,
+    Flag(bool),
+    Number(f64),
+    Text(String),
+}
+
+/// Sorts items by a column. Equal ones keep their order.
+pub(crate) fn sorted<'a, T>(
+    items: Vec<&'a T>,
+    column: &str,
+    ranges: Ranges,
+    write: impl Fn(&T, &mut Object<'_>),
+) -> Result<Vec<&'a T>, Fault> {
+    let (columns, mut output) = (Columns::parse(column)?, Output::new(ranges));
+    let path: Vec<&str> = column.splitn(DEPTH, '.').collect();
+    let mut keyed = Vec::with_capacity(items.len());
+    for item in items {
+        output.bytes.clear();
+        output.item(&columns, |object| write(item, object))?;
+        let written: Value = serde_json::from_slice(&output.bytes).unwrap_or_default();
+        let key = match path.iter().fold(&written, |value, name| &value[name]) {
+            Value::Null | Value::Array(_) | Value::Object(_) => Key::Nothing,
+            Value::Bool(flag) => Key::Flag(*flag),
+            Value::Number(number) => number.as_f64().map_or(Key::Nothing, Key::Number),
+            Value::String(text) => Key::Text(text.clone()),
+        };
+        keyed.push((key, item));
+    }
+    // JSON has no NaN, so all keys can be compared.
+    keyed.sort_by(|(one, _), (other, _)| one.partial_cmp(other).unwrap_or(Ordering::Equal));
+    Ok(keyed.into_iter().map(|(_, item)| item).collect())
+}

@@ -1,0 +1,150 @@
+//! `/metrics/rabbitmq`: sums over the broker by the names of RabbitMQ's Prometheus plugin, for dashboards and
+//! alerts that were made for it. What is not measured here has no series.
+
+use super::{MetricsError, name_and_help, process, respond};
+use crate::api::{RABBITMQ_VERSION, cluster_name};
+use crate::{AppState, open_files};
+use axum::extract::State;
+use axum::response::Response;
+use fairlead_engine::counters::Counter;
+use fairlead_engine::report::{JournalReport, Overview};
+use prometheus::{Encoder, IntCounter, IntGauge, Opts, Registry, TextEncoder};
+
+/// Our counters with their names. Newer dashboards read those with `global`, older ones those with `channel`.
+const COUNTERS: &[(Counter, &[&str])] = &[
+    (Counter::Published, &["global_messages_received", "channel_messages_published"]),
+    (Counter::Enqueued, &["global_messages_routed", "queue_messages_published"]),
+    (Counter::Confirmed, &["global_messages_confirmed", "channel_messages_confirmed"]),
+    (
+        Counter::UnroutableDropped,
+        &["global_messages_unroutable_dropped", "channel_messages_unroutable_dropped"],
+    ),
+    (
+        Counter::UnroutableReturned,
+        &["global_messages_unroutable_returned", "channel_messages_unroutable_returned"],
+    ),
+    (Counter::Delivered, &["global_messages_delivered_consume_manual_ack", "channel_messages_delivered_ack"]),
+    (
+        Counter::DeliveredSettled,
+        &["global_messages_delivered_consume_auto_ack", "channel_messages_delivered"],
+    ),
+    (Counter::Got, &["global_messages_delivered_get_manual_ack", "channel_get_ack"]),
+    (Counter::GotEmpty, &["global_messages_get_empty", "channel_get_empty"]),
+    (Counter::Redelivered, &["global_messages_redelivered", "channel_messages_redelivered"]),
+    (Counter::Acknowledged, &["global_messages_acknowledged", "channel_messages_acked"]),
+    (Counter::QueuesCreated, &["queues_created"]),
+    (Counter::QueuesDeleted, &["queues_deleted"]),
+    (Counter::SessionsOpened, &["channels_opened"]),
+    (Counter::SessionsClosed, &["channels_closed"]),
+    (Counter::ConnectionsOpened, &["connections_opened"]),
+    (Counter::ConnectionsClosed, &["connections_closed"]),
+    (Counter::LoginsRefused, &["auth_attempts_failed"]),
+    (Counter::BytesIn, &["connection_incoming_bytes"]),
+    (Counter::BytesOut, &["connection_outgoing_bytes"]),
+];
+
+/// A name, a help text and a value.
+type Series = (&'static str, &'static str, u64);
+
+/// Answers `/metrics/rabbitmq`.
+pub(crate) async fn metrics(State(state): State<AppState>) -> Response {
+    respond(render(&state))
+}
+
+fn render(state: &AppState) -> Result<Vec<u8>, MetricsError> {
+    let (overview, journal) = (state.source.overview(), state.source.journal());
+    let registry = Registry::new();
+    for (name, help, value) in counters(&overview, journal.as_ref()) {
+        let metric = IntCounter::new(format!("rabbitmq_{name}_total"), help)?;
+        metric.inc_by(value);
+        registry.register(Box::new(metric))?;
+    }
+    let identity = Opts::new("rabbitmq_identity_info", "The names of the node and its cluster.")
+        .const_label("rabbitmq_node", &*state.options.node)
+        .const_label("rabbitmq_cluster", cluster_name(state))
+        .const_label("rabbitmq_endpoint", "aggregated");
+    let build = Opts::new("rabbitmq_build_info", "The product, and the RabbitMQ whose names these are.")
+        .const_label("rabbitmq_version", RABBITMQ_VERSION)
+        .const_label("product_name", "Fairlead")
+        .const_label("product_version", env!("CARGO_PKG_VERSION"));
+    let gauges = gauges(&overview).into_iter().chain(resources(&overview, journal.as_ref()));
+    let gauges = gauges.map(|(name, help, value)| (Opts::new(format!("rabbitmq_{name}"), help), value));
+    for (options, value) in gauges.chain([(identity, 1), (build, 1)]) {
+        let metric = IntGauge::with_opts(options)?;
+        metric.set(i64::try_from(value).unwrap_or(i64::MAX));
+        registry.register(Box::new(metric))?;
+    }
+    let mut text = Vec::new();
+    TextEncoder::new().encode(&registry.gather(), &mut text)?;
+    Ok(text)
+}
+
+fn counters(overview: &Overview, journal: Option<&JournalReport>) -> Vec<Series> {
+    let mut all = Vec::new();
+    for (counter, names) in COUNTERS {
+        all.extend(names.iter().map(|name| (*name, name_and_help(*counter).1, overview.count(*counter))));
+    }
+    let delivered =
+        [Counter::Delivered, Counter::DeliveredSettled, Counter::Got].map(|it| overview.count(it));
+    all.push(("global_messages_delivered", "Deliveries of all kinds.", delivered.iter().sum()));
+    // Dashboards add both kinds of fetches to the deliveries, and show no sum if a part is missing.
+    for name in ["global_messages_delivered_get_auto_ack", "channel_get"] {
+        all.push((name, "Always 0: all fetches are counted with those that are acknowledged.", 0));
+    }
+    if let Some(journal) = journal {
+        all.push(("io_write_bytes", "Bytes written to the journal.", journal.written_bytes));
+        all.push(("io_sync_ops", "Syncs of the journal.", journal.syncs));
+    }
+    all
+}
+
+fn gauges(it: &Overview) -> Vec<Series> {
+    vec![
+        ("erlang_uptime_seconds", "Seconds since the broker started.", it.uptime_seconds),
+        ("connections", "Open connections.", it.connections),
+        ("channels", "Open channels and sessions.", it.channels),
+        ("queues", "Queues.", it.queues),
+        ("consumers", "Consumers.", it.consumers),
+        ("global_consumers", "Consumers.", it.consumers),
+        ("channel_consumers", "Consumers.", it.consumers),
+        ("queue_consumers", "Consumers.", it.consumers),
+        ("global_publishers", "Open connections that have published.", it.publishers),
+        ("queue_messages", "Messages in queues.", it.messages_ready + it.messages_unacknowledged),
+        ("queue_messages_ready", "Messages ready for delivery.", it.messages_ready),
+        ("queue_messages_unacked", "Messages delivered and not yet settled.", it.messages_unacknowledged),
+        ("process_open_tcp_sockets", "Open connections.", it.connections),
+        ("process_max_tcp_sockets", "The limit of connections.", it.connections_limit),
+        (
+            "alarms_memory_used_watermark",
+            "1 while publishers are stopped for memory.",
+            it.memory_alarm.into(),
+        ),
+        (
+            "alarms_free_disk_space_watermark",
+            "1 while publishers are stopped for the disk.",
+            it.disk_alarm.into(),
+        ),
+    ]
+}
+
+/// Memory, files and disk, as far as they are known.
+fn resources(overview: &Overview, journal: Option<&JournalReport>) -> impl Iterator<Item = Series> {
+    let resident = process::resident().map(|resident| resident.all);
+    // Only messages count for our limit. Dashboards subtract all resident memory to show what is left.
+    let limit =
+        resident.map(|all| all.saturating_add(overview.memory_limit).saturating_sub(overview.memory_used));
+    let (files, files_most) = open_files::count();
+    let all = [
+        ("process_resident_memory_bytes", "Resident memory of the process.", resident),
+        ("resident_memory_limit_bytes", "Resident memory and what messages may still take.", limit),
+        ("process_open_fds", "Open files.", files.map(|files| files as u64)),
+        ("process_max_fds", "The limit of open files.", files_most),
+        ("disk_space_available_bytes", "Free bytes of the disk.", journal.map(|it| it.free_bytes)),
+        (
+            "disk_space_available_limit_bytes",
+            "Free bytes below which publishers are stopped.",
+            journal.map(|it| it.free_mark),
+        ),
+    ];
+    all.into_iter().filter_map(|(name, help, value)| Some((name, help, value?)))
+}
