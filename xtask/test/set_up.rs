@@ -200,6 +200,24 @@ fn python_libraries(root: &Path, logs: &Path) -> Result<(), MachineError> {
     step(logs, "libraries", pip.arg("-r").arg(root.join("tests/libraries/requirements.txt")))
 }
 
+/// The Python that has Flower and schemathesis. They have an environment of their own, because they change pytest.
+pub fn api_tools_python(root: &Path) -> PathBuf {
+    root.join("target/test-api-tools/bin/python")
+}
+
+/// Flower and schemathesis, beside what the Python suites need.
+///
+/// # Errors
+/// What is missing, or the step that did not work.
+pub fn api_tools(root: &Path, logs: &Path) -> Result<(), MachineError> {
+    python(root, logs)?;
+    let folder = root.join("target/test-api-tools");
+    step(logs, "api-tools-venv", Command::new("python3").args(["-m", "venv"]).arg(folder))?;
+    let mut pip = Command::new(api_tools_python(root));
+    pip.args(["-m", "pip", "install", "--quiet", "--no-compile", "-r"]);
+    step(logs, "api-tools", pip.arg(root.join("tests/management/api_tools/requirements.txt")))
+}
+
 /// Apache Qpid's JMS client: the last one over AMQP 0-10, and that of MRG-M 2.
 const JMS_CLIENTS: [&str; 2] = ["6.4.0", "0.18"];
 

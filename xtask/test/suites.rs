@@ -113,7 +113,7 @@ pub static ALL: [Suite; 19] = [
     // TLS, logins, permissions and the audit trail.
     pytest("security", "tests/security", set_up::security),
     // The HTTP API, definitions and `fairlead ctl`, beside RabbitMQ and with its tools.
-    pytest("management", "tests/management", set_up::python),
+    pytest("management", "tests/management", set_up::api_tools),
     // Traces, as an OTLP receiver gets them.
     pytest("traces", "tests/traces", set_up::traces),
     // Brokers that are stopped, killed and started again, and what clients find then.
@@ -219,7 +219,7 @@ fn pytest_in(root: &Path, folder: &str) -> Command {
     command.env("PYTHON_2", set_up::python_2()).env("QPID_PYTHON", set_up::qpid_python_packages(root));
     command.env("QPID_JMS", set_up::jms_archives(root)).env("PYTHONDONTWRITEBYTECODE", "1");
     command.env("LIBRARIES", set_up::libraries_packages(root)).env("SPRING", set_up::spring_archives(root));
-    command.env("WATERMILL", set_up::watermill(root));
+    command.env("WATERMILL", set_up::watermill(root)).env("API_TOOLS", set_up::api_tools_python(root));
     command.args(["-m", "pytest", "-q", "-rfEs", "--tb=short"]).current_dir(root.join(folder));
     command
 }
