@@ -164,6 +164,11 @@ pub enum Command<'a> {
         /// The transaction.
         transaction: u64,
     },
+    /// Mark entries as redelivered, because an earlier leader or process may have delivered them.
+    Suspect {
+        /// The entries have lower sequences.
+        below: Sequence,
+    },
 }
 
 /// When a recorded command is to be applied.
@@ -171,7 +176,8 @@ pub enum Command<'a> {
 pub enum Apply {
     /// The queue applies the command at once.
     Now,
-    /// The owner of the log applies the command later, with [`crate::queue::Queue::apply`].
+    /// The owner of the log applies the command later, with [`crate::queue::Queue::apply`]. If it cannot apply
+    /// all commands in their order, it calls [`crate::queue::Queue::resign`] first.
     Later,
 }
 
@@ -258,6 +264,8 @@ pub enum RecordedCommand {
     TxCommit { transaction: u64, first: Sequence },
     /// See [`Command::TxRollback`].
     TxRollback { transaction: u64 },
+    /// See [`Command::Suspect`].
+    Suspect { below: Sequence },
 }
 
 impl From<&Command<'_>> for RecordedCommand {
@@ -269,6 +277,7 @@ impl From<&Command<'_>> for RecordedCommand {
             Command::Requeue { ids, attempt } => RecordedCommand::Requeue { ids: ids.to_vec(), attempt },
             Command::Drop { ids, reason } => RecordedCommand::Drop { ids: ids.to_vec(), reason },
             Command::Configure { limits } => RecordedCommand::Configure { limits: Box::new(limits.clone()) },
+            Command::Suspect { below } => RecordedCommand::Suspect { below },
             Command::Delete => RecordedCommand::Delete,
             Command::TxPart { transaction, entries, accepted } => {
                 RecordedCommand::TxPart { transaction, entries: own(entries), accepted: accepted.to_vec() }
@@ -291,6 +300,7 @@ impl RecordedCommand {
             RecordedCommand::Requeue { ids, attempt } => f(&Command::Requeue { ids, attempt: *attempt }),
             RecordedCommand::Drop { ids, reason } => f(&Command::Drop { ids, reason: *reason }),
             RecordedCommand::Configure { limits } => f(&Command::Configure { limits }),
+            RecordedCommand::Suspect { below } => f(&Command::Suspect { below: *below }),
             RecordedCommand::Delete => f(&Command::Delete),
             RecordedCommand::TxPart { transaction, entries, accepted } => {
                 let entries: Vec<_> = entries.iter().map(RecordedEntry::view).collect();

@@ -190,10 +190,11 @@ impl QueueLog {
                 self.write(kind::RETURNED, &[], ids);
             }
             Command::Delete => self.write(kind::DELETE, &[], &[]),
-            // After a start, what a consumer held is ready anyway.
+            // After a start, what a consumer held is ready anyway. A start also decides what is suspect.
             Command::Settle { .. }
             | Command::Drop { .. }
             | Command::Requeue { .. }
+            | Command::Suspect { .. }
             | Command::Configure { .. } => {}
         }
         self.positions.shrink_to(KEEP);

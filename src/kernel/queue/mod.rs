@@ -23,6 +23,8 @@ mod counters;
 mod dispatch;
 mod entries;
 mod features;
+mod leadership;
+mod proposals;
 mod snapshot;
 mod state;
 mod steps;
@@ -88,6 +90,8 @@ pub struct Queue {
     state: State,
     /// The sequence that the next entry gets once all proposed commands are applied.
     proposed: Sequence,
+    /// Only while the log has commands that it applies later.
+    proposals: Option<Box<proposals::Proposals>>,
     consumers: Consumers,
     /// Only for queues with message groups.
     groups: Option<Box<Groups>>,
@@ -153,6 +157,7 @@ impl Queue {
             readers,
             state: State::new(limits, whole.then(|| Box::new(readers))),
             proposed: Sequence(1),
+            proposals: None,
             consumers: Consumers::default(),
             groups: settings.group_header.as_deref().map(|header| Box::new(Groups::new(header))),
             keys: match &settings.order {
@@ -288,8 +293,8 @@ impl Queue {
     }
 
     /// A digest of everything that the log has made: the same log gives the same digest. Consumers and what
-    /// they hold are left out. Messages count only by their lengths, because their bytes need not be in
-    /// memory.
+    /// they hold are left out. Messages count only by the lengths of their bodies, because their bytes need
+    /// not be in memory. Sizes of whole messages are left out, because two versions may count them differently.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
         self.state.hash()
@@ -298,8 +303,18 @@ impl Queue {
     /// Apply a command of the log. This always succeeds and is deterministic: entries that the command names
     /// and the queue does not have are ignored. `positions` says where the new entries are in the store, in
     /// order; it may be empty. A leader calls [`Queue::tick`] afterwards, so that new ready messages are
-    /// delivered.
+    /// delivered. A replica that has stored pages calls [`Queue::load_pages_for`] first.
     pub fn apply(&mut self, command: &Command<'_>, positions: &[u64]) {
+        if self.proposals.is_some() {
+            return self.apply_proposed(command, positions);
+        }
+        self.apply_to_state(command, positions);
+        if let Some(keys) = &mut self.keys {
+            keys.trim_replaced();
+        }
+    }
+
+    fn apply_to_state(&mut self, command: &Command<'_>, positions: &[u64]) {
         let before = self.state.next;
         match command {
             Command::Settle { ids, .. } | Command::Drop { ids, .. } => self.forget(ids),
@@ -321,6 +336,7 @@ impl Queue {
             }
             Command::Enqueue { .. }
             | Command::Configure { .. }
+            | Command::Suspect { .. }
             | Command::TxPart { .. }
             | Command::TxRollback { .. } => {}
         }
@@ -343,8 +359,9 @@ impl Queue {
     /// Give a command to the log, and apply it if the log says so.
     #[inline]
     fn commit<L: CommandLog, W>(&mut self, command: &Command<'_>, turn: &mut Turn<'_, L, W>) {
-        if turn.log.record(self.id, command) == Apply::Now {
-            self.apply(command, turn.log.positions());
+        match turn.log.record(self.id, command) {
+            Apply::Now => self.apply_to_state(command, turn.log.positions()),
+            Apply::Later => self.note_proposed(command),
         }
     }
 

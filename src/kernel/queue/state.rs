@@ -11,7 +11,7 @@ use crate::message::HeadReaders;
 use crate::queue::entries::contents::{Contents, EntryIndex};
 use crate::queue::entries::entry::{ACQUIRED, REDELIVERED};
 use crate::queue::entries::priority_level::PriorityLevel;
-use crate::queue::entries::stored_pages::hash_of;
+use crate::queue::entries::stored_pages::StoredPage;
 use crate::queue::entries::volume::Volume;
 use crate::settings::Limits;
 use std::collections::BTreeMap;
@@ -51,12 +51,6 @@ impl OpenTransactions {
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_none()
-    }
-
-    /// Whether an open transaction will settle that entry.
-    pub(super) fn will_accept(&self, sequence: Sequence) -> bool {
-        let mut accepted = self.iter().flat_map(|(_, part)| &part.accepted);
-        accepted.any(|range| range.first <= sequence && sequence <= range.last)
     }
 
     /// The stored position of a transaction's message, found by its current value.
@@ -137,6 +131,7 @@ impl State {
                     contents.return_to_ready(entry_index, ACQUIRED);
                 });
             }
+            Command::Suspect { below } => self.suspect(below),
             Command::Configure { limits } => self.limits.clone_from(limits),
             Command::Delete => {
                 let mut released = std::mem::take(&mut self.contents.released);
@@ -193,6 +188,14 @@ impl State {
         self.next = self.contents.enqueue(first.max(self.next), entries, positions);
     }
 
+    fn suspect(&mut self, below: Sequence) {
+        let ids = [SequenceRange { first: Sequence(0), last: Sequence(below.0.saturating_sub(1)) }];
+        self.for_each(&ids, |contents, entry_index| contents.at_mut(entry_index).flags |= REDELIVERED);
+        for stored_page in &mut self.contents.stored_pages {
+            stored_page.redelivered |= stored_page.last < below;
+        }
+    }
+
     fn remove(&mut self, ids: &[SequenceRange]) {
         self.contents.remove(ids, 0);
     }
@@ -226,8 +229,8 @@ impl State {
         hash.update(&self.next.0.to_le_bytes());
         hash_limits(&mut hash, &self.limits);
         let entries = self.contents.levels.iter().flat_map(PriorityLevel::iter);
-        let entries = entries.map(|entry| hash_of(&saved(entry), entry.size));
-        let stored_pages = self.contents.stored_pages.iter().map(|stored_page| stored_page.hash);
+        let entries = entries.map(|entry| self.contents.hash_of(&saved(entry), entry.size));
+        let stored_pages = self.contents.stored_pages.iter().map(StoredPage::current_hash);
         hash.update(&entries.chain(stored_pages).fold(0_u64, u64::wrapping_add).to_le_bytes());
         for (transaction, part) in self.parts.iter() {
             hash.update(&transaction.to_le_bytes());

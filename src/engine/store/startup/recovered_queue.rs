@@ -233,13 +233,12 @@ impl RecoveredQueue {
         removes: bool,
         live: &mut LiveCounts,
     ) -> Result<(), Rejected> {
-        while let Some(page) = self.queue.page_touched(ids, removes) {
+        self.queue.load_touched_pages(ids, removes, |page| {
             let payload = live.read(Position(page)).map_err(|error| Rejected(format!("a page: {error}")))?;
             let page = entries::decode_page(&payload).ok_or_else(|| unknown("a page of entries"))?;
-            self.queue.unfold(&page.entries);
             self.journaled.parts.extend(page.parts);
-        }
-        Ok(())
+            Ok(page.entries)
+        })
     }
 
     /// Apply a record. Returns `None` if it is not understood.

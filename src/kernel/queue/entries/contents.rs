@@ -66,7 +66,7 @@ pub(crate) struct Contents {
     /// The queue has one level in two parts: the first of `levels` is its front, the last is its tail.
     pub(crate) split: bool,
     /// The length that the tail must have before the next page is tried.
-    pub(crate) page_from: u64,
+    pub(crate) page_from: u32,
     /// The store was asked for the first page.
     pub(crate) page_wanted: bool,
     pub(crate) released_pages: Option<Box<ReleasedPages>>,

@@ -28,6 +28,8 @@ const PAGE_MOST: usize = 4096;
 const FRONT_LEAST: usize = 8;
 /// For each entry in the front, a queue needs this many bytes of its memory budget.
 const BYTES_AN_ENTRY: usize = 1024;
+/// The bits of a page's hash that count redelivered entries, so that all can be marked without reading the page.
+const REDELIVERED_COUNT: u64 = 0xffff;
 
 /// Entries that are in one page of the store. All are ready, were never delivered, and have no expiry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +53,11 @@ pub struct StoredPage {
 }
 
 impl StoredPage {
+    /// The part of these entries in the state hash, with the marks that they got after the page was made.
+    pub(crate) fn current_hash(&self) -> u64 {
+        if self.redelivered { self.hash & !REDELIVERED_COUNT | self.messages } else { self.hash }
+    }
+
     fn volume(&self) -> Volume {
         Volume { messages: self.messages, bytes: self.bytes }
     }
@@ -73,6 +80,19 @@ pub struct ReleasedPages {
 }
 
 impl Contents {
+    /// The part of an entry in the state hash. The hash adds these up, so it is the same whatever is in pages.
+    pub(crate) fn hash_of(&self, entry: &SavedEntry, size: u32) -> u64 {
+        let mut bytes = [0; 23];
+        bytes[..8].copy_from_slice(&entry.sequence.0.to_le_bytes());
+        bytes[8..16].copy_from_slice(&entry.expires.0.to_le_bytes());
+        bytes[16..18].copy_from_slice(&entry.delivery_count.to_le_bytes());
+        bytes[18] = entry.priority;
+        if self.whole.is_none() {
+            bytes[19..].copy_from_slice(&size.to_le_bytes());
+        }
+        xxhash_rust::xxh3::xxh3_64(&bytes) & !REDELIVERED_COUNT | u64::from(entry.redelivered)
+    }
+
     /// The number of levels that dispatch may read: those before the first stored page.
     #[inline]
     pub(crate) fn open_levels(&self) -> usize {
@@ -160,18 +180,21 @@ impl Queue {
         }
         let contents = &self.state.contents;
         let tail = contents.levels.last()?;
-        if tail.ready < (2 * page as u64).max(contents.page_from) {
+        if tail.ready < (2 * page as u64).max(contents.page_from.into()) {
             return None;
         }
+        // A replica that begins to lead must find the entries that transactions will settle.
+        let accepted = self.state.parts.iter().flat_map(|(_, part)| &part.accepted);
+        let last_accepted = accepted.map(|range| range.last).max();
         let entries: Vec<SavedEntry> = tail
             .iter()
             .take(page)
-            .take_while(|entry| is_plain(entry))
+            .take_while(|entry| is_plain(entry) && Some(entry.sequence) > last_accepted)
             .map(crate::queue::snapshot::saved)
             .collect();
         if entries.len() < page {
             // Do not try again with each message.
-            self.state.contents.page_from = self.state.contents.levels.last()?.ready + page as u64;
+            self.state.contents.page_from = u32::try_from(tail.ready + page as u64).unwrap_or(u32::MAX);
             return None;
         }
         Some(entries)
@@ -189,7 +212,7 @@ impl Queue {
             if let SavedMessage::Stored { length } = entry.message {
                 stored_page.messages += 1;
                 stored_page.bytes += u64::from(length);
-                stored_page.hash = stored_page.hash.wrapping_add(hash_of(entry, length));
+                stored_page.hash = stored_page.hash.wrapping_add(contents.hash_of(entry, length));
             }
         }
         let Contents { levels, chunks, shared_bytes, .. } = contents;
@@ -278,6 +301,53 @@ impl Queue {
         if touched { self.next_page() } else { None }
     }
 
+    /// Load pages until a command can be applied to these entries: see [`Queue::page_touched`]. `read` gives
+    /// the entries of the page at a position.
+    ///
+    /// # Errors
+    /// Those of `read`.
+    pub fn load_touched_pages<E>(
+        &mut self,
+        ids: &[SequenceRange],
+        removes: bool,
+        mut read: impl FnMut(u64) -> Result<Vec<SavedEntry>, E>,
+    ) -> Result<(), E> {
+        while let Some(page) = self.page_touched(ids, removes) {
+            self.unfold(&read(page)?);
+        }
+        Ok(())
+    }
+
+    /// Load the pages that a command needs. Each replica makes its own pages, so a command of another one may
+    /// name any part of them.
+    ///
+    /// # Errors
+    /// Those of `read`. The command must not be applied then.
+    pub fn load_pages_for<E>(
+        &mut self,
+        command: &Command<'_>,
+        read: impl FnMut(u64) -> Result<Vec<SavedEntry>, E>,
+    ) -> Result<(), E> {
+        match *command {
+            Command::Settle { ids, .. } | Command::Drop { ids, .. } => {
+                self.load_touched_pages(ids, true, read)
+            }
+            Command::Requeue { ids, .. } | Command::TxPart { accepted: ids, .. } => {
+                self.load_touched_pages(ids, false, read)
+            }
+            Command::Suspect { below } => {
+                // A whole page is marked as it is removed: without being read.
+                let last = Sequence(below.0.saturating_sub(1));
+                self.load_touched_pages(&[SequenceRange { first: Sequence(0), last }], true, read)
+            }
+            Command::Enqueue { .. }
+            | Command::Configure { .. }
+            | Command::Delete
+            | Command::TxCommit { .. }
+            | Command::TxRollback { .. } => Ok(()),
+        }
+    }
+
     /// Note that the store has moved a page and some of its messages. False if the queue no longer has that
     /// page.
     pub fn page_moved(&mut self, from: u64, to: u64, stored: Vec<(u64, u64)>) -> bool {
@@ -312,15 +382,4 @@ impl Queue {
     pub fn take_released_pages(&mut self) -> Option<Box<ReleasedPages>> {
         self.state.contents.released_pages.take()
     }
-}
-
-/// The part of an entry in the state hash. The hash adds these up, so it is the same whatever is in pages.
-pub(crate) fn hash_of(entry: &SavedEntry, size: u32) -> u64 {
-    let mut bytes = [0; 24];
-    bytes[..8].copy_from_slice(&entry.sequence.0.to_le_bytes());
-    bytes[8..16].copy_from_slice(&entry.expires.0.to_le_bytes());
-    bytes[16..18].copy_from_slice(&entry.delivery_count.to_le_bytes());
-    bytes[18..20].copy_from_slice(&[entry.priority, u8::from(entry.redelivered)]);
-    bytes[20..].copy_from_slice(&size.to_le_bytes());
-    xxhash_rust::xxh3::xxh3_64(&bytes)
 }

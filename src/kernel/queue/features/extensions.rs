@@ -8,7 +8,7 @@
 
 use crate::command::{CommandLog, NewEntry};
 use crate::extensions::{Extensions, TRACE_HEADER};
-use crate::ids::{ConnectionId, Time};
+use crate::ids::{ConnectionId, Sequence, Time};
 use crate::message::{HeaderValue, Message, MessageView};
 use crate::queue::dispatch::fairshare::Fairshare;
 use crate::queue::entries::contents::EntryIndex;
@@ -71,6 +71,18 @@ impl ExtensionState {
             fullness: Fullness::default(),
             backlog: None,
         })
+    }
+
+    /// Forget what only a leader knows. Sequences from `next` on may be given again.
+    pub(crate) fn resign(&mut self, next: Sequence) {
+        self.owner = None;
+        self.delete_at = Time(0);
+        self.delete_when_empty = false;
+        self.succession = Time(0);
+        self.fullness = Fullness::default();
+        if let Some(backlog) = &mut self.backlog {
+            backlog.before = backlog.before.min(next);
+        }
     }
 
     /// Whether deliveries are not simply the next messages, unchanged.

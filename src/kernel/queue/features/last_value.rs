@@ -52,6 +52,20 @@ impl Keys {
         self.of.get(&sequence).is_some_and(|key| self.newest.get(key) != Some(&sequence))
     }
 
+    /// Have the next step drop those of these entries that were replaced while they were not ready.
+    pub(crate) fn find_replaced(&mut self, ids: &[SequenceRange]) {
+        let entries = ids.iter().flat_map(|range| self.of.range(range.first..=range.last));
+        let replaced = entries.filter(|(sequence, key)| self.newest.get(*key) != Some(sequence));
+        self.replaced.extend(replaced.map(|(sequence, _)| *sequence));
+    }
+
+    /// Keep the list of replaced entries short in a queue that takes no steps.
+    pub(crate) fn trim_replaced(&mut self) {
+        if self.replaced.len() > 2 * self.of.len() {
+            self.replaced.retain(|sequence| self.of.contains_key(sequence));
+        }
+    }
+
     /// Remove entries that are gone.
     pub(crate) fn forget(&mut self, ids: &[SequenceRange]) {
         if self.of.is_empty() {

@@ -205,13 +205,12 @@ impl Queue {
         if if_unused && self.consumers.len() > 0 {
             return Err(Refusal::InUse(Resource::Queue, self.name.to_string()).into());
         }
-        let messages = self.state.contents.ready.messages;
+        let messages = self.state.contents.ready.messages + (self.proposed.0 - self.state.next.0);
         if if_empty && messages > 0 {
             return Err(Refusal::NotEmpty(self.name.to_string()).into());
         }
         self.cancel_all(turn);
-        let holds = !self.state.contents.is_empty() || !self.state.parts.is_empty();
-        if holds && self.alternate_exchange().is_some() {
+        if self.holds_anything() && self.alternate_exchange().is_some() {
             self.begin_emptying(turn);
             self.finish(turn);
         } else {
@@ -260,8 +259,8 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_usable()?;
-        if self.state.limits != *limits {
-            if self.state.limits.message_ttl != limits.message_ttl {
+        if self.proposed_limits() != limits {
+            if self.proposed_limits().message_ttl != limits.message_ttl {
                 self.begin_time_to_live(limits.message_ttl, turn.now);
             }
             self.commit(&Command::Configure { limits }, turn);

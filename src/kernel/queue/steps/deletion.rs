@@ -39,14 +39,15 @@ impl Queue {
         self.emptying = true;
         self.groups = None;
         let keys = self.keys.take();
-        let contents = &mut self.state.contents;
+        let contents = &self.state.contents;
         let most = usize::try_from(contents.unsettled.messages).unwrap_or(usize::MAX);
         let entries =
             contents.levels.iter().flat_map(PriorityLevel::iter).filter(|entry| entry.has(ACQUIRED));
         // Entries that a prepared transaction will settle wait for its end.
-        let reserved = |sequence: &Sequence| self.state.parts.will_accept(*sequence);
+        let reserved = |sequence: &Sequence| self.will_accept(*sequence);
         let held: Vec<Sequence> =
             entries.map(|entry| entry.sequence).take(most).filter(|sequence| !reserved(sequence)).collect();
+        let contents = &mut self.state.contents;
         for sequence in held {
             let Some(entry_index) = contents.find(sequence) else { continue };
             if keys.as_ref().is_some_and(|keys| keys.is_replaced(sequence)) {
@@ -80,7 +81,7 @@ impl Queue {
         self.flush_drops(turn);
         // If all entries of a step had expired, no departure will cause the next step.
         turn.effects.more |= was_full && self.state.contents.may_send_more(1);
-        if self.state.contents.is_empty() && self.state.parts.is_empty() {
+        if !self.holds_anything() {
             self.deleting = true;
             self.commit(&Command::Delete, turn);
             turn.effects.emptied = true;

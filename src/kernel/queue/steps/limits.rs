@@ -28,8 +28,8 @@ impl Queue {
     /// transactions count as if they were ready.
     pub(crate) fn room(&self, entries: &[NewEntry<'_>]) -> usize {
         let limits = &self.state.limits;
-        let (counted, reserved) = (self.counted(), self.state.parts.reserved());
-        let mut messages = counted.messages + reserved.messages + (self.proposed.0 - self.state.next.0);
+        let (counted, reserved) = (self.counted(), self.state.parts.reserved() + self.proposed_volume());
+        let mut messages = counted.messages + reserved.messages;
         let mut bytes = counted.bytes + reserved.bytes;
         let most = (limits.max_messages.unwrap_or(u64::MAX), limits.max_bytes.unwrap_or(u64::MAX));
         entries
@@ -50,9 +50,8 @@ impl Queue {
             return self.room(entries);
         }
         let limits = &self.state.limits;
-        let reserved = self.state.parts.reserved();
-        let messages = reserved.messages + (self.proposed.0 - self.state.next.0);
-        if messages >= limits.max_messages.unwrap_or(u64::MAX) {
+        let reserved = self.state.parts.reserved() + self.proposed_volume();
+        if reserved.messages >= limits.max_messages.unwrap_or(u64::MAX) {
             return 0;
         }
         let bytes = limits.max_bytes.map_or(u64::MAX, |most| most.saturating_sub(reserved.bytes));

@@ -3,11 +3,11 @@
 //!
 //! Dispatch never assumes that a message is in memory.
 
-use crate::command::{Command, CommandLog, DropReason, SequenceRange, count_of, push_sequence};
+use crate::command::{Command, CommandLog, DropReason, count_of, push_sequence};
 use crate::effect::Fetch;
 use crate::ids::Sequence;
 use crate::message::MessageView;
-use crate::queue::entries::entry::{Entry, FETCHING, MessageLocation, REDELIVERED};
+use crate::queue::entries::entry::{Entry, FETCHING, MessageLocation};
 use crate::queue::{Queue, QueueGone, SharedWindows, Turn};
 use std::num::NonZeroUsize;
 use std::ops::Range;
@@ -15,11 +15,7 @@ use std::ops::Range;
 impl Queue {
     /// Mark all messages as possibly delivered, because the broker has started again.
     pub fn may_have_been_delivered(&mut self) {
-        let everything = SequenceRange { first: Sequence(0), last: Sequence(u64::MAX) };
-        self.state.for_each(&[everything], |contents, entry_index| {
-            contents.at_mut(entry_index).flags |= REDELIVERED
-        });
-        self.state.contents.stored_pages.iter_mut().for_each(|stored_page| stored_page.redelivered = true);
+        self.apply(&Command::Suspect { below: Sequence(u64::MAX) }, &[]);
     }
 
     /// Keep messages that have come from the store, and serve the consumers that waited for them.

@@ -4,7 +4,7 @@
 //! returns are decided at the commit, with the limits and consumers of that time, and logged as commands
 //! behind it.
 
-use crate::command::{Command, CommandLog, NewEntry, push_sequence};
+use crate::command::{Command, CommandLog, NewEntry, count_of, push_sequence};
 use crate::ids::Sequence;
 use crate::queue::entries::entry::ACQUIRED;
 use crate::queue::{BROWSED, Delivered, Part, Queue, QueueError, QueueGone, SharedWindows, Turn, Volume};
@@ -77,10 +77,8 @@ impl Queue {
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
         let first = self.proposed;
-        let part = self.state.parts.get(transaction);
-        let entries = part.map_or(0, |part| part.entries.len() as u64);
-        let accepted: u64 =
-            part.map_or(0, |part| part.accepted.iter().map(|range| range.last.0 - range.first.0 + 1).sum());
+        let (entries, accepted) = self.proposed_part(transaction);
+        let accepted = count_of(accepted);
         self.proposed = Sequence(first.0 + entries);
         self.counters.published += entries;
         self.counters.accepted += accepted;
@@ -101,7 +99,7 @@ impl Queue {
 
     /// Count what a transaction has enqueued and settled. `entered` and `held` are the bytes that had entered
     /// the queue, and that were in it, before the commit.
-    fn count_transacted(&mut self, (entries, accepted): (u64, u64), (entered, held): (u64, u64)) {
+    pub(crate) fn count_transacted(&mut self, (entries, accepted): (u64, u64), (entered, held): (u64, u64)) {
         let entered = self.state.contents.entered_bytes - entered;
         let gone = (held + entered).saturating_sub(self.depth().bytes);
         let counters = self.seldom_counters.get_or_insert_default();
@@ -139,10 +137,10 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
-        let accepted = self.state.parts.get(transaction).map(|part| part.accepted.clone());
+        let accepted = self.proposed_part(transaction).1.to_vec();
         let held = self.take_prepared(transaction);
         self.commit(&Command::TxRollback { transaction }, turn);
-        let sequences = accepted.iter().flatten().flat_map(|range| range.first.0..=range.last.0);
+        let sequences = accepted.iter().flat_map(|range| range.first.0..=range.last.0);
         let back: Vec<Delivered> = sequences.map(|sequence| (Sequence(sequence), None)).collect();
         self.settle_without_dispatch(&back, Outcome::Released { delivered: true }, turn);
         held.iter().for_each(|(_, deliveries)| self.return_credit(deliveries));

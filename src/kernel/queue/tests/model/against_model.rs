@@ -30,6 +30,7 @@ enum Op {
     Purge,
     Wait(u64),
     Depart,
+    LeadAgain,
     Reconfigure(Box<Limits>),
 }
 
@@ -84,6 +85,7 @@ fn op() -> impl Strategy<Value = Op> {
         1 => Just(Op::Purge),
         2 => (0u64..30).prop_map(Op::Wait),
         1 => Just(Op::Depart),
+        1 => Just(Op::LeadAgain),
         1 => limits().prop_map(|limits| Op::Reconfigure(Box::new(limits))),
     ]
 }
@@ -183,6 +185,12 @@ impl<L: CommandLog> Pair<L> {
                 self.model.tick(self.bench.now);
                 self.bench.tick();
             }
+            Op::LeadAgain => {
+                self.model.lead_again();
+                self.leaving.clear();
+                self.bench.queue.resign();
+                self.bench.step(|queue, turn| queue.take_over(turn)).expect("it exists");
+            }
             Op::Depart => {
                 self.model.depart();
                 for (sequence, reason) in std::mem::take(&mut self.leaving) {
@@ -257,25 +265,6 @@ impl<L: CommandLog> Pair<L> {
     }
 }
 
-impl Pair<MemoryLog> {
-    /// Apply the new commands of the log, as its owner does. This may add more commands.
-    fn apply_pending(&mut self) {
-        let mut done = self.bench.log.later.expect("this log is applied later");
-        loop {
-            let pending: Vec<_> = self.bench.log.commands[done..].to_vec();
-            if pending.is_empty() {
-                break;
-            }
-            done += pending.len();
-            for command in &pending {
-                command.with(|command| self.bench.queue.apply(command, &[]));
-            }
-            self.bench.tick();
-        }
-        self.bench.log.later = Some(done);
-    }
-}
-
 fn replay(settings: &QueueSettings, commands: &[RecordedCommand]) -> Queue {
     let mut queue = Queue::new(QueueId(7), "q".into(), settings, &settings.limits, READERS, START);
     commands.iter().for_each(|command| command.with(|command| queue.apply(command, &[])));
@@ -343,7 +332,7 @@ proptest! {
                 other => other.clone(),
             };
             let purged = pair.run(&op);
-            pair.apply_pending();
+            pair.bench.apply_all();
             pair.compare(&op, purged);
         }
     }

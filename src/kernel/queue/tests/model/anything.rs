@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
-enum Op {
+pub(super) enum Op {
     Publish { messages: Vec<(u8, u8, bool)>, publisher: u64 },
     Attach(Box<ConsumerSettings>, u32),
     Detach(usize),
@@ -39,7 +39,7 @@ enum Op {
     Live(Option<u64>),
 }
 
-fn settings() -> impl Strategy<Value = QueueSettings> {
+pub(super) fn settings() -> impl Strategy<Value = QueueSettings> {
     let order = prop_oneof![
         2 => Just(Order::Fifo),
         1 => Just(Order::Priority { levels: 3 }),
@@ -84,7 +84,7 @@ fn settings() -> impl Strategy<Value = QueueSettings> {
     )
 }
 
-fn op() -> impl Strategy<Value = Op> {
+pub(super) fn op() -> impl Strategy<Value = Op> {
     let messages = || prop::collection::vec((0u8..4, 0u8..4, prop::bool::weighted(0.1)), 1..12);
     let consumer = (any::<bool>(), 0i32..2, any::<bool>(), prop::bool::weighted(0.2), 0u32..6, 0u8..4)
         .prop_map(|(acknowledge, priority, no_local, browse, window, text)| {
@@ -136,20 +136,20 @@ fn op() -> impl Strategy<Value = Op> {
 }
 
 /// A queue, and what its users know.
-struct World {
+pub(super) struct World {
     settings: QueueSettings,
-    bench: Bench,
+    pub(super) bench: Bench,
     /// Attached consumers: slot, whether they settle, window.
-    consumers: BTreeMap<u32, (Slot, bool, Option<u32>)>,
+    pub(super) consumers: BTreeMap<u32, (Slot, bool, Option<u32>)>,
     next_consumer: u32,
     /// Deliveries that are not settled. Those of browsers are marked.
-    held: Vec<(Sequence, Option<u32>)>,
+    pub(super) held: Vec<(Sequence, Option<u32>)>,
     /// Held deliveries that a transaction will settle.
-    reserved: BTreeMap<u64, Vec<(Sequence, Option<u32>)>>,
-    leaving: Vec<(Sequence, DropReason)>,
-    fetching: BTreeSet<Sequence>,
+    pub(super) reserved: BTreeMap<u64, Vec<(Sequence, Option<u32>)>>,
+    pub(super) leaving: Vec<(Sequence, DropReason)>,
+    pub(super) fetching: BTreeSet<Sequence>,
     /// Head, body and publisher of what open transactions publish.
-    parts: BTreeMap<u64, Vec<(String, String, u64)>>,
+    pub(super) parts: BTreeMap<u64, Vec<(String, String, u64)>>,
     /// Head, body and publisher of every entry ever taken, by sequence.
     texts: BTreeMap<Sequence, (String, String, u64)>,
     trace: Vec<String>,
@@ -166,7 +166,7 @@ fn texts(messages: &[(u8, u8, bool)]) -> Vec<(String, String, u8)> {
 }
 
 impl World {
-    fn new(settings: &QueueSettings) -> Self {
+    pub(super) fn new(settings: &QueueSettings) -> Self {
         World {
             settings: settings.clone(),
             bench: Bench::new(settings),
@@ -182,7 +182,7 @@ impl World {
         }
     }
 
-    fn run(&mut self, op: &Op) {
+    pub(super) fn run(&mut self, op: &Op) {
         match op {
             Op::Publish { messages, publisher } => self.publish(messages, *publisher),
             Op::Attach(settings, bytes) => self.attach(settings, *bytes),
@@ -363,7 +363,7 @@ impl World {
     }
 
     /// Take note of what the queue did.
-    fn note(&mut self, op: &Op) {
+    pub(super) fn note(&mut self, op: &Op) {
         let mut seen = Vec::new();
         let mut look = |batch: &crate::effect::DeliveryBatch| {
             let mut cursor = DeliveryCursor::default();
@@ -407,7 +407,7 @@ impl World {
     }
 
     /// What must hold between any two steps.
-    fn check(&mut self, op: &Op) {
+    pub(super) fn check(&mut self, op: &Op) {
         let queue = &self.bench.queue;
         let snapshot = queue.snapshot();
         let volumes = [queue.ready(), queue.unsettled(), queue.leaving()];

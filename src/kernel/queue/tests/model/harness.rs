@@ -134,6 +134,43 @@ impl Bench {
         Bench::with_log(settings, MemoryLog::default())
     }
 
+    /// A queue whose commands wait for [`Bench::apply`].
+    pub(crate) fn late(settings: &QueueSettings) -> Self {
+        Bench::with_log(settings, MemoryLog { later: Some(0), ..MemoryLog::default() })
+    }
+
+    /// The commands that are applied, and those that are not yet.
+    pub(crate) fn commands(&self) -> (&[RecordedCommand], &[RecordedCommand]) {
+        self.log.commands.split_at(self.log.later.unwrap_or(self.log.commands.len()))
+    }
+
+    /// Apply up to that many commands.
+    pub(crate) fn apply(&mut self, most: usize) {
+        let Some(applied) = &mut self.log.later else { return };
+        for command in self.log.commands[*applied..].iter().take(most) {
+            command.with(|command| self.queue.apply(command, &[]));
+            *applied += 1;
+        }
+    }
+
+    /// Apply all commands, and those that follow from them.
+    pub(crate) fn apply_all(&mut self) {
+        while !self.commands().1.is_empty() {
+            self.apply(usize::MAX);
+            self.tick();
+        }
+    }
+
+    /// Lose the leadership and win it again. Only `surviving` of the proposed commands are applied.
+    pub(crate) fn lead_again(&mut self, surviving: usize) {
+        self.queue.resign();
+        assert_eq!((self.queue.ready(), self.queue.consumers()), (self.queue.depth(), 0));
+        self.apply(surviving);
+        self.log.commands.truncate(self.commands().0.len());
+        self.step(|queue, turn| queue.take_over(turn)).expect("the queue exists");
+        self.apply(1);
+    }
+
     pub(crate) fn plain() -> Self {
         Bench::new(&QueueSettings::default())
     }

@@ -3,6 +3,7 @@
 pub(crate) mod against_model;
 pub(crate) mod anything;
 pub(crate) mod harness;
+pub(crate) mod late;
 pub(crate) mod orders;
 
 use crate::ids::Time;
@@ -312,11 +313,11 @@ impl Model {
                 self.ready.push(item);
             }
             Outcome::Released { delivered: true } => {
-                item.count += 1;
-                item.redelivered = true;
-                if self.limits.delivery_limit.is_some_and(|limit| item.count > limit) {
+                if self.limits.delivery_limit.is_some_and(|limit| item.count >= limit) {
                     self.die(item, DeathReason::DeliveryLimit);
                 } else {
+                    item.count += 1;
+                    item.redelivered = true;
                     self.ready.push(item);
                 }
             }
@@ -358,6 +359,15 @@ impl Model {
     /// Note that the target queues have the dead letters.
     pub(super) fn depart(&mut self) {
         self.leaving.clear();
+        self.finish();
+    }
+
+    /// Lose the leadership and win it again.
+    pub(super) fn lead_again(&mut self) {
+        self.consumers.clear();
+        self.rings.clear();
+        self.ready.extend(self.held.drain(..).map(|(_, item)| item).chain(self.leaving.drain(..)));
+        self.ready.iter_mut().for_each(|item| item.redelivered = true);
         self.finish();
     }
 

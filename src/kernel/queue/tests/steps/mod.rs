@@ -4,4 +4,5 @@ pub(crate) mod backlog;
 pub(crate) mod dead_letter;
 pub(crate) mod deletion;
 pub(crate) mod expiry;
+pub(crate) mod replicas;
 pub(crate) mod transactions;

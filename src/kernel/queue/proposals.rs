@@ -1,0 +1,147 @@
+//! Commands that a queue has given to its log, and that are not applied yet.
+//!
+//! Decisions have to count them in. A queue whose log applies at once has none, and does no work for them.
+
+use super::entries::contents::Contents;
+use super::{Queue, Volume};
+use crate::command::{Command, SequenceRange};
+use crate::ids::Sequence;
+use crate::settings::Limits;
+use std::collections::BTreeMap;
+
+/// What the proposed commands will change. They are applied in their order, and no others between them.
+#[derive(Debug, Default)]
+pub(super) struct Proposals {
+    commands: u64,
+    /// The new messages, including those of transactions.
+    volume: Volume,
+    parts: BTreeMap<u64, ProposedPart>,
+    /// The limits that were proposed last.
+    limits: Option<Limits>,
+}
+
+/// The part of a transaction as it will be when all proposed commands are applied.
+#[derive(Debug, Default)]
+struct ProposedPart {
+    commands: u64,
+    entries: u64,
+    accepted: Vec<SequenceRange>,
+}
+
+fn transaction_of(command: &Command<'_>) -> Option<u64> {
+    match *command {
+        Command::TxPart { transaction, .. }
+        | Command::TxCommit { transaction, .. }
+        | Command::TxRollback { transaction } => Some(transaction),
+        Command::Enqueue { .. }
+        | Command::Settle { .. }
+        | Command::Requeue { .. }
+        | Command::Drop { .. }
+        | Command::Configure { .. }
+        | Command::Suspect { .. }
+        | Command::Delete => None,
+    }
+}
+
+impl Queue {
+    /// The messages that are proposed, including those of transactions.
+    pub(super) fn proposed_volume(&self) -> Volume {
+        self.proposals.as_ref().map_or_else(Volume::default, |proposals| proposals.volume)
+    }
+
+    /// The limits once all proposed commands are applied.
+    pub(super) fn proposed_limits(&self) -> &Limits {
+        self.proposals.as_ref().and_then(|proposals| proposals.limits.as_ref()).unwrap_or(&self.state.limits)
+    }
+
+    /// How many entries a transaction enqueues, and which it accepts, once all proposed commands are applied.
+    pub(super) fn proposed_part(&self, transaction: u64) -> (u64, &[SequenceRange]) {
+        if let Some(part) = self.proposals.as_ref().and_then(|proposals| proposals.parts.get(&transaction)) {
+            return (part.entries, &part.accepted);
+        }
+        self.state.parts.get(transaction).map_or((0, &[]), |part| (part.entries.len() as u64, &part.accepted))
+    }
+
+    /// Whether a transaction will settle that entry, once all proposed commands are applied.
+    pub(super) fn will_accept(&self, sequence: Sequence) -> bool {
+        let applied = self.state.parts.iter().map(|(transaction, _)| transaction);
+        let proposed = self.proposals.iter().flat_map(|proposals| proposals.parts.keys());
+        let mut accepted = applied.chain(proposed).flat_map(|transaction| self.proposed_part(*transaction).1);
+        accepted.any(|range| range.first <= sequence && sequence <= range.last)
+    }
+
+    /// Whether the queue has messages or open transactions, or messages are proposed.
+    pub(super) fn holds_anything(&self) -> bool {
+        !self.state.contents.is_empty() || !self.state.parts.is_empty() || self.proposed_volume().messages > 0
+    }
+
+    fn volume_of(&self, command: &Command<'_>) -> Volume {
+        let (Command::Enqueue { entries, .. } | Command::TxPart { entries, .. }) = command else {
+            return Volume::default();
+        };
+        let bytes = entries.iter().map(|entry| self.size_of(&entry.message)).sum();
+        Volume { messages: entries.len() as u64, bytes }
+    }
+
+    /// Note a command that the log will apply later.
+    #[inline(never)]
+    pub(super) fn note_proposed(&mut self, command: &Command<'_>) {
+        let volume = self.volume_of(command);
+        let proposals = self.proposals.get_or_insert_default();
+        proposals.commands += 1;
+        proposals.volume += volume;
+        if let Command::Configure { limits } = command {
+            proposals.limits = Some(Limits::clone(limits));
+        }
+        // Nobody holds a settled entry, so it cannot be settled again or given back.
+        if let Command::Settle { ids, .. } = command {
+            self.state.for_each(ids, Contents::mark_leaving);
+        }
+        let Some(transaction) = transaction_of(command) else { return };
+        let part = proposals.parts.entry(transaction).or_insert_with(|| {
+            self.state.parts.get(transaction).map_or_else(ProposedPart::default, |part| ProposedPart {
+                commands: 0,
+                entries: part.entries.len() as u64,
+                accepted: part.accepted.clone(),
+            })
+        });
+        part.commands += 1;
+        if let Command::TxPart { accepted, .. } = command {
+            part.entries += volume.messages;
+            return part.accepted.extend_from_slice(accepted);
+        }
+        if matches!(command, Command::TxCommit { .. }) {
+            self.state.for_each(&part.accepted, Contents::mark_leaving);
+        }
+        (part.entries, part.accepted) = (0, Vec::new());
+    }
+
+    /// Apply the oldest of the proposed commands.
+    pub(super) fn apply_proposed(&mut self, command: &Command<'_>, positions: &[u64]) {
+        let volume = self.volume_of(command);
+        let before = (self.entered_bytes(), self.depth().bytes);
+        self.apply_to_state(command, positions);
+        self.retry_parked = true;
+        if matches!(command, Command::TxCommit { .. }) {
+            // The messages were counted with the decision. Their bytes are known only now.
+            self.count_transacted((0, 0), before);
+        }
+        if let (Command::Requeue { ids, .. }, Some(keys)) = (command, &mut self.keys) {
+            keys.find_replaced(ids);
+        }
+        let Some(mut proposals) = self.proposals.take().filter(|proposals| proposals.commands > 1) else {
+            return;
+        };
+        proposals.commands -= 1;
+        proposals.volume -= volume;
+        if let Some(transaction) = transaction_of(command)
+            && let Some(part) = proposals.parts.get_mut(&transaction)
+        {
+            part.commands -= 1;
+            if part.commands == 0 {
+                proposals.parts.remove(&transaction);
+            }
+        }
+        self.proposals = Some(proposals);
+    }
+}
