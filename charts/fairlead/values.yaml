@@ -55,6 +55,8 @@ cluster:
   # As in `kubectl explain brokercluster.spec`.
   # TLS: {tls: {secretName: broker-tls}}. Tokens of service accounts: {serviceAccountLogins: true}.
   spec: {}
+  # An export of RabbitMQ, imported after each install and upgrade that has it: --set-file cluster.definitions=FILE
+  definitions: ""
   # Each by the name of its object, with the spec of its kind; the cluster is filled in.
   vhosts: {}
   exchanges: {}             # stocks: {type: topic}

@@ -89,6 +89,17 @@ def test_the_charts_own_test_passes_by_tls(installation, broker, namespace):
     assert "it works" in namespace.kubectl("logs", "broker-test", "--container=receive")
 
 
+def test_the_chart_imports_definitions_by_tls(broker, namespace, tmp_path):
+    file = tmp_path / "definitions.json"
+    file.write_text('{"queues": [{"vhost": "/", "name": "imported", "durable": true}]}')
+    values = "--set=cluster.enabled=true,cluster.name=broker,cluster.spec.tls.secretName=pair"
+    template = ("helm", "template", "fairlead", CHART, *IMAGES, f"--namespace={namespace.name}", "--kube-version=1.34.0")
+    namespace.apply(run(*template, values, f"--set-file=cluster.definitions={file}", "--show-only=templates/definitions.yaml"))
+    until(lambda: namespace.get("job", "broker-import").get("status", {}).get("succeeded"), "the end of the import")
+    with broker.connect("app") as connection:
+        assert connection.channel().queue_declare("imported", passive=True).method.queue == "imported"
+
+
 def test_the_plain_ports_take_no_password_and_still_have_metrics(broker, namespace):
     with pytest.raises(REFUSED):
         broker.connect("app", port="5672")
