@@ -235,7 +235,7 @@ management:
 #   name        unique in its virtual host
 #   vhost       default "/"
 #   pattern     a regular expression, found anywhere in the name
-#   apply_to    queues, exchanges or all (the default)
+#   apply_to    queues, classic_queues, quorum_queues, exchanges or all (the default)
 #   priority    of several policies that match a name, the highest is in force; a whole number, default 0
 #   definition  at least one of:
 #     max-length               messages that are ready to be delivered

@@ -8,6 +8,8 @@
 //! - `api`: one file for each kind of object; `api::changes` has the engine carry out changes.
 //! - `definitions`: all that is declared and administered, as one file.
 //! - `lists`: columns, order, rates and samples.
+//! - `messages`: publishes, shows and moves messages.
+//! - `parameters`: parameters, the cluster's name, and feature flags.
 //! - `answers`: errors, and their HTTP form.
 //! - `port`: the connections, their limits, and the answers while the broker starts.
 //! - `qmf`: management inside AMQP 0-10, for the qpid tools.
@@ -18,11 +20,14 @@ mod answers;
 mod api;
 pub mod configuration;
 mod definitions;
+mod document;
 mod health;
 mod life;
 mod lists;
+mod messages;
 mod metrics;
 pub mod open_files;
+mod parameters;
 mod port;
 pub mod qmf;
 mod snapshot;
@@ -32,6 +37,7 @@ mod to_json;
 
 pub use api::RABBITMQ_VERSION;
 pub use definitions::{DefinitionsError, Imported, check_definitions, import_at_start};
+pub use health::checks::Listeners;
 pub use life::Life;
 pub use metrics::MetricsError;
 pub use port::startup::{Recovery, StartupServer};
@@ -40,7 +46,7 @@ use access::{Logins, check_virtual_host, identify};
 use api::{bindings, connections, exchanges, nodes, policies, queues, restrictions, users, vhosts};
 use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
-use axum::routing::{delete, get, put};
+use axum::routing::{delete, get, post, put};
 use fairlead_engine::administration::Administration;
 use fairlead_engine::report::Source;
 use port::unread::UnreadBytes;
@@ -91,11 +97,13 @@ struct AppState {
 /// The number of connections is limited, so that clients of this port cannot take the sockets that others
 /// need. Each connection also has a time limit.
 pub async fn serve(listener: TcpListener, startup: Arc<StartupServer>) {
+    startup.listeners.add("http", &listener, None);
     port::serve(listener, startup.router(), None).await;
 }
 
 /// Answers requests by TLS, as [`serve`] does without.
 pub async fn serve_tls(listener: TcpListener, startup: Arc<StartupServer>, tls: Arc<fairlead_tls::Acceptor>) {
+    startup.listeners.add("https", &listener, Some(&tls));
     port::serve(listener, startup.router(), Some(tls)).await;
 }
 
@@ -113,6 +121,9 @@ fn router<B: Source + Administration>(broker: Arc<B>, options: Options) -> Route
     let api = status_routes()
         .merge(topology_routes())
         .merge(access_routes())
+        .merge(message_routes())
+        .merge(parameter_routes())
+        .merge(health_routes())
         .route_layer(from_fn_with_state(state.clone(), check_virtual_host))
         .fallback(api::not_found)
         .method_not_allowed_fallback(api::no_method)
@@ -201,6 +212,8 @@ fn access_routes() -> Router<AppState> {
     Router::new()
         .route("/api/whoami", get(users::whoami))
         .route("/api/users", get(users::all))
+        .route("/api/users/bulk-delete", post(users::delete_many))
+        .route("/api/users/without-permissions", get(users::without_permissions))
         .route("/api/users/{name}", get(users::one).put(users::put).delete(users::delete))
         .route("/api/users/{name}/permissions", get(users::permissions_of_user))
         .route("/api/permissions", get(users::permissions))
@@ -229,4 +242,60 @@ fn access_routes() -> Router<AppState> {
             "/api/vhost-limits/{vhost}/{limit}",
             put(restrictions::put_limit).delete(restrictions::delete_limit),
         )
+}
+
+/// Routes for messages. All are POST, so no link and no page of another site can set them off.
+fn message_routes() -> Router<AppState> {
+    Router::new()
+        .route("/api/exchanges/{vhost}/{name}/publish", post(messages::publish::publish))
+        .route("/api/exchanges/{vhost}/{name}/route", post(messages::publish::route))
+        .route("/api/queues/{vhost}/{name}/get", post(messages::read::get))
+        .route("/api/queues/{vhost}/{name}/browse", post(messages::read::browse))
+        .route("/api/queues/{vhost}/{name}/move", post(messages::transfer::move_to))
+        .route("/api/queues/{vhost}/{name}/retry", post(messages::transfer::retry))
+        .layer(axum::Extension(messages::Slots::default()))
+}
+
+/// Routes for operator policies, parameters and feature flags.
+fn parameter_routes() -> Router<AppState> {
+    use parameters::{features, global, operator_policies};
+    Router::new()
+        .route("/api/operator-policies", get(operator_policies::all))
+        .route("/api/operator-policies/{vhost}", get(operator_policies::all))
+        .route(
+            "/api/operator-policies/{vhost}/{name}",
+            get(operator_policies::one).put(operator_policies::put).delete(operator_policies::delete),
+        )
+        .route("/api/parameters", get(parameters::all))
+        .route("/api/parameters/{component}", get(parameters::all))
+        .route("/api/parameters/{component}/{vhost}", get(parameters::all))
+        .route(
+            "/api/parameters/{component}/{vhost}/{name}",
+            get(parameters::one).put(parameters::put).delete(parameters::delete),
+        )
+        .route("/api/global-parameters", get(global::all))
+        .route("/api/global-parameters/{name}", get(global::one).put(global::put).delete(global::delete))
+        .route("/api/cluster-name", get(global::show_cluster_name).put(global::put_cluster_name))
+        .route("/api/feature-flags", get(features::flags))
+        .route("/api/feature-flags/{name}/enable", put(features::enable))
+        .route("/api/deprecated-features", get(features::none))
+        .route("/api/deprecated-features/used", get(features::none))
+        .route("/api/extensions", get(features::none))
+}
+
+/// Routes for RabbitMQ's health checks, and what its upgrade scripts call with them.
+fn health_routes() -> Router<AppState> {
+    use health::checks;
+    Router::new()
+        .route("/api/health/checks/alarms", get(checks::alarms))
+        .route("/api/health/checks/local-alarms", get(checks::alarms))
+        .route("/api/health/checks/certificate-expiration/{within}/{unit}", get(checks::certificates))
+        .route("/api/health/checks/port-listener/{port}", get(checks::port))
+        .route("/api/health/checks/protocol-listener/{protocol}", get(checks::protocol))
+        .route("/api/health/checks/virtual-hosts", get(checks::in_service))
+        .route("/api/health/checks/node-is-mirror-sync-critical", get(checks::not_critical))
+        .route("/api/health/checks/node-is-quorum-critical", get(checks::not_critical))
+        .route("/api/rebalance/queues", post(checks::rebalance))
+        .route("/api/healthchecks/node", get(checks::alarms))
+        .route("/api/healthchecks/node/{name}", get(checks::node))
 }

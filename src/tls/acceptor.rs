@@ -74,6 +74,11 @@ impl Acceptor {
         Ok(true)
     }
 
+    /// When the first certificate of the chain in use expires, in seconds since 1970.
+    pub fn expiry(&self) -> Option<i64> {
+        self.configs.lock().expiry
+    }
+
     /// Makes the handshake with an AMQP client, without a timeout. The client may then send [`LOGIN_BYTES`]
     /// until [`Stream::logged_in`].
     ///
@@ -135,10 +140,12 @@ impl Files {
 struct Configs {
     amqp: Arc<ServerConfig>,
     http: Arc<ServerConfig>,
+    expiry: Option<i64>,
 }
 
 impl Configs {
     fn new(files: &Files, settings: &Settings) -> Result<Configs, TlsError> {
+        let expiry = files.certificate.certificates()?.iter().filter_map(|der| names::expiry(der)).min();
         let pair = files.certificate.with_key(&files.key)?;
         // rustls would choose P-384 whenever a client knows it: one more round trip, and a millisecond for each
         // handshake. Every client has P-256 (RFC 8446, clause 9.1).
@@ -150,14 +157,16 @@ impl Configs {
         let mut http = builder.clone().with_no_client_auth().with_cert_resolver(pair.clone());
         http.ignore_client_order = true;
         let http = Arc::new(http);
-        let Some(authorities) = &files.authorities else { return Ok(Configs { amqp: http.clone(), http }) };
+        let Some(authorities) = &files.authorities else {
+            return Ok(Configs { amqp: http.clone(), http, expiry });
+        };
         let verifier = Verifier::new(authorities.authorities()?, settings.require_client_certificate)?;
         let mut amqp = builder.with_client_cert_verifier(Arc::new(verifier)).with_cert_resolver(pair);
         amqp.ignore_client_order = true;
         // A resumed session's certificate is not checked again, so it could outlive its expiry.
         amqp.session_storage = Arc::new(NoServerSessionStorage {});
         amqp.send_tls13_tickets = 0;
-        Ok(Configs { amqp: Arc::new(amqp), http })
+        Ok(Configs { amqp: Arc::new(amqp), http, expiry })
     }
 }
 

@@ -1,4 +1,5 @@
-//! A certificate that rustls has verified becomes the name of a user. Spec: RFC 5280, clause 4.1.
+//! A certificate that rustls has verified becomes the name of a user, or the time when it expires.
+//! Spec: RFC 5280, clause 4.1.
 
 /// Which name in a client's certificate is its user. An empty name, or one with control characters, is none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,6 +43,7 @@ const UTF8_STRING: u8 = 0x0c;
 const PRINTABLE_STRING: u8 = 0x13;
 const TELETEX_STRING: u8 = 0x14;
 const IA5_STRING: u8 = 0x16;
+const UTC_TIME: u8 = 0x17;
 const BMP_STRING: u8 = 0x1e;
 const EMAIL: u8 = 0x81;
 const DNS: u8 = 0x82;
@@ -61,6 +63,22 @@ pub fn user(certificate: &[u8], from: UserFrom) -> Option<String> {
         UserFrom::Uri => alternative_name(rest, URI),
     };
     name.filter(|name| !name.is_empty() && !name.contains(char::is_control))
+}
+
+/// When a certificate expires, in seconds since 1970. Spec: RFC 5280, clause 4.1.2.5.
+pub fn expiry(certificate: &[u8]) -> Option<i64> {
+    let fields = Element::first(certificate)?.parts()?.first()?.parts()?;
+    let end = *fields.get(4)?.parts()?.get(1)?;
+    let pairs = end.content.chunks_exact(2).map(|pair| str::from_utf8(pair).ok()?.parse().ok());
+    let mut pairs: Vec<i64> = pairs.collect::<Option<_>>()?;
+    if end.tag == UTC_TIME {
+        pairs.insert(0, if *pairs.first()? < 50 { 20 } else { 19 });
+    }
+    let [century, year, month, day, hour, minute, second] = pairs[..] else { return None };
+    // Years begin in March here, so that a leap day is the last one. 1970 begins on day 719,469.
+    let (year, month) = (century * 100 + year - i64::from(month < 3), (month + 9) % 12);
+    let days = year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 719_469;
+    Some(((days * 24 + hour) * 60 + minute) * 60 + second)
 }
 
 fn common_name(subject: Element<'_>) -> Option<String> {

@@ -2,6 +2,10 @@
 
 import json
 import signal
+import time
+
+import company
+from client import Client
 
 
 def test_a_start_makes_what_is_missing_and_changes_nothing(node, api, tmp_path):
@@ -17,3 +21,35 @@ def test_a_start_makes_what_is_missing_and_changes_nothing(node, api, tmp_path):
     node.restart(signal.SIGKILL)
     assert api.get("queues/%2F/orders")["durable"]
     assert api.get("policies/%2F/short")["definition"] == {"max-length": 9}
+
+
+def test_a_company_moves_in_by_one_file(node, api, capsys):
+    file = company.definitions(vhosts=20, queues_each=100)
+    begun = time.monotonic()
+    imported = api.post("definitions", **file)
+    with capsys.disabled():
+        print(f"\nmeasured: import of {len(imported['made'])} things, with 2000 queues: {time.monotonic() - begun:.2f} s")
+    node.restart(signal.SIGKILL)
+    assert company.missing(file, api.get("definitions")) == imported["left_out"] == []
+    user = Client(node, "team7-app1:team7-app1")
+    assert [user.get(f"queues/team7/{name}")["policy"] for name in ("app1.job1", "app4.job9.dead")] == ["work", "old"]
+
+
+def test_what_has_no_counterpart_is_listed_and_the_rest_is_made(node, api):
+    file, before = company.with_strangers(company.definitions(1, 5)), api.get("definitions")
+    planned = api.post("definitions?dry_run=true", **file)
+    assert (sorted(planned["left_out"]), api.get("definitions")) == (company.LEFT_OUT, before)
+    assert api.post("definitions", **file) == planned
+    assert company.missing(company.definitions(1, 5), api.get("definitions")) == []
+    assert Client(node, "strong:").request("GET", "whoami")[0] == 401
+    again = api.post("definitions", **file)
+    assert again["made"] == again["changed"] == again["differing"] == []
+
+
+def test_parameters_and_our_own_limits_go_with_their_virtual_host(api):
+    api.post("definitions", **company.definitions(2, 1))
+    api.put("vhost-limits/team0/max-bytes", value=99)
+    api.put("vhosts/copy")
+    api.post("definitions/copy", **api.get("definitions/team0"))
+    assert api.get("vhost-limits/copy")[0]["value"] == {"max-queues": 500, "max-bytes": 99}
+    assert api.get("operator-policies/copy/cap")["definition"] == {"max-length": 100_000}

@@ -18,6 +18,7 @@ mod fitting;
 mod foreign;
 mod heads;
 mod history;
+mod managed;
 pub mod names;
 mod overlay;
 mod queues;
@@ -28,6 +29,7 @@ pub use declared::{Declared, declared_binding, declared_exchange, declared_queue
 pub use exchanges::{EXCHANGE_TYPES, exchange_type_of};
 pub use fairlead_arguments::OVERFLOWS;
 pub use heads::{HEAD_READER, Heads};
+pub use managed::{checked_publish, shown_head};
 pub use text_headers::{text_header, with_text_header};
 pub use values::{put_value, to_value};
 

@@ -290,12 +290,14 @@ fn accept(
         let (amqp, http) = (open_port("tls.amqp", tls.amqp)?, open_port("tls.http", tls.http)?);
         tracing::info!("Listening for TLS on TCP/TCP6 port {}", amqp.local_addr()?.port());
         tracing::info!("HTTPS listening on {}", http.local_addr()?);
+        startup.listeners.add("amqp/ssl", &amqp, Some(acceptor));
         accepting.spawn(Arc::clone(service).accept(amqp, Tls::Required(Arc::clone(acceptor))));
         tokio::spawn(fairlead_management::serve_tls(http, Arc::clone(startup), Arc::clone(acceptor)));
         if tls.on_plain_port {
             on_plain_port = Tls::Optional(Arc::clone(acceptor));
         }
     }
+    startup.listeners.add("amqp", &plain, None);
     accepting.spawn(Arc::clone(service).accept(plain, on_plain_port));
     Ok(accepting)
 }

@@ -1,5 +1,5 @@
 //! The administered state: what administrators have made that no topology holds. These are users,
-//! permissions, policies, and descriptions of virtual hosts.
+//! permissions, policies, global parameters, and descriptions of virtual hosts.
 //!
 //! An [`AdministeredChange`] is one change, as the journal has it. [`AdministeredState::apply`] makes the next
 //! state from it, at once and again at a start. Records may be read twice, in order, without a difference.
@@ -10,7 +10,7 @@ use crate::access::{Holder, Limit};
 use fairlead_auth::scram::Verifiers;
 use fairlead_auth::{GUEST, PasswordHash};
 use fairlead_kernel::QueueId;
-use fairlead_kernel::topology::PolicyDefinition;
+use fairlead_kernel::topology::{PolicyDefinition, PolicyKind};
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -41,6 +41,10 @@ pub(crate) enum AdministeredChange {
     Topics(Arc<str>, Arc<str>, Vec<TopicPermission>),
     /// A limit was set or removed.
     Limit(Holder, Limit, Option<u64>),
+    /// An operator policy was set or deleted: the virtual host, and the policy's name.
+    OperatorPolicy(Arc<str>, Arc<str>, Option<Arc<PolicyDefinition>>),
+    /// A global parameter was set or deleted: its name, and its value as JSON.
+    GlobalParameter(Arc<str>, Option<Arc<str>>),
 }
 
 /// Data for all users.
@@ -97,6 +101,8 @@ pub(crate) struct AdministeredState {
     pub(crate) policies: RedBlackTreeMapSync<HostAndName, Arc<PolicyDefinition>>,
     pub(crate) topics: RedBlackTreeMapSync<HostAndName, Vec<TopicPermission>>,
     pub(crate) limits: RedBlackTreeMapSync<(Holder, Limit), u64>,
+    operator_policies: RedBlackTreeMapSync<HostAndName, Arc<PolicyDefinition>>,
+    pub(crate) global_parameters: RedBlackTreeMapSync<Arc<str>, Arc<str>>,
 }
 
 impl AdministeredState {
@@ -107,16 +113,7 @@ impl AdministeredState {
             AdministeredChange::VirtualHost(name, note) => {
                 self.hosts.insert_mut(Arc::clone(name), note.clone())
             }
-            AdministeredChange::NoVirtualHost(name, _) => {
-                self.hosts.remove_mut(name);
-                remove_where(&mut self.permissions, |(host, _)| host == name);
-                remove_where(&mut self.policies, |(host, _)| host == name);
-                remove_where(&mut self.topics, |(host, _)| host == name);
-                remove_where(
-                    &mut self.limits,
-                    |(holder, _)| matches!(holder, Holder::VirtualHost(host) if host == name),
-                );
-            }
+            AdministeredChange::NoVirtualHost(name, _) => self.remove_host(name),
             AdministeredChange::User(name, user) => {
                 if user.built_in {
                     self.basis = Some(Basis { guest_made: true, ..self.basis.unwrap_or_default() });
@@ -158,10 +155,28 @@ impl AdministeredState {
                 let topics = Some(topics.clone()).filter(|topics| !topics.is_empty());
                 set(&mut self.topics, (Arc::clone(host), Arc::clone(user)), topics);
             }
+            AdministeredChange::OperatorPolicy(host, name, policy) => {
+                set(&mut self.operator_policies, (Arc::clone(host), Arc::clone(name)), policy.clone())
+            }
+            AdministeredChange::GlobalParameter(name, value) => {
+                set(&mut self.global_parameters, Arc::clone(name), value.clone())
+            }
             AdministeredChange::Limit(holder, limit, value) => {
                 set(&mut self.limits, (holder.clone(), *limit), *value)
             }
         }
+    }
+
+    fn remove_host(&mut self, name: &Arc<str>) {
+        self.hosts.remove_mut(name);
+        remove_where(&mut self.permissions, |(host, _)| host == name);
+        remove_where(&mut self.policies, |(host, _)| host == name);
+        remove_where(&mut self.operator_policies, |(host, _)| host == name);
+        remove_where(&mut self.topics, |(host, _)| host == name);
+        remove_where(
+            &mut self.limits,
+            |(holder, _)| matches!(holder, Holder::VirtualHost(host) if host == name),
+        );
     }
 
     fn restrict(&mut self, name: &Arc<str>) {
@@ -195,17 +210,36 @@ impl AdministeredState {
             .limits
             .iter()
             .map(|((holder, limit), value)| AdministeredChange::Limit(holder.clone(), *limit, Some(*value)));
-        basis.chain(hosts).chain(users).chain(permissions).chain(policies).chain(topics).chain(limits)
+        let of_operators = self.operator_policies.iter().map(|((host, name), policy)| {
+            AdministeredChange::OperatorPolicy(Arc::clone(host), Arc::clone(name), Some(Arc::clone(policy)))
+        });
+        let parameters = self.global_parameters.iter().map(|(name, value)| {
+            AdministeredChange::GlobalParameter(Arc::clone(name), Some(Arc::clone(value)))
+        });
+        let access = basis.chain(hosts).chain(users).chain(permissions);
+        access.chain(policies).chain(topics).chain(limits).chain(of_operators).chain(parameters)
     }
 
-    /// The policies of a virtual host.
+    pub(super) fn policies_by_name(
+        &self,
+        kind: PolicyKind,
+    ) -> &RedBlackTreeMapSync<HostAndName, Arc<PolicyDefinition>> {
+        match kind {
+            PolicyKind::Regular => &self.policies,
+            PolicyKind::Operator => &self.operator_policies,
+        }
+    }
+
+    /// The policies of a virtual host, of both kinds.
     pub(crate) fn policies_of<'a>(
         &'a self,
         host: &'a str,
-    ) -> impl Iterator<Item = &'a Arc<PolicyDefinition>> + 'a {
-        let first: HostAndName = (host.into(), Arc::default());
-        let from = self.policies.range(first..);
-        from.take_while(move |((of, _), _)| **of == *host).map(|(_, policy)| policy)
+    ) -> impl Iterator<Item = (PolicyKind, &'a Arc<PolicyDefinition>)> + 'a {
+        [PolicyKind::Regular, PolicyKind::Operator].into_iter().flat_map(move |kind| {
+            let first: HostAndName = (host.into(), Arc::default());
+            let from = self.policies_by_name(kind).range(first..);
+            from.take_while(move |((of, _), _)| **of == *host).map(move |(_, policy)| (kind, policy))
+        })
     }
 }
 

@@ -56,7 +56,7 @@ impl Subject<'_> {
         Fault::Invalid { what, name, field, value, expected }
     }
 
-    fn check_length(self, field: &'static str, length: usize, most: usize) -> Result<(), Fault> {
+    pub(super) fn check_length(self, field: &'static str, length: usize, most: usize) -> Result<(), Fault> {
         if length <= most {
             return Ok(());
         }

@@ -81,6 +81,27 @@ pub enum Command {
         /// The policy's name.
         name: String,
     },
+    /// Create or replace an operator policy.
+    PutOperatorPolicy {
+        /// The virtual host.
+        vhost: String,
+        /// The policy.
+        policy: PolicyDefinition,
+    },
+    /// Delete an operator policy.
+    DeleteOperatorPolicy {
+        /// The virtual host.
+        vhost: String,
+        /// The policy's name.
+        name: String,
+    },
+    /// Set or delete a global parameter.
+    SetGlobalParameter {
+        /// The parameter's name.
+        name: String,
+        /// The value as JSON; `None` deletes the parameter.
+        value: Option<String>,
+    },
     /// Declare an exchange: create it, or find that it exists with these settings.
     DeclareExchange {
         /// The virtual host.
@@ -162,6 +183,9 @@ impl Command {
             | Command::DeleteTopicPermission { .. }
             | Command::SetLimit { .. }
             | Command::PutPolicy { .. }
+            | Command::PutOperatorPolicy { .. }
+            | Command::DeleteOperatorPolicy { .. }
+            | Command::SetGlobalParameter { .. }
             | Command::DeletePolicy { .. } => return None,
         })
     }

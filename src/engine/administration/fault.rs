@@ -25,6 +25,10 @@ pub enum Thing {
     TopicPermission,
     /// A limit of a user or a virtual host.
     Limit,
+    /// An operator policy.
+    OperatorPolicy,
+    /// A parameter.
+    Parameter,
 }
 
 impl fmt::Display for Thing {
@@ -39,6 +43,8 @@ impl fmt::Display for Thing {
             Thing::Binding => "binding",
             Thing::TopicPermission => "topic permission of user",
             Thing::Limit => "limit of",
+            Thing::OperatorPolicy => "operator policy",
+            Thing::Parameter => "parameter",
         })
     }
 }

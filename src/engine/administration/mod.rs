@@ -4,10 +4,11 @@
 //! outcome, and [`Done::on_disk`] waits until a restart would keep it. A [`Fault`] says in words for people
 //! what is wrong. Users and policies that a configuration file names can be changed only there.
 //!
-//! - `topology`, `policies`, `users`, `hosts`, `restrictions`: carry out a `command`
+//! - `topology`, `policies`, `users`, `hosts`, `restrictions`, `parameters`: carry out a `command`
 //! - `check`, `fault`: what commands may contain, and what can be wrong
 //! - `administered`: the state that commands have made
 //! - `trial`: tries commands without an effect
+//! - `messages`: connections for requests about messages
 //! - `logins`: checks of names and passwords
 
 mod administered;
@@ -16,6 +17,8 @@ mod command;
 mod fault;
 mod hosts;
 mod logins;
+mod messages;
+mod parameters;
 mod policies;
 mod restrictions;
 mod topology;
@@ -27,17 +30,17 @@ pub use command::Command;
 pub use fault::{Fault, Thing};
 pub(crate) use logins::{ADMINISTRATOR, VerifiedPasswords};
 
-use crate::Broker;
 use crate::access::{DeclaredAccess, Holder, Limit, Principal};
 use crate::management::counters::Counter;
 use crate::management::events::Actor;
 use crate::management::report::NotOnDisk;
 use crate::store::with_recorded_position;
+use crate::{Broker, Connection};
 use fairlead_auth::needs::Need;
 use fairlead_auth::{LoginFault, PasswordHash};
 use fairlead_kernel::Refusal;
 use fairlead_kernel::session::Transport;
-use fairlead_kernel::topology::PolicyDefinition;
+use fairlead_kernel::topology::{PolicyDefinition, PolicyKind};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -219,6 +222,21 @@ pub trait Administration: Send + Sync + 'static {
     fn limits(&self) -> BTreeMap<(Holder, Limit), u64>;
     /// All policies, by virtual host and name.
     fn policies(&self) -> Vec<PolicyReport>;
+    /// All operator policies, by virtual host and name.
+    fn operator_policies(&self) -> Vec<PolicyReport>;
+    /// All global parameters, with their values as JSON.
+    fn global_parameters(&self) -> BTreeMap<Arc<str>, Arc<str>>;
+    /// Open a connection that no list shows, for one request. It has the user's limits, and the rights of `principal`
+    /// or else all.
+    ///
+    /// # Errors
+    /// `NoVirtualHost`, `ShuttingDown`.
+    fn connect_for(
+        &self,
+        by: &Actor,
+        principal: Option<Principal>,
+        vhost: &str,
+    ) -> Result<(Arc<Broker>, Connection), Refusal>;
 }
 
 impl Broker {
@@ -237,8 +255,15 @@ impl Broker {
                 self.replace_topics((&vhost, &user), exchange.as_deref(), None)
             }
             Command::SetLimit { holder, limit, value } => self.set_limit(&holder, limit, value),
-            Command::PutPolicy { vhost, policy } => self.put_policy(&vhost, policy),
-            Command::DeletePolicy { vhost, name } => self.delete_policy(&vhost, &name),
+            Command::PutPolicy { vhost, policy } => self.put_policy(PolicyKind::Regular, &vhost, policy),
+            Command::DeletePolicy { vhost, name } => self.delete_policy(PolicyKind::Regular, &vhost, &name),
+            Command::PutOperatorPolicy { vhost, policy } => {
+                self.put_policy(PolicyKind::Operator, &vhost, policy)
+            }
+            Command::DeleteOperatorPolicy { vhost, name } => {
+                self.delete_policy(PolicyKind::Operator, &vhost, &name)
+            }
+            Command::SetGlobalParameter { name, value } => self.set_global_parameter(&name, value.as_deref()),
             Command::DeclareExchange { vhost, name, settings } => {
                 self.in_host(&vhost, by)?.declare_exchange(&name, &settings)
             }
@@ -325,6 +350,28 @@ impl Administration for Broker {
     }
 
     fn policies(&self) -> Vec<PolicyReport> {
-        self.policy_reports()
+        self.policy_reports(PolicyKind::Regular)
+    }
+
+    fn operator_policies(&self) -> Vec<PolicyReport> {
+        self.policy_reports(PolicyKind::Operator)
+    }
+
+    fn global_parameters(&self) -> BTreeMap<Arc<str>, Arc<str>> {
+        let administered = self.administered.load();
+        administered
+            .global_parameters
+            .iter()
+            .map(|(name, value)| (Arc::clone(name), Arc::clone(value)))
+            .collect()
+    }
+
+    fn connect_for(
+        &self,
+        by: &Actor,
+        principal: Option<Principal>,
+        vhost: &str,
+    ) -> Result<(Arc<Broker>, Connection), Refusal> {
+        self.connect_unlisted(by, principal, vhost)
     }
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// Most topic permissions of a user in a virtual host.
 const TOPICS_MOST: usize = 100;
 
-fn outcome<T: PartialEq>(before: Option<T>, after: Option<T>) -> Outcome {
+pub(super) fn outcome<T: PartialEq>(before: Option<T>, after: Option<T>) -> Outcome {
     match (before, after) {
         (before, after) if before == after => Outcome::Unchanged,
         (None, _) => Outcome::Made,

@@ -3,7 +3,7 @@
 //! After a change, [`Topology::renew_version`] gives a new version to each exchange whose answers may have
 //! changed: the changed one, and all that lead to it by bindings or as their alternate.
 
-use super::policy;
+use super::policy::{self, PolicyKind};
 use super::{
     BindingRecord, Bindings, ExchangeRecord, Policy, QueueRecord, Topology, TopologyCommand, canonical,
 };
@@ -47,7 +47,9 @@ impl Topology {
             }
             TopologyCommand::DeletePolicy { name } => {
                 let before = Arc::clone(&self.policies);
-                self.set_policies(before.iter().filter(|policy| policy.name != *name).cloned());
+                self.set_policies(
+                    before.iter().filter(|policy| !policy.is(PolicyKind::Regular, name)).cloned(),
+                );
             }
         }
     }
@@ -105,9 +107,15 @@ impl Topology {
         if self.queues.contains_key(name) {
             return;
         }
-        let (policy, merged) = self.queue_policy(name, settings);
-        let record =
-            QueueRecord { id, name: Arc::clone(name), settings: Arc::clone(settings), policy, merged };
+        let ([policy, operator_policy], merged) = self.queue_policy(name, settings);
+        let record = QueueRecord {
+            id,
+            name: Arc::clone(name),
+            settings: Arc::clone(settings),
+            policy,
+            operator_policy,
+            merged,
+        };
         self.queues.insert_mut(Arc::clone(name), Arc::new(record));
     }
 
@@ -223,9 +231,10 @@ impl Topology {
     fn set_policies(&mut self, policies: impl IntoIterator<Item = Policy>) {
         self.policies = policy::in_order(policies);
         for queue in self.queues.values().cloned().collect::<Vec<_>>() {
-            let (policy, merged) = self.queue_policy(&queue.name, &queue.settings);
-            if (&policy, &merged) != (&queue.policy, &queue.merged) {
-                let record = QueueRecord { policy, merged, ..(*queue).clone() };
+            let ([policy, operator_policy], merged) = self.queue_policy(&queue.name, &queue.settings);
+            if (&policy, &operator_policy, &merged) != (&queue.policy, &queue.operator_policy, &queue.merged)
+            {
+                let record = QueueRecord { policy, operator_policy, merged, ..(*queue).clone() };
                 self.queues.insert_mut(Arc::clone(&queue.name), Arc::new(record));
             }
         }
@@ -265,14 +274,23 @@ impl Topology {
         }
     }
 
-    /// The policy in force for a queue, and the limits if they are not the declared ones.
-    fn queue_policy(&self, name: &str, settings: &QueueSettings) -> (Option<Arc<str>>, Option<Arc<Limits>>) {
-        let Some(found) = self.policies.iter().find(|policy| policy.applies_to_queue(name)) else {
-            return (None, None);
-        };
-        let merged = policy::merge(&settings.limits, &found.limits);
+    /// The policy and the operator policy in force for a queue, and the limits if they are not the declared ones.
+    fn queue_policy(
+        &self,
+        name: &str,
+        settings: &QueueSettings,
+    ) -> ([Option<Arc<str>>; 2], Option<Arc<Limits>>) {
+        let found = [PolicyKind::Regular, PolicyKind::Operator].map(|kind| {
+            self.policies
+                .iter()
+                .find(|policy| policy.kind() == kind && policy.applies_to_queue(name, settings.kind))
+        });
+        let merged = found
+            .iter()
+            .flatten()
+            .fold(settings.limits.clone(), |limits, it| policy::merge(&limits, &it.limits));
         let merged = (merged != settings.limits).then(|| Arc::new(merged));
-        (Some(found.name.as_str().into()), merged)
+        (found.map(|policy| policy.map(|it| it.name.as_str().into())), merged)
     }
 
     /// The policy and the alternate in force for an exchange. The default exchange has neither.

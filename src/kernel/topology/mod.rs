@@ -22,7 +22,7 @@ mod tests;
 
 pub use command::TopologyCommand;
 pub use decide::QueueDecision;
-pub use policy::{AppliesTo, BadPattern, Policy, PolicyDefinition, check_pattern};
+pub use policy::{AppliesTo, BadPattern, Policy, PolicyDefinition, PolicyKind, check_pattern};
 pub(crate) use record::Bindings;
 pub use record::{BindingRecord, ExchangeRecord, QueueRecord};
 pub use route::{RouteMemo, Routed, Targets};

@@ -3,10 +3,11 @@
 //! They also affect queues and exchanges that exist already. A [`PolicyDefinition`] becomes a [`Policy`] if
 //! its pattern compiles. The [`Topology`](super::Topology) has the policies in the order of precedence. The
 //! first one that applies to a name is in force, and its effect is kept in the record of the queue or
-//! exchange.
+//! exchange. Of the operator policies, the first one that applies to a queue is in force too, and can only lower its
+//! limits.
 
 use crate::pattern::Pattern;
-use crate::settings::Limits;
+use crate::settings::{Limits, QueueKind};
 use serde::{Deserialize, Serialize};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -24,12 +25,45 @@ pub enum AppliesTo {
     Queues,
     /// Exchanges.
     Exchanges,
+    /// Classic queues.
+    ClassicQueues,
+    /// Quorum queues.
+    QuorumQueues,
 }
 
 impl AppliesTo {
     /// The name of each value.
-    pub const NAMES: [(&str, AppliesTo); 3] =
-        [("queues", AppliesTo::Queues), ("exchanges", AppliesTo::Exchanges), ("all", AppliesTo::All)];
+    pub const NAMES: [(&str, AppliesTo); 5] = [
+        ("queues", AppliesTo::Queues),
+        ("exchanges", AppliesTo::Exchanges),
+        ("all", AppliesTo::All),
+        ("classic_queues", AppliesTo::ClassicQueues),
+        ("quorum_queues", AppliesTo::QuorumQueues),
+    ];
+
+    /// Whether exchanges are meant.
+    #[must_use]
+    pub fn has_exchanges(self) -> bool {
+        matches!(self, AppliesTo::All | AppliesTo::Exchanges)
+    }
+
+    fn has_queues(self, kind: QueueKind) -> bool {
+        match self {
+            AppliesTo::All | AppliesTo::Queues => true,
+            AppliesTo::Exchanges => false,
+            AppliesTo::ClassicQueues => kind == QueueKind::Classic,
+            AppliesTo::QuorumQueues => kind == QueueKind::Quorum,
+        }
+    }
+}
+
+/// The two sets of policies. Each has names of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PolicyKind {
+    /// A policy that the users of a virtual host may set.
+    Regular,
+    /// An operator policy: upper limits for queues, which no declaration and no regular policy can raise.
+    Operator,
 }
 
 /// A policy as an operator defines it.
@@ -79,6 +113,7 @@ pub fn check_pattern(pattern: &str) -> Result<(), String> {
 pub struct Policy {
     definition: Arc<PolicyDefinition>,
     pattern: Pattern,
+    kind: PolicyKind,
 }
 
 impl Policy {
@@ -88,9 +123,29 @@ impl Policy {
     /// The pattern is not a regular expression, or it is too large.
     pub fn new(definition: PolicyDefinition) -> Result<Policy, BadPattern> {
         match compile(&definition.pattern) {
-            Ok(pattern) => Ok(Policy { definition: Arc::new(definition), pattern }),
+            Ok(pattern) => {
+                Ok(Policy { definition: Arc::new(definition), pattern, kind: PolicyKind::Regular })
+            }
             Err(reason) => Err(BadPattern { policy: definition.name, pattern: definition.pattern, reason }),
         }
+    }
+
+    /// The same policy as one of that kind.
+    #[must_use]
+    pub fn of_kind(self, kind: PolicyKind) -> Policy {
+        Policy { kind, ..self }
+    }
+
+    /// Whether this is a regular policy or an operator policy.
+    #[must_use]
+    pub fn kind(&self) -> PolicyKind {
+        self.kind
+    }
+
+    /// Whether this is the policy of that kind and name.
+    #[must_use]
+    pub fn is(&self, kind: PolicyKind, name: &str) -> bool {
+        self.kind == kind && self.name == name
     }
 
     /// Whether the pattern is found in the name. False if that would take too many steps.
@@ -110,12 +165,12 @@ impl Policy {
         self.pattern.may_give_up()
     }
 
-    pub(super) fn applies_to_queue(&self, name: &str) -> bool {
-        self.applies_to != AppliesTo::Exchanges && self.is_for(name)
+    pub(super) fn applies_to_queue(&self, name: &str, kind: QueueKind) -> bool {
+        self.applies_to.has_queues(kind) && self.is_for(name)
     }
 
     pub(super) fn applies_to_exchange(&self, name: &str) -> bool {
-        self.applies_to != AppliesTo::Queues && self.is_for(name)
+        self.kind == PolicyKind::Regular && self.applies_to.has_exchanges() && self.is_for(name)
     }
 }
 
@@ -129,7 +184,7 @@ impl Deref for Policy {
 
 impl PartialEq for Policy {
     fn eq(&self, other: &Self) -> bool {
-        self.definition == other.definition
+        self.definition == other.definition && self.kind == other.kind
     }
 }
 
@@ -137,7 +192,7 @@ impl PartialEq for Policy {
 pub(super) fn in_order(policies: impl IntoIterator<Item = Policy>) -> Arc<[Policy]> {
     let mut ordered: Vec<Policy> = Vec::new();
     for policy in policies {
-        ordered.retain(|other| other.name != policy.name);
+        ordered.retain(|other| !other.is(policy.kind, &policy.name));
         ordered.push(policy);
     }
     ordered

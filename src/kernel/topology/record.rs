@@ -21,6 +21,8 @@ pub struct QueueRecord {
     pub(super) settings: Arc<QueueSettings>,
     /// The name of the policy in force.
     pub(super) policy: Option<Arc<str>>,
+    /// The name of the operator policy in force.
+    pub(super) operator_policy: Option<Arc<str>>,
     /// The limits in force, if a policy changes the declared ones.
     pub(super) merged: Option<Arc<Limits>>,
 }
@@ -48,6 +50,12 @@ impl QueueRecord {
     #[must_use]
     pub fn effective_limits(&self) -> &Limits {
         self.merged.as_deref().unwrap_or(&self.settings.limits)
+    }
+
+    /// The name of the operator policy in force, if any.
+    #[must_use]
+    pub fn operator_policy(&self) -> Option<&str> {
+        self.operator_policy.as_deref()
     }
 
     /// The name of the policy in force, if any.

@@ -84,11 +84,11 @@ impl Topology {
     }
 }
 
-fn policy(out: &mut Vec<u8>, policy: &PolicyDefinition) {
-    let PolicyDefinition { name, pattern, applies_to, priority, limits, alternate } = policy;
+fn policy(out: &mut Vec<u8>, policy: &Policy) {
+    let PolicyDefinition { name, pattern, applies_to, priority, limits, alternate } = &**policy;
     c::text(out, name);
     c::text(out, pattern);
-    out.push(*applies_to as u8);
+    out.push(*applies_to as u8 | (policy.kind() as u8) << 7);
     out.extend_from_slice(&priority.to_le_bytes());
     c::limits(out, limits);
     c::option(out, alternate.as_deref(), c::text);

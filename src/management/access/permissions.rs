@@ -49,7 +49,7 @@ impl Caller {
     }
 }
 
-/// A user who may change queues, exchanges and bindings as far as their permissions go.
+/// A user who may use queues, exchanges, bindings and messages as far as their permissions go.
 pub(crate) struct Manager(Caller);
 
 impl<S: Sync> FromRequestParts<S> for Manager {
@@ -62,6 +62,11 @@ impl<S: Sync> FromRequestParts<S> for Manager {
 }
 
 impl Manager {
+    /// The user, and whose permissions they are held to, if any.
+    pub(crate) fn user(&self) -> Result<(Actor, Option<Principal>), Fault> {
+        Ok((self.0.tagged(MANAGERS)?, self.0.restricted(&[ADMINISTRATOR]).cloned()))
+    }
+
     /// Checks that the user may give this command.
     pub(crate) fn permit(&self, state: &AppState, command: &Command) -> Result<Actor, Fault> {
         match command.needs() {

@@ -19,6 +19,21 @@ pub(crate) async fn carry_out(state: &AppState, command: Command, by: Actor) -> 
     Ok(done.on_disk().await?)
 }
 
+/// Tries commands, and carries out all of them or none.
+pub(crate) async fn carry_out_all(state: &AppState, commands: Vec<Command>, by: Actor) -> Result<(), Fault> {
+    let administration = Arc::clone(&state.administration);
+    let last = tokio::task::spawn_blocking(move || {
+        administration.try_out(&commands).map_err(|(_, fault)| fault)?;
+        commands
+            .into_iter()
+            .try_fold(None, |_, command| administer(&*administration, command, Some(&by)).map(Some))
+    });
+    if let Some(last) = last.await.map_err(|_| Fault::Ending)?? {
+        last.on_disk().await?;
+    }
+    Ok(())
+}
+
 /// Answers with status 201 if something was created, and with 204 if it was there already.
 pub(crate) async fn put(state: &AppState, command: Command, by: Actor) -> Answer {
     let code = match carry_out(state, command, by).await? {
@@ -126,6 +141,13 @@ impl Subject {
                 subject(Thing::Limit, matches!(holder, Holder::VirtualHost(_)).then_some(&name), &name)
             }
             Command::PutPolicy { vhost, policy } => subject(Thing::Policy, Some(vhost), &policy.name),
+            Command::PutOperatorPolicy { vhost, policy } => {
+                subject(Thing::OperatorPolicy, Some(vhost), &policy.name)
+            }
+            Command::DeleteOperatorPolicy { vhost, name } => {
+                subject(Thing::OperatorPolicy, Some(vhost), name)
+            }
+            Command::SetGlobalParameter { name, .. } => subject(Thing::Parameter, None, name),
             Command::DeletePolicy { vhost, name } => subject(Thing::Policy, Some(vhost), name),
             Command::DeclareExchange { vhost, name, .. } | Command::DeleteExchange { vhost, name, .. } => {
                 subject(Thing::Exchange, Some(vhost), name)

@@ -8,7 +8,7 @@
 
 pub(crate) mod bindings;
 pub(crate) mod branches;
-mod changes;
+pub(crate) mod changes;
 pub(crate) mod connections;
 pub(crate) mod exchanges;
 mod fields;

@@ -13,10 +13,13 @@ use axum::response::IntoResponse;
 use fairlead_arguments::{OVERFLOWS, QUEUE_ARGUMENTS, Values, policy_range};
 use fairlead_engine::administration::{Command, PolicyReport};
 use fairlead_kernel::settings::{Limits, QueueSettings};
-use fairlead_kernel::topology::{AppliesTo, PolicyDefinition};
+use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind};
 use serde_json::{Map, Value, json};
 
 const ALTERNATE: &str = "alternate-exchange";
+/// The keys of operator policies: numbers, of which the lower one wins.
+const OPERATOR_KEYS: [&str; 5] =
+    ["max-length", "max-length-bytes", "message-ttl", "expires", "delivery-limit"];
 
 fn word_of<T: PartialEq>(words: &[(&'static str, T)], wanted: &T) -> Option<&'static str> {
     words.iter().find(|(_, one)| one == wanted).map(|(word, _)| *word)
@@ -91,7 +94,7 @@ pub(crate) async fn put(
     Path((vhost, name)): Path<(String, String)>,
     fields: Fields,
 ) -> Answer {
-    let policy = read(name, &fields)?;
+    let policy = read(PolicyKind::Regular, name, &fields)?;
     changes::put(&state, Command::PutPolicy { vhost, policy }, by).await
 }
 
@@ -104,58 +107,57 @@ pub(crate) async fn delete(
     changes::delete(&state, Command::DeletePolicy { vhost, name }, by).await
 }
 
-fn read(name: String, fields: &Fields) -> Result<PolicyDefinition, Fault> {
-    if let Some(unknown) = unknown_keys(fields)?.first() {
-        let known = known_keys().collect::<Vec<_>>().join(", ");
+/// Reads a policy, and refuses unknown keys.
+pub(crate) fn read(kind: PolicyKind, name: String, fields: &Fields) -> Result<PolicyDefinition, Fault> {
+    if let Some(unknown) = unknown_keys(kind, fields)?.first() {
+        let known = known_keys(kind).collect::<Vec<_>>().join(", ");
         return Err(Fault::Body(format!(
             "definition has the unknown key {unknown:?}, expected some of {known}"
         )));
     }
-    read_known(name, fields)
+    read_known(kind, name, fields)
 }
 
-fn known_keys() -> impl Iterator<Item = &'static str> {
-    QUEUE_ARGUMENTS.iter().filter_map(|argument| argument.policy_key).chain([ALTERNATE])
+fn known_keys(kind: PolicyKind) -> impl Iterator<Item = &'static str> {
+    let all = QUEUE_ARGUMENTS.iter().filter_map(|argument| argument.policy_key).chain([ALTERNATE]);
+    all.filter(move |key| kind == PolicyKind::Regular || OPERATOR_KEYS.contains(key))
 }
 
 /// The keys of a definition that have no meaning here.
-pub(crate) fn unknown_keys(fields: &Fields) -> Result<Vec<String>, Fault> {
+pub(crate) fn unknown_keys(kind: PolicyKind, fields: &Fields) -> Result<Vec<String>, Fault> {
     let given = fields.object("definition")?;
-    let unknown = given.names().filter(|name| !known_keys().any(|key| key == *name));
+    let unknown = given.names().filter(|name| !known_keys(kind).any(|key| key == *name));
     Ok(unknown.map(str::to_owned).collect())
 }
 
 /// Reads a policy by the keys that are known.
-pub(crate) fn read_known(name: String, fields: &Fields) -> Result<PolicyDefinition, Fault> {
+pub(crate) fn read_known(kind: PolicyKind, name: String, fields: &Fields) -> Result<PolicyDefinition, Fault> {
     let given = fields.object("definition")?;
     let policy = PolicyDefinition {
         name,
         pattern: fields.needed_text("pattern")?,
         applies_to: fields.choice("apply-to", &AppliesTo::NAMES)?.unwrap_or_default(),
         priority: fields.integer("priority", i32::MIN.into(), i32::MAX.into())?.unwrap_or(0) as i32,
-        limits: limits(&given)?,
-        alternate: given.text(ALTERNATE)?,
+        limits: limits(kind, &given)?,
+        alternate: given.text(ALTERNATE)?.filter(|_| kind == PolicyKind::Regular),
     };
     let for_queues = policy.limits != Limits::default();
-    let contradiction = match policy.applies_to {
-        _ if !for_queues && policy.alternate.is_none() => {
-            Some("definition is empty, expected at least one key")
-        }
-        AppliesTo::Queues if policy.alternate.is_some() => {
-            Some("definition has alternate-exchange, which is for exchanges, but apply-to is queues")
-        }
-        AppliesTo::Exchanges if for_queues => {
-            Some("definition has keys for queues, but apply-to is exchanges")
-        }
-        AppliesTo::Queues | AppliesTo::Exchanges | AppliesTo::All => None,
+    let contradiction = if !for_queues && policy.alternate.is_none() {
+        "definition is empty, expected at least one key"
+    } else if policy.alternate.is_some() && !policy.applies_to.has_exchanges() {
+        "definition has alternate-exchange, which is for exchanges, but apply-to is queues"
+    } else if for_queues && policy.applies_to == AppliesTo::Exchanges {
+        "definition has keys for queues, but apply-to is exchanges"
+    } else {
+        return Ok(policy);
     };
-    contradiction.map_or(Ok(policy), |why| Err(Fault::Body(why.to_owned())))
+    Err(Fault::Body(contradiction.to_owned()))
 }
 
-fn limits(given: &Fields) -> Result<Limits, Fault> {
+fn limits(kind: PolicyKind, given: &Fields) -> Result<Limits, Fault> {
     let mut queue = QueueSettings::default();
     for argument in &QUEUE_ARGUMENTS {
-        if let Some(key) = argument.policy_key {
+        if let Some(key) = known_keys(kind).find(|key| Some(*key) == argument.policy_key) {
             limit(given, key, argument.values, &mut queue)?;
         }
     }
@@ -192,7 +194,7 @@ mod tests {
 
     fn parsed(body: &Value) -> Result<PolicyDefinition, String> {
         let fields = Fields::parse(body.to_string().as_bytes()).unwrap();
-        read("p".to_owned(), &fields).map_err(|fault| fault.to_string())
+        read(PolicyKind::Regular, "p".to_owned(), &fields).map_err(|fault| fault.to_string())
     }
 
     #[test]

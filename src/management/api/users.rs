@@ -10,12 +10,13 @@ use crate::api::check_vhost;
 use crate::api::pages::Paging;
 use axum::Json;
 use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
 use axum::response::IntoResponse;
-use fairlead_engine::access::Holder;
+use fairlead_engine::access::{Holder, Principal};
 use fairlead_engine::administration::{Command, Permission, UserReport};
 use fairlead_engine::auth::{PasswordHash, Secret};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The only password hash that RabbitMQ still enables by default.
@@ -107,6 +108,33 @@ pub(crate) async fn delete(
     Path(name): Path<String>,
 ) -> Answer {
     changes::delete(&state, Command::DeleteUser { name }, by).await
+}
+
+/// Deletes several users: all of them, or none.
+pub(crate) async fn delete_many(
+    State(state): State<AppState>,
+    Administrator(by): Administrator,
+    fields: Fields,
+) -> Answer {
+    let names = fields
+        .words("users")?
+        .ok_or_else(|| Fault::Body("users is missing, expected a list of names".to_owned()))?;
+    let commands = BTreeSet::from_iter(names).into_iter().map(|name| Command::DeleteUser { name });
+    changes::carry_out_all(&state, commands.collect(), by).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Lists the users who may use no virtual host.
+pub(crate) async fn without_permissions(State(state): State<AppState>, _: Administrator) -> Json<Value> {
+    let administration = &*state.administration;
+    let permitted: BTreeSet<String> = administration.permissions().into_iter().map(|it| it.user).collect();
+    // A user whom nothing restricts has no permissions either. A script that tidies up must not find them here.
+    let is_free = |name: &Arc<str>| {
+        administration.may_use(&Principal { name: Arc::clone(name), token: None }, &"/".into())
+    };
+    let (users, limits) = (administration.users(), limits(administration));
+    let without = users.iter().filter(|it| !permitted.contains(&*it.name) && !is_free(&it.name));
+    Json(without.map(|one| user(one, &limits)).collect())
 }
 
 /// Lists all permissions.

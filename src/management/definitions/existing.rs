@@ -39,6 +39,8 @@ pub(super) struct Existing {
     limits: BTreeMap<(Holder, Limit), u64>,
     configured: DeclaredAccess,
     policies: HashMap<Key, PolicyReport>,
+    operator_policies: HashMap<Key, PolicyReport>,
+    global_parameters: BTreeMap<Arc<str>, Arc<str>>,
     exchanges: HashMap<Key, Arc<ExchangeSettings>>,
     queues: HashMap<Key, Arc<QueueSettings>>,
     /// Bindings by their virtual host, source, destination and key.
@@ -77,6 +79,14 @@ fn alike_exchanges(left: &ExchangeSettings, right: &ExchangeSettings) -> bool {
     bare(left) == bare(right)
 }
 
+fn keeps_secret(user: &UserReport, secret: Option<&Secret>) -> bool {
+    match secret {
+        None => true,
+        Some(Secret::Hash(hash)) => user.password_hash.as_ref() == Some(hash),
+        Some(Secret::Password(_)) => false,
+    }
+}
+
 impl Existing {
     pub(super) fn of(source: &dyn Source, administration: &dyn Administration) -> Existing {
         let mut bindings: HashMap<[Key; 2], Vec<Binding>> = HashMap::new();
@@ -84,12 +94,16 @@ impl Existing {
             bindings.entry(binding_key(&report.vhost, &report.binding)).or_default().push(report.binding);
         }
         let permissions = administration.permissions().into_iter();
-        let policies = administration.policies().into_iter();
+        let by_name = |policies: Vec<PolicyReport>| {
+            policies.into_iter().map(|it| (key(&it.vhost, &it.definition.name), it)).collect()
+        };
         Existing {
             hosts: administration.virtual_hosts().into_iter().map(|it| (Arc::clone(&it.name), it)).collect(),
             users: administration.users().into_iter().map(|it| (Arc::clone(&it.name), it)).collect(),
             permissions: permissions.map(|it| (key(&it.vhost, &it.user), it)).collect(),
-            policies: policies.map(|it| (key(&it.vhost, &it.definition.name), it)).collect(),
+            policies: by_name(administration.policies()),
+            operator_policies: by_name(administration.operator_policies()),
+            global_parameters: administration.global_parameters(),
             exchanges: source.exchanges().into_iter().map(|it| ((it.vhost, it.name), it.settings)).collect(),
             queues: source.queues().into_iter().map(|it| ((it.vhost, it.name), it.settings)).collect(),
             bindings,
@@ -137,16 +151,10 @@ impl Existing {
                 compared(self.hosts.get(name.as_str()), same, Difference::Changed)
             }
             Command::PutUser { name, secret, tags } => {
-                let user = self.users.get(name.as_str());
-                let same_secret = |user: &UserReport| match secret {
-                    None => true,
-                    Some(Secret::Hash(hash)) => user.password_hash.as_ref() == Some(hash),
-                    Some(Secret::Password(_)) => false,
-                };
                 let same = |user: &UserReport| {
-                    tags.as_ref().is_none_or(|it| **it == *user.tags) && same_secret(user)
+                    tags.as_ref().is_none_or(|it| **it == *user.tags) && keeps_secret(user, secret.as_ref())
                 };
-                compared(user, same, Difference::Changed)
+                compared(self.users.get(name.as_str()), same, Difference::Changed)
             }
             Command::PutPermission(permission) => {
                 let before = self.permissions.get(&key(&permission.vhost, &permission.user));
@@ -155,6 +163,16 @@ impl Existing {
             Command::PutPolicy { vhost, policy } => compared(
                 self.policies.get(&key(vhost, &policy.name)),
                 |before| before.definition == *policy,
+                Difference::Changed,
+            ),
+            Command::PutOperatorPolicy { vhost, policy } => compared(
+                self.operator_policies.get(&key(vhost, &policy.name)),
+                |before| before.definition == *policy,
+                Difference::Changed,
+            ),
+            Command::SetGlobalParameter { name, value } => compared(
+                self.global_parameters.get(name.as_str()),
+                |before| Some(&**before) == value.as_deref(),
                 Difference::Changed,
             ),
             Command::DeclareExchange { vhost, name, settings } => {
@@ -186,6 +204,7 @@ impl Existing {
             | Command::DeleteUser { .. }
             | Command::DeletePermission { .. }
             | Command::DeletePolicy { .. }
+            | Command::DeleteOperatorPolicy { .. }
             | Command::DeleteExchange { .. }
             | Command::DeleteQueue { .. }
             | Command::Unbind { .. } => Difference::None,

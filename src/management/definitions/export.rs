@@ -1,10 +1,10 @@
 //! Writes definitions in the form that RabbitMQ imports.
 
 use super::existing::{Difference, Existing};
-use super::read::Definitions;
+use super::read::{Definitions, OWN_LIMITS};
 use crate::api::{RABBITMQ_VERSION, policies, restrictions, subject, users};
+use crate::parameters::{self, HOST_LIMITS, Parameter};
 use crate::to_json;
-use fairlead_engine::access::Holder;
 use fairlead_engine::administration::{Administration, Command};
 use fairlead_engine::report::{QueueReport, Source};
 use fairlead_kernel::settings::Destination;
@@ -61,6 +61,8 @@ pub(super) fn export(source: &dyn Source, administration: &dyn Administration, v
         "exchanges": exchanges.map(|one| only(to_json::exchange(one), &EXCHANGE, of_host)).collect::<Value>(),
         "bindings": bindings.map(|one| only(to_json::binding(one), &BINDING, of_host)).collect::<Value>(),
     });
+    let parameters = parameters::list(administration);
+    all["parameters"] = parameters.iter().filter(|one| is_wanted(&one.vhost)).map(parameter).collect();
     if !of_host {
         add_administered(&mut all, administration);
     }
@@ -94,7 +96,7 @@ fn incomplete(
     }
 }
 
-/// Adds virtual hosts, users, permissions and limits.
+/// Adds virtual hosts, users, permissions and global parameters.
 fn add_administered(all: &mut Value, administration: &dyn Administration) {
     let limits = restrictions::limits(administration);
     let hosts = administration.virtual_hosts();
@@ -112,6 +114,7 @@ fn add_administered(all: &mut Value, administration: &dyn Administration) {
         .iter()
         .map(|one| {
             let mut user = users::user(one, &limits);
+            set_own_limits_apart(&mut user, "limits", ["max-connections", "max-channels"]);
             // RabbitMQ takes no null here.
             user["password_hash"] = one.password_hash.map(String::from).unwrap_or_default().into();
             user["hashing_algorithm"] = users::HASHING.into();
@@ -120,9 +123,22 @@ fn add_administered(all: &mut Value, administration: &dyn Administration) {
         .collect();
     all["permissions"] = administration.permissions().iter().map(users::permission).collect();
     all["topic_permissions"] = json!(administration.topic_permissions());
-    let of_hosts = limits.iter().filter(|(holder, _)| matches!(holder, Holder::VirtualHost(_)));
-    all["parameters"] = of_hosts.map(|(host, value)| {
-        json!({ "vhost": &**host.name(), "component": "vhost-limits", "name": "limits", "value": value })
-    }).collect();
-    all["global_parameters"] = json!([]);
+    all["global_parameters"] = parameters::global::list(administration);
+}
+
+fn parameter(parameter: &Parameter) -> Value {
+    let mut object = json!(parameter);
+    if parameter.component == HOST_LIMITS {
+        set_own_limits_apart(&mut object, "value", ["max-connections", "max-queues"]);
+    }
+    object
+}
+
+/// RabbitMQ refuses a file with a limit that it does not know, but ignores an unknown field.
+fn set_own_limits_apart(object: &mut Value, field: &str, of_rabbitmq: [&str; 2]) {
+    let Value::Object(limits) = std::mem::replace(&mut object[field], json!({})) else { return };
+    for (name, value) in limits {
+        let place = if of_rabbitmq.contains(&name.as_str()) { field } else { OWN_LIMITS };
+        object[place][name] = value;
+    }
 }

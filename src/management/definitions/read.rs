@@ -2,10 +2,20 @@
 
 use crate::answers::Fault;
 use crate::api::{Fields, exchanges, policies, queues, restrictions, users};
-use fairlead_amqp_0_9_1::translate::declared_binding;
+use crate::document::Document;
+use crate::parameters::{HOST_LIMITS, OPERATOR_POLICY, global};
+use fairlead_amqp_0_9_1::translate::{EXCHANGE_TYPES, declared_binding};
 use fairlead_engine::access::Holder;
-use fairlead_engine::administration::{Command, Permission};
+use fairlead_engine::administration::{Command, Permission, Thing};
 use fairlead_kernel::settings::Destination;
+use fairlead_kernel::topology::PolicyKind;
+use serde_json::Value;
+use std::collections::HashSet;
+
+/// The field for limits that RabbitMQ does not have.
+pub(super) const OWN_LIMITS: &str = "fairlead_limits";
+/// RabbitMQ's other hashes of passwords.
+const OTHER_HASHING: [&str; 2] = ["rabbit_password_hashing_sha512", "rabbit_password_hashing_md5"];
 
 /// What definitions ask for.
 #[derive(Debug, Default)]
@@ -16,6 +26,8 @@ pub(super) struct Definitions {
     pub(super) places: Vec<Place>,
     /// What has no counterpart here.
     pub(super) left_out: Vec<String>,
+    /// The streams and exchanges among that, with their virtual hosts. Their bindings are left out too.
+    missing: HashSet<(String, Destination)>,
 }
 
 /// A section, and the index of an object in it.
@@ -40,7 +52,7 @@ fn is_internal(name: &str) -> bool {
 type Read = fn(&mut Definitions, &Object<'_>) -> Result<(), Fault>;
 
 /// The sections, in an order in which nothing is wanted before it is there.
-const SECTIONS: [(&str, Read); 9] = [
+const SECTIONS: [(&str, Read); 10] = [
     ("vhosts", Definitions::vhost),
     ("exchanges", Definitions::exchange),
     ("queues", Definitions::queue),
@@ -51,11 +63,13 @@ const SECTIONS: [(&str, Read); 9] = [
     ("topic_permissions", Definitions::topic_permission),
     ("permissions", Definitions::permission),
     ("parameters", Definitions::parameter),
+    ("global_parameters", Definitions::global_parameter),
 ];
 
 /// One object of a section.
 struct Object<'f> {
     fields: &'f Fields,
+    json: &'f Value,
     /// The virtual host of definitions that are for one only.
     only: Option<&'f str>,
 }
@@ -75,7 +89,7 @@ impl Definitions {
     /// # Errors
     /// Something in it cannot be made. The error names its place.
     pub(super) fn read(file: &[u8], only: Option<&str>) -> Result<Definitions, Fault> {
-        let file = Fields::parse(file)?;
+        let Document { fields: file, json } = Document::parse(file)?;
         if !file.names().any(|name| SECTIONS.iter().any(|(section, _)| *section == name)) {
             let known = SECTIONS.map(|(section, _)| section).join(", ");
             return Err(Fault::Body(format!("these are no definitions, expected some of {known}")));
@@ -88,7 +102,8 @@ impl Definitions {
                     return Err(place
                         .fault(&"this is the export of a whole broker, expected that of one virtual host"));
                 }
-                read(&mut definitions, &Object { fields, only }).map_err(|fault| place.fault(&fault))?;
+                read(&mut definitions, &Object { fields, json: &json[section][number], only })
+                    .map_err(|fault| place.fault(&fault))?;
                 definitions.places.resize(definitions.commands.len(), place);
             }
         }
@@ -115,12 +130,29 @@ impl Definitions {
         Ok(())
     }
 
-    /// Of parameters, only the limits of virtual hosts have a meaning here.
     fn parameter(&mut self, object: &Object<'_>) -> Result<(), Fault> {
-        if object.fields.needed_text("component")? != "vhost-limits" {
-            return self.leave_out(format!("parameters '{}'", object.fields.needed_text("name")?));
+        let (fields, vhost) = (object.fields, object.vhost()?);
+        match fields.needed_text("component")?.as_str() {
+            HOST_LIMITS => {
+                let holder = Holder::VirtualHost(vhost.into());
+                self.limits(&holder, &fields.object("value")?)?;
+                self.limits(&holder, &fields.object(OWN_LIMITS)?)
+            }
+            OPERATOR_POLICY => self.any_policy(PolicyKind::Operator, object, &fields.object("value")?),
+            other => {
+                let name = fields.needed_text("name")?;
+                self.leave_out(format!("parameters '{name}' of {other} in virtual host '{vhost}'"))
+            }
         }
-        self.limits(&Holder::VirtualHost(object.vhost()?.into()), &object.fields.object("value")?)
+    }
+
+    fn global_parameter(&mut self, object: &Object<'_>) -> Result<(), Fault> {
+        let name = object.fields.needed_text("name")?;
+        // This tells one RabbitMQ from another, and is no setting.
+        if name != "internal_cluster_id" {
+            self.commands.push(global::command(name, &object.json["value"])?);
+        }
+        Ok(())
     }
 
     fn topic_permission(&mut self, object: &Object<'_>) -> Result<(), Fault> {
@@ -153,6 +185,14 @@ impl Definitions {
         if is_internal(&name) {
             return self.leave_out(format!("exchange '{name}'"));
         }
+        let kind = object.fields.text("type")?.unwrap_or_default();
+        // The types of plugins begin so. Any other unknown type is a mistake.
+        if kind.starts_with("x-") && EXCHANGE_TYPES.iter().all(|(known, _)| *known != kind) {
+            let vhost = object.vhost()?;
+            self.left_out.push(format!("exchange '{name}' of type {kind} in virtual host '{vhost}'"));
+            self.missing.insert((vhost, Destination::Exchange(name)));
+            return Ok(());
+        }
         self.commands.push(exchanges::declaration(object.vhost()?, name, object.fields)?);
         Ok(())
     }
@@ -161,6 +201,12 @@ impl Definitions {
         let name = object.fields.needed_text("name")?;
         if is_internal(&name) {
             return self.leave_out(format!("queue '{name}'"));
+        }
+        if object.json["arguments"]["x-queue-type"] == "stream" {
+            let vhost = object.vhost()?;
+            self.left_out.push(format!("stream '{name}' in virtual host '{vhost}'"));
+            self.missing.insert((vhost, Destination::Queue(name)));
+            return Ok(());
         }
         self.commands.push(queues::declaration(object.vhost()?, name, object.fields)?);
         Ok(())
@@ -177,32 +223,42 @@ impl Definitions {
             [("queue", Destination::Queue as fn(String) -> Destination), ("exchange", Destination::Exchange)];
         let kind = fields.choice("destination_type", &kinds)?.unwrap_or(Destination::Queue);
         let destination = fields.needed_text("destination")?;
-        if is_internal(&source) || is_internal(&destination) {
-            return self.leave_out(format!("binding '{source}' to '{destination}'"));
+        let vhost = object.vhost()?;
+        let ends = [Destination::Exchange(source.clone()), kind(destination.clone())];
+        let lacks_end = ends.into_iter().any(|end| self.missing.contains(&(vhost.clone(), end)));
+        if lacks_end || is_internal(&source) || is_internal(&destination) {
+            return self
+                .leave_out(format!("binding '{source}' to '{destination}' in virtual host '{vhost}'"));
         }
         let destination = kind(destination);
         let key = fields.text("routing_key")?.unwrap_or_default();
         let binding = declared_binding(&source, &destination, &key, &fields.arguments()?);
         let binding = binding.map_err(Fault::Body)?;
-        self.commands.push(Command::Bind { vhost: object.vhost()?, binding });
+        self.commands.push(Command::Bind { vhost, binding });
         Ok(())
     }
 
-    /// A policy without the keys that have no meaning here, such as those for mirrored queues.
     fn policy(&mut self, object: &Object<'_>) -> Result<(), Fault> {
+        self.any_policy(PolicyKind::Regular, object, object.fields)
+    }
+
+    /// A policy without the keys that have no meaning here, such as those for mirrored queues.
+    fn any_policy(&mut self, kind: PolicyKind, object: &Object<'_>, fields: &Fields) -> Result<(), Fault> {
         let (name, vhost) = (object.fields.needed_text("name")?, object.vhost()?);
-        let unknown = policies::unknown_keys(object.fields)?;
-        let all = object.fields.object("definition")?.names().count();
-        let of = format!("policy '{name}' in virtual host '{vhost}'");
-        if let Some(kind @ ("classic_queues" | "quorum_queues" | "streams")) =
-            object.fields.text("apply-to")?.as_deref()
-        {
-            return self.leave_out(format!("{of}, which applies to {kind}"));
+        let unknown = policies::unknown_keys(kind, fields)?;
+        let all = fields.object("definition")?.names().count();
+        let thing = if kind == PolicyKind::Operator { Thing::OperatorPolicy } else { Thing::Policy };
+        let of = format!("{thing} '{name}' in virtual host '{vhost}'");
+        if fields.text("apply-to")?.as_deref() == Some("streams") {
+            return self.leave_out(format!("{of}, which applies to streams"));
         }
         self.left_out.extend(unknown.iter().map(|key| format!("{key} of {of}")));
         if unknown.len() < all || all == 0 {
-            let policy = policies::read_known(name, object.fields)?;
-            self.commands.push(Command::PutPolicy { vhost, policy });
+            let policy = policies::read_known(kind, name, fields)?;
+            self.commands.push(match kind {
+                PolicyKind::Regular => Command::PutPolicy { vhost, policy },
+                PolicyKind::Operator => Command::PutOperatorPolicy { vhost, policy },
+            });
         }
         Ok(())
     }
@@ -210,10 +266,18 @@ impl Definitions {
     fn user(&mut self, object: &Object<'_>) -> Result<(), Fault> {
         let fields = object.fields;
         let name = fields.needed_text("name")?;
-        let (secret, tags) = (users::secret(fields)?, fields.words("tags")?);
+        let secret = match fields.text("hashing_algorithm")? {
+            Some(other) if OTHER_HASHING.contains(&other.as_str()) => {
+                self.left_out.push(format!("the password of user '{name}', which is hashed by {other}"));
+                None
+            }
+            _ => users::secret(fields)?,
+        };
+        let tags = fields.words("tags")?;
         let holder = Holder::User(name.as_str().into());
         self.commands.push(Command::PutUser { name, secret, tags });
-        self.limits(&holder, &fields.object("limits")?)
+        self.limits(&holder, &fields.object("limits")?)?;
+        self.limits(&holder, &fields.object(OWN_LIMITS)?)
     }
 
     fn permission(&mut self, object: &Object<'_>) -> Result<(), Fault> {

@@ -4,11 +4,11 @@
 //! is. After [`StartupServer::serve_broker`], all requests go to the broker's routes, also those of
 //! connections that were opened before.
 
-use crate::{Options, router};
+use crate::{Listeners, Options, router};
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use fairlead_engine::administration::Administration;
 use fairlead_engine::report::Source;
 use hyper::service::Service;
@@ -29,17 +29,23 @@ pub struct Recovery {
 pub struct StartupServer {
     recovery: Box<dyn Fn() -> Recovery + Send + Sync>,
     routes: OnceLock<Router>,
+    /// The ports of the process, for health checks.
+    pub listeners: Listeners,
 }
 
 impl StartupServer {
     /// Creates a server that has no broker yet. `recovery` is called at each request.
     pub fn new(recovery: impl Fn() -> Recovery + Send + Sync + 'static) -> Arc<StartupServer> {
-        Arc::new(StartupServer { recovery: Box::new(recovery), routes: OnceLock::new() })
+        Arc::new(StartupServer {
+            recovery: Box::new(recovery),
+            routes: OnceLock::new(),
+            listeners: Listeners::default(),
+        })
     }
 
     /// Lets this broker answer all requests from now on. Only the first call has an effect.
     pub fn serve_broker<B: Source + Administration>(&self, broker: Arc<B>, options: Options) {
-        self.routes.get_or_init(|| router(broker, options));
+        self.routes.get_or_init(|| router(broker, options).layer(Extension(self.listeners.clone())));
     }
 
     /// The router that the port serves.

@@ -40,17 +40,19 @@ fn an_export_of_rabbitmq_is_imported_whole_and_comes_back() {
     let port = Port::new(|_, _| {});
     let file = of_rabbitmq().to_string();
     let looked = port.ask_as_guest("POST /api/definitions?dry_run=true", &file);
-    assert_eq!(looked.json["made"].as_array().unwrap().len(), 9, "{looked:?}");
+    assert_eq!(looked.json["made"].as_array().unwrap().len(), 10, "{looked:?}");
     assert_eq!(export(&port)["queues"], json!([]), "nothing is made by looking");
     let imported = port.ask_as_guest("POST /api/definitions", &file);
     assert_eq!((imported.status, &imported.json), (200, &looked.json));
     let left_out = imported.json["left_out"].to_string();
-    for expected in ["ha-mode of policy 'mirrored'", "parameters 'up'", "global_parameters 'cluster_name'"] {
+    for expected in ["ha-mode of policy 'mirrored'", "parameters 'up'"] {
         assert!(left_out.contains(expected), "{left_out}");
     }
     let exported = export(&port);
     let wanted = of_rabbitmq();
-    for section in ["exchanges", "queues", "bindings", "permissions", "topic_permissions"] {
+    for section in
+        ["exchanges", "queues", "bindings", "permissions", "topic_permissions", "global_parameters"]
+    {
         assert_eq!(exported[section], wanted[section], "{section}");
     }
     assert_eq!(exported["policies"][0]["definition"], json!({ "max-length": 1000 }));

@@ -77,14 +77,11 @@ fn check_definition(section: &Section, definition: &PolicyDefinition, given: boo
     if !given {
         section.fault("definition", "nothing, expected at least one key");
     }
-    match definition.applies_to {
-        AppliesTo::Queues if for_exchanges => {
-            section.fault("definition", "alternate-exchange is for exchanges, but apply_to is queues");
-        }
-        AppliesTo::Exchanges if for_queues => {
-            section.fault("definition", "keys for queues, but apply_to is exchanges");
-        }
-        AppliesTo::Queues | AppliesTo::Exchanges | AppliesTo::All => {}
+    if for_exchanges && !definition.applies_to.has_exchanges() {
+        section.fault("definition", "alternate-exchange is for exchanges, but apply_to is queues");
+    }
+    if for_queues && definition.applies_to == AppliesTo::Exchanges {
+        section.fault("definition", "keys for queues, but apply_to is exchanges");
     }
     if let Err(bad) = Policy::new(definition.clone()) {
         section.fault(

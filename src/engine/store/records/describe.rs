@@ -169,6 +169,13 @@ fn describe_administered(record: &Stored<'_>) -> Option<Described> {
         administration::AdministeredChange::Policy(host, policy) => {
             ("policy", of(host, "name", &policy.name))
         }
+        administration::AdministeredChange::OperatorPolicy(host, name, policy) => (
+            if policy.is_some() { "operator policy" } else { "operator policy deleted" },
+            of(host, "name", name),
+        ),
+        administration::AdministeredChange::GlobalParameter(name, value) => {
+            (if value.is_some() { "parameter" } else { "parameter deleted" }, vec![("name", text(name))])
+        }
         administration::AdministeredChange::NoPolicy(host, name) => {
             ("policy deleted", of(host, "name", name))
         }

@@ -1,5 +1,7 @@
 //! Health probes: whether the process lives, and whether it can serve clients.
 
+pub(crate) mod checks;
+
 use crate::AppState;
 use axum::Json;
 use axum::extract::State;

@@ -1,0 +1,38 @@
+//! Messages that management publishes or shows. They have the checks and the headers that a client's have.
+
+use super::overlay::delivered_head;
+use super::{foreign_head, inspect};
+use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::session::Publish;
+use fairlead_kernel::{MessageView, Origin, SessionId};
+
+/// The publish that a message's head asks for, neither mandatory nor confirmed.
+///
+/// # Errors
+/// A property is wrong. The text is the one that a client would get.
+pub fn checked_publish(session: SessionId, message: MessageView<'_>) -> Result<Publish<'_>, String> {
+    let inspected = inspect(message.head).map_err(|fault| fault.text)?;
+    if inspected.direct_reply {
+        return Err("fast reply consumer does not exist".to_owned());
+    }
+    let facts = inspected.facts;
+    Ok(Publish {
+        session,
+        message: MessageView { persistent: facts.persistent, ..message },
+        time_to_live: facts.time_to_live,
+        priority: facts.priority,
+        mandatory: false,
+        transacted: false,
+        extra_keys: facts.extra_keys,
+        user_id: facts.user_id,
+        confirm: None,
+    })
+}
+
+/// The encoded properties that a consumer would get.
+#[must_use]
+pub fn shown_head(message: &MessageView<'_>, readers: &HeadReaders, delivery_count: Option<u16>) -> Vec<u8> {
+    let foreign =
+        (message.origin != Origin::Amqp091).then(|| foreign_head(message, readers.of(message.origin)));
+    delivered_head(foreign.as_deref().unwrap_or(message.head), message.overlay, delivery_count)
+}

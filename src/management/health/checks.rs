@@ -1,0 +1,152 @@
+//! `/api/health/checks`: RabbitMQ's health checks. Each answers 200, or 503 with a reason.
+
+use crate::AppState;
+use crate::access::Administrator;
+use crate::answers::{Answer, Fault};
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use fairlead_tls::Acceptor;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::UNIX_EPOCH;
+use tokio::net::TcpListener;
+
+/// The ports that the process listens on.
+#[derive(Clone, Debug, Default)]
+pub struct Listeners(Arc<Mutex<Vec<Listener>>>);
+
+#[derive(Clone, Debug)]
+struct Listener {
+    protocol: &'static str,
+    port: u16,
+    tls: Option<Arc<Acceptor>>,
+}
+
+impl Listeners {
+    /// Notes a port, with RabbitMQ's name for its protocol.
+    pub fn add(&self, protocol: &'static str, listener: &TcpListener, tls: Option<&Arc<Acceptor>>) {
+        let listener = listener.local_addr().map(|address| Listener {
+            protocol,
+            port: address.port(),
+            tls: tls.cloned(),
+        });
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend(listener);
+    }
+
+    fn all(&self) -> impl Iterator<Item = Listener> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone().into_iter()
+    }
+}
+
+fn passed(mut details: Value) -> Response {
+    details["status"] = "ok".into();
+    Json(details).into_response()
+}
+
+fn failed(reason: &str, mut details: Value) -> Response {
+    details["status"] = "failed".into();
+    details["reason"] = reason.into();
+    (StatusCode::SERVICE_UNAVAILABLE, Json(details)).into_response()
+}
+
+/// Fails while publishers are stopped for lack of memory or disk.
+pub(crate) async fn alarms(State(state): State<AppState>) -> Response {
+    let (mut alarms, mut reasons) = (Vec::new(), Vec::new());
+    for trouble in state.source.not_ready() {
+        if let Some(resource) = trouble.reason.strip_suffix("_alarm") {
+            alarms.push(json!({ "node": &*state.options.node, "resource": resource }));
+            reasons.push(trouble.detail);
+        }
+    }
+    if alarms.is_empty() {
+        passed(json!({}))
+    } else {
+        failed(&reasons.join("; "), json!({ "alarms": alarms }))
+    }
+}
+
+/// The same for a node by its name.
+pub(crate) async fn node(state: State<AppState>, Path(name): Path<String>) -> Answer {
+    if *state.options.node == *name { Ok(alarms(state).await) } else { Err(Fault::NoNode(name)) }
+}
+
+/// Fails while clients are turned away. Virtual hosts cannot stop one by one.
+pub(crate) async fn in_service(State(state): State<AppState>) -> Response {
+    match state.source.not_ready().iter().find(|trouble| trouble.keep_away) {
+        Some(trouble) => failed(&trouble.detail, json!({})),
+        None => passed(json!({})),
+    }
+}
+
+/// A single node has no replicas to wait for before it stops. RabbitMQ answers the same.
+pub(crate) async fn not_critical() -> Response {
+    passed(json!({ "reason": "single node cluster" }))
+}
+
+/// Succeeds at once, because the queues of a single node are balanced.
+pub(crate) async fn rebalance(_: Administrator) -> StatusCode {
+    StatusCode::NO_CONTENT
+}
+
+/// Fails unless the broker listens on this port.
+pub(crate) async fn port(Extension(listeners): Extension<Listeners>, Path(port): Path<u16>) -> Response {
+    let ports: Vec<u16> = listeners.all().map(|listener| listener.port).collect();
+    if ports.contains(&port) {
+        return passed(json!({ "port": port }));
+    }
+    failed("No active listener", json!({ "missing": port, "ports": ports }))
+}
+
+/// Fails unless the broker listens for this protocol.
+pub(crate) async fn protocol(
+    Extension(listeners): Extension<Listeners>,
+    Path(given): Path<String>,
+) -> Response {
+    let given = given.to_ascii_lowercase();
+    let wanted = match given.as_str() {
+        "amqp091" | "amqp0.9.1" | "amqp0-9-1" | "amqp010" | "amqp0-10" => "amqp",
+        "amqps" | "amqp+ssl" | "amqp/tls" | "amqp+tls" => "amqp/ssl",
+        "management" | "http_api" | "prometheus" | "http/prometheus" => "http",
+        other => other,
+    };
+    let protocols: Vec<&str> = listeners.all().map(|listener| listener.protocol).collect();
+    if protocols.contains(&wanted) {
+        return passed(json!({ "protocol": wanted }));
+    }
+    failed("No active listener", json!({ "missing": wanted, "protocols": protocols }))
+}
+
+/// A unit of time, as its days.
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Unit {
+    Days = 1,
+    Weeks = 7,
+    Months = 30,
+    Years = 365,
+}
+
+/// Fails if a listener's certificate expires within this time.
+pub(crate) async fn certificates(
+    State(state): State<AppState>,
+    Extension(listeners): Extension<Listeners>,
+    Path((within, unit)): Path<(u32, Unit)>,
+) -> Response {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as i64;
+    let until = now + i64::from(within) * unit as i64 * 86_400;
+    let expiring = |Listener { protocol, port, tls }| {
+        let expiry = tls?.expiry().filter(|expiry| *expiry < until)?;
+        Some(
+            json!({ "node": &*state.options.node, "protocol": protocol, "port": port, "expires_at": expiry }),
+        )
+    };
+    let expired: Vec<Value> = listeners.all().filter_map(expiring).collect();
+    if expired.is_empty() {
+        passed(json!({}))
+    } else {
+        failed("Certificates expiring", json!({ "expired": expired }))
+    }
+}

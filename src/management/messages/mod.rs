@@ -1,0 +1,103 @@
+//! Messages over HTTP. A request is a client of the engine like any other, with its user's permissions and limits.
+//!
+//! - `session`: the request's connection to the engine.
+//! - `publish`: publishes a message, or says where it would go.
+//! - `read`: gets and browses.
+//! - `transfer`: moves messages, and sends dead letters back.
+//! - `properties`: properties as JSON, in both directions.
+
+mod properties;
+pub(crate) mod publish;
+pub(crate) mod read;
+mod session;
+pub(crate) mod transfer;
+
+use crate::answers::Fault;
+use crate::api::Fields;
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use fairlead_engine::administration::{self, Thing};
+use fairlead_kernel::Refusal;
+use fairlead_kernel::refusal::Resource;
+use fairlead_kernel::selector::Selector;
+use serde_json::json;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// How many requests may read or move messages at a time. Each may hold megabytes.
+const AT_A_TIME: usize = 8;
+/// How long a further one waits.
+const WAIT: Duration = Duration::from_secs(5);
+
+/// Why a request about messages failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Failure {
+    /// The request is at fault.
+    #[error(transparent)]
+    Request(#[from] Fault),
+    /// The same request may succeed later.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Failure {
+        let missing = |what, name| administration::Fault::NotFound { what, name }.into();
+        Failure::Request(match refusal {
+            Refusal::NotFound(Resource::Queue, name) => missing(Thing::Queue, name),
+            Refusal::NotFound(Resource::Exchange, name) => missing(Thing::Exchange, name),
+            Refusal::NoVirtualHost(name) => Fault::NoVirtualHost(name),
+            Refusal::ShuttingDown => Fault::Ending,
+            Refusal::TooMany { .. } => Fault::Body(fairlead_engine::explain(&refusal)),
+            other => Fault::Refused(other),
+        })
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        match self {
+            Failure::Request(fault) => fault.into_response(),
+            Failure::Unavailable(reason) => {
+                let body = json!({ "error": "unavailable", "reason": reason });
+                (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response()
+            }
+        }
+    }
+}
+
+/// The places of requests that read or move messages.
+#[derive(Clone)]
+pub(crate) struct Slots(Arc<Semaphore>);
+
+impl Default for Slots {
+    fn default() -> Slots {
+        Slots(Arc::new(Semaphore::new(AT_A_TIME)))
+    }
+}
+
+impl Slots {
+    async fn take(self) -> Result<OwnedSemaphorePermit, Failure> {
+        let slot = tokio::time::timeout(WAIT, self.0.acquire_owned()).await.ok().and_then(Result::ok);
+        slot.ok_or_else(|| {
+            Failure::Unavailable(format!("{AT_A_TIME} requests are reading messages already: ask again"))
+        })
+    }
+}
+
+/// Refuses unknown fields. A misspelt `selector` must not select everything.
+fn check_names(fields: &Fields, known: &[&str]) -> Result<(), Fault> {
+    match fields.names().find(|name| !known.contains(name)) {
+        Some(name) => {
+            Err(Fault::Body(format!("unknown field '{name:.100}', expected some of {}", known.join(", "))))
+        }
+        None => Ok(()),
+    }
+}
+
+fn selector(fields: &Fields) -> Result<Option<Selector>, Fault> {
+    Selector::parse(&fields.text("selector")?.unwrap_or_default())
+        .map_err(|error| Fault::Body(error.to_string()))
+}

@@ -1,0 +1,208 @@
+//! Moves messages to another queue, or dead letters back to the queues where they died.
+//!
+//! A batch is browsed, acquired and published. Only what the destination has confirmed is removed from the source. So
+//! after a crash a message may be in both queues, but never in neither.
+
+use super::session::{Received, SESSION, Session};
+use super::{Failure, Slots, check_names, selector};
+use crate::AppState;
+use crate::access::Manager;
+use crate::answers::Fault;
+use crate::api::Fields;
+use axum::extract::{Path, State};
+use axum::{Extension, Json};
+use fairlead_engine::auth::needs::Right;
+use fairlead_kernel::MessageView;
+use fairlead_kernel::message::Message;
+use fairlead_kernel::queue::Volume;
+use fairlead_kernel::session::{Outcome, Publish};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// No batch begins after this time, so that the last one can be confirmed within the session's.
+const TIME: Duration = Duration::from_secs(15);
+/// A request stops when it has skipped this many bytes. The queue has read them into memory.
+const SKIPPED_BYTES: usize = 64 << 20;
+
+/// What a request has done.
+#[derive(Default, Serialize)]
+pub(crate) struct Report {
+    moved: u64,
+    /// Messages that stay because they have no queue to go to, or that a consumer took first.
+    skipped: u64,
+    /// Why the request ended early.
+    stopped: Option<String>,
+}
+
+struct Transfer {
+    session: Session,
+    source: String,
+    /// `None` sends each message to where it died.
+    destination: Option<String>,
+    selects: bool,
+    skipped_bytes: usize,
+    report: Report,
+}
+
+/// Moves ready messages to the queue `destination`.
+pub(crate) async fn move_to(
+    State(state): State<AppState>,
+    manager: Manager,
+    Extension(slots): Extension<Slots>,
+    Path((vhost, source)): Path<(String, String)>,
+    fields: Fields,
+) -> Result<Json<Report>, Failure> {
+    check_names(&fields, &["destination", "count", "selector"])?;
+    let destination = fields.needed_text("destination")?;
+    if destination == source {
+        return Err(Fault::Body("destination is the queue itself, expected another one".to_owned()).into());
+    }
+    run(Session::open(&state, &manager, vhost)?, slots, source, Some(destination), &fields).await
+}
+
+/// Moves dead letters to the queues where they last died.
+pub(crate) async fn retry(
+    State(state): State<AppState>,
+    manager: Manager,
+    Extension(slots): Extension<Slots>,
+    Path((vhost, source)): Path<(String, String)>,
+    fields: Fields,
+) -> Result<Json<Report>, Failure> {
+    check_names(&fields, &["count", "selector"])?;
+    run(Session::open(&state, &manager, vhost)?, slots, source, None, &fields).await
+}
+
+async fn run(
+    mut session: Session,
+    slots: Slots,
+    source: String,
+    destination: Option<String>,
+    fields: &Fields,
+) -> Result<Json<Report>, Failure> {
+    let (count, selector) =
+        (fields.integer("count", 1, i64::MAX)?.map_or(u64::MAX, i64::unsigned_abs), selector(fields)?);
+    session.connection.permit(&[Right::Write.exchange("")])?;
+    if let Some(destination) = &destination {
+        room(&session, destination)?;
+    }
+    let (slot, selects) = (slots.take().await?, selector.is_some());
+    let ready = session.begin_browsing(&source, selector).await?;
+    let mut transfer =
+        Transfer { session, source, destination, selects, skipped_bytes: 0, report: Report::default() };
+    // A task of its own goes on if the client goes away. To end between publish and confirm would double a batch.
+    let task = tokio::spawn(async move {
+        let stopped = transfer.all(count, ready).await.err().map(|failure| failure.to_string());
+        let Transfer { session, source, destination, report, .. } = transfer;
+        let done = if destination.is_some() { "moved" } else { "retried" };
+        session.audit(done, &source, destination.as_deref(), report.moved);
+        drop(slot);
+        Json(Report { stopped, ..report })
+    });
+    Ok(task.await.map_err(|_| Fault::Ending)?)
+}
+
+/// How much a queue takes without dropping anything.
+fn room(session: &Session, queue: &str) -> Result<Volume, Failure> {
+    let why = "may drop what it gets, expected one without a filter or a time to live of 0";
+    Ok(session.connection.room_in(queue)?.ok_or_else(|| Fault::Body(format!("queue '{queue}' {why}")))?)
+}
+
+impl Transfer {
+    /// Moves `count` messages at most, and looks at no more than were `ready` at the beginning.
+    async fn all(&mut self, count: u64, mut ready: u64) -> Result<(), Failure> {
+        let began = Instant::now();
+        loop {
+            let batch = self.session.browse(ready.min(count - self.report.moved)).await?;
+            if batch.is_empty() {
+                return Ok(());
+            }
+            if began.elapsed() > TIME {
+                return Err(Failure::Unavailable(format!(
+                    "{} s have passed: ask again for the rest",
+                    TIME.as_secs()
+                )));
+            }
+            if self.skipped_bytes > SKIPPED_BYTES {
+                return Err(Failure::Unavailable("too much was skipped: give a selector".to_owned()));
+            }
+            ready = ready.saturating_sub(batch.len() as u64);
+            let mut by_queue = BTreeMap::<String, Vec<Received>>::new();
+            for received in batch {
+                if let Some(queue) = self.destination_of(&received.message) {
+                    by_queue.entry(queue).or_default().push(received);
+                } else {
+                    self.report.skipped += 1;
+                    self.skipped_bytes +=
+                        received.message.head.len() + Message::view(&received.message).body.len();
+                }
+            }
+            for (queue, messages) in by_queue {
+                self.send(&queue, messages).await?;
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    fn destination_of(&self, message: &Message) -> Option<String> {
+        let death = message.overlay.as_ref().and_then(|overlay| overlay.deaths.first());
+        // With a selector, the number of ready messages does not keep out those that were sent and have died again.
+        if self.selects && death.is_some() && message.publisher == self.session.connection.id() {
+            return None;
+        }
+        if self.destination.is_some() {
+            return self.destination.clone();
+        }
+        // A dead letter that a client has published again has its history in its headers.
+        let of_head = || {
+            self.session.broker.readers().of(message.origin).history(&message.head).deaths.into_iter().next()
+        };
+        let queue = String::from(death.cloned().or_else(of_head)?.queue);
+        (queue != self.source && room(&self.session, &queue).is_ok()).then_some(queue)
+    }
+
+    /// Moves browsed messages to one queue, as far as it has room.
+    async fn send(&mut self, queue: &str, mut messages: Vec<Received>) -> Result<(), Failure> {
+        let (room, readers) = (room(&self.session, queue)?, *self.session.broker.readers());
+        let (wanted, mut taken) = (messages.len(), Volume::default());
+        messages.retain(|it| {
+            taken.messages += 1;
+            taken.bytes += readers.of(it.message.origin).size(&Message::view(&it.message));
+            taken.messages <= room.messages && taken.bytes <= room.bytes
+        });
+        let fitting = messages.len();
+        let messages = self.session.acquire(messages).await?;
+        self.report.skipped += (fitting - messages.len()) as u64;
+        let mut publishes: Vec<_> = messages.iter().map(|it| publish_to(&self.session, queue, it)).collect();
+        let published = self.session.publish(&mut publishes).await?;
+        if published.returned {
+            return Err(Failure::Unavailable(format!("queue '{queue}' has gone")));
+        }
+        self.session.settle(Outcome::Accepted, |index| published.accepted.get(index) == Some(&true));
+        self.report.moved += published.accepted.iter().filter(|accepted| **accepted).count() as u64;
+        if fitting < wanted || published.accepted.contains(&false) {
+            return Err(Failure::Unavailable(format!("queue '{queue}' is full")));
+        }
+        Ok(())
+    }
+}
+
+/// The message as it goes through the default exchange to this queue and no other.
+fn publish_to<'a>(session: &Session, queue: &'a str, received: &'a Received) -> Publish<'a> {
+    let message =
+        MessageView { exchange: "", routing_key: queue, shared: None, ..Message::view(&received.message) };
+    let reader = session.broker.readers().of(message.origin);
+    // Its own time to live begins again. That of the source does not follow it.
+    let expires = message.overlay.is_none_or(|overlay| !overlay.expiry_removed);
+    Publish {
+        session: SESSION,
+        message,
+        time_to_live: reader.time_to_live(message.head).filter(|_| expires),
+        priority: reader.priority(message.head),
+        mandatory: true,
+        transacted: false,
+        extra_keys: false,
+        user_id: None,
+        confirm: None,
+    }
+}
