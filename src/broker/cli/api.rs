@@ -16,7 +16,7 @@ use ureq::{Agent, Body, RequestBuilder};
 /// The default address of a broker on this machine.
 pub const DEFAULT_URL: &str = "http://127.0.0.1:15672";
 /// The timeout for an answer.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(40);
 /// The largest answer, in bytes.
 const ANSWER_BYTES: u64 = 1 << 30;
 /// The environment variable for the password, for users who do not want it on the command line.
@@ -86,6 +86,14 @@ pub enum CtlError {
         /// The HTTP status.
         status: StatusCode,
         /// The broker's explanation.
+        reason: String,
+    },
+    /// The broker has answered, but the result is not the wanted one.
+    #[error("{reason}")]
+    Unmet {
+        /// What is printed all the same.
+        output: String,
+        /// What is wrong.
         reason: String,
     },
     /// The answer does not come from this API.
@@ -179,6 +187,16 @@ impl Api {
         read(&url, accepted(&url, sent)?)
     }
 
+    /// Creates or changes something. Returns whether it is new.
+    ///
+    /// # Errors
+    /// See [`CtlError`].
+    pub fn put(&self, path: &str, body: &Value) -> Result<bool, CtlError> {
+        let url = format!("{}{path}", self.base);
+        let request = self.logged_in(self.agent.put(&url)).header("content-type", "application/json");
+        Ok(accepted(&url, request.send(body.to_string()))?.status() == StatusCode::CREATED)
+    }
+
     /// The error for an answer that does not come from this API.
     pub fn unexpected(&self, reason: &str) -> CtlError {
         CtlError::Unexpected { url: self.base.clone(), reason: reason.to_owned() }
@@ -210,6 +228,9 @@ fn read(url: &str, mut answer: Response<Body>) -> Result<Value, CtlError> {
     let unexpected = |reason: String| CtlError::Unexpected { url: url.to_owned(), reason };
     let text = answer.body_mut().with_config().limit(ANSWER_BYTES).read_to_string();
     let text = text.map_err(|error| unexpected(error.to_string()))?;
+    if text.is_empty() && answer.status() == StatusCode::CREATED {
+        return Ok(Value::Null);
+    }
     serde_json::from_str(&text).map_err(|error| unexpected(error.to_string()))
 }
 

@@ -2,9 +2,8 @@
 
 use super::api::{Api, CtlError, Target, segment};
 use super::definitions::Definitions;
-use super::table;
+use super::objects::{Call, Filter, Kind, Objects};
 use clap::{Args, Subcommand, ValueEnum};
-use serde_json::{Value, json};
 
 /// Ask or tell a running broker.
 #[derive(Args, Debug)]
@@ -21,6 +20,8 @@ pub struct Ctl {
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    #[command(flatten)]
+    Objects(Objects),
     /// List what the broker has
     List {
         /// Of what
@@ -67,95 +68,6 @@ enum Outcome {
     Rollback,
 }
 
-/// What can be listed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Kind {
-    Queues,
-    Exchanges,
-    Bindings,
-    Branches,
-    Connections,
-    Channels,
-    Consumers,
-    Vhosts,
-}
-
-impl Kind {
-    /// The name of this kind in the API's addresses.
-    fn name(self) -> &'static str {
-        match self {
-            Kind::Queues => "queues",
-            Kind::Exchanges => "exchanges",
-            Kind::Bindings => "bindings",
-            Kind::Branches => "branches",
-            Kind::Connections => "connections",
-            Kind::Channels => "channels",
-            Kind::Consumers => "consumers",
-            Kind::Vhosts => "vhosts",
-        }
-    }
-
-    /// The path of the list, for all virtual hosts or for one.
-    fn path(self, vhost: Option<&str>) -> String {
-        let name = self.name();
-        let Some(vhost) = vhost.map(segment) else { return name.to_owned() };
-        match self {
-            Kind::Queues | Kind::Exchanges | Kind::Bindings | Kind::Branches | Kind::Consumers => {
-                format!("{name}/{vhost}")
-            }
-            Kind::Connections | Kind::Channels => format!("vhosts/{vhost}/{name}"),
-            Kind::Vhosts => format!("vhosts/{vhost}"),
-        }
-    }
-
-    /// The fields that a table shows. A dot leads into an object.
-    fn columns(self) -> &'static [&'static str] {
-        match self {
-            Kind::Queues => &[
-                "vhost",
-                "name",
-                "type",
-                "durable",
-                "messages_ready",
-                "messages_unacknowledged",
-                "consumers",
-                "memory",
-                "policy",
-            ],
-            Kind::Exchanges => &["vhost", "name", "type", "durable", "auto_delete", "internal", "policy"],
-            Kind::Bindings => {
-                &["vhost", "source", "destination_type", "destination", "routing_key", "arguments"]
-            }
-            Kind::Branches => &["vhost", "xid", "global_id", "branch_id", "queues", "bytes"],
-            Kind::Connections => {
-                &["name", "user", "vhost", "protocol", "state", "channels", "recv_oct", "send_oct"]
-            }
-            Kind::Channels => &[
-                "name",
-                "session_name",
-                "user",
-                "vhost",
-                "consumer_count",
-                "messages_unacknowledged",
-                "prefetch_count",
-                "confirm",
-                "transactional",
-            ],
-            Kind::Consumers => &[
-                "queue.vhost",
-                "queue.name",
-                "channel_details.name",
-                "consumer_tag",
-                "ack_required",
-                "prefetch_count",
-                "exclusive",
-                "active",
-            ],
-            Kind::Vhosts => &["name", "messages", "messages_ready", "messages_unacknowledged"],
-        }
-    }
-}
-
 impl Ctl {
     /// Runs the command.
     ///
@@ -163,25 +75,11 @@ impl Ctl {
     /// The broker does not answer or refuses, or the server is no broker.
     pub fn run(self) -> Result<String, CtlError> {
         let api = Api::new(&self.target)?;
+        let call = Call { api: &api, json: self.json };
         match &self.action {
-            Action::List { kind, vhost } => {
-                let rows = api.get(&kind.path(vhost.as_deref()))?;
-                Ok(if self.json {
-                    format!("{rows:#}\n")
-                } else {
-                    table::render(kind.columns(), rows_of(&rows))
-                })
-            }
-            Action::Purge { queue, vhost } => {
-                let answer = api.delete(&format!("queues/{}/{}/contents", segment(vhost), segment(queue)))?;
-                let messages = match answer["messages"].as_u64() {
-                    Some(1) => "1 message".to_owned(),
-                    Some(messages) => format!("{messages} messages"),
-                    None => return Err(api.unexpected("a number of messages was expected")),
-                };
-                let done = format!("purged {messages} from queue {queue:?} in virtual host {vhost:?}");
-                Ok(self.done(&answer, &done))
-            }
+            Action::Objects(objects) => objects.run(&call),
+            Action::List { kind, vhost } => call.list(*kind, &Filter { vhost: vhost.clone() }),
+            Action::Purge { queue, vhost } => call.purge(vhost, queue),
             Action::Branch { outcome, xid, vhost } => {
                 let (word, done) = match outcome {
                     Outcome::Commit => ("commit", "committed"),
@@ -189,30 +87,18 @@ impl Ctl {
                 };
                 let path = format!("branches/{}/{}?outcome={word}", segment(vhost), segment(xid));
                 let answer = api.delete(&path)?;
-                Ok(self.done(&answer, &format!("{done} branch {xid} in virtual host {vhost:?}")))
+                Ok(call.done(&answer, &format!("{done} branch {xid} in virtual host {vhost:?}")))
             }
             Action::Definitions(definitions) => definitions.run(&api, self.json),
-            Action::Close { connection, reason } => {
-                let reason = reason.as_ref().map(|reason| format!("?reason={}", segment(reason)));
-                api.delete(&format!("connections/{}{}", segment(connection), reason.unwrap_or_default()))?;
-                Ok(self.done(&json!({}), &format!("closed connection {connection:?}")))
-            }
+            Action::Close { connection, reason } => call.close(connection, reason.as_deref()),
         }
     }
-
-    fn done(&self, answer: &Value, what: &str) -> String {
-        if self.json { format!("{answer}\n") } else { format!("{what}\n") }
-    }
-}
-
-/// The objects of a list, or the only object.
-fn rows_of(answer: &Value) -> &[Value] {
-    answer.as_array().map_or(std::slice::from_ref(answer), Vec::as_slice)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::Value;
     use std::io::{BufRead, BufReader, Read, Write};
     use std::net::TcpListener;
     use std::thread;

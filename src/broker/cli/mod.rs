@@ -8,6 +8,7 @@ mod api;
 mod ctl;
 mod definitions;
 mod journal;
+mod objects;
 mod qpid;
 mod table;
 
@@ -22,6 +23,8 @@ use std::process::ExitCode;
 
 /// The exit code for wrong arguments or a wrong configuration.
 pub const USAGE: u8 = 2;
+/// The exit code for a failed health check, a message that reached no queue, or a move that stopped early.
+const UNMET: u8 = 3;
 
 /// An AMQP message broker.
 ///
@@ -116,15 +119,21 @@ fn check_config(files: Vec<PathBuf>, mut overrides: Overrides) -> ExitCode {
 }
 
 fn report(result: Result<String, CtlError>) -> ExitCode {
-    match result {
-        Ok(answer) => {
-            print!("{answer}");
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            eprintln!("error: {error}");
+    if let Err(error) = &result {
+        eprintln!("error: {error}");
+    }
+    let (output, code) = match result {
+        Ok(output) => (output, ExitCode::SUCCESS),
+        Err(CtlError::Unmet { output, .. }) => (output, ExitCode::from(UNMET)),
+        Err(_) => return ExitCode::FAILURE,
+    };
+    match io::stdout().write_all(output.as_bytes()) {
+        // A reader such as `head` may go before the end.
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            eprintln!("error: standard output: {error}");
             ExitCode::FAILURE
         }
+        Ok(()) | Err(_) => code,
     }
 }
 
@@ -173,7 +182,7 @@ mod tests {
             assert!(parse(&format!("fairlead journal {journal}")).is_ok(), "{journal}");
         }
         for wrong in [
-            "ctl list users",
+            "ctl list things",
             "ctl purge",
             "journal",
             "journal snapshot",

@@ -2,6 +2,9 @@
 
 use serde_json::Value;
 
+/// A cell that is wider than this does not widen its column. It may be a whole message.
+const WIDEST: usize = 300;
+
 /// Writes a line of column names, and one line for each row. The columns are dotted paths into the rows. A
 /// missing, null or empty value becomes `-`, so that every line has the same number of fields.
 pub fn render(columns: &[&str], rows: &[Value]) -> String {
@@ -9,7 +12,7 @@ pub fn render(columns: &[&str], rows: &[Value]) -> String {
     let cells = rows.iter().map(|row| columns.iter().map(|column| cell(row, column)).collect());
     let lines: Vec<Vec<String>> = std::iter::once(head).chain(cells).collect();
     let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..columns.len()).map(width).collect();
+    let widths: Vec<usize> = (0..columns.len()).map(|column| width(column).min(WIDEST)).collect();
     let mut text = String::new();
     for line in &lines {
         let padded = line.iter().zip(&widths).map(|(cell, &width)| format!("{cell:width$}"));

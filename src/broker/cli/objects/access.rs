@@ -1,0 +1,137 @@
+//! `fairlead ctl users`, `permissions` and `connections`.
+
+use super::{Call, Filter, Kind, Named, not_empty, standard_input};
+use crate::cli::api::{CtlError, segment};
+use clap::Subcommand;
+use serde_json::json;
+
+#[derive(Debug, Subcommand)]
+pub enum Users {
+    /// List users
+    List(Filter),
+    /// Make or change a user; what is not given stays
+    Set {
+        /// The user's name
+        #[arg(value_parser = not_empty)]
+        name: String,
+        /// The password, which others on this machine can see here
+        #[arg(long, group = "secret")]
+        password: Option<String>,
+        /// Read the password from standard input
+        #[arg(long, group = "secret")]
+        password_stdin: bool,
+        /// RabbitMQ's SHA-256 hash of the password
+        #[arg(long, group = "secret", value_name = "HASH")]
+        password_hash: Option<String>,
+        /// With commas between them: administrator, monitoring, policymaker, management
+        #[arg(long)]
+        tags: Option<String>,
+    },
+    /// Delete a user, and close their connections
+    Delete {
+        /// The user's name
+        #[arg(value_parser = not_empty)]
+        name: String,
+    },
+}
+
+impl Users {
+    pub(super) fn run(&self, call: &Call<'_>) -> Result<String, CtlError> {
+        match self {
+            Users::List(filter) => call.list(Kind::Users, filter),
+            Users::Set { name, password, password_stdin, password_hash, tags } => {
+                let password = if *password_stdin { Some(read_password()?) } else { password.clone() };
+                let body = json!({ "password": password, "password_hash": password_hash, "tags": tags });
+                call.put(&format!("users/{}", segment(name)), &body, &format!("user {name:?}"))
+            }
+            Users::Delete { name } => {
+                call.delete(&format!("users/{}", segment(name)), &format!("user {name:?}"))
+            }
+        }
+    }
+}
+
+fn read_password() -> Result<String, CtlError> {
+    let text = String::from_utf8(standard_input()?)
+        .map_err(|error| CtlError::File { file: "standard input".into(), reason: error.to_string() })?;
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Permissions {
+    /// List permissions
+    List(Filter),
+    /// Set the permissions of the user NAME, as regular expressions; an empty one allows nothing
+    Set {
+        #[command(flatten)]
+        of: Named,
+        /// What the user may declare and delete
+        #[arg(long, value_name = "PATTERN")]
+        configure: String,
+        /// What the user may publish to
+        #[arg(long, value_name = "PATTERN")]
+        write: String,
+        /// What the user may consume from
+        #[arg(long, value_name = "PATTERN")]
+        read: String,
+    },
+    /// Take a virtual host away from the user NAME
+    Delete(Named),
+}
+
+impl Permissions {
+    pub(super) fn run(&self, call: &Call<'_>) -> Result<String, CtlError> {
+        const THING: &str = "permissions of user";
+        match self {
+            Permissions::List(filter) => call.list(Kind::Permissions, filter),
+            Permissions::Set { of, configure, write, read } => {
+                let body = json!({ "configure": configure, "write": write, "read": read });
+                call.put(&of.path(Kind::Permissions), &body, &of.words(THING))
+            }
+            Permissions::Delete(of) => call.delete(&of.path(Kind::Permissions), &of.words(THING)),
+        }
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Connections {
+    /// List connections
+    List(Filter),
+    /// Close a connection
+    Close {
+        /// Its name, as the list shows it
+        #[arg(value_parser = not_empty)]
+        name: String,
+        /// What its client is told
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+    },
+    /// Close all connections of a user
+    CloseOfUser {
+        /// The user's name
+        #[arg(value_parser = not_empty)]
+        name: String,
+    },
+}
+
+impl Connections {
+    pub(super) fn run(&self, call: &Call<'_>) -> Result<String, CtlError> {
+        match self {
+            Connections::List(filter) => call.list(Kind::Connections, filter),
+            Connections::Close { name, reason } => call.close(name, reason.as_deref()),
+            Connections::CloseOfUser { name } => {
+                call.api.delete(&format!("connections/username/{}", segment(name)))?;
+                Ok(call.done(&json!({}), &format!("closed the connections of user {name:?}")))
+            }
+        }
+    }
+}
+
+impl Call<'_> {
+    /// Closes a connection.
+    pub fn close(&self, connection: &str, reason: Option<&str>) -> Result<String, CtlError> {
+        let reason = reason.map(|reason| format!("?reason={}", segment(reason)));
+        self.api.delete(&format!("connections/{}{}", segment(connection), reason.unwrap_or_default()))?;
+        Ok(self.done(&json!({}), &format!("closed connection {connection:?}")))
+    }
+}

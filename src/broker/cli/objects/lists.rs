@@ -1,0 +1,134 @@
+//! The lists of `fairlead ctl`: their addresses and their columns.
+
+use super::Call;
+use crate::cli::api::{CtlError, segment};
+use clap::{Args, ValueEnum};
+
+/// Which part of a list is wanted.
+#[derive(Args, Debug, Default)]
+pub struct Filter {
+    /// Only of this virtual host
+    #[arg(long)]
+    pub vhost: Option<String>,
+}
+
+/// What can be listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Kind {
+    Queues,
+    Exchanges,
+    Bindings,
+    Branches,
+    Connections,
+    Channels,
+    Consumers,
+    Vhosts,
+    Users,
+    Permissions,
+    Policies,
+    OperatorPolicies,
+}
+
+impl Kind {
+    /// The name of this kind in the API's addresses.
+    pub fn name(self) -> &'static str {
+        match self {
+            Kind::Queues => "queues",
+            Kind::Exchanges => "exchanges",
+            Kind::Bindings => "bindings",
+            Kind::Branches => "branches",
+            Kind::Connections => "connections",
+            Kind::Channels => "channels",
+            Kind::Consumers => "consumers",
+            Kind::Vhosts => "vhosts",
+            Kind::Users => "users",
+            Kind::Permissions => "permissions",
+            Kind::Policies => "policies",
+            Kind::OperatorPolicies => "operator-policies",
+        }
+    }
+
+    /// The path of the list, for all virtual hosts or for one.
+    pub fn path(self, vhost: Option<&str>) -> String {
+        let name = self.name();
+        let Some(vhost) = vhost.map(segment) else { return name.to_owned() };
+        match self {
+            Kind::Queues
+            | Kind::Exchanges
+            | Kind::Bindings
+            | Kind::Branches
+            | Kind::Consumers
+            | Kind::Policies
+            | Kind::OperatorPolicies => {
+                format!("{name}/{vhost}")
+            }
+            Kind::Users => name.to_owned(),
+            Kind::Connections | Kind::Channels | Kind::Permissions => format!("vhosts/{vhost}/{name}"),
+            Kind::Vhosts => format!("vhosts/{vhost}"),
+        }
+    }
+
+    /// The fields that a table shows. A dot leads into an object.
+    pub fn columns(self) -> &'static [&'static str] {
+        match self {
+            Kind::Queues => &[
+                "vhost",
+                "name",
+                "type",
+                "durable",
+                "messages_ready",
+                "messages_unacknowledged",
+                "consumers",
+                "memory",
+                "policy",
+            ],
+            Kind::Exchanges => &["vhost", "name", "type", "durable", "auto_delete", "internal", "policy"],
+            Kind::Bindings => {
+                &["vhost", "source", "destination_type", "destination", "routing_key", "arguments"]
+            }
+            Kind::Branches => &["vhost", "xid", "global_id", "branch_id", "queues", "bytes"],
+            Kind::Connections => {
+                &["name", "user", "vhost", "protocol", "state", "channels", "recv_oct", "send_oct"]
+            }
+            Kind::Channels => &[
+                "name",
+                "session_name",
+                "user",
+                "vhost",
+                "consumer_count",
+                "messages_unacknowledged",
+                "prefetch_count",
+                "confirm",
+                "transactional",
+            ],
+            Kind::Consumers => &[
+                "queue.vhost",
+                "queue.name",
+                "channel_details.name",
+                "consumer_tag",
+                "ack_required",
+                "prefetch_count",
+                "exclusive",
+                "active",
+            ],
+            Kind::Users => &["name", "tags", "limits"],
+            Kind::Permissions => &["vhost", "user", "configure", "write", "read"],
+            Kind::Policies | Kind::OperatorPolicies => {
+                &["vhost", "name", "pattern", "apply-to", "priority", "definition"]
+            }
+            Kind::Vhosts => &["name", "messages", "messages_ready", "messages_unacknowledged"],
+        }
+    }
+}
+
+impl Call<'_> {
+    /// Prints a list.
+    pub fn list(&self, kind: Kind, filter: &Filter) -> Result<String, CtlError> {
+        let mut rows = self.api.get(&kind.path(filter.vhost.as_deref()))?;
+        if let (Kind::Users, Some(vhost), Some(users)) = (kind, &filter.vhost, rows.as_array_mut()) {
+            let permissions = self.api.get(&Kind::Permissions.path(Some(vhost)))?;
+            users.retain(|user| super::rows_of(&permissions).iter().any(|it| it["user"] == user["name"]));
+        }
+        Ok(self.table(kind.columns(), &rows))
+    }
+}

@@ -1,0 +1,146 @@
+//! `fairlead ctl KIND VERB`: the commands for each kind of object.
+//!
+//! - `access`: users, permissions and connections.
+//! - `topology`: virtual hosts, policies, exchanges and bindings.
+//! - `queues`: queues and their messages.
+//! - `lists`, `health`: what the broker has, and how it is.
+
+mod access;
+mod health;
+mod lists;
+mod queues;
+mod topology;
+
+pub use lists::{Filter, Kind};
+
+use super::api::{Api, CtlError, segment};
+use super::table;
+use clap::{Args, Subcommand};
+use serde_json::{Map, Value, json};
+use std::io::Read;
+
+#[derive(Debug, Subcommand)]
+pub enum Objects {
+    /// List, set and delete users
+    #[command(subcommand)]
+    Users(access::Users),
+    /// List, set and delete what users may do in virtual hosts
+    #[command(subcommand)]
+    Permissions(access::Permissions),
+    /// List, set and delete virtual hosts
+    #[command(subcommand)]
+    Vhosts(topology::Vhosts),
+    /// List, set and delete policies
+    #[command(subcommand)]
+    Policies(topology::Policies),
+    /// The same for upper limits of queues that no policy can raise
+    #[command(subcommand)]
+    OperatorPolicies(topology::Policies),
+    /// List, declare and delete queues; publish, read and move their messages
+    #[command(subcommand)]
+    Queues(queues::Queues),
+    /// List, declare, bind and delete exchanges; publish to them, or see where a message would go
+    #[command(subcommand)]
+    Exchanges(topology::Exchanges),
+    /// List and close connections
+    #[command(subcommand)]
+    Connections(access::Connections),
+    /// Run the health checks; the exit code is 3 if one fails
+    Health(health::Health),
+}
+
+impl Objects {
+    pub fn run(&self, call: &Call<'_>) -> Result<String, CtlError> {
+        match self {
+            Objects::Users(it) => it.run(call),
+            Objects::Permissions(it) => it.run(call),
+            Objects::Vhosts(it) => it.run(call),
+            Objects::Policies(it) => it.run(call, Kind::Policies, "policy"),
+            Objects::OperatorPolicies(it) => it.run(call, Kind::OperatorPolicies, "operator policy"),
+            Objects::Queues(it) => it.run(call),
+            Objects::Exchanges(it) => it.run(call),
+            Objects::Connections(it) => it.run(call),
+            Objects::Health(it) => it.run(call),
+        }
+    }
+}
+
+/// Something in a virtual host.
+#[derive(Args, Debug)]
+pub struct Named {
+    /// Its name
+    #[arg(value_parser = not_empty)]
+    name: String,
+    /// The virtual host
+    #[arg(long, default_value = "/", value_parser = not_empty)]
+    vhost: String,
+}
+
+impl Named {
+    fn path(&self, kind: Kind) -> String {
+        format!("{}/{}/{}", kind.name(), segment(&self.vhost), segment(&self.name))
+    }
+
+    fn words(&self, thing: &str) -> String {
+        format!("{thing} {:?} in virtual host {:?}", self.name, self.vhost)
+    }
+}
+
+/// An empty name, as from a variable that is not set, would make the address of something else.
+fn not_empty(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() { Err("expected at least one character") } else { Ok(text.to_owned()) }
+}
+
+fn object(text: &str) -> Result<Value, String> {
+    serde_json::from_str::<Map<_, _>>(text)
+        .map(Value::Object)
+        .map_err(|error| format!("{error}; expected a JSON object"))
+}
+
+fn standard_input() -> Result<Vec<u8>, CtlError> {
+    /// More than the broker takes in a request.
+    const MOST: u64 = 1 << 20;
+    let mut bytes = Vec::new();
+    let reason = match std::io::stdin().take(MOST).read_to_end(&mut bytes) {
+        Ok(length) if length < MOST as usize => return Ok(bytes),
+        Ok(_) => format!("too long, expected less than {MOST} bytes"),
+        Err(error) => error.to_string(),
+    };
+    Err(CtlError::File { file: "standard input".into(), reason })
+}
+
+/// The objects of a list, or the only object.
+fn rows_of(answer: &Value) -> &[Value] {
+    answer.as_array().map_or(std::slice::from_ref(answer), Vec::as_slice)
+}
+
+/// The broker that a command asks, and whether the answer is printed as JSON.
+pub struct Call<'a> {
+    pub api: &'a Api,
+    pub json: bool,
+}
+
+impl Call<'_> {
+    /// The answer, or a sentence about it.
+    pub fn done(&self, answer: &Value, what: &str) -> String {
+        if self.json { format!("{answer}\n") } else { format!("{what}\n") }
+    }
+
+    /// The answer, or a table of it.
+    pub fn table(&self, columns: &[&str], rows: &Value) -> String {
+        if self.json { format!("{rows:#}\n") } else { table::render(columns, rows_of(rows)) }
+    }
+
+    fn put(&self, path: &str, body: &Value, what: &str) -> Result<String, CtlError> {
+        let created = self.api.put(path, body)?;
+        Ok(self.done(
+            &json!({ "created": created }),
+            &format!("{} {what}", if created { "made" } else { "set" }),
+        ))
+    }
+
+    fn delete(&self, path: &str, what: &str) -> Result<String, CtlError> {
+        self.api.delete(path)?;
+        Ok(self.done(&json!({}), &format!("deleted {what}")))
+    }
+}

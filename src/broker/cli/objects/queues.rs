@@ -1,0 +1,205 @@
+//! `fairlead ctl queues`: queues and their messages.
+
+use super::topology::Declaration;
+use super::{Call, Filter, Kind, Named, object, standard_input};
+use crate::cli::api::{CtlError, segment};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+const MESSAGE_COLUMNS: [&str; 6] =
+    ["exchange", "routing_key", "redelivered", "properties", "payload_encoding", "payload"];
+
+#[derive(Debug, Subcommand)]
+pub enum Queues {
+    /// List queues
+    List(Filter),
+    /// Show one queue
+    Show(Named),
+    /// Declare a queue, by default a durable one
+    Declare(Declaration),
+    /// Delete a queue with its messages
+    Delete {
+        #[command(flatten)]
+        queue: Named,
+        /// Only if it has no ready messages
+        #[arg(long)]
+        if_empty: bool,
+        /// Only if it has no consumers
+        #[arg(long)]
+        if_unused: bool,
+    },
+    /// Drop the ready messages of a queue
+    Purge(Named),
+    /// Publish a message to a queue; the exit code is 3 if there is no such queue
+    Publish {
+        #[command(flatten)]
+        queue: Named,
+        #[command(flatten)]
+        message: Message,
+    },
+    /// Get messages, and put them back as redelivered
+    Get {
+        #[command(flatten)]
+        shown: Shown,
+        /// Remove them instead
+        #[arg(long, conflicts_with = "reject")]
+        ack: bool,
+        /// Dead-letter or drop them instead
+        #[arg(long)]
+        reject: bool,
+    },
+    /// Look at messages without taking them
+    Browse {
+        #[command(flatten)]
+        shown: Shown,
+        /// Only those that this selects, such as "region = 'eu'"
+        #[arg(long)]
+        selector: Option<String>,
+    },
+    /// Move messages to another queue; the exit code is 3 if that stops early
+    Move {
+        #[command(flatten)]
+        from: Selection,
+        /// The other queue
+        destination: String,
+    },
+    /// Send dead letters back to the queues where they died; the exit code is 3 if that stops early
+    Retry(Selection),
+}
+
+impl Queues {
+    pub(super) fn run(&self, call: &Call<'_>) -> Result<String, CtlError> {
+        match self {
+            Queues::List(filter) => call.list(Kind::Queues, filter),
+            Queues::Show(queue) => {
+                Ok(call.table(Kind::Queues.columns(), &call.api.get(&queue.path(Kind::Queues))?))
+            }
+            Queues::Declare(it) => {
+                call.put(&it.named.path(Kind::Queues), &it.body(), &it.named.words("queue"))
+            }
+            Queues::Delete { queue, if_empty, if_unused } => {
+                let path = format!("{}?if-empty={if_empty}&if-unused={if_unused}", queue.path(Kind::Queues));
+                call.delete(&path, &queue.words("queue"))
+            }
+            Queues::Purge(queue) => call.purge(&queue.vhost, &queue.name),
+            Queues::Publish { queue, message } => {
+                let exchange = Named { name: "amq.default".to_owned(), vhost: queue.vhost.clone() };
+                message.publish(call, &exchange, &queue.name)
+            }
+            Queues::Get { shown, ack, reject } => {
+                let mode = match (ack, reject) {
+                    (true, _) => "ack_requeue_false",
+                    (_, true) => "reject_requeue_false",
+                    _ => "ack_requeue_true",
+                };
+                shown.show(call, "get", json!({ "ackmode": mode }))
+            }
+            Queues::Browse { shown, selector } => shown.show(call, "browse", json!({ "selector": selector })),
+            Queues::Move { from, destination } => {
+                from.transfer(call, "move", json!({ "destination": destination }))
+            }
+            Queues::Retry(from) => from.transfer(call, "retry", json!({})),
+        }
+    }
+}
+
+/// A message to publish.
+#[derive(Args, Debug)]
+pub struct Message {
+    /// The body [default: standard input]
+    payload: Option<String>,
+    /// Such as '{"headers": {"region": "eu"}}'; the message is persistent unless delivery_mode is 1
+    #[arg(long, value_name = "JSON", default_value = "{}", value_parser = object)]
+    properties: Value,
+}
+
+impl Message {
+    pub(super) fn publish(&self, call: &Call<'_>, exchange: &Named, key: &str) -> Result<String, CtlError> {
+        let payload = match &self.payload {
+            Some(text) => BASE64.encode(text),
+            None => BASE64.encode(standard_input()?),
+        };
+        let mut properties = self.properties.clone();
+        if properties["delivery_mode"].is_null() {
+            properties["delivery_mode"] = 2.into();
+        }
+        let body = json!({
+            "routing_key": key, "properties": properties, "payload": payload, "payload_encoding": "base64",
+        });
+        let answer = call.api.post(&format!("{}/publish", exchange.path(Kind::Exchanges)), &body)?;
+        if answer["routed"] == true {
+            return Ok(call.done(&answer, "published"));
+        }
+        Err(CtlError::Unmet {
+            output: call.done(&answer, "dropped"),
+            reason: format!("the key {key:?} leads to no queue"),
+        })
+    }
+}
+
+/// The messages to show.
+#[derive(Args, Debug)]
+pub struct Shown {
+    #[command(flatten)]
+    queue: Named,
+    /// How many messages at most
+    #[arg(long, default_value_t = 1)]
+    count: u64,
+    /// Show only this much of each body
+    #[arg(long, value_name = "BYTES")]
+    truncate: Option<u64>,
+}
+
+impl Shown {
+    fn show(&self, call: &Call<'_>, verb: &str, mut body: Value) -> Result<String, CtlError> {
+        (body["count"], body["truncate"]) = (json!(self.count), json!(self.truncate));
+        let messages = call.api.post(&format!("{}/{verb}", self.queue.path(Kind::Queues)), &body)?;
+        Ok(call.table(&MESSAGE_COLUMNS, &messages))
+    }
+}
+
+/// The messages to move.
+#[derive(Args, Debug)]
+pub struct Selection {
+    #[command(flatten)]
+    queue: Named,
+    /// How many messages at most [default: all that are ready]
+    #[arg(long)]
+    count: Option<u64>,
+    /// Only those that this selects, such as "region = 'eu'"
+    #[arg(long)]
+    selector: Option<String>,
+}
+
+impl Selection {
+    fn transfer(&self, call: &Call<'_>, verb: &str, mut body: Value) -> Result<String, CtlError> {
+        (body["count"], body["selector"]) = (json!(self.count), json!(self.selector));
+        let answer = call.api.post(&format!("{}/{verb}", self.queue.path(Kind::Queues)), &body)?;
+        let (moved, from) = (call.messages(&answer["moved"])?, self.queue.words("queue"));
+        let output =
+            call.done(&answer, &format!("moved {moved} from {from}, and skipped {}", answer["skipped"]));
+        match answer["stopped"].as_str() {
+            Some(reason) => Err(CtlError::Unmet { output, reason: reason.replace(char::is_control, "?") }),
+            None => Ok(output),
+        }
+    }
+}
+
+impl Call<'_> {
+    /// Drops the ready messages of a queue.
+    pub fn purge(&self, vhost: &str, queue: &str) -> Result<String, CtlError> {
+        let answer = self.api.delete(&format!("queues/{}/{}/contents", segment(vhost), segment(queue)))?;
+        let messages = self.messages(&answer["messages"])?;
+        Ok(self.done(&answer, &format!("purged {messages} from queue {queue:?} in virtual host {vhost:?}")))
+    }
+
+    fn messages(&self, number: &Value) -> Result<String, CtlError> {
+        match number.as_u64() {
+            Some(1) => Ok("1 message".to_owned()),
+            Some(messages) => Ok(format!("{messages} messages")),
+            None => Err(self.api.unexpected("a number of messages was expected")),
+        }
+    }
+}
