@@ -8,7 +8,7 @@ const HOST: &str = "Host: localhost";
 const LOGIN: &str = "Authorization: Basic Z3Vlc3Q6Z3Vlc3Q=";
 
 /// What is made, with its body; the address has `VHOST`, `NAME` and others in place of the names in it.
-const MADE: [(&str, &str, &str); 8] = [
+const MADE: [(&str, &str, &str); 19] = [
     ("PUT /api/vhosts/v", "/api/vhosts/VHOST", "{}"),
     ("PUT /api/users/u", "/api/users/NAME", r#"{"password":"secret","tags":"management"}"#),
     (
@@ -25,9 +25,39 @@ const MADE: [(&str, &str, &str); 8] = [
     ("PUT /api/queues/v/q", "/api/queues/VHOST/NAME", r#"{"durable":true}"#),
     ("POST /api/bindings/v/e/x/q/q", "/api/bindings/VHOST/e/SOURCE/q/QUEUE", r#"{"routing_key":"k"}"#),
     ("POST /api/bindings/v/e/x/e/x", "/api/bindings/VHOST/e/SOURCE/e/EXCHANGE", r#"{"routing_key":"k"}"#),
+    (
+        "PUT /api/operator-policies/v/p",
+        "/api/operator-policies/VHOST/NAME",
+        r#"{"pattern":"^q","definition":{"max-length":9}}"#,
+    ),
+    (
+        "PUT /api/parameters/vhost-limits/v/limits",
+        "/api/parameters/COMPONENT/VHOST/NAME",
+        r#"{"value":{"max-queues":9}}"#,
+    ),
+    ("PUT /api/global-parameters/g", "/api/global-parameters/NAME", r#"{"value":1}"#),
+    ("PUT /api/cluster-name", "/api/cluster-name", r#"{"name":"c"}"#),
+    ("PUT /api/queues/v/r", "/api/queues/VHOST/NAME", "{}"),
+    ("POST /api/exchanges/v/x/route", "/api/exchanges/VHOST/NAME/route", r#"{"routing_key":"k"}"#),
+    (
+        "POST /api/exchanges/v/x/publish",
+        "/api/exchanges/VHOST/NAME/publish",
+        r#"{"routing_key":"k","payload":""}"#,
+    ),
+    ("POST /api/queues/v/q/browse", "/api/queues/VHOST/NAME/browse", "{}"),
+    ("POST /api/queues/v/q/retry", "/api/queues/VHOST/NAME/retry", "{}"),
+    ("POST /api/queues/v/q/move", "/api/queues/VHOST/NAME/move", r#"{"destination":"r"}"#),
+    ("POST /api/queues/v/r/get", "/api/queues/VHOST/NAME/get", r#"{"ackmode":"ack_requeue_false"}"#),
 ];
 
-const READ: [(&str, &str); 23] = [
+const READ: [(&str, &str); 30] = [
+    ("/api/operator-policies", "/api/operator-policies"),
+    ("/api/parameters", "/api/parameters"),
+    ("/api/global-parameters", "/api/global-parameters"),
+    ("/api/cluster-name", "/api/cluster-name"),
+    ("/api/feature-flags", "/api/feature-flags"),
+    ("/api/users/without-permissions", "/api/users/without-permissions"),
+    ("/api/health/checks/alarms", "/api/health/checks/alarms"),
     ("/api/whoami", "/api/whoami"),
     ("/api/aliveness-test/v", "/api/aliveness-test/VHOST"),
     ("/api/configuration", "/api/configuration"),
