@@ -1,3 +1,52 @@
 //! Nodes that form a cluster: founding, one log, leases and links.
+//!
+//! [`start`] runs a node on a [`Runtime`] and a [`Transport`], for an [`Application`].
+//! docs/internals/cluster-layer.md explains the protocols.
+//!
+//! - `state`: what the tasks of a node share. They wait for conditions on it.
+//! - `founding`: how a node comes to belong to a cluster.
+//! - `driver`, `lease`: heartbeats, and what follows from them.
+//! - `log`: what is agreed on, and how it is proposed and applied.
+//! - `net`: handshakes and control connections.
+//! - `link`: the frames of the application.
 
+mod driver;
+mod founding;
+mod lease;
+mod link;
+mod log;
+mod net;
+mod node;
+mod options;
+mod state;
+mod status;
+#[cfg(test)]
+mod tests;
+mod transport;
+
+pub use fairlead_consensus::{Boxed, Fatal, Runtime, TokioRuntime};
 pub use fairlead_kernel::cluster::*;
+pub use node::{Node, Started, start};
+pub use options::{FORMAT, MAX_NAME, MAX_NODES, Options, Parts};
+pub use status::{CommitTimes, NodeState, NodeStatus, Phase, Status};
+pub use transport::{DialError, Incoming, Stream, Transport};
+
+/// Why a node did not start, or did not do what an operator asked.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The options are wrong.
+    #[error("{0}")]
+    Options(String),
+    /// The folder cannot be used.
+    #[error("the cluster's log cannot be opened: {0}")]
+    Storage(String),
+    /// No node has this name.
+    #[error("the cluster has no node {0:?}")]
+    UnknownNode(String),
+    /// It would not be safe.
+    #[error("{0}")]
+    Refused(String),
+    /// The others have not agreed in time. They still may.
+    #[error("{0}")]
+    TimedOut(String),
+}

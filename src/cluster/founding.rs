@@ -1,0 +1,206 @@
+//! How a node comes to belong to a cluster.
+//!
+//! A node without a cluster introduces itself to all its peers, again and again. If one has a cluster, that one has it
+//! admitted. If all say that they have none, the node with the first name founds one with them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairlead_consensus::{codec, unless};
+use tokio::sync::Notify;
+
+use crate::log::roster::{Command, Contact};
+use crate::net::dial::{MAX_PAUSE, MIN_PAUSE, pause};
+use crate::net::handshake::{self, Hello, Purpose};
+use crate::net::messages::{Reply, Request};
+use crate::net::{Failure, conversation, printable};
+use crate::state::{Shared, State};
+use crate::{Error, MAX_NODES};
+
+/// How long an answer counts.
+const ANSWER_LASTS: Duration = Duration::from_secs(2);
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+
+/// The beginning of a cluster. It is the same on every node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Charter {
+    pub cluster: u64,
+    pub founders: BTreeMap<u64, Contact>,
+}
+
+codec!(struct Charter { cluster, founders });
+
+/// Who a node is, as its disk has it.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Identity {
+    New { id: u64 },
+    Member { id: u64, name: String, charter: Charter },
+}
+
+codec!(enum Identity { 0 => New { id }, 1 => Member { id, name, charter } });
+
+#[derive(Default)]
+pub struct Founding {
+    /// The other configured nodes by name.
+    pub peers: BTreeMap<String, Candidate>,
+    /// Those that an operator has left out.
+    pub without: BTreeSet<String>,
+    /// The cluster that this node will belong to as soon as its disk has it.
+    chosen: Option<Charter>,
+}
+
+#[derive(Default)]
+pub struct Candidate {
+    /// Who answers at its address.
+    pub found: Option<(u64, Contact)>,
+    /// When it last agreed to found a cluster with this node.
+    agreed: Option<Duration>,
+    /// Whether it had a cluster when it last answered.
+    has_cluster: bool,
+    pub problem: Option<String>,
+    pub redial: Arc<Notify>,
+}
+
+/// Found a cluster, or be admitted to one.
+pub async fn find_cluster(shared: &Arc<Shared>) -> Charter {
+    let peers = shared.options.peers.clone().into_iter().filter(|(name, _)| *name != shared.options.name);
+    let tasks: Vec<_> = peers
+        .map(|(name, address)| {
+            let redial = Arc::clone(&shared.lock().founding.peers.entry(name.clone()).or_default().redial);
+            shared.scope.spawn(keep_asking(Arc::clone(shared), Contact { name, address }, redial))
+        })
+        .collect();
+    let charter = shared
+        .wait_for(|state| {
+            if state.founding.chosen.is_none() {
+                state.founding.chosen = found(shared, state);
+            }
+            state.founding.chosen.clone()
+        })
+        .await;
+    tasks.iter().for_each(futures::future::AbortHandle::abort);
+    charter
+}
+
+fn found(shared: &Shared, state: &State) -> Option<Charter> {
+    let Founding { peers, without, .. } = &state.founding;
+    if without.contains(&shared.options.name) || peers.values().any(|peer| peer.has_cluster) {
+        return None;
+    }
+    let mut founders = BTreeMap::from([(shared.id, shared.contact())]);
+    for (name, peer) in peers.iter().filter(|(name, _)| !without.contains(*name)) {
+        let agrees = *name > shared.options.name && state.now < peer.agreed? + ANSWER_LASTS;
+        let (id, contact) = peer.found.clone().filter(|_| agrees)?;
+        founders.insert(id, contact);
+    }
+    Some(Charter { cluster: shared.runtime.random(), founders })
+}
+
+async fn keep_asking(shared: Arc<Shared>, contact: Contact, redial: Arc<Notify>) {
+    let (mut wait, mut was_reached) = (MIN_PAUSE, false);
+    loop {
+        let answer = ask(&shared, &contact).await;
+        wait = if answer.is_ok() && !was_reached { MIN_PAUSE } else { (wait * 2).min(MAX_PAUSE) };
+        was_reached = answer.is_ok();
+        if let Err(Failure::Rejected(reason)) | Ok((_, Reply::Refused(reason))) = &answer {
+            shared.warn(format!("Cannot form a cluster with {contact}: {}", printable(reason)));
+        }
+        shared.change(|state| note(&shared, state, &contact.name, answer));
+        pause(&shared, wait, &redial).await;
+    }
+}
+
+async fn ask(shared: &Arc<Shared>, contact: &Contact) -> Result<(Hello, Reply), Failure> {
+    let (stream, hello) = handshake::dial(shared, contact, None, Purpose::Introduction).await?;
+    let request = Request::Introduce(shared.options.peers.keys().cloned().collect());
+    let call = conversation::call_once(shared, stream, &hello, request);
+    let reply = unless(call, shared.runtime.sleep(ANSWER_WITHIN)).await.flatten().ok_or(Failure::Silent)?;
+    Ok((hello, reply))
+}
+
+fn note(shared: &Shared, state: &mut State, name: &str, answer: Result<(Hello, Reply), Failure>) {
+    let founding = &mut state.founding;
+    let Some(peer) = founding.peers.get_mut(name) else { return };
+    (peer.found, peer.agreed) = (None, None);
+    let (hello, reply) = match answer {
+        Ok(answer) => answer,
+        Err(failure) => return peer.problem = Some(failure.to_string()),
+    };
+    peer.found = Some((hello.id, hello.contact));
+    peer.has_cluster = hello.cluster.is_some();
+    peer.problem = match reply {
+        Reply::Welcome(charter) => {
+            founding.chosen.get_or_insert(charter);
+            None
+        }
+        Reply::NoCluster { without } => {
+            founding
+                .without
+                .extend(without.into_iter().filter(|name| shared.options.peers.contains_key(name)));
+            peer.agreed = Some(state.now);
+            None
+        }
+        Reply::Refused(reason) | Reply::NotYet(reason) => Some(printable(&reason)),
+        Reply::Failed | Reply::Done | Reply::Raft(_) | Reply::Applied(_) => {
+            Some("it does not answer the question".into())
+        }
+    };
+}
+
+/// Answer a node that has no cluster.
+pub fn answer(shared: &Shared, state: &mut State, from: &Hello, names: &BTreeSet<String>) -> Reply {
+    let (own, name) = (&shared.options.name, &from.contact.name);
+    if let Some(charter) = &state.charter {
+        return match state.roster.find(name) {
+            Some(id) if id == from.id => Reply::Welcome(charter.clone()),
+            Some(id) if state.sees(id) => Reply::Refused(handshake::same_name(name)),
+            Some(_) => Reply::Refused(handshake::other_disk(name)),
+            None if state.roster.members.len().max(state.requests.len()) >= MAX_NODES => {
+                Reply::Refused(format!("the cluster is full: it can have {MAX_NODES} nodes"))
+            }
+            None => {
+                state
+                    .requests
+                    .insert(from.id, Command::Admit { node: from.id, contact: from.contact.clone() });
+                Reply::NotYet(format!("a majority of its cluster has yet to admit {name}"))
+            }
+        };
+    }
+    if !names.iter().eq(shared.options.peers.keys()) {
+        let ours: BTreeSet<_> = shared.options.peers.keys().collect();
+        return Reply::Refused(format!(
+            "{name} has the peers {names:?} and {own} has {ours:?}; expected the same"
+        ));
+    }
+    let founding = &state.founding;
+    if founding.chosen.is_some() || founding.peers.values().any(|peer| peer.has_cluster) {
+        return Reply::NotYet("it is about to join a cluster".into());
+    }
+    match founding.peers.get(name).and_then(|peer| peer.found.as_ref()) {
+        Some((id, _)) if *id == from.id => Reply::NoCluster { without: founding.without.clone() },
+        Some(_) => Reply::Refused(handshake::same_name(name)),
+        None => Reply::NotYet(format!("it has not reached {name}")),
+    }
+}
+
+/// Stop waiting for these nodes.
+pub fn leave_out(shared: &Shared, state: &mut State, names: &[String]) -> Result<(), Error> {
+    let founding = &mut state.founding;
+    if state.charter.is_some() || founding.chosen.is_some() {
+        return Err(Error::Refused("this node belongs to a cluster already".into()));
+    }
+    if let Some((name, _)) = founding.peers.iter().find(|(_, peer)| peer.has_cluster) {
+        return Err(Error::Refused(format!("{name} belongs to a cluster already")));
+    }
+    for name in names {
+        if !shared.options.peers.contains_key(name) {
+            return Err(Error::UnknownNode(name.clone()));
+        }
+        if *name == shared.options.name || founding.peers.get(name).is_some_and(|peer| peer.found.is_some()) {
+            return Err(Error::Refused(format!("{name} answers; only a silent node can be left out")));
+        }
+    }
+    founding.without.extend(names.iter().cloned());
+    Ok(())
+}

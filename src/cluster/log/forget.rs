@@ -1,0 +1,89 @@
+//! Removes a node for good, at an operator's word.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use fairlead_consensus::codec::Codec;
+
+use super::roster::Command;
+use crate::Error;
+use crate::lease::LEASE;
+use crate::state::{Shared, State};
+
+const TIME_LIMIT: Duration = Duration::from_secs(10);
+
+pub async fn forget(shared: &Shared, name: &str, lost: bool) -> Result<(), Error> {
+    shared.runtime.within(TIME_LIMIT, remove(shared, name, lost)).await.unwrap_or_else(|| {
+        Err(Error::TimedOut(format!(
+            "the cluster has not agreed within {TIME_LIMIT:?} to forget {name}; it still may"
+        )))
+    })
+}
+
+async fn remove(shared: &Shared, name: &str, lost: bool) -> Result<(), Error> {
+    let no_cluster = || Error::Refused("this node belongs to no cluster yet; ask a member".into());
+    let group = shared.group.get().ok_or_else(no_cluster)?;
+    let node = shared.lock().roster.find(name).ok_or_else(|| Error::UnknownNode(name.into()))?;
+    // A node that has just started has not heard the others yet.
+    let tried =
+        |state: &State| state.peers.iter().all(|(id, peer)| state.sees(*id) || peer.problem.is_some());
+    shared.runtime.within(LEASE, shared.until(tried)).await;
+    let forced = decide(shared, &mut shared.lock(), node, name, lost)?;
+    if let Some((term, nodes)) = forced {
+        let entry = nodes.iter().map(|node| Command::Forget { node: *node }).collect::<Vec<_>>().encode();
+        group.remove_lost(term, nodes, entry).await.map_err(|error| Error::Refused(error.to_string()))?;
+    }
+    while shared.lock().roster.members.contains_key(&node) {
+        shared.change(|state| state.requests.insert(node, Command::Forget { node }));
+        let done = shared.until(|state| state.roster.forgotten.contains(&node));
+        shared.runtime.within(Duration::from_secs(1), done).await;
+    }
+    shared.until(|state| !state.applied_members.nodes.contains(&node)).await;
+    tracing::warn!("The cluster has forgotten node {name}");
+    Ok(())
+}
+
+/// Check that the node may be forgotten. Without a majority, this gives a new term and all nodes that have to go.
+fn decide(
+    shared: &Shared,
+    state: &mut State,
+    node: u64,
+    name: &str,
+    lost: bool,
+) -> Result<Option<(u64, BTreeSet<u64>)>, Error> {
+    let refuse = |reason| Err(Error::Refused(reason));
+    if state.sees(node) {
+        return refuse(format!("{name} is running; stop it first, and ask another node"));
+    }
+    if state.has_majority() {
+        let may_live = state.other_runs().any(|(id, member)| id == node && !state.is_gone(id, member));
+        if may_live && !lost {
+            return refuse(format!(
+                "{name} is silent, but its run has not ended; wait for that, or add --lost"
+            ));
+        }
+        return Ok(None);
+    }
+    if !lost {
+        return refuse(format!(
+            "there is no majority without {name}; if it will never come back, add --lost"
+        ));
+    }
+    state.peers.entry(node).and_modify(|peer| peer.lost = true);
+    let mut term = state.view.term;
+    for (id, peer) in &state.peers {
+        let (other, heartbeat) = (&peer.contact.name, peer.process.heartbeat);
+        // A silent node may have agreed on entries that this one would replace.
+        if !state.sees(*id) && !peer.lost {
+            return refuse(format!(
+                "{other} is silent too; bring it back, or forget it with --lost on this node, which then forgets both"
+            ));
+        }
+        if state.sees(*id) && (heartbeat.last_entry > shared.store.last()) {
+            return refuse(format!("{other} has a longer log than this node; ask {other}"));
+        }
+        term = term.max(heartbeat.term);
+    }
+    let all = state.peers.keys().chain(&state.view.members.nodes);
+    Ok(Some((term.saturating_add(1), all.copied().filter(|id| !state.sees(*id)).collect())))
+}

@@ -1,0 +1,131 @@
+//! Brings what this node wants into the log.
+//!
+//! One entry is under way at a time, with all that has gathered meanwhile. What is not applied is sent again, and the
+//! roster skips what it has had.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use fairlead_consensus::codec::Codec;
+use fairlead_consensus::{Group, unless};
+
+use super::roster::{Command, MAX_RUN};
+use crate::lease::micros;
+use crate::net::messages::{Reply, Request};
+use crate::state::{Shared, State, Stopping};
+use crate::{AgreedLog, net};
+
+/// An entry takes no further change when it has so many bytes.
+const ENTRY_BYTES: usize = 32 << 10;
+/// What a change adds to an entry besides its bytes.
+const CHANGE_HEADER: usize = 17;
+const MIN_PAUSE: Duration = Duration::from_millis(1);
+const MAX_PAUSE: Duration = Duration::from_millis(100);
+
+pub struct Proposal {
+    pub number: u64,
+    pub change: Bytes,
+    pub made: Duration,
+}
+
+/// The log as one run sees it.
+pub struct RunLog {
+    pub shared: Weak<Shared>,
+    pub run: u32,
+}
+
+impl AgreedLog for RunLog {
+    fn propose(&self, number: u64, change: Bytes) {
+        let Some(shared) = self.shared.upgrade() else { return };
+        shared.change(|state| {
+            if state.run == Some(self.run) {
+                state.proposals.push_back(Proposal { number, change, made: state.now });
+            }
+        });
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.shared.upgrade().is_none_or(|shared| {
+            let lease = shared.published.lease.load(Ordering::Acquire);
+            shared.published.run.load(Ordering::Acquire) != self.run
+                || (lease != u64::MAX && lease <= micros(shared.runtime.now()))
+        })
+    }
+
+    fn has_majority(&self) -> bool {
+        self.shared.upgrade().is_some_and(|shared| shared.lock().has_majority())
+    }
+}
+
+pub async fn run(shared: Arc<Shared>, group: Group) {
+    let (mut pause, mut before) = (MIN_PAUSE, Bytes::new());
+    loop {
+        let (leader, term, commands) = shared
+            .wait_for(|state| {
+                let leader = state.leader().filter(|_| !state.leads() || state.has_majority())?;
+                let commands = wanted(&shared, state);
+                (!commands.is_empty()).then_some((leader, state.view.term, commands))
+            })
+            .await;
+        let entry = commands.encode();
+        let replaced = shared.until(|state| (state.view.leader, state.view.term) != (Some(leader), term));
+        let applied = unless(submit(&shared, &group, leader, entry.clone()), replaced).await.flatten();
+        // An entry that changes nothing must not fill the log.
+        if applied.is_some() && std::mem::replace(&mut before, entry.clone()) != entry {
+            pause = MIN_PAUSE;
+        } else {
+            shared.runtime.sleep(pause).await;
+            pause = (pause * 2).min(MAX_PAUSE);
+        }
+    }
+}
+
+async fn submit(shared: &Arc<Shared>, group: &Group, leader: u64, entry: Bytes) -> Option<()> {
+    if leader == shared.id {
+        return group.propose(entry).await.ok().map(drop);
+    }
+    let Reply::Applied(index) = net::dial::call(shared, leader, Request::Propose(entry)).await? else {
+        return None;
+    };
+    shared.until(|state| state.applied >= index).await;
+    Some(())
+}
+
+fn wanted(shared: &Shared, state: &mut State) -> Vec<Command> {
+    let mut commands: Vec<Command> = std::mem::take(&mut state.requests).into_values().collect();
+    for (node, member) in state.other_runs() {
+        let last_sign =
+            state.peers.get(&node).map_or(state.now, |peer| peer.last_sign).max(state.watching_since);
+        let timed_out = state.leads() && state.now.saturating_sub(last_sign) >= shared.options.node_timeout;
+        if timed_out || state.is_gone(node, member) {
+            commands.push(Command::End { run: member.run });
+        }
+    }
+    let own = state.own(shared.process);
+    let Some(run) = own.filter(|own| own.running).map(|own| own.run) else {
+        if state.stopping == Stopping::No && state.roster.last_run < MAX_RUN {
+            let after = own.map_or(0, |own| own.run);
+            commands.push(Command::Begin {
+                node: shared.id,
+                process: shared.process,
+                after,
+                contact: shared.contact(),
+            });
+        }
+        return commands;
+    };
+    let mut bytes = 0;
+    for Proposal { number, change, .. } in state.proposals.iter().filter(|_| state.run == Some(run)) {
+        commands.push(Command::Change { run, number: *number, change: change.clone() });
+        bytes += CHANGE_HEADER + change.len();
+        if bytes >= ENTRY_BYTES {
+            return commands;
+        }
+    }
+    if state.stopping == Stopping::EndingRun {
+        commands.push(Command::End { run });
+    }
+    commands
+}

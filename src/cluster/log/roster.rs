@@ -1,0 +1,155 @@
+//! The agreed state of the layer: members and their runs. An entry of the log is a list of commands.
+//!
+//! A command may be logged twice, or late. Then it does nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use bytes::Bytes;
+use fairlead_consensus::codec;
+
+use crate::{Agreed, MAX_NODES, NodeId, RunId};
+
+pub const MAX_RUN: u32 = (1 << 23) - 1;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Contact {
+    pub name: String,
+    pub address: String,
+}
+
+impl fmt::Display for Contact {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{} at {}", self.name, self.address)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    Admit {
+        node: u64,
+        contact: Contact,
+    },
+    Forget {
+        node: u64,
+    },
+    /// `after` is the node's last run, as far as it knows.
+    Begin {
+        node: u64,
+        process: u64,
+        after: u32,
+        contact: Contact,
+    },
+    End {
+        run: u32,
+    },
+    Change {
+        run: u32,
+        number: u64,
+        change: Bytes,
+    },
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Member {
+    pub contact: Contact,
+    /// Its last run, or 0.
+    pub run: u32,
+    pub running: bool,
+    /// The process of that run.
+    pub process: u64,
+    /// The number of that run's last change.
+    pub changes: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Roster {
+    pub members: BTreeMap<u64, Member>,
+    pub forgotten: BTreeSet<u64>,
+    pub last_run: u32,
+}
+
+/// It has a tag, so that another format can follow.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Snapshot {
+    First { roster: Roster, application: Bytes },
+}
+
+codec!(struct Contact { name, address });
+codec!(struct Member { contact, run, running, process, changes });
+codec!(struct Roster { members, forgotten, last_run });
+codec!(enum Snapshot { 0 => First { roster, application } });
+codec!(enum Command {
+    0 => Admit { node, contact },
+    1 => Forget { node },
+    2 => Begin { node, process, after, contact },
+    3 => End { run },
+    4 => Change { run, number, change },
+});
+
+impl Member {
+    fn end(&mut self) -> Option<Agreed<'static>> {
+        std::mem::take(&mut self.running).then_some(Agreed::RunEnded(RunId(self.run)))
+    }
+}
+
+impl Roster {
+    pub fn find(&self, name: &str) -> Option<u64> {
+        self.members.iter().find(|(_, member)| member.contact.name == name).map(|(node, _)| *node)
+    }
+
+    pub fn is_running(&self, run: u32) -> bool {
+        self.members.values().any(|member| member.running && member.run == run)
+    }
+
+    fn running(&mut self, run: u32) -> Option<&mut Member> {
+        self.members.values_mut().find(|member| member.running && member.run == run)
+    }
+
+    pub fn admit(&mut self, node: u64, contact: &Contact) {
+        if self.find(&contact.name).is_none()
+            && !self.forgotten.contains(&node)
+            && self.members.len() < MAX_NODES
+        {
+            self.members.entry(node).or_insert(Member { contact: contact.clone(), ..Member::default() });
+        }
+    }
+
+    /// Carry out a command, and list what the application has to hear.
+    pub fn apply<'a>(&mut self, command: &'a Command, agreed: &mut Vec<Agreed<'a>>) {
+        match command {
+            Command::Admit { node, contact } => self.admit(*node, contact),
+            Command::Forget { node } => {
+                if let Some(mut member) = self.members.remove(node) {
+                    self.forgotten.insert(*node);
+                    agreed.extend(member.end());
+                    agreed.push(Agreed::NodeForgotten(NodeId(*node)));
+                }
+            }
+            Command::Begin { node, process, after, contact } => {
+                let Some(member) = self.members.get_mut(node) else { return };
+                let again = *process == member.process && *after == member.run;
+                if (*process > member.process || again) && self.last_run < MAX_RUN {
+                    agreed.extend(member.end());
+                    self.last_run += 1;
+                    let run = self.last_run;
+                    *member = Member {
+                        contact: contact.clone(),
+                        run,
+                        running: true,
+                        process: *process,
+                        changes: 0,
+                    };
+                    agreed.push(Agreed::RunBegan(RunId(run), NodeId(*node), &contact.name));
+                }
+            }
+            Command::End { run } => agreed.extend(self.running(*run).and_then(Member::end)),
+            Command::Change { run, number, change } => {
+                if let Some(member) = self.running(*run).filter(|member| member.changes + 1 == *number) {
+                    member.changes = *number;
+                    agreed.push(Agreed::Change(RunId(*run), *number, change));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Takes connections, within bounds.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use fairlead_consensus::unless;
+use tokio::sync::{Semaphore, oneshot};
+
+use super::conversation::Conversation;
+use super::handshake::{self, Purpose, TIME_LIMIT};
+use super::{Failure, printable};
+use crate::state::Shared;
+use crate::{Incoming, MAX_NODES, link};
+
+/// The most handshakes at a time. The oldest gives way, so silent strangers do not keep members out.
+pub const MAX_HANDSHAKES: usize = 2 * MAX_NODES;
+/// The most accepted connections.
+const MAX_CONNECTIONS: usize = 8 * MAX_NODES;
+
+pub async fn run(shared: Arc<Shared>) {
+    let mut handshakes: VecDeque<oneshot::Sender<()>> = VecDeque::new();
+    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    loop {
+        let incoming = shared.transport.accept().await;
+        handshakes.retain(|handshake| !handshake.is_closed());
+        if handshakes.len() == MAX_HANDSHAKES {
+            handshakes.pop_front();
+        }
+        let (handshake, displaced) = oneshot::channel();
+        handshakes.push_back(handshake);
+        shared.scope.spawn(serve(Arc::clone(&shared), incoming, displaced, Arc::clone(&places)));
+    }
+}
+
+async fn serve(
+    shared: Arc<Shared>,
+    incoming: Incoming,
+    displaced: oneshot::Receiver<()>,
+    places: Arc<Semaphore>,
+) {
+    let mut name = None;
+    let greeting = async {
+        let mut stream = incoming.stream.await.map_err(|reason| Failure::Rejected(printable(&reason)))?;
+        let hello = handshake::accept(&shared, &mut *stream, &mut name).await?;
+        let full = |_| Failure::Rejected(format!("{MAX_CONNECTIONS} connections are open already"));
+        Ok((stream, hello, places.try_acquire().map_err(full)?))
+    };
+    let greeted = match unless(shared.runtime.within(TIME_LIMIT, greeting), displaced).await {
+        Some(Some(result)) => result,
+        Some(None) => {
+            Err(Failure::Rejected(format!("it has not finished the handshake within {TIME_LIMIT:?}")))
+        }
+        None => Err(Failure::Rejected(format!("it is the slowest of {MAX_HANDSHAKES} handshakes"))),
+    };
+    let failure = match greeted {
+        Ok((stream, hello, _place)) if hello.purpose == Purpose::Link => shared
+            .runtime
+            .within(TIME_LIMIT, link::accept(&shared, stream, &hello))
+            .await
+            .and_then(Result::err),
+        Ok((stream, hello, _place)) => Some(Conversation::new(&shared, stream, &hello, None).run().await),
+        Err(failure) => Some(failure),
+    };
+    if let Some(Failure::Rejected(reason)) = failure {
+        // Without the port, each attempt gives the same line.
+        let host = incoming.from.rsplit_once(':').map_or(&*incoming.from, |(host, _)| host);
+        let name = name.map(|name| format!(" of {name:?}")).unwrap_or_default();
+        shared.lock().refused_connections += 1;
+        shared.warn(format!("Refused a cluster connection{name} from {host}: {reason}"));
+    }
+}

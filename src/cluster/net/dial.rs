@@ -1,0 +1,102 @@
+//! Keeps a control connection to each peer, and sends requests.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Notify, mpsc, oneshot};
+
+use super::Failure;
+use super::conversation::{self, Conversation, MAX_REQUESTS, Outgoing};
+use super::handshake::{self, Hello, Purpose};
+use super::messages::{Reply, Request};
+use crate::Stream;
+use crate::state::{Shared, State};
+
+pub const MIN_PAUSE: Duration = Duration::from_millis(5);
+pub const MAX_PAUSE: Duration = Duration::from_millis(500);
+/// A longer request gets a connection of its own, so that no heartbeat waits behind it.
+const MAX_SHORT_REQUEST: usize = 64 << 10;
+
+/// Wait before the next attempt, but only briefly if the peer has called.
+pub async fn pause(shared: &Shared, time: Duration, redial: &Notify) {
+    shared.runtime.sleep(MIN_PAUSE).await;
+    shared.runtime.within(time.saturating_sub(MIN_PAUSE), redial.notified()).await;
+}
+
+pub fn dial_new_peers(shared: &Arc<Shared>, state: &mut State) {
+    for (node, peer) in state.peers.iter_mut().filter(|(_, peer)| !peer.dialled) {
+        peer.dialled = true;
+        shared.scope.spawn(keep_connected(Arc::clone(shared), *node, Arc::clone(&peer.redial)));
+    }
+}
+
+pub async fn connect(
+    shared: &Shared,
+    node: u64,
+    purpose: Purpose,
+) -> Result<(Box<dyn Stream>, Hello), Failure> {
+    let contact = shared.lock().peers.get(&node).map(|peer| shared.route(&peer.contact));
+    handshake::dial(shared, &contact.ok_or(Failure::Silent)?, Some(node), purpose).await
+}
+
+async fn keep_connected(shared: Arc<Shared>, node: u64, redial: Arc<Notify>) {
+    let mut wait = MIN_PAUSE;
+    loop {
+        // A refusal says nothing about a run that begins after the attempt.
+        let run = shared.lock().roster.members.get(&node).map_or(0, |member| member.run);
+        let began = shared.runtime.now();
+        let (failure, was_connected) = match connect(&shared, node, Purpose::Control).await {
+            Ok((stream, hello)) => (talk(&shared, stream, &hello).await, true),
+            Err(failure) => (failure, false),
+        };
+        let noted = shared.change(|state| {
+            let peer = state.peers.get_mut(&node)?;
+            // A peer that still calls is alive, and is dialled at the wrong address.
+            if matches!(failure, Failure::Gone(_)) && peer.process.calls == 0 {
+                peer.gone_run = peer.gone_run.max(run);
+                peer.process.heard = None;
+            }
+            let again = peer.problem.replace(failure.to_string()).is_some();
+            let is_trouble = matches!(failure, Failure::Rejected(_)) || (again && wait == MAX_PAUSE);
+            Some((shared.route(&peer.contact), is_trouble))
+        });
+        let Some((contact, is_trouble)) = noted else { return };
+        if is_trouble {
+            shared.warn(format!("Cannot reach node {contact}: {failure}"));
+        }
+        wait = match (was_connected, shared.runtime.now() >= began + MAX_PAUSE) {
+            (true, true) => MIN_PAUSE,
+            (false, true) => MAX_PAUSE,
+            (_, false) => (wait * 2).min(MAX_PAUSE),
+        };
+        pause(&shared, wait, &redial).await;
+    }
+}
+
+async fn talk(shared: &Arc<Shared>, stream: Box<dyn Stream>, hello: &Hello) -> Failure {
+    let (sender, queue) = mpsc::channel(MAX_REQUESTS);
+    shared.change(|state| {
+        if let Some(peer) = state.peers.get_mut(&hello.id).filter(|peer| peer.process.number == hello.process)
+        {
+            (peer.process.connection, peer.process.told, peer.problem) = (Some(sender), None, None);
+        }
+    });
+    if let Some(group) = shared.group.get() {
+        shared.runtime.within(MAX_PAUSE, group.reached(hello.id)).await;
+    }
+    Conversation::new(shared, stream, hello, Some(queue)).run().await
+}
+
+/// Ask a peer. There is no reply without a connection, or when it breaks.
+pub async fn call(shared: &Arc<Shared>, node: u64, request: Request) -> Option<Reply> {
+    let connection = shared.lock().connection(node).cloned()?;
+    if matches!(&request, Request::Raft(bytes) | Request::Propose(bytes) if bytes.len() > MAX_SHORT_REQUEST) {
+        drop(connection);
+        let (stream, hello) = connect(shared, node, Purpose::Bulk).await.ok()?;
+        return conversation::call_once(shared, stream, &hello, request).await;
+    }
+    let (sender, reply) = oneshot::channel();
+    connection.send(Outgoing::Request(request, sender)).await.ok()?;
+    drop(connection);
+    reply.await.ok()
+}

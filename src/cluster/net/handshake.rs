@@ -1,0 +1,308 @@
+//! The beginning of every connection: who is there, and whether it knows the secret.
+//!
+//! Both sides send a greeting with a challenge. The dialler proves the secret first, so a stranger who calls gets
+//! nothing to guess it from. A proof covers both greetings and the role of its sender.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use fairlead_consensus::codec;
+use fairlead_consensus::codec::Codec;
+use hmac::{Hmac, KeyInit, Mac};
+use sha2::Sha256;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::{Failure, printable};
+use crate::log::roster::Contact;
+use crate::options::is_name;
+use crate::state::{Process, Shared, State};
+use crate::{DialError, MAX_NODES, Stream};
+
+const MAGIC: &[u8; 8] = b"FAIRLEAD";
+/// The most bytes in a message of the handshake.
+const MAX_MESSAGE: usize = 4096;
+const DIAL_WITHIN: Duration = Duration::from_secs(3);
+pub const TIME_LIMIT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// The dialler has no cluster.
+    Introduction,
+    Control,
+    /// One long request.
+    Bulk,
+    Link,
+}
+
+/// Later formats may add fields at the end.
+#[derive(Clone)]
+pub struct Hello {
+    /// The oldest and the newest.
+    formats: (u32, u32),
+    challenge: (u64, u64),
+    pub contact: Contact,
+    pub id: u64,
+    pub process: u64,
+    pub cluster: Option<u64>,
+    /// In seconds.
+    wall_clock: u64,
+    pub purpose: Purpose,
+}
+
+#[derive(Clone)]
+enum Verdict {
+    Accepted,
+    Refused(String),
+    /// The acceptor has yet to join the cluster.
+    NotYet,
+    Forgotten,
+}
+
+codec!(enum Purpose { 0 => Introduction, 1 => Control, 2 => Bulk, 3 => Link });
+codec!(struct Hello { formats, challenge, contact, id, process, cluster, wall_clock, purpose });
+codec!(enum Verdict { 0 => Accepted, 1 => Refused(reason), 2 => NotYet, 3 => Forgotten });
+
+pub fn same_name(name: &str) -> String {
+    format!("two nodes have the name {name}; each needs its own name and data directory")
+}
+
+pub fn other_disk(name: &str) -> String {
+    format!(
+        "{name} has an empty disk, or another one than before; bring the old one back, or give it up with `fairlead ctl cluster forget {name}`"
+    )
+}
+
+pub fn forgotten(name: &str) -> String {
+    format!("the cluster has forgotten node {name}; it can only join again with an empty data directory")
+}
+
+fn other_secret() -> Failure {
+    Failure::Rejected("it has another secret".into())
+}
+
+async fn write(stream: &mut dyn Stream, bytes: &[u8]) -> Result<(), Failure> {
+    stream.write_all(bytes).await?;
+    Ok(stream.flush().await?)
+}
+
+/// Send a short message.
+pub async fn send(stream: &mut dyn Stream, message: Bytes) -> Result<(), Failure> {
+    write(stream, &message.encode()).await
+}
+
+/// Read a short message, and nothing behind it.
+pub async fn receive(stream: &mut dyn Stream) -> Result<Bytes, Failure> {
+    let length = stream.read_u32().await? as usize;
+    if length > MAX_MESSAGE {
+        return Err(Failure::Rejected(format!(
+            "its handshake has a message of more than {MAX_MESSAGE} bytes"
+        )));
+    }
+    let mut message = vec![0; length];
+    stream.read_exact(&mut message).await?;
+    Ok(message.into())
+}
+
+async fn send_hello(shared: &Shared, stream: &mut dyn Stream, purpose: Purpose) -> Result<Bytes, Failure> {
+    let cluster = shared.lock().charter.as_ref().map(|charter| charter.cluster);
+    let hello = Hello {
+        formats: shared.options.formats.clone().into_inner(),
+        challenge: (shared.runtime.random(), shared.runtime.random()),
+        contact: shared.contact(),
+        id: shared.id,
+        process: shared.process,
+        cluster,
+        wall_clock: shared.runtime.wall_clock().as_secs(),
+        purpose,
+    };
+    let bytes = hello.encode();
+    write(stream, &[&MAGIC[..], &bytes.encode()].concat()).await?;
+    Ok(bytes)
+}
+
+async fn receive_hello(stream: &mut dyn Stream) -> Result<(Hello, Bytes), Failure> {
+    let mut magic = [0; MAGIC.len()];
+    stream.read_exact(&mut magic).await?;
+    if magic != *MAGIC {
+        let what = match magic {
+            [0x15 | 0x16, 3, ..] => "TLS, which this node does not use for the cluster",
+            [b'A', b'M', b'Q', b'P', ..] => "AMQP",
+            _ => "garbage",
+        };
+        return Err(Failure::Rejected(format!("it sends {what}; expected the greeting of a Fairlead node")));
+    }
+    let bytes = receive(stream).await?;
+    let hello = Hello::get(&mut bytes.clone())?;
+    if !is_name(&hello.contact.name) || !is_name(&hello.contact.address) {
+        return Err(Failure::Rejected("its name or address is empty, too long, or not printable".into()));
+    }
+    Ok((hello, bytes))
+}
+
+fn proof(shared: &Shared, parts: &[&[u8]]) -> Result<Hmac<Sha256>, Failure> {
+    let mut mac = Hmac::<Sha256>::new_from_slice(&shared.options.secret).map_err(|_| other_secret())?;
+    for part in parts {
+        mac.update(&(part.len() as u32).to_be_bytes());
+        mac.update(part);
+    }
+    Ok(mac)
+}
+
+fn sign(mac: Hmac<Sha256>) -> Bytes {
+    Bytes::copy_from_slice(&mac.finalize().into_bytes())
+}
+
+/// Connect to a node, whose identity may be known.
+pub async fn dial(
+    shared: &Shared,
+    to: &Contact,
+    id: Option<u64>,
+    purpose: Purpose,
+) -> Result<(Box<dyn Stream>, Hello), Failure> {
+    let mut stream = match shared.runtime.within(DIAL_WITHIN, shared.transport.dial(&to.address)).await {
+        Some(Ok(stream)) => stream,
+        Some(Err(error @ DialError::Refused)) => return Err(Failure::Gone(error.to_string())),
+        Some(Err(DialError::Failed(reason))) => return Err(Failure::Broken(printable(&reason))),
+        None => return Err(Failure::Silent),
+    };
+    let greeting = shared.runtime.within(TIME_LIMIT, greet(shared, &mut *stream, purpose));
+    let (hello, verdict) = greeting.await.ok_or(Failure::Silent)??;
+    if hello.contact.name != to.name {
+        return Err(Failure::Rejected(format!("{} answers there; expected {}", hello.contact.name, to.name)));
+    }
+    let is_other = id.is_some_and(|id| id != hello.id);
+    let verdict = match verdict {
+        Verdict::Forgotten => {
+            shared.scope.fail(&forgotten(&shared.options.name));
+            verdict
+        }
+        Verdict::Refused(reason) if is_other => return Err(Failure::Gone(printable(&reason))),
+        Verdict::Accepted | Verdict::NotYet if is_other => return Err(Failure::Gone(other_disk(&to.name))),
+        Verdict::Accepted => shared.change(|state| judge(shared, state, &hello)),
+        Verdict::Refused(_) | Verdict::NotYet => verdict,
+    };
+    outcome(verdict, &hello).map(|()| (stream, hello))
+}
+
+async fn greet(
+    shared: &Shared,
+    stream: &mut dyn Stream,
+    purpose: Purpose,
+) -> Result<(Hello, Verdict), Failure> {
+    let ours = send_hello(shared, stream, purpose).await?;
+    let (hello, theirs) = receive_hello(stream).await?;
+    send(stream, sign(proof(shared, &[b"dialler", &ours, &theirs])?)).await?;
+    let (verdict, signature) =
+        Option::<(Bytes, Bytes)>::decode(receive(stream).await?)?.ok_or_else(other_secret)?;
+    proof(shared, &[b"acceptor", &ours, &theirs, &verdict])?
+        .verify_slice(&signature)
+        .map_err(|_| other_secret())?;
+    Ok((Hello { purpose, ..hello }, Verdict::decode(verdict)?))
+}
+
+/// Answer a dialler. `name` is set to what it calls itself.
+pub async fn accept(
+    shared: &Shared,
+    stream: &mut dyn Stream,
+    name: &mut Option<String>,
+) -> Result<Hello, Failure> {
+    let (hello, theirs) = receive_hello(stream).await?;
+    *name = Some(hello.contact.name.clone());
+    let ours = send_hello(shared, stream, hello.purpose).await?;
+    let signature = receive(stream).await?;
+    if proof(shared, &[b"dialler", &theirs, &ours])?.verify_slice(&signature).is_err() {
+        send(stream, None::<Bytes>.encode()).await?;
+        return Err(other_secret());
+    }
+    let verdict = shared.change(|state| {
+        let verdict = judge(shared, state, &hello);
+        if matches!(verdict, Verdict::Accepted | Verdict::NotYet) {
+            call_back(state, &hello);
+        }
+        verdict
+    });
+    let signature = sign(proof(shared, &[b"acceptor", &theirs, &ours, &verdict.encode()])?);
+    send(stream, Some((verdict.encode(), signature)).encode()).await?;
+    outcome(verdict, &hello).map(|()| hello)
+}
+
+fn outcome(verdict: Verdict, hello: &Hello) -> Result<(), Failure> {
+    match verdict {
+        Verdict::Accepted => Ok(()),
+        Verdict::Refused(reason) => Err(Failure::Rejected(printable(&reason))),
+        Verdict::NotYet => Err(Failure::Broken("it has not joined the cluster yet".into())),
+        Verdict::Forgotten => Err(Failure::Rejected(forgotten(&hello.contact.name))),
+    }
+}
+
+/// A node that calls is there, so this one need not wait to dial it.
+fn call_back(state: &State, hello: &Hello) {
+    if let Some(peer) = state.peers.get(&hello.id).filter(|_| hello.purpose == Purpose::Control) {
+        peer.redial.notify_one();
+    }
+    let candidate = state.founding.peers.get(&hello.contact.name);
+    if let Some(peer) = candidate.filter(|peer| peer.found.is_none() || hello.cluster.is_some()) {
+        peer.redial.notify_one();
+    }
+}
+
+/// Whether to talk to a node that knows the secret. Reasons name both nodes, because both log them.
+fn judge(shared: &Shared, state: &mut State, hello: &Hello) -> Verdict {
+    let (options, own, name) = (&shared.options, &shared.options.name, &hello.contact.name);
+    let ((oldest, newest), (from, to)) = (options.formats.clone().into_inner(), hello.formats);
+    let format = newest.min(to);
+    if format < oldest.max(from) {
+        return Verdict::Refused(format!(
+            "{name} is of another version: it speaks the formats {from} to {to}, and {own} {oldest} to {newest}"
+        ));
+    }
+    let (apart, limit) =
+        (hello.wall_clock.abs_diff(shared.runtime.wall_clock().as_secs()), options.max_clock_difference);
+    if apart > limit.as_secs() {
+        let minutes = apart.saturating_add(30) / 60;
+        return Verdict::Refused(format!(
+            "the clocks of {name} and {own} are {minutes} minutes apart; expected at most {limit:?}"
+        ));
+    }
+    let clusters = state.charter.as_ref().map(|charter| charter.cluster).zip(hello.cluster);
+    match clusters {
+        Some((ours, theirs)) if ours != theirs => Verdict::Refused(format!(
+            "{name} belongs to another cluster ({theirs:016x}) than {own} ({ours:016x})"
+        )),
+        _ if state.roster.forgotten.contains(&hello.id) => Verdict::Forgotten,
+        _ if name == own => Verdict::Refused(same_name(name)),
+        _ if hello.id == shared.id => {
+            Verdict::Refused(format!("{name} and {own} have copies of one data directory"))
+        }
+        _ if hello.purpose == Purpose::Introduction => Verdict::Accepted,
+        Some(_) if shared.group.get().is_some() => meet(state, hello, format),
+        Some(_) | None => Verdict::NotYet,
+    }
+}
+
+/// Note the process of a member. It may have joined in a part of the log that this node has not seen yet.
+fn meet(state: &mut State, hello: &Hello, format: u32) -> Verdict {
+    let name = &hello.contact.name;
+    if state.peers.len() >= 2 * MAX_NODES && !state.peers.contains_key(&hello.id) {
+        return Verdict::Refused(format!("the cluster is full: it can have {MAX_NODES} nodes"));
+    }
+    let connected = state.sees(hello.id) && state.connection(hello.id).is_some();
+    let logged = state.roster.members.get(&hello.id).map_or(0, |member| member.process);
+    let peer = state.peers.entry(hello.id).or_default();
+    if hello.process != peer.process.number {
+        if connected {
+            return Verdict::Refused(same_name(name));
+        }
+        if hello.process >> 32 <= logged.max(peer.process.number) >> 32
+            && hello.process != logged.max(peer.process.number)
+        {
+            return Verdict::Refused(format!(
+                "{name} has an old copy of its data directory, and could vote twice; bring the newest one back, or give it up with `fairlead ctl cluster forget {name}`"
+            ));
+        }
+        let held = std::mem::take(&mut peer.process.held);
+        peer.process = Process { number: hello.process, format: Some(format), held, ..Process::default() };
+        peer.contact = hello.contact.clone();
+    }
+    Verdict::Accepted
+}

@@ -1,0 +1,180 @@
+//! A node as its process sees it: start, status, an operator's commands, stop.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use fairlead_consensus::codec::Codec;
+use fairlead_consensus::{Group, GroupOptions, Scope, Store};
+use fairlead_journal::{Keeper, Writer};
+use parking_lot::Mutex;
+
+use crate::founding::{self, Charter, Identity};
+use crate::log::host::LogHost;
+use crate::log::{forget, leader, proposer};
+use crate::net::messages::Request;
+use crate::state::{Shared, State, Stopping};
+use crate::{Error, LinkEnd, Options, Parts, Status, driver, link, net, status};
+
+const FLUSH_WITHIN: Duration = Duration::from_millis(1500);
+const END_RUN_WITHIN: Duration = Duration::from_secs(1);
+const GOODBYE_WITHIN: Duration = Duration::from_millis(500);
+
+/// A running node. It goes on when this is dropped.
+#[derive(Clone)]
+pub struct Node(pub(crate) Arc<Shared>);
+
+/// A node, with the workers of its journal.
+pub struct Started {
+    /// The node.
+    pub node: Node,
+    /// Run it on a thread, or step it.
+    pub writer: Writer,
+    /// Run it on another thread, or step it.
+    pub keeper: Keeper,
+}
+
+/// Read the node's folder, and start its tasks. The transport has to listen already.
+///
+/// # Errors
+/// The options are wrong, or the folder cannot be used.
+pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
+    options.check()?;
+    let storage = |error: fairlead_consensus::Error| Error::Storage(error.to_string());
+    let Parts { runtime, transport, backend, application, fatal } = parts;
+    let scope = Scope::new(Arc::clone(&runtime), fatal);
+    let opened = Store::open(backend, options.journal.clone(), Arc::clone(&scope)).map_err(storage)?;
+    let (id, charter) = match opened.store.identity().map(Identity::decode).transpose().map_err(storage)? {
+        None => (runtime.random().max(1), None),
+        Some(Identity::New { id }) => (id, None),
+        Some(Identity::Member { id, name, charter }) if name == options.name => (id, Some(charter)),
+        Some(Identity::Member { name, .. }) => {
+            return Err(Error::Options(format!(
+                "the data directory belongs to node {name}; expected that of {}",
+                options.name
+            )));
+        }
+    };
+    let first_term = opened.store.vote().map_or(0, |(term, _)| term);
+    let mut state = State { id, first_term, ..State::default() };
+    if let Some(charter) = &charter {
+        adopt(&mut state, charter);
+    }
+    let shared = Arc::new(Shared {
+        options,
+        id,
+        process: u64::from(opened.epoch) << 32 | runtime.random() >> 32,
+        runtime,
+        transport,
+        scope: Arc::clone(&scope),
+        store: opened.store,
+        group: Default::default(),
+        turn: Mutex::new(application),
+        state: Mutex::new(state),
+        changed: Default::default(),
+        published: Default::default(),
+    });
+    let node = Node(Arc::clone(&shared));
+    scope.spawn(driver::tick(Arc::clone(&shared)));
+    scope.spawn(async move {
+        if let Err(error) = take_part(&shared, charter).await {
+            shared.scope.fail(&format!("the cluster's log cannot be started: {error}"));
+        }
+    });
+    Ok(Started { node, writer: opened.writer, keeper: opened.keeper })
+}
+
+fn adopt(state: &mut State, charter: &Charter) {
+    charter.founders.iter().for_each(|(node, contact)| state.roster.admit(*node, contact));
+    state.update_peers();
+    state.charter = Some(charter.clone());
+}
+
+async fn take_part(shared: &Arc<Shared>, charter: Option<Charter>) -> Result<(), fairlead_consensus::Error> {
+    let (id, scope, store, was_member) = (shared.id, &shared.scope, &shared.store, charter.is_some());
+    let charter = if let Some(charter) = charter {
+        charter
+    } else {
+        // Nobody hears of an identity or a cluster that a crash could take back.
+        store.save_identity(Identity::New { id }.encode()).await?;
+        scope.spawn(net::accept::run(Arc::clone(shared)));
+        let charter = founding::find_cluster(shared).await;
+        let identity = Identity::Member { id, name: shared.options.name.clone(), charter: charter.clone() };
+        store.save_identity(identity.encode()).await?;
+        shared.change(|state| adopt(state, &charter));
+        tracing::info!("This node belongs to cluster {:016x}", charter.cluster);
+        charter
+    };
+    let mut founders: Vec<_> =
+        charter.founders.iter().map(|(node, contact)| (&contact.name, *node)).collect();
+    founders.sort();
+    let founders = founders.into_iter().take(leader::MAX_VOTERS).map(|(_, node)| node).collect();
+    let options = GroupOptions { id, founders, snapshot_every: shared.options.snapshot_every };
+    let group = Group::start(options, Arc::clone(store), Arc::new(LogHost(Arc::clone(shared)))).await?;
+    shared.group.get_or_init(|| group.clone());
+    if was_member {
+        scope.spawn(net::accept::run(Arc::clone(shared)));
+    }
+    scope.spawn(driver::run(Arc::clone(shared)));
+    scope.spawn(proposer::run(Arc::clone(shared), group.clone()));
+    scope.spawn(leader::elect(Arc::clone(shared), group.clone()));
+    scope.spawn(leader::follow_roster(Arc::clone(shared), group));
+    Ok(())
+}
+
+impl Node {
+    /// The cluster as this node sees it.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        status::of(&self.0)
+    }
+
+    /// Found the cluster without these silent nodes. The other waiting nodes follow.
+    ///
+    /// # Errors
+    /// There is a cluster already, a name is unknown, or its node answers.
+    pub fn found_without(&self, names: &[String]) -> Result<(), Error> {
+        self.0.change(|state| founding::leave_out(&self.0, state, names))
+    }
+
+    /// Remove a node for good. With `lost`, this needs neither the end of its run nor a majority.
+    ///
+    /// # Errors
+    /// The name is unknown, it would not be safe, or the others do not agree within 10 s.
+    pub async fn forget(&self, name: &str, lost: bool) -> Result<(), Error> {
+        forget::forget(&self.0, name, lost).await
+    }
+
+    /// Flush the links, end the run, say goodbye, end all tasks and close the journal. This takes 3 s at most.
+    pub async fn stop(&self) {
+        let shared = &self.0;
+        if !shared.scope.is_stopped() {
+            leave(shared).await;
+        }
+        shared.scope.stop();
+        shared.published.run.store(0, Ordering::Release);
+        let _turn = shared.turn.lock();
+        shared.lock().run = None;
+        let peers: Vec<u32> = shared.lock().links.keys().copied().collect();
+        peers.into_iter().for_each(|peer| link::close(shared, peer, LinkEnd::Lost));
+        shared.store.close();
+    }
+}
+
+async fn leave(shared: &Arc<Shared>) {
+    shared.change(|state| state.stopping = Stopping::Flushing);
+    let flushed = |state: &State| state.links.values().filter(|link| !link.flush()).count() == 0;
+    shared.runtime.within(FLUSH_WITHIN, shared.until(flushed)).await;
+    // The others may have no majority without this node, so it ends its run itself.
+    shared.change(|state| state.stopping = Stopping::EndingRun);
+    let ended = |state: &State| {
+        let is_running = state.own(shared.process).is_some_and(|own| own.running);
+        !state.has_majority() || (!is_running && state.known == state.applied)
+    };
+    shared.runtime.within(END_RUN_WITHIN, shared.until(ended)).await;
+    // Nobody waits for a node that has said goodbye, so it must not route.
+    shared.published.run.store(0, Ordering::Release);
+    let peers: Vec<u64> = shared.lock().peers.keys().copied().collect();
+    let goodbyes = peers.into_iter().map(|node| net::dial::call(shared, node, Request::Goodbye));
+    shared.runtime.within(GOODBYE_WITHIN, futures::future::join_all(goodbyes)).await;
+}

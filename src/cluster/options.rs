@@ -1,0 +1,95 @@
+//! What a node is started with.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairlead_consensus::{Fatal, Runtime};
+use fairlead_journal::Backend;
+
+use crate::{Application, Error, Transport};
+
+/// The newest format of links that this version speaks.
+pub const FORMAT: u32 = 1;
+/// The most nodes in a cluster.
+pub const MAX_NODES: usize = 64;
+/// The most bytes in a name or an address.
+pub const MAX_NAME: usize = 300;
+
+/// The settings of a node.
+#[derive(Clone)]
+pub struct Options {
+    /// The name of this node.
+    pub name: String,
+    /// Addresses by name, this node's included. Founders need the same names. A node that joins needs one member.
+    pub peers: BTreeMap<String, String>,
+    /// The shared secret. It may be empty if the transport keeps strangers out.
+    pub secret: Vec<u8>,
+    /// A run ends, and a link is lost, after so long a silence.
+    pub node_timeout: Duration,
+    /// A peer whose wall clock differs by more is refused.
+    pub max_clock_difference: Duration,
+    /// The formats of links that this node offers.
+    pub formats: RangeInclusive<u32>,
+    /// The longest frame of a link, in bytes.
+    pub max_frame: usize,
+    /// No frame is taken from a link while so many of its bytes are not acknowledged.
+    pub link_window: usize,
+    /// A snapshot is made after so many entries. A quarter as many stay in the log behind it.
+    pub snapshot_every: u64,
+    /// The options of the log's journal.
+    pub journal: fairlead_journal::Options,
+}
+
+impl Options {
+    /// The defaults, without a secret.
+    #[must_use]
+    pub fn new(name: String, peers: BTreeMap<String, String>) -> Self {
+        Self {
+            name,
+            peers,
+            secret: Vec::new(),
+            node_timeout: Duration::from_secs(15),
+            max_clock_difference: Duration::from_secs(300),
+            formats: 1..=FORMAT,
+            max_frame: u32::MAX as usize,
+            link_window: 8 << 20,
+            snapshot_every: 4096,
+            journal: fairlead_consensus::journal_options(),
+        }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        let mut texts = self.peers.keys().chain(self.peers.values());
+        let fault = if !self.peers.contains_key(&self.name) {
+            format!("the peers do not include this node, {:?}", self.name)
+        } else if self.peers.len() > MAX_NODES {
+            format!("there are {} peers; expected at most {MAX_NODES}", self.peers.len())
+        } else if let Some(text) = texts.find(|text| !is_name(text)) {
+            format!("{text:?} is no name or address; expected 1 to {MAX_NAME} printable bytes")
+        } else {
+            return Ok(());
+        };
+        Err(Error::Options(fault))
+    }
+}
+
+/// Whether a text can be the name or the address of a node.
+pub(crate) fn is_name(text: &str) -> bool {
+    (1..=MAX_NAME).contains(&text.len()) && !text.chars().any(char::is_control)
+}
+
+/// What a node works with.
+pub struct Parts {
+    /// Tasks, time and random numbers.
+    pub runtime: Arc<dyn Runtime>,
+    /// The network.
+    pub transport: Arc<dyn Transport>,
+    /// The folder for the node's identity and log.
+    pub backend: Arc<dyn Backend>,
+    /// The engine.
+    pub application: Arc<dyn Application>,
+    /// Called with the reason when the node cannot go on. The process has to end.
+    pub fatal: Fatal,
+}

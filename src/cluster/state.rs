@@ -1,0 +1,241 @@
+//! What the tasks of a node share.
+//!
+//! Locks have an order: the application's turn, the gate of a link, the state. The first two only keep calls to the
+//! application apart, and nothing that it calls takes them. The state is never locked during such a call.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use fairlead_consensus::{Group, Members, Runtime, Scope, Store, View};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, mpsc};
+
+use crate::founding::{Charter, Founding};
+use crate::lease::{Given, Held, LEASE};
+use crate::link::{LinkHandle, Traffic};
+use crate::log::proposer::Proposal;
+use crate::log::roster::{Command, Contact, Member, Roster};
+use crate::net::conversation::Outgoing;
+use crate::net::messages::Heartbeat;
+use crate::{Application, CommitTimes, Options, Transport};
+
+/// The most warnings in one period of reports.
+const MAX_WARNINGS: usize = 20;
+
+pub struct Shared {
+    pub options: Options,
+    pub id: u64,
+    /// The epoch of the journal above 32 random bits: a later process of a node has a higher number.
+    pub process: u64,
+    pub runtime: Arc<dyn Runtime>,
+    pub transport: Arc<dyn Transport>,
+    pub scope: Arc<Scope>,
+    pub store: Arc<Store>,
+    pub group: OnceLock<Group>,
+    /// Who holds this has the turn to call the application.
+    pub turn: Mutex<Arc<dyn Application>>,
+    pub state: Mutex<State>,
+    /// Wakes all that wait for a condition, also when only time has passed.
+    pub changed: Notify,
+    pub published: Published,
+}
+
+/// What the path of messages reads without a lock.
+#[derive(Default)]
+pub struct Published {
+    /// The last index that the application was given, or is being given.
+    pub applying: AtomicU64,
+    pub applied: AtomicU64,
+    /// This node's run, or 0.
+    pub run: AtomicU32,
+    /// The end of the lease in microseconds of the runtime's clock.
+    pub lease: AtomicU64,
+}
+
+#[derive(Default)]
+pub struct State {
+    pub id: u64,
+    /// The time when this was locked.
+    pub now: Duration,
+    pub charter: Option<Charter>,
+    pub founding: Founding,
+    pub roster: Roster,
+    pub applied: u64,
+    pub applied_members: Members,
+    /// When other members were last applied.
+    pub members_since: Duration,
+    pub view: View,
+    /// The term on the disk when this process began. It leads only in later ones.
+    pub first_term: u64,
+    pub peers: BTreeMap<u64, Peer>,
+    /// The run that the application was told of.
+    pub run: Option<u32>,
+    /// By the peer's run.
+    pub links: BTreeMap<u32, Arc<LinkHandle>>,
+    pub proposals: VecDeque<Proposal>,
+    /// Nodes to admit or forget. Each is proposed once; who wants it asks again.
+    pub requests: BTreeMap<u64, Command>,
+    pub known: u64,
+    /// Since when this node runs and sees a majority. Only then does the silence of a peer mean something.
+    pub watching_since: Duration,
+    pub stopping: Stopping,
+    pub commit_times: CommitTimes,
+    pub refused_connections: u64,
+    /// What was logged in this period of reports.
+    pub warnings: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Stopping {
+    #[default]
+    No,
+    Flushing,
+    EndingRun,
+}
+
+/// Another node of the cluster.
+#[derive(Default)]
+pub struct Peer {
+    pub contact: Contact,
+    /// Whether a task dials it.
+    pub dialled: bool,
+    /// Makes that task dial now.
+    pub redial: Arc<Notify>,
+    /// Its runs up to this one have no process.
+    pub gone_run: u32,
+    /// When it was last heard, or its run began.
+    pub last_sign: Duration,
+    /// An operator has said that it never comes back.
+    pub lost: bool,
+    pub problem: Option<String>,
+    pub traffic: Arc<Traffic>,
+    pub process: Process,
+}
+
+/// The newest process of a peer.
+#[derive(Default)]
+pub struct Process {
+    pub number: u64,
+    pub format: Option<u32>,
+    pub said_goodbye: bool,
+    /// The open control connections that it has dialled.
+    pub calls: usize,
+    pub connection: Option<mpsc::Sender<Outgoing>>,
+    pub heard: Option<Duration>,
+    pub heartbeat: Heartbeat,
+    /// The last heartbeat that was sent over the connection.
+    pub told: Option<Heartbeat>,
+    pub given: Given,
+    pub held: Held,
+}
+
+impl Shared {
+    pub fn lock(&self) -> parking_lot::MutexGuard<'_, State> {
+        let mut state = self.state.lock();
+        state.now = self.runtime.now();
+        state
+    }
+
+    /// Change the state, and wake all that wait.
+    pub fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let result = change(&mut self.lock());
+        self.changed.notify_waiters();
+        result
+    }
+
+    /// Wait until the state gives a value.
+    pub async fn wait_for<T>(&self, mut look: impl FnMut(&mut State) -> Option<T>) -> T {
+        loop {
+            let changed = self.changed.notified();
+            if let Some(found) = look(&mut self.lock()) {
+                return found;
+            }
+            changed.await;
+        }
+    }
+
+    /// Wait until a condition holds.
+    pub async fn until(&self, condition: impl Fn(&State) -> bool) {
+        self.wait_for(|state| condition(state).then_some(())).await;
+    }
+
+    /// Log a warning, unless it or too many others were logged lately.
+    pub fn warn(&self, text: String) {
+        let mut state = self.lock();
+        let is_new = state.warnings.len() < MAX_WARNINGS && state.warnings.insert(text.clone());
+        drop(state);
+        if is_new {
+            tracing::warn!("{text}");
+        }
+    }
+
+    pub fn contact(&self) -> Contact {
+        let name = self.options.name.clone();
+        Contact { address: self.options.peers.get(&name).cloned().unwrap_or_default(), name }
+    }
+
+    /// Where to dial a node. This node's configuration goes before what the other says of itself.
+    pub fn route(&self, contact: &Contact) -> Contact {
+        let address = self.options.peers.get(&contact.name).unwrap_or(&contact.address).clone();
+        Contact { name: contact.name.clone(), address }
+    }
+}
+
+impl State {
+    /// Whether a node is this one, or was heard lately.
+    pub fn sees(&self, node: u64) -> bool {
+        let heard = self.peers.get(&node).and_then(|peer| peer.process.heard);
+        node == self.id || heard.is_some_and(|heard| self.now < heard + LEASE)
+    }
+
+    pub fn connection(&self, node: u64) -> Option<&mpsc::Sender<Outgoing>> {
+        self.peers.get(&node)?.process.connection.as_ref().filter(|sender| !sender.is_closed())
+    }
+
+    pub fn has_majority(&self) -> bool {
+        self.view.members.majority(|node| self.sees(node))
+    }
+
+    pub fn leads(&self) -> bool {
+        self.view.leader == Some(self.id)
+    }
+
+    /// The leader, if the process that was elected is in sight.
+    pub fn leader(&self) -> Option<u64> {
+        let restarted = |peer: &Peer| peer.process.heartbeat.first_term >= self.view.term;
+        self.view.leader.filter(|leader| self.sees(*leader) && !self.peers.get(leader).is_some_and(restarted))
+    }
+
+    /// This node in the roster, if its last run is of that process.
+    pub fn own(&self, process: u64) -> Option<&Member> {
+        self.roster.members.get(&self.id).filter(|member| member.process == process)
+    }
+
+    /// Whether the process of another member's last run is known to be gone.
+    pub fn is_gone(&self, node: u64, member: &Member) -> bool {
+        self.peers.get(&node).is_some_and(|Peer { gone_run, process, .. }| {
+            *gone_run >= member.run
+                || process.number > member.process
+                || (process.number == member.process && process.said_goodbye)
+        })
+    }
+
+    /// The other members that have a run.
+    pub fn other_runs(&self) -> impl Iterator<Item = (u64, &Member)> {
+        let members = self.roster.members.iter().map(|(node, member)| (*node, member));
+        members.filter(|(node, member)| member.running && *node != self.id)
+    }
+
+    /// Make the peers follow the roster.
+    pub fn update_peers(&mut self) {
+        for (node, member) in self.roster.members.iter().filter(|(node, _)| **node != self.id) {
+            let peer = self.peers.entry(*node).or_default();
+            if member.process >= peer.process.number && peer.contact != member.contact {
+                peer.contact = member.contact.clone();
+            }
+        }
+        self.peers.retain(|node, _| !self.roster.forgotten.contains(node));
+    }
+}

@@ -1,0 +1,115 @@
+//! openraft's network: requests and answers as bytes that the host carries.
+
+use std::future::Future;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::RPCOption;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+};
+use openraft::{EmptyNode, LogIdOptionExt, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+
+use super::types::{Snapshot, SnapshotMeta, Types, Vote};
+use crate::codec::Codec;
+use crate::{Error, Host, codec, unless};
+
+pub enum Request {
+    Append(AppendEntriesRequest<Types>),
+    Vote(VoteRequest<Types>),
+    PreVote(VoteRequest<Types>),
+    Snapshot(Vote, SnapshotMeta, Bytes),
+}
+
+codec!(enum Request { 0 => Append(request), 1 => Vote(request), 2 => PreVote(request), 3 => Snapshot(vote, meta, data) });
+
+impl Request {
+    /// Refuse what openraft takes for granted, and would panic over.
+    pub fn check(&self) -> Result<(), Error> {
+        let sound = match self {
+            Self::Append(AppendEntriesRequest { vote, prev_log_id, entries, .. }) => {
+                let ids = || entries.iter().map(|entry| entry.log_id);
+                let all = || prev_log_id.iter().copied().chain(ids());
+                vote.committed
+                    && all().all(|id| id.index < 1 << 62 && id.leader_id.term <= vote.leader_id.term)
+                    && all().is_sorted()
+                    && ids().zip(prev_log_id.next_index()..).all(|(id, index)| id.index == index)
+            }
+            Self::Vote(request) | Self::PreVote(request) => !request.vote.committed,
+            Self::Snapshot(vote, meta, _) => vote.committed && meta.last_log_id.is_some(),
+        };
+        sound.then_some(()).ok_or_else(|| {
+            Error::Malformed("the vote and the entries of a request do not fit together".into())
+        })
+    }
+}
+
+pub struct Network(pub Arc<dyn Host>);
+
+impl RaftNetworkFactory<Types> for Network {
+    type Network = Client;
+
+    async fn new_client(&mut self, target: u64, _: &EmptyNode) -> Client {
+        Client { host: Arc::clone(&self.0), target }
+    }
+}
+
+pub struct Client {
+    host: Arc<dyn Host>,
+    target: u64,
+}
+
+fn no_answer() -> Unreachable<Types> {
+    Unreachable::new(&Error::Refused("no answer".into()))
+}
+
+impl Client {
+    async fn call<T: Codec>(&self, request: Request) -> Result<T, Unreachable<Types>> {
+        let answer = self.host.call(self.target, request.encode()).await.ok_or_else(no_answer)?;
+        T::decode(answer).map_err(|error| Unreachable::new(&error))
+    }
+}
+
+type Answer<T> = Result<T, RPCError<Types>>;
+
+impl RaftNetworkV2<Types> for Client {
+    type SnapshotData = Bytes;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        _: RPCOption,
+    ) -> Answer<AppendEntriesResponse<Types>> {
+        let from_start = request.prev_log_id.is_none();
+        match self.call(Request::Append(request)).await? {
+            // No node of ours answers so.
+            AppendEntriesResponse::Conflict if from_start => Err(no_answer().into()),
+            AppendEntriesResponse::PartialSuccess(_) => Err(no_answer().into()),
+            answer => Ok(answer),
+        }
+    }
+
+    async fn vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Answer<VoteResponse<Types>> {
+        Ok(self.call(Request::Vote(request)).await?)
+    }
+
+    async fn pre_vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Answer<VoteResponse<Types>> {
+        Ok(self.call(Request::PreVote(request)).await?)
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        if !self.host.reaches(self.target) {
+            return Err(no_answer().into());
+        }
+        let answer =
+            unless(self.call(Request::Snapshot(vote, snapshot.meta, snapshot.snapshot)), cancel).await;
+        Ok(SnapshotResponse::new(answer.ok_or_else(|| ReplicationClosed::new("cancelled"))??))
+    }
+}

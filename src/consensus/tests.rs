@@ -1,0 +1,145 @@
+//! The store and its bytes. Groups of several nodes are tested in fairlead-cluster.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fairlead_journal::backend::simulated::Disk;
+use futures::FutureExt;
+use openraft::raft::AppendEntriesRequest;
+
+use crate::codec::Codec;
+use crate::raft::network::Request;
+use crate::raft::types::{Data, Entry, Membership, Payload, SnapshotMeta, StoredMembership, Vote, log_id};
+use crate::store::Update;
+use crate::{Members, Opened, Scope, Store, TokioRuntime, journal_options};
+
+fn runtime() -> Arc<TokioRuntime> {
+    Arc::new(TokioRuntime::new(tokio::runtime::Handle::current()))
+}
+
+fn open(disk: &Disk) -> Opened {
+    let scope = Scope::new(runtime(), Arc::new(|reason| panic!("{reason}")));
+    Store::open(Arc::new(disk.clone()), journal_options(), scope).unwrap()
+}
+
+/// Step the journal until a write is done.
+fn finish(opened: &mut Opened, write: impl Future<Output = Result<(), crate::Error>>) {
+    let mut write = Box::pin(tokio::task::unconstrained(write));
+    while write.as_mut().now_or_never().transpose().unwrap().is_none() {
+        opened.writer.step();
+        opened.keeper.step().unwrap();
+    }
+}
+
+fn entry(index: u64, length: usize) -> Entry {
+    Entry { log_id: log_id(2, index), payload: Payload::Normal(Data { bytes: vec![7; length].into() }) }
+}
+
+fn meta(index: u64) -> SnapshotMeta {
+    let members = Membership::new_with_defaults(vec![BTreeSet::from([10])], [11]);
+    SnapshotMeta {
+        last_log_id: Some(log_id(2, index)),
+        last_membership: StoredMembership::new(None, members),
+    }
+}
+
+#[test]
+fn stored_bytes_never_change() {
+    let id = "0000000000000002 0000000000000003";
+    let members = "00000001 00000001 000000000000000a 00000002 000000000000000a 000000000000000b";
+    let membership = Payload::Membership(meta(3).last_membership.membership().clone());
+    for (update, golden) in [
+        (Update::Identity("a".into()), "00 00000001 61".into()),
+        (Update::Vote(Vote::new_committed(2, 3)), format!("01 {id} 01")),
+        (Update::Entry(Entry { payload: Payload::Blank, ..entry(3, 0) }), format!("02 {id} 00")),
+        (Update::Entry(entry(3, 1)), format!("02 {id} 01 00000001 07")),
+        (Update::Entry(Entry { payload: membership, ..entry(3, 0) }), format!("02 {id} 02 {members}")),
+        (Update::Committed(Some(log_id(2, 3))), format!("03 01 {id}")),
+        (Update::Truncate(3), "04 0000000000000003".into()),
+        (Update::Purge(log_id(2, 3)), format!("05 {id}")),
+        (Update::Snapshot(meta(3), "a".into()), format!("06 01 {id} 00 {members} 00000001 61")),
+    ] {
+        let bytes = update.encode();
+        assert_eq!(format!("{bytes:x}"), golden.replace(' ', ""));
+        assert_eq!(Update::decode(bytes.clone()).unwrap().encode(), bytes);
+        assert!((0..bytes.len()).all(|length| Update::decode(bytes.slice(..length)).is_err()));
+    }
+    assert!(Update::decode(Bytes::from_static(&[7])).err().unwrap().to_string().contains("unknown tag 7"));
+}
+
+#[tokio::test]
+async fn a_write_of_many_records_survives_whole_or_not_at_all() {
+    let disk = Disk::new(1, 1 << 30);
+    let mut opened = open(&disk);
+    let store = Arc::clone(&opened.store);
+    finish(&mut opened, store.save(vec![Update::Vote(Vote::new(2, 10)), Update::Entry(entry(0, 300_000))]));
+    store.write(vec![Update::Vote(Vote::new(3, 11)), Update::Entry(entry(1, 900_000))]).unwrap();
+    opened.writer.step();
+
+    let disk = disk.crash(1);
+    let mut opened = open(&disk);
+    let store = Arc::clone(&opened.store);
+    assert_eq!((store.vote(), store.last()), (Some((2, 10)), (2, 0)));
+    finish(
+        &mut opened,
+        store.save(vec![Update::Entry(entry(1, 1)), Update::Entry(entry(2, 1)), Update::Truncate(2)]),
+    );
+    assert_eq!(open(&disk.crash(2)).store.last(), (2, 1));
+}
+
+#[tokio::test]
+async fn snapshots_keep_the_folder_small_and_lose_nothing() {
+    let disk = Disk::new(1, 1 << 30);
+    let mut opened = open(&disk);
+    let store = Arc::clone(&opened.store);
+    finish(&mut opened, store.save(vec![Update::Identity("me".into()), Update::Vote(Vote::new(2, 10))]));
+    for index in 1..30 {
+        finish(
+            &mut opened,
+            store.save(vec![Update::Entry(entry(index, 200_000)), Update::Purge(log_id(2, index - 1))]),
+        );
+        finish(&mut opened, store.save_snapshot(meta(index), vec![index as u8; 200_000].into()));
+    }
+    assert!(disk.used() <= 10 << 20, "{}", disk.used());
+    let after = open(&disk.crash(1)).store;
+    assert_eq!((after.identity(), after.vote(), after.entries()), (Some("me".into()), Some((2, 10)), 1));
+    assert!(after.contents.lock().snapshot == Some((meta(29), vec![29; 200_000].into())));
+}
+
+#[test]
+fn entries_that_do_not_follow_each_other_are_refused() {
+    let check = |term, index| {
+        let (vote, prev_log_id) = (Vote::new_committed(term, 10), Some(log_id(1, 4)));
+        Request::Append(AppendEntriesRequest {
+            vote,
+            prev_log_id,
+            entries: vec![entry(index, 1)],
+            leader_commit: None,
+        })
+        .check()
+        .is_ok()
+    };
+    assert_eq!([check(2, 5), check(2, 6), check(1, 5)], [true, false, false]);
+}
+
+#[test]
+fn half_of_the_voters_are_in_every_majority() {
+    for (count, majority, in_every) in [(1, 1, 1), (2, 1, 2), (3, 2, 2), (4, 2, 3), (5, 3, 3)] {
+        let members = Members { voters: vec![(1..=count).collect()], ..Members::default() };
+        assert_eq!(
+            (members.majority(|node| node), members.in_every_majority(|node| node)),
+            (majority, in_every)
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_panic_is_fatal_and_ends_the_other_tasks() {
+    let (sender, mut reasons) = tokio::sync::mpsc::unbounded_channel();
+    let scope = Scope::new(runtime(), Arc::new(move |reason| sender.send(reason.to_owned()).unwrap()));
+    let other = scope.spawn(std::future::pending());
+    scope.spawn(async { panic!("on purpose") });
+    assert!(reasons.recv().await.unwrap().ends_with("on purpose"));
+    assert!(other.is_aborted());
+}
