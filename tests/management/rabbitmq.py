@@ -60,7 +60,7 @@ def process_group(command, **options):
 
 @contextmanager
 def running(folder):
-    """Gives its AMQP `port`, and its address for `http`."""
+    """Gives its AMQP `port`, its address for `http`, and `ctl`, which runs rabbitmqctl."""
     server = installation() / "sbin/rabbitmq-server"
     amqp, http, distribution, mapper = free_ports(4)
     (folder / "plugins").write_text("[rabbitmq_management,rabbitmq_shovel,rabbitmq_recent_history_exchange].")
@@ -75,10 +75,15 @@ def running(folder):
         "ENABLED_PLUGINS_FILE": folder / "plugins",
         "MNESIA_BASE": folder / "data",
         "LOG_BASE": folder / "logs",
+        "CTL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1}",
         "SERVER_ADDITIONAL_ERL_ARGS": "+sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}",
     }
     environment = {"PATH": os.environ["PATH"], "HOME": str(folder), "ERL_EPMD_ADDRESS": "127.0.0.1", "ERL_EPMD_PORT": str(mapper)}
     environment |= {f"RABBITMQ_{key}": str(value) for key, value in settings.items()}
+
+    def ctl(*words):
+        return subprocess.check_output([server.with_name("rabbitmqctl"), "--quiet", *words], env=environment | {"LANG": "C.UTF-8"}, cwd=folder)
+
     log = folder / "output"
     with log.open("wb") as output:
         options = {"env": environment, "stdout": output, "cwd": folder}
@@ -86,4 +91,4 @@ def running(folder):
         with process_group(["epmd"], **options), process_group([server], **options) as process:
             until(lambda: "completed with" in log.read_text() or process.poll() is not None, "RabbitMQ's start", 180, pause=0.2)
             assert process.poll() is None, log.read_text()
-            yield SimpleNamespace(port=amqp, http=f"http://127.0.0.1:{http}")
+            yield SimpleNamespace(port=amqp, http=f"http://127.0.0.1:{http}", ctl=ctl)

@@ -86,7 +86,7 @@ def test_rabbitmqadmin_gets_the_results_that_rabbitmq_gives(node, peer, tmp_path
             channel.basic_consume("waiting", print)
         for line in COMMANDS:
             found = difference(node, peer, line, tmp_path)
-            if found and line.startswith(("1 list", "1 show")):
+            if found and re.match(r"1 (--\S+ )?(list|show) ", line):
                 # RabbitMQ's figures are some seconds old.
                 with suppress(AssertionError):
                     until(lambda line=line: not difference(node, peer, line, tmp_path), line, 15, pause=1)
@@ -111,10 +111,12 @@ def test_rabbitmq_takes_our_export(api, peer):
     assert Client(peer, "team1-app1:team1-app1").get("whoami")["name"] == "team1-app1"
 
 
-def test_we_take_the_export_of_rabbitmq(node, api, peer):
+@pytest.mark.parametrize("by", ["http", "rabbitmqctl"])
+def test_we_take_the_export_of_rabbitmq(node, api, peer, by):
     theirs = Client(peer)
     theirs.post("definitions", **company.with_strangers(company.definitions(2, 10)))
     theirs.put("users/ann", password="hashed there", tags="management")
-    assert sorted(api.post("definitions", **theirs.get("definitions"))["left_out"]) == company.LEFT_OUT
+    export = theirs.get("definitions") if by == "http" else json.loads(peer.ctl("export_definitions", "-"))
+    assert sorted(api.post("definitions", **export)["left_out"]) == company.LEFT_OUT
     assert company.missing(company.definitions(2, 10), api.get("definitions")) == []
     assert Client(node, "ann:hashed there").get("whoami")["name"] == "ann"
