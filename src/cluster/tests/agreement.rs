@@ -1,11 +1,11 @@
 //! Changes, leases and runs.
 
-use std::hash::Hasher;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::toy::NONSENSE;
-use super::world::World;
-use crate::{LinkEnd, Status};
+use super::world::{World, paused};
+use crate::LinkEnd;
 
 #[tokio::test(start_paused = true)]
 async fn a_change_is_known_everywhere_without_any_timer() {
@@ -131,62 +131,24 @@ async fn an_unknown_entry_is_fatal() {
     world.until(10, |world| world.fatal.lock().concat().ends_with("cannot be applied: nonsense")).await;
 }
 
-/// Random faults, then peace. The toy and the world check the promises all along.
-async fn faults(seed: u64) -> Vec<Status> {
-    let mut world = World::new(2 + seed as usize % 4);
-    world.network.random.lock().write_u64(seed);
-    (0..world.size).for_each(|at| world.start(at));
-    for _ in 0..60 {
-        let [at, other, fault, time] =
-            [world.size, world.size, 14, 12].map(|end| world.network.random() as usize % end);
-        for at in world.processes.keys() {
-            world.toy(*at).propose("change");
-            world.toy(*at).send("frame");
-        }
-        world.pass([1, 1, 2, 3, 5, 10, 30, 100, 300, 1000, 2500, 8000][time]).await;
-        match fault {
-            _ if !world.processes.contains_key(&at) => world.start(at),
-            0 | 1 => world.kill(at),
-            2 => world.isolate(at),
-            3 => drop(world.network.cuts.lock().insert((at, other))),
-            4 => drop(world.network.hanging.lock().insert(at)),
-            5 => world.network.reset.notify_waiters(),
-            6 => *world.network.delay.lock() = Duration::from_millis((other * other) as u64),
-            7 | 8 => world.heal(),
-            9 => {
-                world.node(at).stop().await;
-                world.kill(at);
-                world.start(at);
-            }
-            _ => {}
-        }
-    }
-    world.heal();
-    let down: Vec<_> = (0..world.size).filter(|at| !world.processes.contains_key(at)).collect();
-    down.into_iter().for_each(|at| world.start(at));
-    world.until(10_000, World::is_whole).await;
-    let changes = world.toy(0).changes.clone();
-    assert!((0..world.size).all(|at| world.toy(at).changes == changes));
-    let statuses = (0..world.size).map(|at| world.status(at)).collect();
-    (0..world.size).for_each(|at| world.kill(at));
-    statuses
+#[tokio::test(start_paused = true)]
+async fn a_few_long_changes_lead_to_a_snapshot() {
+    let mut world = World::new(1);
+    world.start_with(0, |options| options.journal = fairlead_consensus::journal_options());
+    world.until(300, World::is_whole).await;
+    (0..9).for_each(|_| world.toy(0).propose(vec![0; 1 << 20]));
+    world.until(10, |world| world.toy(0).answered() == 9).await;
+    assert!(world.status(0).applied < 15);
+    world.kill(0);
+    world.start(0);
+    world.until(300, World::is_whole).await;
+    assert_eq!(world.toy(0).restores, 1);
 }
 
-/// `CLUSTER_SEEDS=100..200` runs other seeds.
 #[test]
-fn random_faults_break_no_promise_and_a_seed_repeats() {
-    let run = |seed| {
-        println!("seed {seed}");
-        tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .start_paused(true)
-            .build()
-            .unwrap()
-            .block_on(faults(seed))
-    };
-    let seeds = std::env::var("CLUSTER_SEEDS").unwrap_or("1..3".into());
-    let (first, end) =
-        seeds.split_once("..").map(|(first, end)| (first.parse().unwrap(), end.parse().unwrap())).unwrap();
-    assert_eq!(run(first), run(first));
-    (first + 1..end).for_each(|seed| drop(run(seed)));
+fn a_node_is_freed_with_its_tasks() {
+    let world = paused(World::founded(2));
+    let (node, store) = (Arc::downgrade(&world.node(0).0), Arc::downgrade(&world.node(0).0.store));
+    drop(world);
+    assert_eq!((node.strong_count(), store.strong_count()), (0, 0));
 }

@@ -288,3 +288,13 @@ impl World {
         self.until(millis, |world| world.toy(at).answered() > before).await;
     }
 }
+
+/// Run on a runtime of its own, whose tasks are dropped afterwards.
+pub fn paused<T>(work: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build()
+        .unwrap()
+        .block_on(work)
+}
