@@ -10,6 +10,7 @@
 //! - `lists`: columns, order, rates and samples.
 //! - `messages`: publishes, shows and moves messages.
 //! - `parameters`: parameters, the cluster's name, and feature flags.
+//! - `openapi`: the description of all routes.
 //! - `answers`: errors, and their HTTP form.
 //! - `port`: the connections, their limits, and the answers while the broker starts.
 //! - `qmf`: management inside AMQP 0-10, for the qpid tools.
@@ -27,6 +28,7 @@ mod lists;
 mod messages;
 mod metrics;
 pub mod open_files;
+mod openapi;
 mod parameters;
 mod port;
 pub mod qmf;
@@ -45,7 +47,7 @@ pub use port::startup::{Recovery, StartupServer};
 use access::{Logins, check_virtual_host, identify};
 use api::{bindings, connections, exchanges, nodes, policies, queues, restrictions, users, vhosts};
 use axum::Router;
-use axum::middleware::{from_fn_with_state, map_response};
+use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::routing::{delete, get, post, put};
 use fairlead_engine::administration::Administration;
 use fairlead_engine::report::Source;
@@ -124,6 +126,7 @@ fn router<B: Source + Administration>(broker: Arc<B>, options: Options) -> Route
         .merge(message_routes())
         .merge(parameter_routes())
         .merge(health_routes())
+        .route_layer(from_fn(lists::plain::shape))
         .route_layer(from_fn_with_state(state.clone(), check_virtual_host))
         .fallback(api::not_found)
         .method_not_allowed_fallback(api::no_method)
@@ -145,6 +148,7 @@ fn router<B: Source + Administration>(broker: Arc<B>, options: Options) -> Route
 fn status_routes() -> Router<AppState> {
     Router::new()
         .route("/api/overview", get(api::overview))
+        .route("/api/openapi.json", get(openapi::show))
         .route("/api/nodes", get(nodes::all))
         .route("/api/nodes/{name}", get(nodes::one))
         .route("/api/nodes/{name}/memory", get(nodes::memory))

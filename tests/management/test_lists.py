@@ -17,6 +17,7 @@ LISTS = {
     "bindings": "destination", "exchanges/%2F/amq.fanout/bindings/source": "destination",
     "queues/%2F/a/bindings": "source", "connections": "peer_port", "connections/username/guest": "name",
     "channels": "name", "consumers": "consumer_tag", "users": "name", "policies": "name",
+    "vhosts/%2F/permissions": "user", "feature-flags": "name",
 }
 SAMPLES = "&".join(f"{kind}_age=600&{kind}_incr=5" for kind in ("lengths", "msg_rates", "data_rates", "node_stats"))
 
@@ -79,14 +80,16 @@ def test_a_virtual_host_named_detailed_keeps_its_address(api):
 
 
 def test_a_queue_names_its_policy_and_its_consumers(node, api):
-    api.put("policies/%2F/short", pattern="", definition={"max-length": 5})
+    api.put("policies/%2F/short", pattern="", definition={"max-length": 5, "message-ttl": 9})
+    api.put("operator-policies/%2F/upper", pattern="", definition={"max-length": 6, "message-ttl": 8, "max-length-bytes": 7})
     api.put("queues/%2F/q", arguments={"x-single-active-consumer": True, "x-consumer-timeout": 90_000})
     channel = node.channel()
     for tag in ("first", "second"):
         channel.basic_consume("q", print, consumer_tag=tag)
     until(lambda: len(api.get("consumers")) == 2)
     queue = api.get("queues/%2F/q")
-    assert queue["effective_policy_definition"] == {"max-length": 5}
+    assert queue["effective_policy_definition"] == {"max-length": 5, "message-ttl": 8, "max-length-bytes": 7}
+    assert (queue["policy"], queue["operator_policy"]) == ("short", "upper")
     assert (queue["single_active_consumer_tag"], queue["exclusive_consumer_tag"]) == ("first", None)
     consumers = {(one["consumer_tag"], one["activity_status"], one["consumer_timeout"]) for one in queue["consumer_details"]}
     assert consumers == {("first", "up", 90_000), ("second", "waiting", 90_000)}

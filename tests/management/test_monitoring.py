@@ -113,11 +113,13 @@ def test_flower(node):
         assert queue.items() >= {"name": "jobs", "consumers": 1, **LENGTHS}.items()
 
 
-def test_the_dashboard_rabbitmq_overview(node, watcher):
+def test_the_dashboard_rabbitmq_overview(node, api, watcher):
+    api.put("cluster-name", name="shop")
     with urlopen(node.http + "/metrics/rabbitmq") as answer:
         text = answer.read().decode()
     series = {name: int(value) for name, value in re.findall(r"^rabbitmq_(\w+)(?:{.*})? (\d+)$", text, re.M)}
     overview = watcher.get("overview")
+    assert overview["cluster_name"] == "shop"
     # Every panel multiplies by this series.
     labels = f'rabbitmq_cluster="{overview["cluster_name"]}",rabbitmq_endpoint="aggregated",rabbitmq_node="{overview["node"]}"'
     assert f"rabbitmq_identity_info{{{labels}}} 1\n" in text

@@ -55,6 +55,7 @@ impl Broker {
             name: Arc::clone(record.name()),
             settings: Arc::clone(record.settings()),
             policy: record.policy().map(Arc::from),
+            operator_policy: record.operator_policy().map(Arc::from),
             owner: owner.map(|entry| entry.name()),
             ready: read(&figures.ready),
             unacknowledged: read(&figures.unsettled),

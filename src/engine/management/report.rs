@@ -142,6 +142,8 @@ pub struct QueueReport {
     pub settings: Arc<QueueSettings>,
     /// The name of the policy that applies.
     pub policy: Option<Arc<str>>,
+    /// The name of the operator policy that applies.
+    pub operator_policy: Option<Arc<str>>,
     /// The name of the connection that the queue is exclusive to.
     pub owner: Option<String>,
     /// Ready messages.

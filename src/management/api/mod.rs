@@ -29,6 +29,7 @@ use crate::access::Visible;
 use crate::answers::{Answer, Fault};
 use crate::lists::object::Object;
 use crate::lists::rates::{Figures, Kind, named};
+use crate::parameters::global::cluster_name;
 use axum::extract::{Query, State};
 use axum::http::{Method, Uri};
 use fairlead_amqp_0_9_1::translate::EXCHANGE_TYPES;
@@ -55,11 +56,6 @@ pub(crate) async fn no_method(method: Method) -> Fault {
 pub(crate) fn check_vhost(state: &AppState, vhost: &str) -> Result<(), Fault> {
     let exists = state.source.vhosts().iter().any(|name| **name == *vhost);
     if exists { Ok(()) } else { Err(Fault::NoVirtualHost(vhost.to_owned())) }
-}
-
-/// The name of the cluster.
-pub(crate) fn cluster_name(state: &AppState) -> String {
-    state.options.node.to_string()
 }
 
 /// Lists the links of RabbitMQ's federation. There are none, but Telegraf reports an error without this list.

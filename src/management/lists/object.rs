@@ -1,8 +1,10 @@
 //! Writes JSON objects member by member, and leaves out the columns that were not asked for. A tree of values
-//! for each of ten thousand queues would take ten times as long.
+//! for each of ten thousand queues would take much time and memory.
 
+use super::plain::Shaped;
 use super::rates::Ranges;
 use crate::answers::{Answer, Fault};
+use axum::Extension;
 use axum::http::header;
 use axum::response::IntoResponse;
 use serde::Serialize;
@@ -82,7 +84,7 @@ impl Output {
     }
 
     pub(crate) fn answer(self) -> Answer {
-        Ok(([(header::CONTENT_TYPE, "application/json")], self.bytes).into_response())
+        Ok(([(header::CONTENT_TYPE, "application/json")], Extension(Shaped), self.bytes).into_response())
     }
 
     fn object(&mut self, columns: &Columns, write: impl FnOnce(&mut Object<'_>)) {

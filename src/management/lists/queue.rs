@@ -5,6 +5,7 @@ use super::rates::Figures;
 use crate::api::pages::Statistics;
 use crate::api::policies;
 use crate::{AppState, to_json};
+use fairlead_engine::administration::PolicyReport;
 use fairlead_engine::report::{ConsumerReport, QueueReport};
 use fairlead_kernel::settings::QueueKind;
 use serde_json::{Value, json};
@@ -20,21 +21,24 @@ pub(crate) struct QueueWriter<'a> {
     statistics: Statistics,
     /// The definitions of policies.
     policies: HashMap<Key, Value>,
+    operator_policies: HashMap<Key, Value>,
     consumers: HashMap<Key, Vec<ConsumerReport>>,
 }
 
 impl<'a> QueueWriter<'a> {
     pub(crate) fn new(state: &'a AppState, statistics: Statistics) -> Self {
-        let policies = state.administration.policies().into_iter().map(|report| {
-            let definition = policies::policy(&report)["definition"].take();
-            ((report.vhost, report.definition.name.into()), definition)
-        });
         let mut consumers: HashMap<Key, Vec<_>> = HashMap::new();
         for consumer in state.source.consumers() {
             let key = (Arc::clone(&consumer.vhost), Arc::clone(&consumer.queue));
             consumers.entry(key).or_insert_with(|| Vec::with_capacity(1)).push(consumer);
         }
-        QueueWriter { node: &state.options.node, statistics, policies: policies.collect(), consumers }
+        QueueWriter {
+            node: &state.options.node,
+            statistics,
+            policies: definitions(state.administration.policies()),
+            operator_policies: definitions(state.administration.operator_policies()),
+            consumers,
+        }
     }
 
     fn consumers(&self, queue: &QueueReport) -> &[ConsumerReport] {
@@ -79,17 +83,31 @@ impl<'a> QueueWriter<'a> {
                 .for_each(|one| arguments.member(&one.name, &to_json::value(&one.value)));
         });
         object.put("policy", queue.policy.as_deref());
-        object.object("effective_policy_definition", |definition| {
-            let key = queue.policy.clone().map(|name| (Arc::clone(&queue.vhost), name));
-            if let Some(found) = key.and_then(|key| self.policies.get(&key)) {
-                definition.members(found);
-            }
-        });
+        object.put("operator_policy", queue.operator_policy.as_deref());
+        object.object("effective_policy_definition", |definition| self.put_definition(definition, queue));
         if settings.kind == QueueKind::Quorum {
             object.put("leader", self.node);
             object.put("members", [self.node]);
             object.put("online", [self.node]);
         }
+    }
+
+    /// Writes the keys of both policies. Where both have one, it is a number, and the lower one counts.
+    fn put_definition(&self, object: &mut Object<'_>, queue: &QueueReport) {
+        let [regular, upper] =
+            [(&self.policies, &queue.policy), (&self.operator_policies, &queue.operator_policy)].map(
+                |(all, name)| {
+                    name.clone()
+                        .and_then(|name| all.get(&(Arc::clone(&queue.vhost), name)))
+                        .unwrap_or(&Value::Null)
+                },
+            );
+        for (key, value) in regular.as_object().into_iter().flatten() {
+            object
+                .member(key, upper.get(key).filter(|limit| limit.as_u64() < value.as_u64()).unwrap_or(value));
+        }
+        let others = upper.as_object().into_iter().flatten().filter(|(key, _)| regular.get(key).is_none());
+        others.for_each(|(key, value)| object.member(key, value));
     }
 
     fn put_figures(&self, object: &mut Object<'_>, queue: &QueueReport) {
@@ -122,4 +140,12 @@ impl<'a> QueueWriter<'a> {
             stats.put("dead_lettered", queue.dead_lettered);
         });
     }
+}
+
+fn definitions(policies: Vec<PolicyReport>) -> HashMap<Key, Value> {
+    let entry = |report: PolicyReport| {
+        let definition = policies::policy(&report)["definition"].take();
+        ((report.vhost, report.definition.name.into()), definition)
+    };
+    policies.into_iter().map(entry).collect()
 }

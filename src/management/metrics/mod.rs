@@ -245,6 +245,7 @@ mod tests {
             name: name.into(),
             settings: Arc::default(),
             policy: None,
+            operator_policy: None,
             owner: None,
             ready,
             unacknowledged: 1,

@@ -2,7 +2,8 @@
 //! alerts that were made for it. What is not measured here has no series.
 
 use super::{MetricsError, name_and_help, process, respond};
-use crate::api::{RABBITMQ_VERSION, cluster_name};
+use crate::api::RABBITMQ_VERSION;
+use crate::parameters::global::cluster_name;
 use crate::{AppState, open_files};
 use axum::extract::State;
 use axum::response::Response;

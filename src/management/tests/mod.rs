@@ -4,6 +4,7 @@ mod access;
 mod changes;
 mod definitions;
 mod nodes;
+mod openapi;
 
 use crate::access::LocalAddress;
 use crate::{Options, Trust, router};

@@ -15,7 +15,7 @@ use ureq::Agent;
 /// How long the broker may take to show what its clients have done.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// What has members of its users' own.
-const FREE: [&str; 3] = ["arguments", "client_properties", "definition"];
+const FREE: [&str; 4] = ["cluster_state", "arguments", "client_properties", "definition"];
 /// The branch that [`prepare_a_branch`] makes.
 const BRANCH: &str = "1:67:62";
 
@@ -54,6 +54,11 @@ fn addresses_members_and_metrics_stay() {
         ("/api/connections", ""),
         (&format!("/api/connections/{connection}"), "/api/connections/NAME"),
         ("/api/channels", ""),
+        (&format!("/api/connections/{connection}/channels"), "/api/connections/NAME/channels"),
+        (&format!("/api/channels/{connection}%20(1)"), "/api/channels/NAME"),
+        ("/api/queues/detailed?sort=name&sort_reverse=true&columns=name", ""),
+        ("/api/federation-links", ""),
+        ("/api/nodes", ""),
         ("/api/consumers", ""),
         ("/api/consumers/%2F", "/api/consumers/VHOST"),
         ("/api/vhosts/nowhere", "what-does-not-exist"),
@@ -155,7 +160,7 @@ impl Asked {
 
     /// Families with their types, and the labels of their series.
     fn metrics(&mut self) {
-        for line in self.get("/metrics").lines() {
+        for line in (self.get("/metrics") + &self.get("/metrics/rabbitmq")).lines() {
             if let Some(family) = line.strip_prefix("# TYPE ") {
                 self.found.insert(format!("metric {family}"));
             } else if let Some((series, labels)) = line.split_once('{') {
