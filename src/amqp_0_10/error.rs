@@ -125,7 +125,8 @@ pub(crate) fn of_refusal(refusal: &Refusal) -> Fault {
             | BranchFault::NotHeuristic => Code::ILLEGAL_STATE,
             BranchFault::TimeoutTooLong { .. } => Code::INVALID_ARGUMENT,
         },
-        Refusal::ShuttingDown => Code::INTERNAL_ERROR,
+        Refusal::ShuttingDown | Refusal::Unavailable(_) => Code::INTERNAL_ERROR,
+        Refusal::SeveralNodes => Code::NOT_IMPLEMENTED,
     };
     Fault::new(code, refusal.to_string())
 }

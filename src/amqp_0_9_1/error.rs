@@ -11,7 +11,7 @@
 
 use crate::codec::{DecodeError, FrameError};
 use crate::spec::ReplyCode;
-use fairlead_kernel::refusal::{BadBinding, Bound, Difference, Refusal, Resource};
+use fairlead_kernel::refusal::{BadBinding, Bound, Difference, Refusal, Resource, Unavailable};
 use fairlead_kernel::router::MAX_WEIGHT;
 use fairlead_kernel::value::Value;
 use std::fmt;
@@ -157,6 +157,11 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
         // No request of this protocol is about a distributed transaction.
         Refusal::Branch(fault) => (Code::NotImplemented, fault.to_string()),
         Refusal::TooMany { bound, limit } => too_many(*bound, *limit, vhost, user),
+        Refusal::Unavailable(Unavailable::Node(_)) => (Code::NotFound, refusal.to_string()),
+        Refusal::Unavailable(Unavailable::Majority | Unavailable::NotJoined) => {
+            (Code::ResourceError, refusal.to_string())
+        }
+        Refusal::SeveralNodes => (Code::PreconditionFailed, refusal.to_string()),
         Refusal::ShuttingDown => (Code::ConnectionForced, forced_closure("shutdown")),
     };
     Fault::new(code, text)

@@ -1,8 +1,9 @@
 //! The broker: virtual hosts, queues, connections, and what belongs to all of them.
 
 use crate::Clock;
-use crate::access::{AccessControl, Limit};
-use crate::administration::{AdministeredState, VerifiedPasswords};
+use crate::access::AccessControl;
+use crate::administration::{AdministeredChange, AdministeredState, VerifiedPasswords};
+use crate::cluster::Cluster;
 use crate::connection::Connection;
 use crate::connection::internal::InternalQueue;
 use crate::connection::registry::{Connections, Endpoints};
@@ -16,7 +17,6 @@ use crate::pressure::memory::Memory;
 use crate::queue::cell::QueueCell;
 use crate::queue::deletion::EmptyingQueues;
 use crate::queue::registry::QueueRegistry;
-use crate::queue::requests::QueueRequest;
 use crate::reload::SettingsError;
 use crate::runtime::janitor::Janitor;
 use crate::runtime::log_limit::LogLimit;
@@ -30,15 +30,13 @@ use fairlead_auth::scram::KeyCache;
 use fairlead_kernel::command::CommandLog;
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::Queue;
-use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::session::{Event, Transport};
-use fairlead_kernel::settings::QueueKind;
-use fairlead_kernel::topology::QueueDecision;
-use fairlead_kernel::{ConnectionId, QueueId, Refusal, Time};
+use fairlead_kernel::topology::Topology;
+use fairlead_kernel::{Refusal, Time};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Once, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// Most queues, or queues with dead letters, that the janitor handles in one turn.
 pub(crate) const TURN: usize = 256;
@@ -60,6 +58,8 @@ pub struct Broker {
     pub(crate) queues: QueueRegistry,
     /// The journal and what belongs to it; `None` for a broker in memory.
     pub(crate) store: Option<Arc<Store>>,
+    /// `None` for a single broker.
+    pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) replies: ReplyAddresses,
     pub(crate) connections: Connections,
     pub(crate) branches: Branches,
@@ -81,8 +81,9 @@ pub struct Broker {
     pub(crate) administered: ArcSwap<AdministeredState>,
     /// Like `administered`, with the change that is being recorded. Checkpoints read it.
     pub(crate) newest_administered: ArcSwap<AdministeredState>,
-    /// Held during a change of `administered`. Rank: below the topology writer.
-    pub(crate) changing_administered: Mutex<()>,
+    /// Held during a change of `administered`. A copy that only decides collects its changes here. Rank: below the
+    /// topology writer.
+    pub(crate) changing_administered: Mutex<Option<Vec<AdministeredChange>>>,
     /// A reference to this broker, for administrators' work that is done as a connection does it.
     pub(crate) this: Weak<Broker>,
     /// Limits log lines about refused logins.
@@ -121,8 +122,14 @@ impl Broker {
     /// # Errors
     /// The settings contradict themselves.
     pub fn new(settings: Settings, readers: HeadReaders) -> Result<Arc<Broker>, SettingsError> {
-        let broker =
-            Broker::empty(&settings, readers, Clock::from_machine(), None, AdministeredState::default());
+        let broker = Broker::empty(
+            &settings,
+            readers,
+            Clock::from_machine(),
+            None,
+            AdministeredState::default(),
+            None,
+        );
         broker.reload(settings)?;
         Ok(broker)
     }
@@ -134,6 +141,7 @@ impl Broker {
         clock: Clock,
         store: Option<Arc<Store>>,
         administered: AdministeredState,
+        cluster: Option<Cluster>,
     ) -> Arc<Broker> {
         let janitor =
             store.as_ref().map_or_else(Janitor::default, |store| Janitor::woken_by(store.space_changed()));
@@ -149,6 +157,7 @@ impl Broker {
             this: Weak::clone(this),
             clock,
             store,
+            cluster: cluster.map(Arc::new),
             counters: Counters::default(),
             events: Events::default(),
             internal_queue: OnceLock::new(),
@@ -240,7 +249,7 @@ impl Broker {
             .open(endpoints, transport, now, self.settings().connections)
             .inspect_err(|_| self.counters.add(Counter::ConnectionsRefused, 1))?;
         self.counters.add(Counter::ConnectionsOpened, 1);
-        if let Some(reason) = self.blocked() {
+        if let Some(reason) = self.pressure.reason() {
             entry.outbox.send_first(Event::Blocked { reason });
         }
         Ok(Connection::new(Arc::clone(self), entry))
@@ -269,11 +278,16 @@ impl Broker {
     /// Why publishers are stopped, if they are.
     #[must_use]
     pub fn blocked(&self) -> Option<&'static str> {
-        self.pressure.reason()
+        self.pressure.reason().or_else(|| self.cluster.as_ref()?.blocked())
     }
 
     pub(crate) fn host(&self, name: &str) -> Option<Arc<VirtualHost>> {
         self.hosts.load().get(name).cloned()
+    }
+
+    /// Create a virtual host in which nothing is declared.
+    pub(crate) fn new_host(&self, name: Arc<str>) -> Arc<VirtualHost> {
+        Arc::new(VirtualHost::new(name, Topology::new(self.settings().topology), self.store.clone()))
     }
 
     pub(crate) fn next_transaction(&self) -> u64 {
@@ -301,42 +315,11 @@ impl Broker {
         }
     }
 
-    /// Declare a queue. Its cell is returned if the queue is new.
-    pub(crate) fn declare_queue(
-        &self,
-        host: &Arc<VirtualHost>,
-        name: &str,
-        request: Option<QueueRequest<'_>>,
-        connection: ConnectionId,
-        now: Time,
-    ) -> Result<(QueueDecision, Option<Arc<QueueCell>>), Refusal> {
-        let decision = QueueRequest::decide(request, &host.topology(), name, (connection, QueueId(0)))?;
-        if let QueueDecision::Existing(_) = decision {
-            return Ok((decision, None));
-        }
-        let mut change = host.change_unless_deleted()?;
-        let id = self.queues.next_id();
-        let decision = QueueRequest::decide(request, &change.current, name, (connection, id))?;
-        let QueueDecision::Create(command) = &decision else { return Ok((decision, None)) };
-        let limit = self.limit(&host.holder(), Limit::Queues);
-        if change.current.queue_count() as u64 >= limit {
-            return Err(Refusal::TooMany { bound: Bound::Queues, limit });
-        }
-        change.prepare(vec![command.clone()]);
-        let cell = self.create_cell(host, &change.current, name, now);
-        change.publish();
-        drop(change);
-        if request.is_some_and(|request| request.settings.kind == QueueKind::Quorum) {
-            warn_of_single_replica(name);
-        }
-        Ok((decision, cell))
-    }
-
     /// Create the cell of a queue that the topology has and that is not published yet.
     pub(crate) fn create_cell(
         &self,
         host: &Arc<VirtualHost>,
-        topology: &fairlead_kernel::topology::Topology,
+        topology: &Topology,
         name: &str,
         now: Time,
     ) -> Option<Arc<QueueCell>> {
@@ -418,11 +401,12 @@ impl Broker {
             });
         }
         more |= !self.end_branches(now);
+        let cluster = self.cluster.as_ref().map(|cluster| cluster.run_due(self, now));
         let dead_letters = self.left_dead_letters_due(now);
         if more {
             Some(now)
         } else {
-            [dead_letters, self.janitor.next(), self.branches.next(), settled_at, delayed]
+            [dead_letters, self.janitor.next(), self.branches.next(), settled_at, delayed, cluster]
                 .into_iter()
                 .flatten()
                 .min()
@@ -456,12 +440,4 @@ impl Broker {
             }
         }
     }
-}
-
-/// Warn once a process that a quorum queue has one replica: whoever declares one may count on more.
-fn warn_of_single_replica(queue: &str) {
-    static TOLD: Once = Once::new();
-    TOLD.call_once(|| {
-        tracing::warn!(queue, "a quorum queue has one replica, this broker's: there are no clusters yet");
-    });
 }

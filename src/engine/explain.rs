@@ -29,6 +29,8 @@ pub fn explain(refusal: &Refusal) -> String {
         | Refusal::NoReplyConsumer
         | Refusal::SessionWindow(_)
         | Refusal::Branch(_)
+        | Refusal::Unavailable(_)
+        | Refusal::SeveralNodes
         | Refusal::ShuttingDown => refusal.to_string(),
     }
 }

@@ -17,6 +17,7 @@
 //! - `pressure`: when publishers are stopped
 //! - `management`: counters, reports, events and an operator's work on queues
 //! - `administration`: users, virtual hosts and policies that administrators change at run time
+//! - `cluster`: what a broker does as one node of several
 //! - `runtime`: clock, janitor, and buffers that are used again
 //!
 //! Locks have ranks: topology writer, then histories of exchanges, then queue, then leaf (outbox, timers). A
@@ -26,6 +27,7 @@
 pub mod access;
 pub mod administration;
 mod broker;
+pub mod cluster;
 mod connection;
 mod consume;
 mod explain;

@@ -78,6 +78,10 @@ impl Plan {
     }
 }
 
+fn is_policies(command: &TopologyCommand) -> bool {
+    matches!(command, TopologyCommand::SetPolicies(_))
+}
+
 impl Broker {
     /// Take new settings, except the bounds of virtual hosts that exist. Open connections stay, even if their
     /// user is gone.
@@ -129,6 +133,7 @@ impl Broker {
         self.settings.store(Arc::new(settings));
         self.make_guest();
         self.access_changed();
+        self.cluster.iter().for_each(|cluster| cluster.declare_soon(self));
         Ok(())
     }
 
@@ -184,6 +189,34 @@ impl Broker {
         Ok(plan)
     }
 
+    /// What the settings declare and each virtual host lacks, besides policies.
+    pub(crate) fn missing_declarations(&self) -> Vec<(Arc<str>, Vec<TopologyCommand>)> {
+        let missing = |declared: &DeclaredHost| {
+            let host = self.host(&declared.name)?;
+            let Plan { mut commands, refused, .. } = self.plan(declared, (**host.topology()).clone()).ok()?;
+            commands.retain(|command| !is_policies(command));
+            if commands.is_empty() {
+                refused.iter().for_each(|refused| tracing::warn!("{refused}: left as the cluster has it"));
+            }
+            Some((Arc::clone(host.name()), commands))
+        };
+        self.settings().virtual_hosts.iter().filter_map(missing).collect()
+    }
+
+    /// Put the policies of administrators and of the settings in force in a virtual host.
+    pub(crate) fn renew_policies(&self, name: &str) {
+        let _reloading = self.reloading.lock();
+        let policies =
+            self.settings().virtual_hosts.iter().find(|it| it.name == name).map(|it| it.policies.clone());
+        let declared = DeclaredHost {
+            name: name.to_owned(),
+            policies: policies.unwrap_or_default(),
+            ..DeclaredHost::default()
+        };
+        // This cannot fail: the patterns of the settings in force have been checked.
+        self.host(name).map(|host| self.apply_declarations(&host, &declared, self.clock.now()));
+    }
+
     fn apply_declarations(
         &self,
         host: &Arc<VirtualHost>,
@@ -192,10 +225,14 @@ impl Broker {
     ) -> Result<(), SettingsError> {
         let mut change = host.change();
         let before = Arc::clone(&change.current);
-        let Plan { commands, refused, .. } = self.plan(declared, (*before).clone())?;
+        let Plan { mut commands, refused, .. } = self.plan(declared, (*before).clone())?;
         for refused in refused {
             // At a start, or when a client was quicker than the settings, it is too late to refuse them.
             tracing::warn!("{refused}: left as clients have made it");
+        }
+        if self.cluster.is_some() {
+            // The rest is proposed to the cluster.
+            commands.retain(is_policies);
         }
         change.prepare(commands.clone());
         for command in &commands {

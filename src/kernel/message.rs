@@ -241,6 +241,10 @@ pub trait HeadReader: Send + Sync {
     fn history(&self, _head: &[u8]) -> History {
         History::default()
     }
+    /// The head without the list of queues that the message has passed; `None` if it has no such list.
+    fn without_trace(&self, _head: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
     /// All properties that other protocols know too.
     fn common(&self, head: &[u8]) -> CommonProperties {
         CommonProperties {

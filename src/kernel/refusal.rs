@@ -3,10 +3,11 @@
 
 use crate::branch::BranchFault;
 use crate::value::Value;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// What a refusal is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Resource {
     /// A queue.
     Queue,
@@ -24,19 +25,22 @@ impl fmt::Display for Resource {
 }
 
 /// The property in which a redeclaration differs from the existing object.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Difference {
     /// The kind of an exchange.
     Kind {
         /// What the client asked for.
-        received: &'static str,
+        #[serde(deserialize_with = "known_word")]
+        received: Word,
         /// What the object has.
-        current: &'static str,
+        #[serde(deserialize_with = "known_word")]
+        current: Word,
     },
     /// One of the flags `durable`, `auto_delete` and `internal`.
     Flag {
         /// The name of the flag.
-        name: &'static str,
+        #[serde(deserialize_with = "known_word")]
+        name: Word,
         /// What the client asked for.
         received: bool,
         /// What the object has.
@@ -54,7 +58,7 @@ pub enum Difference {
 }
 
 /// A limit that was reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Bound {
     /// Queues in the virtual host.
     Queues,
@@ -83,7 +87,7 @@ pub enum Bound {
 }
 
 /// Why a request was refused. Nothing has changed.
-#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error, Serialize, Deserialize)]
 pub enum Refusal {
     /// There is no such queue or exchange.
     #[error("no {0} '{1}'")]
@@ -165,10 +169,41 @@ pub enum Refusal {
     /// The user has no permissions in this virtual host.
     #[error("access to virtual host '{0}' is refused")]
     ForbiddenHost(String),
+    /// The cluster cannot do that now.
+    #[error(transparent)]
+    Unavailable(#[from] Unavailable),
+    /// A transaction has messages of queues on more than one node.
+    #[error("a transaction cannot use queues of several nodes")]
+    SeveralNodes,
+}
+
+/// What a cluster lacks.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+pub enum Unavailable {
+    /// The node of that name has what was asked for.
+    #[error("home node '{0}' is down or cannot be reached")]
+    Node(String),
+    /// Too few nodes have answered. A change may still happen later.
+    #[error("no majority of the cluster's nodes has answered")]
+    Majority,
+    /// This node does not know yet what the cluster has.
+    #[error("this node has not joined its cluster yet")]
+    NotJoined,
+}
+
+/// The name of an exchange's kind or of a flag. The alias keeps serde from borrowing it.
+type Word = &'static str;
+
+fn known_word<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Word, D::Error> {
+    use crate::settings::ExchangeKind::{ConsistentHash, Direct, Fanout, Headers, Random, Topic};
+    let word = String::deserialize(from)?;
+    let kinds = [Direct, Topic, Fanout, Headers, ConsistentHash, Random].map(|kind| kind.name());
+    let mut known = kinds.into_iter().chain(["durable", "auto_delete", "internal"]);
+    Ok(known.find(|known| *known == word).unwrap_or("unknown"))
 }
 
 /// Why an exchange cannot take a binding.
-#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error, Serialize, Deserialize)]
 pub enum BadBinding {
     /// For a consistent-hash exchange, the binding key must be a weight.
     #[error("binding key '{0}' is not a whole number from 1 to {max}", max = crate::router::MAX_WEIGHT)]

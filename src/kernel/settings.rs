@@ -224,7 +224,7 @@ pub struct Binding {
 }
 
 /// What a client asks for when it starts a consumer.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ConsumerSettings {
     /// The client's name for the consumer, for management.
     pub tag: String,

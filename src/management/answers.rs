@@ -192,6 +192,10 @@ impl Fault {
             | Fault::Refused(Refusal::Forbidden(_) | Refusal::ForbiddenHost(_)) => {
                 (StatusCode::FORBIDDEN, "not_authorised")
             }
+            Fault::Refused(Refusal::Unavailable(_))
+            | Fault::Command(administration::Fault::Unavailable(_)) => {
+                (StatusCode::SERVICE_UNAVAILABLE, "unavailable")
+            }
             Fault::TooManyFailedLogins => (StatusCode::TOO_MANY_REQUESTS, "too_many_requests"),
             Fault::NoMethod(_) => (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed"),
             Fault::NoPage { .. } => (StatusCode::BAD_REQUEST, "page_out_of_range"),

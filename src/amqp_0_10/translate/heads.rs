@@ -98,6 +98,10 @@ fn headers_of(head: &[u8]) -> Map<'_> {
 }
 
 impl HeadReader for Heads {
+    fn without_trace(&self, head: &[u8]) -> Option<Vec<u8>> {
+        without_trace(head)
+    }
+
     fn header(&self, head: &[u8], name: &str) -> Option<Value> {
         to_value(headers_of(head).get(name)?).ok()
     }

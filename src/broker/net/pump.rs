@@ -428,6 +428,7 @@ impl Pump {
     /// peer could lose our last ones.
     async fn linger(&mut self) -> io::Result<()> {
         self.input.rest();
+        self.broker.deletions_known().await;
         while self.output.pending() > 0 {
             let mut slices = [IoSlice::new(&[]); SLICES];
             let filled = self.output.slices(&mut slices);

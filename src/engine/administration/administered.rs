@@ -264,7 +264,7 @@ impl Broker {
         &self,
         decide: impl FnOnce(&AdministeredState, &mut Vec<AdministeredChange>) -> R,
     ) -> R {
-        let _changing = self.changing_administered.lock();
+        let mut changing = self.changing_administered.lock();
         let mut next = (**self.administered.load()).clone();
         let mut records = Vec::new();
         let result = decide(&next, &mut records);
@@ -280,7 +280,15 @@ impl Broker {
             store.interrupt();
         }
         self.administered.store(next);
+        changing.iter_mut().for_each(|collected| collected.append(&mut records));
         self.access_changed();
         result
+    }
+
+    /// Take the state that a cluster has agreed on.
+    pub(crate) fn set_administered(&self, agreed: AdministeredState) {
+        let _changing = self.changing_administered.lock();
+        self.administered.store(Arc::new(agreed));
+        self.access_changed();
     }
 }

@@ -114,6 +114,9 @@ pub enum Fault {
         /// What was found instead.
         found: String,
     },
+    /// The cluster cannot do that now.
+    #[error(transparent)]
+    Unavailable(fairlead_kernel::refusal::Unavailable),
     /// The thing always exists.
     #[error("{what} '{name}' cannot be deleted: it is always there")]
     Permanent {

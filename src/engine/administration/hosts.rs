@@ -56,9 +56,7 @@ impl Broker {
             }
         });
         if is_new {
-            let topology = Topology::new(self.settings().topology);
-            let host = VirtualHost::new(Arc::clone(&name), topology, self.store.clone());
-            hosts.insert(name, Arc::new(host));
+            hosts.insert(Arc::clone(&name), self.new_host(name));
             self.hosts.store(Arc::new(hosts));
         }
         Ok(outcome)
@@ -86,12 +84,17 @@ impl Broker {
             });
         }
         self.hosts.store(Arc::new(hosts));
-        let now = self.clock.now();
-        self.close_connections_in(&host);
-        self.end_branches_in(&host, now);
-        let messages = run_blocking(|| self.delete_all_in(&host, by, now));
+        let messages = self.end_all_in(&host, by);
         tracing::info!(vhost = name, messages, "virtual host deleted");
         Ok(Outcome::Deleted { messages })
+    }
+
+    /// End the connections, branches and queues of a deleted virtual host. Returns how many ready messages go.
+    pub(crate) fn end_all_in(&self, host: &Arc<VirtualHost>, by: Option<&Actor>) -> u64 {
+        let now = self.clock.now();
+        self.close_connections_in(host);
+        self.end_branches_in(host, now);
+        run_blocking(|| self.delete_all_in(host, by, now))
     }
 
     fn close_connections_in(&self, host: &Arc<VirtualHost>) {

@@ -241,6 +241,9 @@ pub trait Administration: Send + Sync + 'static {
 
 impl Broker {
     fn carry_out(&self, command: Command, by: Option<Actor>) -> Result<Outcome, Fault> {
+        if let Some(outcome) = self.cluster.as_ref().and_then(|cluster| cluster.carry_out(self, &command)) {
+            return outcome;
+        }
         match command {
             Command::PutVirtualHost { name, description, tags } => {
                 self.put_virtual_host(&name, description, tags)

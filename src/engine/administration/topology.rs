@@ -5,15 +5,15 @@ use super::check::Subject;
 use super::{Fault, Outcome, Thing};
 use crate::Broker;
 use crate::connection::Connection;
-use crate::connection::internal::InternalConnection;
-use crate::connection::registry::Endpoints;
+use crate::connection::requests::Answer;
 use crate::management::events::{Actor, Disposition};
 use crate::queue::requests::QueueRequest;
+use crate::runtime::blocking::block_on;
 use fairlead_kernel::refusal::Resource;
-use fairlead_kernel::session::Reply;
+use fairlead_kernel::session::{Event, Reply, Request};
 use fairlead_kernel::settings::{Binding, Destination, ExchangeSettings, QueueSettings};
+use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{Refusal, SessionId, Time};
-use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -28,6 +28,7 @@ fn refused(what: Thing, name: &str) -> impl Fn(Refusal) -> Fault + '_ {
         Refusal::NotFound(Resource::Queue, name) => Fault::NotFound { what: Thing::Queue, name },
         Refusal::NotFound(Resource::Exchange, name) => Fault::NotFound { what: Thing::Exchange, name },
         Refusal::NoVirtualHost(name) => Fault::NotFound { what: Thing::VirtualHost, name },
+        Refusal::Unavailable(why) => Fault::Unavailable(why),
         refusal => Fault::Refused { what, name: name.to_owned(), refusal: Box::new(refusal) },
     }
 }
@@ -65,18 +66,35 @@ impl Broker {
         let not_found = || Subject(Thing::VirtualHost, vhost).not_found();
         // The broker exists as long as anybody can call it.
         let (host, broker) = self.host(vhost).zip(self.this.upgrade()).ok_or_else(not_found)?;
-        let now = self.clock.now();
-        let nowhere = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0);
-        let (peer, local) = by.as_ref().map_or((nowhere, nowhere), |actor| (actor.peer, actor.local));
-        let endpoints = Endpoints { peer, local, loopback: true };
-        let mut connection = Connection::new(broker, self.connections.unlisted(endpoints, now));
-        connection.internal = Some(InternalConnection::acting_for(by));
-        connection.host = Some(Arc::clone(&host));
-        Ok(InHost { connection, now })
+        Ok(InHost {
+            connection: Connection::acting_for(&broker, Some(host), by, None),
+            now: self.clock.now(),
+        })
     }
 }
 
 impl InHost {
+    /// Carry out a request. On a node this blocks until it is answered.
+    fn ask(&mut self, request: Request) -> Answer {
+        let InHost { connection, now } = self;
+        if connection.client.is_none() {
+            return connection.answer(SESSION, request, *now);
+        }
+        let mut event = connection.execute(SESSION, request, *now);
+        loop {
+            if let Some(Event::Reply { result, .. }) = event {
+                return result;
+            }
+            block_on(std::future::poll_fn(|context| connection.poll_filled(context)));
+            event = connection.next_event();
+        }
+    }
+
+    /// The topology before the command, which tells whether the command changes anything.
+    fn topology(&self) -> Result<Arc<Topology>, Refusal> {
+        Ok(Arc::clone(&self.connection.opened_host()?.topology()))
+    }
+
     fn check_new(&self, subject: Subject<'_>, is_there: bool) -> Result<(), Fault> {
         subject.check_name()?;
         if subject.1.starts_with(RESERVED) && !is_there {
@@ -86,25 +104,30 @@ impl InHost {
         Ok(())
     }
 
-    pub(super) fn declare_exchange(&self, name: &str, settings: &ExchangeSettings) -> Result<Outcome, Fault> {
+    pub(super) fn declare_exchange(
+        &mut self,
+        name: &str,
+        settings: &ExchangeSettings,
+    ) -> Result<Outcome, Fault> {
         let subject = Subject(Thing::Exchange, name);
         let refused = refused(Thing::Exchange, name);
         if name.is_empty() {
             return Err(refused(Refusal::DefaultExchange));
         }
-        let host = self.connection.opened_host().map_err(&refused)?;
-        self.check_new(subject, host.topology().exchange(name).is_some())?;
+        let is_there = self.topology().map_err(&refused)?.exchange(name).is_some();
+        self.check_new(subject, is_there)?;
         subject.check_other_name("alternate-exchange", settings.alternate.as_deref().unwrap_or_default())?;
         subject.check_settings(settings)?;
-        self.connection.make_exchange(name, Some(settings)).map(made).map_err(refused)
+        let request = Request::DeclareExchange { name: name.to_owned(), settings: Some(settings.clone()) };
+        self.ask(request).map(|_| made(!is_there)).map_err(refused)
     }
 
-    pub(super) fn delete_exchange(&self, name: &str, if_unused: bool) -> Result<Outcome, Fault> {
-        let host = self.connection.opened_host().map_err(refused(Thing::Exchange, name))?;
-        match self.connection.remove_exchange(name, if_unused) {
-            Ok(was_there) => deleted(Thing::Exchange, name, was_there),
+    pub(super) fn delete_exchange(&mut self, name: &str, if_unused: bool) -> Result<Outcome, Fault> {
+        let before = self.topology().map_err(refused(Thing::Exchange, name))?;
+        match self.ask(Request::DeleteExchange { name: name.to_owned(), if_unused }) {
+            Ok(_) => deleted(Thing::Exchange, name, before.exchange(name).is_some()),
             Err(Refusal::InUse(..)) => {
-                let bindings = host.topology().exchange(name).map_or(0, |exchange| exchange.binding_count());
+                let bindings = before.exchange(name).map_or(0, |exchange| exchange.binding_count());
                 let (name, found) = (name.to_owned(), counted(bindings as u64, "binding"));
                 Err(Fault::Condition { what: Thing::Exchange, name, condition: "unused", found })
             }
@@ -115,25 +138,34 @@ impl InHost {
     pub(super) fn declare_queue(&mut self, name: &str, settings: &QueueSettings) -> Result<Outcome, Fault> {
         let subject = Subject(Thing::Queue, name);
         let refused = refused(Thing::Queue, name);
-        let host = Arc::clone(self.connection.opened_host().map_err(&refused)?);
-        self.check_new(subject, host.topology().queue(name).is_some())?;
+        let is_there = self.topology().map_err(&refused)?.queue(name).is_some();
+        self.check_new(subject, is_there)?;
         if settings.exclusive.is_some() {
             let expected = "a queue that is not: an exclusive one goes with the connection that declares it";
             return Err(subject.invalid("exclusive", "true".to_owned(), expected.to_owned()));
         }
         subject.check_settings(settings)?;
+        if self.connection.client.is_some() {
+            let request =
+                Request::DeclareQueue { name: name.to_owned(), settings: Some(Box::new(settings.clone())) };
+            return self.ask(request).map(|_| made(!is_there)).map_err(refused);
+        }
         let request = Some(QueueRequest { settings, lenient: false });
         let (_, disposition) = self.connection.declare_queue(name, request, self.now).map_err(refused)?;
         self.connection.emit_queue_declared(name, false, disposition);
         Ok(made(disposition == Disposition::Created))
     }
 
-    pub(super) fn delete_queue(&mut self, name: &str, conditions: (bool, bool)) -> Result<Outcome, Fault> {
+    pub(super) fn delete_queue(
+        &mut self,
+        name: &str,
+        (if_unused, if_empty): (bool, bool),
+    ) -> Result<Outcome, Fault> {
         let cell = self.connection.queue(name).map_err(refused(Thing::Queue, name))?;
         let condition = |condition, found| {
             Err(Fault::Condition { what: Thing::Queue, name: name.to_owned(), condition, found })
         };
-        match self.connection.delete_queue(SESSION, name, conditions, self.now) {
+        match self.ask(Request::DeleteQueue { name: name.to_owned(), if_unused, if_empty }) {
             Ok(Reply::Removed { messages }) => Ok(Outcome::Deleted { messages }),
             // This does not happen: a deletion has no other reply.
             Ok(_) => Ok(Outcome::Deleted { messages: 0 }),
@@ -147,18 +179,21 @@ impl InHost {
         }
     }
 
-    pub(super) fn bind(&self, binding: &Binding) -> Result<Outcome, Fault> {
+    pub(super) fn bind(&mut self, binding: &Binding) -> Result<Outcome, Fault> {
         let name = binding_name(binding);
         let subject = Subject(Thing::Binding, &name);
         subject.check_other_name("routing key", &binding.key)?;
         subject.check_settings(binding)?;
-        let bound = self.connection.make_binding(SESSION, binding, |_| Ok(true));
-        bound.map(made).map_err(refused(Thing::Binding, &name))
+        let is_new =
+            self.topology().and_then(|before| before.decide_bind(binding, self.connection.id)) != Ok(None);
+        self.ask(Request::Bind(binding.clone())).map(|_| made(is_new)).map_err(refused(Thing::Binding, &name))
     }
 
-    pub(super) fn unbind(&self, binding: &Binding) -> Result<Outcome, Fault> {
+    pub(super) fn unbind(&mut self, binding: &Binding) -> Result<Outcome, Fault> {
         let name = binding_name(binding);
-        let was_there = self.connection.remove_binding(SESSION, binding);
-        deleted(Thing::Binding, &name, was_there.map_err(refused(Thing::Binding, &name))?)
+        let was_there =
+            self.topology().and_then(|before| before.decide_unbind(binding, self.connection.id)) != Ok(None);
+        self.ask(Request::Unbind(binding.clone())).map_err(refused(Thing::Binding, &name))?;
+        deleted(Thing::Binding, &name, was_there)
     }
 }

@@ -3,15 +3,35 @@
 //! Commands cannot be taken back: a policy may have dropped messages by then. So a list that is to be carried out
 //! whole or not at all is tried first, by the same code.
 
-use super::{Command, Fault};
+use super::{AdministeredChange, Command, Fault, Outcome};
 use crate::topology::virtual_host::VirtualHost;
 use crate::{Broker, Clock};
+use fairlead_kernel::topology::Topology;
 use std::sync::Arc;
 
 impl Broker {
-    pub(super) fn try_on_copy(&self, commands: &[Command]) -> Result<(), (usize, Fault)> {
+    fn empty_copy(&self) -> Arc<Broker> {
         let administered = (**self.administered.load()).clone();
-        let copy = Broker::empty(&self.settings(), self.readers, Clock::from_machine(), None, administered);
+        Broker::empty(&self.settings(), self.readers, Clock::from_machine(), None, administered, None)
+    }
+
+    /// The changes that a command about virtual hosts, users or policies would make, for a cluster to agree on.
+    pub(crate) fn decide_on_copy(
+        &self,
+        command: Command,
+    ) -> Result<(Outcome, Vec<AdministeredChange>), Fault> {
+        let (copy, empty) = (self.empty_copy(), Topology::new(self.settings().topology));
+        let host = |name: &Arc<str>| {
+            (Arc::clone(name), Arc::new(VirtualHost::new(Arc::clone(name), empty.clone(), None)))
+        };
+        copy.hosts.store(Arc::new(self.hosts.load().keys().map(host).collect()));
+        *copy.changing_administered.lock() = Some(Vec::new());
+        let outcome = copy.carry_out(command, None)?;
+        Ok((outcome, copy.changing_administered.lock().take().unwrap_or_default()))
+    }
+
+    pub(super) fn try_on_copy(&self, commands: &[Command]) -> Result<(), (usize, Fault)> {
+        let copy = self.empty_copy();
         let hosts = self.hosts.load();
         let hosts = hosts.iter().map(|(name, host)| {
             let topology = host.topology();

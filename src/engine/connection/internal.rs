@@ -14,6 +14,7 @@ use crate::management::events::Actor;
 use crate::queue::cell::QueueCell;
 use crate::runtime::scratch::Scratch;
 use crate::store::Log;
+use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::Queue;
@@ -68,11 +69,7 @@ impl Broker {
     pub fn open_inner(self: &Arc<Self>, vhost: &str, addressed: Addressed) -> Result<Connection, Refusal> {
         let now = self.clock.now();
         let host = self.host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
-        let nowhere = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0);
-        let endpoints = Endpoints { peer: nowhere, local: nowhere, loopback: true };
-        let mut connection = Connection::new(Arc::clone(self), self.connections.unlisted(endpoints, now));
-        connection.internal = Some(InternalConnection::default());
-        connection.host = Some(Arc::clone(&host));
+        let mut connection = Connection::acting_for(self, Some(Arc::clone(&host)), None, None);
         let limits = Limits {
             max_messages: Some(WAITING_MESSAGES),
             max_bytes: Some(WAITING_BYTES),
@@ -127,6 +124,7 @@ impl Broker {
             for cell in cells {
                 let priority = reader.priority(&message.head);
                 let mut entries = [NewEntry { message: Message::view(message), expires, priority }];
+                taken += usize::from(self.depart(std::slice::from_ref(&cell), &entries[0], None, now));
                 let entered = cell.enter(self, scratch, now, |q| q.queue.publish(&mut entries, &mut q.turn));
                 taken += usize::from(entered.is_ok() && scratch.effects.refused.is_empty());
             }
@@ -142,16 +140,50 @@ impl Broker {
 pub(crate) struct InternalConnection {
     /// The client for which the connection acts; `None` for the broker itself.
     actor: Option<Actor>,
+    /// For the guest of another node's client: whether that client lacks some rights.
+    guest: Option<bool>,
 }
 
 impl InternalConnection {
     /// An internal connection that acts for a client, or for the broker itself.
     pub(crate) fn acting_for(actor: Option<Actor>) -> InternalConnection {
-        InternalConnection { actor }
+        InternalConnection { actor, guest: None }
     }
 }
 
 impl Connection {
+    /// Create an internal connection with all rights, which acts for a client or for the broker itself.
+    pub(crate) fn acting_for(
+        broker: &Arc<Broker>,
+        host: Option<Arc<VirtualHost>>,
+        actor: Option<Actor>,
+        id: Option<ConnectionId>,
+    ) -> Connection {
+        let nowhere = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0);
+        let (peer, local) = actor.as_ref().map_or((nowhere, nowhere), |actor| (actor.peer, actor.local));
+        let entry =
+            broker.connections.unlisted(Endpoints { peer, local, loopback: true }, broker.clock.now());
+        let mut connection = Connection::new(Arc::clone(broker), entry);
+        connection.id = id.unwrap_or(connection.id);
+        connection.internal = Some(InternalConnection::acting_for(actor));
+        connection.host = host;
+        connection
+    }
+
+    /// Let an internal connection work for another node. That node counts its sessions, deliveries and confirms.
+    pub(crate) fn become_guest(&mut self, restricted: bool) {
+        self.internal.get_or_insert_default().guest = Some(restricted);
+    }
+
+    pub(crate) fn is_guest(&self) -> bool {
+        self.internal.as_ref().is_some_and(|internal| internal.guest.is_some())
+    }
+
+    /// Whether the client has all rights in its virtual host.
+    pub(crate) fn has_all_rights(&self) -> bool {
+        self.access.allows_everything() && self.internal.as_ref().is_none_or(|it| it.guest != Some(true))
+    }
+
     /// Let the internal connection act for one that has sent it a message: it has that client's rights from now on,
     /// and events name that client.
     pub fn act_for(&mut self, connection: ConnectionId) {
@@ -160,7 +192,7 @@ impl Connection {
                 queue.senders.lock().iter().find_map(|some| some.get(&connection)).cloned()
             });
         let (actor, access) = sender.unzip();
-        self.internal = Some(InternalConnection { actor });
+        self.internal = Some(InternalConnection::acting_for(actor));
         self.take_rights_of(access.as_ref());
     }
 

@@ -43,6 +43,7 @@ impl Connection {
     pub fn begin_leaving(&mut self) {
         if !std::mem::replace(&mut self.leaving, true) {
             stop_serving(&self.consumers);
+            self.client.iter().for_each(|client| client.begin_leaving(self));
         }
     }
 
@@ -69,7 +70,7 @@ impl Connection {
             stop_serving(consumers);
         }
         let mut held = under_way();
-        held.extend_from_slice(unsettled);
+        held.extend(unsettled.iter().filter(|delivery| self.broker.is_home_of(delivery.queue)));
         self.broker.counters.add(Counter::for_outcome(outcome), held.len() as u64);
         sort_by_queue(&mut held);
         let mut cells = group_by_queue(consumers);

@@ -16,6 +16,7 @@ pub(crate) mod session_handle;
 
 use crate::Broker;
 use crate::access::connection::Access;
+use crate::cluster::client::Client;
 use crate::connection::internal::InternalConnection;
 use crate::connection::login::Login;
 use crate::connection::outbox::{Outbox, TakenEvents};
@@ -73,7 +74,9 @@ pub struct Connection {
     pub(crate) recorded: Option<Position>,
     /// Whether the connection is not read because it waits for the disk; see [`Connection::poll_caught_up`].
     pub(crate) waits_for_disk: bool,
-    taken_events: TakenEvents,
+    pub(crate) taken_events: TakenEvents,
+    /// `None` on a single broker.
+    pub(crate) client: Option<Arc<Client>>,
     /// Bytes of messages that have not arrived completely.
     incomplete: u64,
     /// Bytes of incomplete messages on all connections of its user.
@@ -136,6 +139,7 @@ pub(crate) struct Consumer {
 impl Connection {
     pub(crate) fn new(broker: Arc<Broker>, entry: Arc<Entry>) -> Connection {
         Connection {
+            client: broker.cluster.as_ref().map(|cluster| Client::new(cluster, &entry.outbox)),
             broker,
             id: entry.id,
             entry,
@@ -266,6 +270,11 @@ impl Connection {
         if self.access_has_changed() {
             self.renew_access(self.broker.clock.now());
         }
+        if self.outbox().take_nudge()
+            && let Some(client) = self.client.clone()
+        {
+            client.resume(self, self.broker.clock.now());
+        }
         let mut taken_events = std::mem::take(&mut self.taken_events);
         self.count_walked(&mut taken_events);
         let filled = self.outbox().take(&mut taken_events);
@@ -285,6 +294,10 @@ impl Connection {
             }
             let bytes = std::mem::take(owed);
             let (cell, slot) = (Arc::clone(cell), *slot);
+            if let (Some(home), Some(client)) = (cell.home, &self.client) {
+                client.grant(self, home, self.consumers[at].id, bytes);
+                continue;
+            }
             self.enter(&cell, now, |q| {
                 // A queue that is gone has no consumers to grant to.
                 let _ = q.queue.grant(slot, 0, bytes, &mut q.turn);
@@ -313,13 +326,18 @@ impl Connection {
             consumer.delivered.store(delivered, Ordering::Relaxed);
             if run.acknowledge {
                 waiting += count;
-                if let Some(session) = self.sessions.iter_mut().find(|session| session.id == run.session) {
+                if let Some(session) = self.sessions.iter_mut().find(|session| session.id == run.session)
+                    && consumer.cell.home.is_none()
+                {
                     session.unsettled += count;
                 }
             } else {
                 settled += count;
             }
         });
+        if self.is_guest() {
+            return;
+        }
         if waiting + settled > 0 {
             self.entry.delivered(waiting + settled);
         }
@@ -439,10 +457,14 @@ impl Connection {
     /// End the connection, in order or not. What it held is returned to its queues, and queues of its own are
     /// deleted. `unsettled` is what its adapter had delivered and not settled.
     pub fn end(&mut self, unsettled: &[Unsettled], end: SessionEnd, now: Time) {
-        if std::mem::replace(&mut self.ended, true) {
+        if self.ended {
             return;
         }
         self.begin_leaving();
+        if self.client.clone().is_some_and(|client| !client.end(self, unsettled, end, now)) {
+            return;
+        }
+        self.ended = true;
         self.outbox().close();
         if let Some(store) = self.broker.store.as_ref().filter(|_| self.waits_for_disk) {
             store.forget_waker(self.id);
@@ -465,12 +487,19 @@ impl Connection {
         self.broker.disconnect(self);
     }
 
+    /// Take the connection from its task, which is left with one that has ended.
+    pub(crate) fn take_over(&mut self) -> Connection {
+        let mut ended = Connection::new(Arc::clone(&self.broker), Arc::clone(&self.entry));
+        (ended.id, ended.ended) = (self.id, true);
+        std::mem::replace(self, ended)
+    }
+
     /// Deliveries of the chosen sessions that have not been sent yet and need settling.
     pub(crate) fn waiting(&self, which: impl Fn(SessionId) -> bool) -> Vec<Unsettled> {
         let mut waiting = Vec::new();
         let mut look = |delivery: &Delivery<'_>| {
             let Delivery { session, queue, sequence, consumer, .. } = *delivery;
-            if delivery.acknowledge && which(session) {
+            if delivery.acknowledge && which(session) && self.broker.is_home_of(queue) {
                 waiting.push(Unsettled { queue, sequence, consumer });
             }
         };

@@ -28,6 +28,8 @@ pub struct Outbox {
     filled: AtomicBool,
     /// Whether `inner` holds an urgent event. It spares the reader the lock.
     urgent: AtomicBool,
+    /// Whether the connection's wait for its cluster is over.
+    nudged: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -73,6 +75,30 @@ impl Outbox {
     /// Put an event behind all that is there.
     pub(crate) fn send(&self, event: Event) -> Result<Option<Waker>, Closed> {
         self.put(|contents| contents.events.push_back((contents.deliveries.len(), event)))
+    }
+
+    /// The number of deliveries that wait.
+    pub(crate) fn deliveries(&self) -> usize {
+        self.inner.lock().contents.deliveries.len()
+    }
+
+    /// Put an event behind that many deliveries. Only the connection's own task may call this.
+    pub(crate) fn send_behind(&self, deliveries: usize, event: Event) {
+        // A closed outbox needs no event.
+        let _ = self.put(|Contents { events, .. }| {
+            events.insert(events.partition_point(|(before, _)| *before <= deliveries), (deliveries, event));
+        });
+    }
+
+    /// Count as filled until [`Outbox::take_nudge`], and wake the reader.
+    pub(crate) fn nudge(&self) {
+        self.nudged.store(true, Ordering::Release);
+        self.wake_reader();
+    }
+
+    #[inline]
+    pub(crate) fn take_nudge(&self) -> bool {
+        self.nudged.load(Ordering::Relaxed) && self.nudged.swap(false, Ordering::AcqRel)
     }
 
     /// Put an event in front of all that is there, and wake the reader.
@@ -130,7 +156,7 @@ impl Outbox {
     /// Whether there is something to take.
     #[must_use]
     pub fn is_filled(&self) -> bool {
-        self.filled.load(Ordering::Acquire)
+        self.filled.load(Ordering::Acquire) || self.nudged.load(Ordering::Acquire)
     }
 
     /// Exchange the contents for empty ones. Returns false if there are none. Only the connection's own
@@ -251,6 +277,24 @@ impl TakenEvents {
             *walked += count;
             left -= count;
         }
+    }
+
+    /// The run of the next delivery, unless an event comes first.
+    pub(crate) fn next_run(&mut self) -> Option<Run> {
+        let deliveries = &self.contents.deliveries;
+        (self.before_event() > 0 && deliveries.enter_run(&mut self.cursor))
+            .then(|| deliveries.runs()[self.cursor.run])
+    }
+
+    /// Walk that run up to the next event. Returns the part that was walked.
+    pub(crate) fn walk_run<'a>(&'a mut self, run: Run, mut each: impl FnMut(&Delivery<'a>)) -> Run {
+        let (most, cost) = (self.before_event(), self.cursor.cost);
+        let count = self.contents.deliveries.walk_run(&mut self.cursor, most, |delivery| {
+            each(delivery);
+            ControlFlow::Continue(())
+        });
+        self.walked += count;
+        Run { count: count as u32, cost: self.cursor.cost - cost, ..run }
     }
 
     /// Pass on what has been walked since the last call, as runs.

@@ -222,6 +222,11 @@ impl OpenConnections {
 }
 
 impl Connections {
+    /// Start ids above `number`: other nodes use those below.
+    pub(crate) fn continue_at(&self, number: u64) {
+        self.open.lock().next = number;
+    }
+
     /// Open a connection, if fewer than `limit` are open and they are not being closed.
     pub(crate) fn open(
         &self,

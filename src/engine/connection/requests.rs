@@ -18,7 +18,7 @@ pub(crate) type Answer = Result<Reply, Refusal>;
 
 /// Whether the answer to a request says that something is on disk, or is deleted there. Such an answer waits
 /// for the disk.
-fn concerns_durable_state(request: &Request) -> bool {
+pub(crate) fn concerns_durable_state(request: &Request) -> bool {
     match request {
         // A passive declaration may find a durable exchange.
         Request::DeclareExchange { settings, .. } => {
@@ -77,13 +77,21 @@ impl Connection {
             }
             Request::ContinueScram { response } => self.continue_scram(session, &response, now),
             other => match self.permit_request(&other) {
-                Ok(()) => self.execute_permitted(session, other, now),
+                Ok(()) => match self.client.clone() {
+                    None => self.execute_permitted(session, other, now),
+                    Some(client) => client.execute(self, session, other, now),
+                },
                 Err(refusal) => Some(Event::Reply { session, result: Err(refusal) }),
             },
         }
     }
 
-    fn execute_permitted(&mut self, session: SessionId, request: Request, now: Time) -> Option<Event> {
+    pub(crate) fn execute_permitted(
+        &mut self,
+        session: SessionId,
+        request: Request,
+        now: Time,
+    ) -> Option<Event> {
         let answer = match request {
             Request::OpenSession => {
                 self.session(session);
@@ -156,7 +164,7 @@ impl Connection {
         Some(Event::Reply { session, result: answer })
     }
 
-    fn answer(&mut self, session: SessionId, request: Request, now: Time) -> Answer {
+    pub(crate) fn answer(&mut self, session: SessionId, request: Request, now: Time) -> Answer {
         match request {
             Request::BeginScram { hash, nonce, response } => self.begin_scram(hash, nonce, &response, now),
             Request::UpdateSecret { secret } => self.update_secret(&secret, now),
@@ -230,6 +238,7 @@ impl Connection {
     }
 
     fn open_host(&mut self, name: String, now: Time) -> Answer {
+        self.broker.cluster.iter().try_for_each(|cluster| cluster.admit(self.id))?;
         let Some(host) = self.broker.host(&name) else { return Err(Refusal::NoVirtualHost(name)) };
         self.entry.vhost.get_or_init(|| Arc::clone(&host));
         // A deletion of the virtual host marks it first, and looks for its connections afterwards.
@@ -257,6 +266,7 @@ impl Connection {
 
     /// End all consumers, and return to their queues what was not sent to them yet.
     pub(crate) fn drop_consumers(&mut self, now: Time) {
+        self.client.iter().for_each(|client| client.end_visits(self, SessionEnd::InOrder));
         let gone = std::mem::take(&mut self.consumers);
         self.leave_queues(&gone, || self.waiting(|_| true), &[], Outcome::Released { delivered: false }, now);
         gone.iter().for_each(|consumer| self.emit_unsubscribed(consumer));
@@ -271,7 +281,13 @@ impl Connection {
         }
     }
 
-    fn close_session(&mut self, session: SessionId, unsettled: &[Unsettled], end: SessionEnd, now: Time) {
+    pub(crate) fn close_session(
+        &mut self,
+        session: SessionId,
+        unsettled: &[Unsettled],
+        end: SessionEnd,
+        now: Time,
+    ) {
         let (gone, kept) =
             std::mem::take(&mut self.consumers).into_iter().partition(|consumer| consumer.session == session);
         self.consumers = kept;
@@ -300,6 +316,6 @@ impl Connection {
         self.remove_reply_address(session.reply_token.as_deref(), now);
         self.disown(&session.owned, now);
         self.broker.memory_changed(-(session.waiting_bytes as i64));
-        self.broker.counters.add(Counter::SessionsClosed, 1);
+        self.broker.counters.add(Counter::SessionsClosed, u64::from(!self.is_guest()));
     }
 }

@@ -80,6 +80,11 @@ impl Broker {
     /// Give a queue new limits.
     pub(crate) fn reconfigure(&self, queue: QueueId, limits: &Limits, now: Time) {
         let Some(cell) = self.queues.get(queue) else { return };
+        if cell.home.is_some() {
+            // A proxy does not know its consumers. They see the new timeout in their next turn.
+            self.acknowledgement_timeouts.set(queue, limits.consumer_timeout);
+            return;
+        }
         let outboxes: Vec<Arc<Outbox>> = Scratch::with(|scratch| {
             let outboxes = cell.enter(self, scratch, now, |q| {
                 // A deletion of the queue comes after this, and removes the timeout.

@@ -49,6 +49,10 @@ impl ReplyAddresses {
         self.by_id.lock().get(&id).cloned()
     }
 
+    pub(crate) fn tokens(&self) -> Vec<Box<str>> {
+        self.queues.load().keys().cloned().collect()
+    }
+
     pub(crate) fn insert(&self, token: &str, cell: Arc<QueueCell>) {
         let mut by_id = self.by_id.lock();
         by_id.insert(cell.id(), Arc::clone(&cell));

@@ -7,6 +7,7 @@ use crate::consume::reply_to::REPLY_BYTES;
 use crate::consume::session_window::SessionWindow;
 use crate::queue::cell::QueueCell;
 use crate::store::Log;
+use fairlead_kernel::effect::Slot;
 use fairlead_kernel::queue::{Attachment, Queue, QueueError};
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::session::Reply;
@@ -48,15 +49,13 @@ impl Connection {
         now: Time,
     ) -> Result<(), Refusal> {
         let window = self.session(session).window.as_ref().map(|(window, _)| Arc::clone(window));
-        let share = TRANSFER_BYTES / (self.consumers.len() + 1);
-        let transfer_window = share.clamp(TRANSFER_LEAST, TRANSFER_MOST) as u32;
         let settings = Arc::new(settings);
         let mut attachment = Attachment {
             connection: self.id,
             session,
             consumer: id,
             settings: &settings,
-            transfer_window,
+            transfer_window: self.next_transfer_window(),
             shared_window: window.is_some(),
         };
         let slot = self.enter(&cell, now, |q| {
@@ -75,20 +74,34 @@ impl Connection {
             QueueError::Refused(refusal) => refusal,
             QueueError::QueueGone(_) => Refusal::NotFound(Resource::Queue, cell.name.to_string()),
         })?;
+        self.add_consumer((session, id), cell, slot, settings);
+        Ok(())
+    }
+
+    fn next_transfer_window(&self) -> u32 {
+        (TRANSFER_BYTES / (self.consumers.len() + 1)).clamp(TRANSFER_LEAST, TRANSFER_MOST) as u32
+    }
+
+    pub(crate) fn add_consumer(
+        &mut self,
+        (session, id): (SessionId, ConsumerId),
+        cell: Arc<QueueCell>,
+        slot: Slot,
+        settings: Arc<ConsumerSettings>,
+    ) {
         let consumer = Consumer {
             id,
             session,
             cell,
             slot,
             settings,
-            transfer_window,
+            transfer_window: self.next_transfer_window(),
             owed: 0,
             cancelled: false,
             delivered: Arc::default(),
         };
         let at = self.consumers.partition_point(|other| other.id < id);
         self.consumers.insert(at, consumer);
-        Ok(())
     }
 
     pub(crate) fn subscribe_replies(
@@ -108,6 +121,7 @@ impl Connection {
         let settings = ConsumerSettings { tag, ..ConsumerSettings::default() };
         self.attach(session, consumer, Arc::clone(&cell), settings, now)?;
         self.broker.replies.insert(token, cell);
+        self.broker.cluster.iter().for_each(|cluster| cluster.propose_reply_address(token, Some(id)));
         self.session(session).reply_token = Some(token.into());
         Ok(Reply::Done)
     }
@@ -116,11 +130,18 @@ impl Connection {
         let Ok(at) = self.consumers.binary_search_by_key(&id, |consumer| consumer.id) else { return };
         self.detach(&self.consumers[at], now);
         self.emit_unsubscribed(&self.consumers[at]);
-        let consumer = &mut self.consumers[at];
-        consumer.cancelled = true;
-        self.some_cancelled = true;
+        self.mark_cancelled(id);
+        let consumer = &self.consumers[at];
         let (session, cell) = (consumer.session, consumer.cell.id());
         self.drop_reply_address(session, now, |address| address.id() == cell);
+    }
+
+    /// Have a consumer forgotten with its session's next reply.
+    pub(crate) fn mark_cancelled(&mut self, id: ConsumerId) {
+        if let Ok(at) = self.consumers.binary_search_by_key(&id, |consumer| consumer.id) {
+            self.consumers[at].cancelled = true;
+            self.some_cancelled = true;
+        }
     }
 
     /// Remove the session's reply address, if `is` says that it is the one.
@@ -138,7 +159,10 @@ impl Connection {
     /// Remove a reply address and its queue. Replies that still wait are dropped, and later ones find no
     /// queue.
     pub(crate) fn remove_reply_address(&self, token: Option<&str>, now: Time) {
-        if let Some(cell) = token.and_then(|token| self.broker.replies.remove(token)) {
+        if let Some(token) = token
+            && let Some(cell) = self.broker.replies.remove(token)
+        {
+            self.broker.cluster.iter().for_each(|cluster| cluster.propose_reply_address(token, None));
             self.enter(&cell, now, |q| {
                 // This cannot fail: there are no conditions, and it happens only once.
                 let _ = q.queue.delete(false, false, &mut q.turn);

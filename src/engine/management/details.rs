@@ -1,6 +1,7 @@
 //! Details of one virtual host's queues, exchanges and bindings, for AMQP 0-10's management.
 
 use crate::Broker;
+use crate::cluster::link::calls::Call;
 use crate::management::report::QueueReport;
 use crate::runtime::scratch::Scratch;
 pub use crate::topology::exchange_traffic::ExchangeTraffic;
@@ -8,6 +9,7 @@ use fairlead_kernel::Sequence;
 use fairlead_kernel::queue::GroupState;
 use fairlead_kernel::settings::{Binding, Destination, ExchangeSettings, MatchMode};
 use fairlead_kernel::topology::{ExchangeRecord, QueueRecord};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +40,7 @@ pub struct ExchangeDetails {
 }
 
 /// The message groups of a queue.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct GroupDetails {
     /// The header that names a message's group.
     pub header: String,
@@ -51,6 +53,13 @@ impl Broker {
     /// groups.
     #[must_use]
     pub fn group_details(&self, vhost: &str, queue: &str) -> Option<GroupDetails> {
+        match self.call_home(&*self.find_queue(vhost, queue).ok()?, Call::Groups) {
+            Some(returned) => returned.ok()?.groups,
+            None => self.groups_here(vhost, queue),
+        }
+    }
+
+    pub(crate) fn groups_here(&self, vhost: &str, queue: &str) -> Option<GroupDetails> {
         let id = self.host(vhost)?.topology().queue(queue)?.id();
         let cell = self.queues.get(id)?;
         let now = self.clock.now();

@@ -178,7 +178,7 @@ impl Connection {
 
     /// Raise the event that a consumer has stopped, unless it was cancelled before.
     pub(crate) fn emit_unsubscribed(&self, consumer: &Consumer) {
-        if consumer.cancelled {
+        if consumer.cancelled || consumer.cell.home.is_some() {
             return;
         }
         self.broker.emit(|| BrokerEvent::Unsubscribed {

@@ -14,6 +14,7 @@ use fairlead_kernel::Time;
 use fairlead_kernel::session::Properties;
 use fairlead_kernel::settings::{Binding, ConsumerSettings, ExchangeSettings, QueueSettings};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -25,7 +26,7 @@ const CAUSED_MOST: u32 = 256;
 const SECOND: u64 = 1_000_000_000;
 
 /// The client that has done something.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Actor {
     /// The client's address.
     pub peer: SocketAddr,

@@ -7,6 +7,7 @@
 //! the move began stay, even if the move leads back to its source.
 
 use crate::Broker;
+use crate::cluster::link::calls::Call;
 use crate::queue::cell::QueueCell;
 use crate::runtime::blocking::run_blocking;
 use crate::runtime::scratch::Scratch;
@@ -16,7 +17,9 @@ use fairlead_kernel::command::{DropReason, NewEntry};
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::Moving;
 use fairlead_kernel::refusal::Resource;
-use fairlead_kernel::{MessageView, Refusal, Sequence, Time};
+use fairlead_kernel::settings::Destination;
+use fairlead_kernel::{MessageView, Refusal, Sequence, Time, Value};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// Most messages that one step picks.
@@ -39,6 +42,17 @@ pub struct Selection<'a> {
     pub picks: &'a dyn Fn(&MessageView<'_>) -> bool,
     /// Changes each message on its way.
     pub rewrite: &'a dyn Fn(Arc<Message>) -> Arc<Message>,
+}
+
+/// A purge or a move as a value, which can be sent to the queue's node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Operation {
+    /// The most messages to take; `None` takes all.
+    pub most: Option<u64>,
+    /// Take only messages that have this header with this value.
+    pub header: Option<(String, Value)>,
+    /// Where the messages go; `None` drops them. Through an exchange they go without their old trace.
+    pub to: Option<Destination>,
 }
 
 /// The result of an operation: how many messages it took, and its last record.
@@ -118,7 +132,61 @@ impl<'a> Walk<'a> {
 }
 
 impl Broker {
-    fn find_queue(&self, vhost: &str, queue: &str) -> Result<Arc<QueueCell>, Refusal> {
+    /// Purge or move messages of a queue on any node.
+    ///
+    /// # Errors
+    /// `NotFound` for the queue or the target; `Unavailable`.
+    pub fn operate(&self, vhost: &str, queue: &str, operation: &Operation) -> Result<Operated, Refusal> {
+        match self.call_home(&*self.find_queue(vhost, queue)?, |vhost, queue| {
+            Call::Operate(vhost, queue, operation.clone())
+        }) {
+            Some(returned) => Ok(Operated { messages: returned?.messages, recorded: None }),
+            None => self.operate_here(vhost, queue, operation),
+        }
+    }
+
+    pub(crate) fn operate_here(
+        &self,
+        vhost: &str,
+        queue: &str,
+        operation: &Operation,
+    ) -> Result<Operated, Refusal> {
+        let Operation { most, header, to } = operation;
+        let picks = |message: &MessageView<'_>| {
+            header.as_ref().is_none_or(|(name, value)| {
+                self.readers
+                    .of(message.origin)
+                    .header(message.head, name)
+                    .is_some_and(|found| found.means_same(value))
+            })
+        };
+        let without_trace =
+            |message: Arc<Message>| match self.readers.of(message.origin).without_trace(&message.head) {
+                Some(head) => Arc::new(Message { head: head.into(), ..Arc::unwrap_or_clone(message) }),
+                None => message,
+            };
+        let selection = Selection { most: *most, picks: &picks, rewrite: &|message| message };
+        match to {
+            None if most.is_none() && header.is_none() => {
+                let cell = self.find_queue(vhost, queue)?;
+                let (messages, recorded) =
+                    run_blocking(|| with_recorded_position(|| self.purge_cell(&cell, self.clock.now())));
+                Ok(Operated { messages, recorded })
+            }
+            None => self.purge_selected(vhost, queue, &selection),
+            Some(Destination::Queue(name)) => {
+                self.move_selected(vhost, queue, MoveTo::Queue(name), &selection)
+            }
+            Some(Destination::Exchange(name)) => self.move_selected(
+                vhost,
+                queue,
+                MoveTo::Exchange(name),
+                &Selection { rewrite: &without_trace, ..selection },
+            ),
+        }
+    }
+
+    pub(super) fn find_queue(&self, vhost: &str, queue: &str) -> Result<Arc<QueueCell>, Refusal> {
         let missing = || Refusal::NotFound(Resource::Queue, queue.to_owned());
         let host = self.host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
         let id = host.topology().queue(queue).map(|record| record.id()).ok_or_else(missing)?;
@@ -203,23 +271,27 @@ impl Broker {
         now: Time,
     ) -> usize {
         Scratch::with(|scratch| {
+            let mut arrived = Vec::new();
             let taken = moving.iter().position(|one| {
                 let message = (selection.rewrite)(Arc::clone(&one.message));
-                !self.publish_one(source, (&message, one), to, scratch, now)
+                let published = self.publish_one(source, (&message, one), to, scratch, now);
+                arrived.extend((published == Some(true)).then_some(one.sequence));
+                published.is_none()
             });
             let (gone, kept) = moving.split_at(taken.unwrap_or(moving.len()));
-            let sequences = |of: &[Moving]| of.iter().map(|one| one.sequence).collect::<Vec<_>>();
+            let kept: Vec<_> = kept.iter().map(|one| one.sequence).collect();
             source.enter(self, scratch, now, |q| {
                 // A source that is gone has no messages to keep.
-                let _ = q.queue.departed(&sequences(gone), DropReason::Moved, &mut q.turn);
-                let _ = q.queue.stay(&sequences(kept), &mut q.turn);
+                let _ = q.queue.departed(&arrived, DropReason::Moved, &mut q.turn);
+                let _ = q.queue.stay(&kept, &mut q.turn);
             });
             self.follow_up(scratch, now);
             gone.len()
         })
     }
 
-    /// Publish one message. Returns false if a target has refused it.
+    /// Publish one message. Returns `None` if a target has refused it, and false if it is on its way to another
+    /// node: then the source drops it later.
     fn publish_one(
         &self,
         source: &Arc<QueueCell>,
@@ -227,7 +299,7 @@ impl Broker {
         to: MoveTo<'_>,
         scratch: &mut Scratch,
         now: Time,
-    ) -> bool {
+    ) -> Option<bool> {
         let cells: Vec<Arc<QueueCell>> = match to {
             MoveTo::Queue(name) => self.find_queue(source.host.name(), name).into_iter().collect(),
             MoveTo::Exchange(name) => {
@@ -238,10 +310,13 @@ impl Broker {
             MoveTo::Queue(_) => one.priority,
             MoveTo::Exchange(_) => self.readers.of(message.origin).priority(&message.head),
         };
-        cells.iter().all(|cell| {
-            let mut entries = [NewEntry { message: Message::view(message), expires: one.expires, priority }];
-            let entered = cell.enter(self, scratch, now, |q| q.queue.publish(&mut entries, &mut q.turn));
+        let entry = NewEntry { message: Message::view(message), expires: one.expires, priority };
+        let taken = cells.iter().all(|cell| {
+            let entered = cell.enter(self, scratch, now, |q| q.queue.publish(&mut [entry], &mut q.turn));
             entered.is_err() || scratch.effects.refused.is_empty()
+        });
+        taken.then(|| {
+            !self.depart(&cells, &entry, Some((Arc::clone(source), one.sequence, DropReason::Moved)), now)
         })
     }
 

@@ -4,17 +4,17 @@
 use crate::Broker;
 use crate::connection::registry::{Description, Entry};
 use crate::management::counters::Counter;
+use crate::management::operations::{Operated, Operation};
 use crate::management::report::{
     BindingReport, BranchEnded, BranchReport, ChannelReport, ConnectionReport, ConsumerReport,
     ExchangeReport, JournalReport, NotReady, Overview, Purged, QueueReport, Rates, Source,
 };
 use crate::management::samples::Samples;
 use crate::queue::cell::QueueCell;
-use crate::store::{Snapshot, SnapshotError, with_recorded_position};
+use crate::store::{Snapshot, SnapshotError};
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_journal::Space;
 use fairlead_kernel::branch::Xid;
-use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::session::{CloseReason, Event, SettlementBounds};
 use fairlead_kernel::topology::QueueRecord;
 use fairlead_kernel::{Refusal, Time};
@@ -51,6 +51,7 @@ impl Broker {
         let [_, _, published, delivered, _, acknowledged, _] = history.rates();
         let owner = record.settings().exclusive.and_then(|id| self.connections.get(id));
         QueueReport {
+            node: self.home_name(cell),
             vhost: Arc::clone(host.name()),
             name: Arc::clone(record.name()),
             settings: Arc::clone(record.settings()),
@@ -286,11 +287,7 @@ impl Source for Broker {
     }
 
     fn purge(&self, vhost: &str, queue: &str) -> Result<Purged, Refusal> {
-        let host = self.host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
-        let missing = || Refusal::NotFound(Resource::Queue, queue.to_owned());
-        let id = host.topology().queue(queue).map(|record| record.id()).ok_or_else(missing)?;
-        let cell = self.queues.get(id).ok_or_else(missing)?;
-        let (messages, recorded) = with_recorded_position(|| self.purge_cell(&cell, self.clock.now()));
+        let Operated { messages, recorded } = self.operate(vhost, queue, &Operation::default())?;
         let waits = recorded.zip(self.store.as_ref());
         Ok(Purged { messages, on_disk: waits.map(|(position, store)| store.when_durable(position)) })
     }

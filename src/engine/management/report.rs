@@ -134,6 +134,8 @@ pub struct Rates {
 /// A queue's settings and figures.
 #[derive(Clone, Debug)]
 pub struct QueueReport {
+    /// The other node on which the queue lives; `None` if it lives in this broker.
+    pub node: Option<Arc<str>>,
     /// The virtual host.
     pub vhost: Arc<str>,
     /// The queue's name.

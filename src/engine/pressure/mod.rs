@@ -191,13 +191,17 @@ impl Connection {
     /// checked.
     #[must_use]
     pub fn has_recorded(&self) -> bool {
-        self.recorded.is_some()
+        self.recorded.is_some() || self.client.as_ref().is_some_and(|client| client.has_published())
     }
 
     /// Ready when the peer may be read. It may not while too much waits for the disk and records of this
-    /// connection are among that, or while it is above a rate. The task is woken when that is over.
+    /// connection are among that, while it is above a rate, or while another node takes no more.
+    /// The task is woken when that is over.
     pub fn poll_caught_up(&mut self, context: &mut Context<'_>) -> Poll<()> {
         std::task::ready!(self.poll_rate(context));
+        if let Some(client) = &self.client {
+            std::task::ready!(client.poll_room(self, context));
+        }
         let Some(recorded) = self.recorded else { return Poll::Ready(()) };
         let Some(store) = &self.broker.store else { return Poll::Ready(()) };
         let most = self.broker.pressure.pending_most();

@@ -148,15 +148,20 @@ impl Broker {
     #[cold]
     pub(crate) fn release_confirms(&self, waiting: Vec<Arc<DelayedConfirms>>) {
         for waiting in waiting.into_iter().filter(|waiting| waiting.release() && !waiting.is_abandoned()) {
-            match (waiting.position, &self.store) {
-                (Some(position), Some(store)) if !store.is_durable(position) => {
-                    store.send_when_durable(&waiting.entry, position, waiting.event());
-                }
-                _ => {
-                    // A closed outbox has nobody to tell.
-                    if let Ok(Some(waker)) = waiting.entry.outbox.send(waiting.event()) {
-                        waker.wake();
-                    }
+            self.tell_when_durable(&waiting.entry, waiting.position, waiting.event());
+        }
+    }
+
+    /// Tell another task's connection an event, when the journal has reached `position`.
+    pub(crate) fn tell_when_durable(&self, entry: &Arc<Entry>, position: Option<Position>, event: Event) {
+        match (position, &self.store) {
+            (Some(position), Some(store)) if !store.is_durable(position) => {
+                store.send_when_durable(entry, position, event)
+            }
+            _ => {
+                // A closed outbox has nobody to tell.
+                if let Ok(Some(waker)) = entry.outbox.send(event) {
+                    waker.wake();
                 }
             }
         }

@@ -11,6 +11,7 @@ pub(crate) mod flow_control;
 pub(crate) mod held_confirms;
 pub(crate) mod route_cache;
 
+use crate::cluster::link::wire::Targets;
 use crate::connection::Connection;
 use crate::management::counters::Counter;
 use crate::publish::batch::Batch;
@@ -60,26 +61,61 @@ impl Connection {
             let published = self.place_batch(&mut batch, scratch);
             self.count_rate(batch.not_refused() as u64, now);
             self.count_published(batch.publishes.iter().filter(|publish| !publish.transacted), published);
-            let ((), recorded) = with_recorded_position(|| {
-                self.enqueue_in_order(&mut batch, scratch, |this, batch, scratch| {
-                    this.enqueue_groups(batch, scratch);
-                    this.publish_missed(batch, scratch);
-                });
-            });
-            let before = batch.events.len();
-            let to_delay = self.confirm(&mut batch, &mut scratch.batch);
-            if !to_delay.is_empty() {
-                self.delay_confirms(to_delay, recorded, &mut batch);
-            }
-            if let Some(position) = recorded {
-                self.recorded = recorded;
-                self.held_confirms.add(position, batch.events.drain(before..));
-            }
-            let enqueued = scratch.batch.placements.len();
-            scratch.batch.clear();
-            self.broker.follow_up(scratch, now);
-            enqueued
+            self.enqueue_and_confirm(&mut batch, scratch)
         })
+    }
+
+    /// Publish messages that another node has routed. A queue that is not here was deleted after it got them.
+    pub(crate) fn publish_routed(
+        &mut self,
+        publishes: &[Publish<'_>],
+        targets: &Targets,
+        now: Time,
+        events: &mut Vec<Event>,
+    ) {
+        let Some(mut batch) = Batch::new(self, publishes, now, events) else { return };
+        if targets.len() > 1 {
+            (0..publishes.len()).for_each(|index| batch.share_if_large(index));
+        }
+        Scratch::with(|scratch| {
+            for (id, ranges) in targets {
+                let Some(cell) = batch.queues.get(id).cloned().or_else(|| self.broker.replies.get_by_id(*id))
+                else {
+                    continue;
+                };
+                let group = scratch.batch.group(&cell);
+                ranges.iter().cloned().flatten().for_each(|index| scratch.batch.place(group, index as usize));
+            }
+            self.enqueue_and_confirm(&mut batch, scratch);
+        });
+    }
+
+    /// Give a placed batch to its queues. Returns how many entries they got.
+    fn enqueue_and_confirm(&mut self, batch: &mut Batch<'_, '_>, scratch: &mut Scratch) -> usize {
+        let ((), recorded) = with_recorded_position(|| {
+            self.enqueue_in_order(batch, scratch, |this, batch, scratch| {
+                this.enqueue_groups(batch, scratch);
+                if !this.is_guest() {
+                    this.publish_missed(batch, scratch);
+                    this.client
+                        .clone()
+                        .inspect(|client| client.forward_publishes(this, batch, &mut scratch.batch));
+                }
+            });
+        });
+        let before = batch.events.len();
+        let to_delay = self.confirm(batch, &mut scratch.batch);
+        if !to_delay.is_empty() {
+            self.delay_confirms(to_delay, recorded, batch);
+        }
+        if let Some(position) = recorded {
+            self.recorded = recorded;
+            self.held_confirms.add(position, batch.events.drain(before..));
+        }
+        let enqueued = scratch.batch.placements.len();
+        scratch.batch.clear();
+        self.broker.follow_up(scratch, batch.now);
+        enqueued
     }
 
     /// Count published messages, with the bodies of these publishes.
@@ -277,6 +313,10 @@ impl Connection {
         scratch.batch.order();
         let mut from = 0;
         for at in 0..scratch.batch.groups.len() {
+            if scratch.batch.groups[at].cell.home.is_some() {
+                from += scratch.batch.groups[at].count as usize;
+                continue;
+            }
             let (cell, to, mut entries) = batch.group_entries(&mut scratch.batch, at, from);
             let taken =
                 cell.enter(&self.broker, scratch, batch.now, |q| q.queue.publish(&mut entries, &mut q.turn));
@@ -375,7 +415,8 @@ impl Connection {
         for (index, publish) in batch.publishes.iter().enumerate() {
             let accepted = refused.next_if(|at| *at as usize == index).is_none();
             let Some(number) = publish.confirm else { continue };
-            if batch.comes_after_refusal(index, publish.session) {
+            if batch.comes_after_refusal(index, publish.session) || lists.forwarded.get(index) == Some(&true)
+            {
                 continue;
             }
             count += u64::from(accepted);
@@ -396,7 +437,7 @@ impl Connection {
             }
         }
         batch.events.extend(open.map(confirmed));
-        self.broker.counters.add(Counter::Confirmed, count);
+        self.broker.counters.add(Counter::Confirmed, if self.is_guest() { 0 } else { count });
         to_delay
     }
 }

@@ -7,6 +7,7 @@
 //! [`Scratch`] what is left to do.
 
 use crate::Broker;
+use crate::cluster::Home;
 use crate::connection::outbox::Outbox;
 use crate::consume::session_window::SessionWindows;
 use crate::management::counters::Counter;
@@ -19,6 +20,7 @@ use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::effect::{Attached, DeadLetter, DeliveryBatch, DeliveryCursor, Effects, Flow, Slot};
 use fairlead_kernel::queue::{Queue, Turn};
 use fairlead_kernel::session::{Event, Outcome, Reply};
+use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::{ConnectionId, QueueId, Sequence, SessionId, Time};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -34,6 +36,8 @@ pub(crate) struct QueueCell {
     id: QueueId,
     pub(crate) name: Arc<str>,
     pub(crate) host: Arc<VirtualHost>,
+    /// Where the queue lives, if this is its proxy on another node.
+    pub(crate) home: Option<Home>,
     /// Rank: queue. Leaves may be locked under this lock.
     inner: Mutex<Inner>,
     pub(crate) figures: Figures,
@@ -109,6 +113,7 @@ impl QueueCell {
         QueueCell {
             id,
             host,
+            home: None,
             inner: Mutex::new(Inner {
                 queue,
                 links: Vec::new(),
@@ -124,6 +129,24 @@ impl QueueCell {
             deadline: Deadline::default(),
             owner: Mutex::default(),
         }
+    }
+
+    /// Create the proxy of a queue on another node. It answers every step as a deleted queue does.
+    pub(crate) fn proxy(
+        broker: &Broker,
+        (id, name): (QueueId, Arc<str>),
+        host: &Arc<VirtualHost>,
+        home: Home,
+    ) -> Arc<QueueCell> {
+        let (settings, now) = (QueueSettings::default(), Time(0));
+        let queue = Queue::new(id, name, &settings, &settings.limits, broker.readers, now);
+        let cell =
+            Arc::new(QueueCell { home: Some(home), ..QueueCell::new(queue, Log::Memory, Arc::clone(host)) });
+        // This cannot fail: the queue is new.
+        let _ = Scratch::with(|scratch| {
+            cell.enter(broker, scratch, now, |q| q.queue.delete_outright(&mut q.turn))
+        });
+        cell
     }
 
     pub(crate) fn id(&self) -> QueueId {
@@ -150,7 +173,7 @@ impl QueueCell {
         inner.log.after_step(&mut inner.queue);
         let memory = inner.memory_now();
         let grown = memory - std::mem::replace(&mut inner.memory, memory);
-        let redelivered = self.figures.publish(&inner.queue, memory);
+        let redelivered = if self.home.is_none() { self.figures.publish(&inner.queue, memory) } else { 0 };
         let waiting = inner.take_delayed_confirms();
         drop(guard);
         if redelivered > 0 {

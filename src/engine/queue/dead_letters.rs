@@ -36,19 +36,23 @@ const LOOK_AGAIN: u64 = 5;
 type QueuedDeadLetter = (Arc<QueueCell>, DeadLetter);
 
 impl Broker {
-    pub(super) fn outpaces_disk(&self) -> bool {
+    /// Whether dead letters have to wait: for the disk, or because this node may not know all bindings.
+    pub(super) fn dead_letters_wait(&self) -> bool {
         let most = self.pressure.pending_most().saturating_mul(BEHIND);
-        self.store.as_ref().is_some_and(|store| store.is_behind(most))
+        self.store.as_ref().is_some_and(|store| store.is_behind(most)) || self.is_cut_off()
     }
 
     /// When to go on with dead letters that earlier turns have left, if there are any.
     pub(crate) fn left_dead_letters_due(&self, now: Time) -> Option<Time> {
-        let wait = if self.outpaces_disk() { LOOK_AGAIN } else { 0 };
+        let wait = if self.dead_letters_wait() { LOOK_AGAIN } else { 0 };
         (!self.dead_letter_queues.lock().is_empty()).then(|| now.after_milliseconds(wait))
     }
 
     /// Send dead letters that earlier turns have left. Returns true if there are more.
     pub(crate) fn send_left_dead_letters(&self, now: Time) -> bool {
+        if self.is_cut_off() {
+            return false;
+        }
         let sources: Vec<Arc<QueueCell>> = {
             let mut left = self.dead_letter_queues.lock();
             let some = left.len().min(crate::broker::TURN);
@@ -74,12 +78,16 @@ impl Broker {
         now: Time,
     ) {
         let mut targets: BTreeMap<QueueId, (Arc<QueueCell>, Vec<usize>)> = BTreeMap::new();
+        let mut elsewhere = Vec::new();
         for (index, (source, dead_letter)) in dead_letters.iter().enumerate() {
             let cells = self.dead_letter_targets(source, dead_letter, scratch);
             if cells.is_empty() {
                 self.counters.add(Counter::DeadLettersDropped, 1);
             } else {
                 self.counters.add(Counter::DeadLettered, 1);
+            }
+            if cells.iter().any(|cell| cell.home.is_some()) {
+                elsewhere.push((index, cells.clone()));
             }
             for cell in cells {
                 targets.entry(cell.id()).or_insert_with(|| (cell, Vec::new())).1.push(index);
@@ -99,14 +107,22 @@ impl Broker {
                 self.report_lost(&cell, lost as u64, now);
             }
         }
-        self.drop_sent(dead_letters, scratch, now);
+        for (index, cells) in &elsewhere {
+            let (source, dead_letter) = &dead_letters[*index];
+            let source =
+                dead_letter.sequence.map(|it| (Arc::clone(source), it, drop_reason(dead_letter.reason)));
+            self.depart(cells, &self.dead_letter_entry(dead_letter), source, now);
+        }
+        let arrived =
+            (0..dead_letters.len()).filter(|index| elsewhere.binary_search_by_key(index, |it| it.0).is_err());
+        self.drop_sent(arrived.map(|index| &dead_letters[index]), scratch, now);
     }
 
     /// Report dead letters that a full queue has refused. They are lost, because no publisher waits for them
     /// and could send them again. If their source kept them, it would stand still for as long as the target
     /// is full, or for ever.
     #[cold]
-    fn report_lost(&self, target: &QueueCell, lost: u64, now: Time) {
+    pub(crate) fn report_lost(&self, target: &QueueCell, lost: u64, now: Time) {
         self.counters.add(Counter::DeadLettersRefused, lost);
         if let Some(withheld) = self.refused_dead_letters.pass(now) {
             let (queue, vhost) = (&*target.name, &**target.host.name());
@@ -173,7 +189,12 @@ impl Broker {
     }
 
     /// Have the sources drop the dead letters that were sent.
-    fn drop_sent(&self, dead_letters: &[QueuedDeadLetter], scratch: &mut Scratch, now: Time) {
+    fn drop_sent<'d>(
+        &self,
+        dead_letters: impl Iterator<Item = &'d QueuedDeadLetter>,
+        scratch: &mut Scratch,
+        now: Time,
+    ) {
         type Departures<'a> = BTreeMap<(QueueId, DeathReason), (&'a Arc<QueueCell>, Vec<Sequence>)>;
         let mut sources = Departures::new();
         for (source, dead_letter) in dead_letters {
@@ -184,15 +205,9 @@ impl Broker {
             }
         }
         for ((_, reason), (source, sequences)) in sources {
-            let reason = match reason {
-                DeathReason::Expired => DropReason::Expired,
-                DeathReason::Rejected => DropReason::Rejected,
-                DeathReason::Displaced => DropReason::Displaced,
-                DeathReason::DeliveryLimit => DropReason::DeliveryLimit,
-            };
             source.enter(self, scratch, now, |q| {
                 // A source that is gone has dropped everything.
-                let _ = q.queue.departed(&sequences, reason, &mut q.turn);
+                let _ = q.queue.departed(&sequences, drop_reason(reason), &mut q.turn);
             });
         }
     }
@@ -213,4 +228,13 @@ pub(super) fn take_dead_letters(
         }
     }
     dead_letters
+}
+
+fn drop_reason(reason: DeathReason) -> DropReason {
+    match reason {
+        DeathReason::Expired => DropReason::Expired,
+        DeathReason::Rejected => DropReason::Rejected,
+        DeathReason::Displaced => DropReason::Displaced,
+        DeathReason::DeliveryLimit => DropReason::DeliveryLimit,
+    }
 }

@@ -41,6 +41,10 @@ impl EmptyingQueues {
         self.open.lock().remove(&id).is_some()
     }
 
+    pub(crate) fn contains(&self, id: QueueId) -> bool {
+        self.open.lock().contains_key(&id)
+    }
+
     /// The emptying queues of a virtual host, in the order of their ids.
     pub(crate) fn in_host(&self, host: &str) -> Vec<EmptyingQueue> {
         self.open.lock().values().filter(|it| **it.cell.host.name() == *host).cloned().collect()
@@ -107,7 +111,15 @@ impl Broker {
                     store.record_emptying_queue(cell.host.name(), id, &name, &settings);
                 }
                 let before = Arc::clone(&change.current);
-                change.prepare(vec![TopologyCommand::DeleteQueue { id, name }]);
+                let commands = vec![TopologyCommand::DeleteQueue { id, name: Arc::clone(&name) }];
+                match &self.cluster {
+                    None => change.prepare(commands),
+                    // The name and the bindings go when the cluster has agreed.
+                    Some(cluster) => {
+                        change.replace(Arc::clone(&before), commands);
+                        cluster.propose_deletion(&cell.host, id, name);
+                    }
+                }
                 change.publish();
                 let after = Arc::clone(&change.current);
                 drop(change);
@@ -160,6 +172,11 @@ impl Broker {
     /// Delete a queue with its virtual host, whoever uses it, even if it is emptying: nobody is to get its
     /// messages. Returns how many ready messages go.
     pub(crate) fn delete_outright(&self, cell: &Arc<QueueCell>, actor: Option<Actor>, now: Time) -> u64 {
+        if cell.home.is_some() {
+            self.queues.remove(cell.id());
+            self.acknowledgement_timeouts.set(cell.id(), None);
+            return 0;
+        }
         let mut held = 0;
         let deleted = Scratch::with(|scratch| {
             let deleted = cell.enter(self, scratch, now, |q| {

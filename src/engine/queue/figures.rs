@@ -37,6 +37,8 @@ pub(crate) struct Figures {
     pub(crate) rare: RareCounters,
     /// Which consumers are served: [`ALL_SERVED`], [`NONE_SERVED`], or the slot index of the only one.
     served: AtomicU64,
+    /// How often the figures were published.
+    version: AtomicU64,
     pub(crate) samples: Samples,
 }
 
@@ -137,7 +139,37 @@ impl Figures {
             &self.served,
             served.map_or(ALL_SERVED, |one| one.map_or(NONE_SERVED, |slot| slot.index() as u64)),
         );
+        self.version.store(self.version.load(Ordering::Relaxed) + 1, Ordering::Release);
         counters.redelivered - redelivered_before
+    }
+
+    /// A number that changes with the figures.
+    pub(crate) fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    /// The figures that other nodes get. New ones go to the end.
+    fn shared(&self) -> impl Iterator<Item = &AtomicU64> {
+        let Figures { unconsumed: left, rare, .. } = self;
+        let held = [&self.ready, &self.ready_bytes, &self.unsettled, &self.unsettled_bytes, &self.consumers];
+        let sent =
+            [&self.published, &self.delivered, &self.to_acknowledge, &self.accepted, &self.redelivered];
+        let more = [&self.memory, &self.returned, &self.entered_bytes, &left.exhausted, &left.dead_lettered];
+        let dropped = [&left.rejected, &left.purged, &left.refused, &left.expired, &left.displaced];
+        let volumes = [&self.depth, &self.recovered, &rare.transacted_in, &rare.transacted_out];
+        let volumes = volumes.into_iter().flat_map(|volume| [&volume.messages, &volume.bytes]);
+        let rare = [&rare.replaced, &rare.moved, &rare.browsed, &rare.acquired];
+        [held, sent, more, dropped].into_iter().flatten().chain(volumes).chain(rare)
+    }
+
+    /// The figures for the queue's proxies.
+    pub(crate) fn values(&self) -> Vec<u64> {
+        self.shared().map(|figure| figure.load(Ordering::Relaxed)).collect()
+    }
+
+    /// Take the figures of the queue whose proxy this is.
+    pub(crate) fn set_values(&self, values: &[u64]) {
+        self.shared().zip(values).for_each(|(figure, value)| figure.store(*value, Ordering::Relaxed));
     }
 
     /// Note that a start has found the queue's present contents.

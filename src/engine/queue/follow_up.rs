@@ -32,7 +32,7 @@ impl Broker {
             if scratch.dead_letter_queues.is_empty() {
                 return self.emit_crossings(scratch);
             }
-            if self.outpaces_disk() {
+            if self.dead_letters_wait() {
                 break;
             }
             let sources = std::mem::take(&mut scratch.dead_letter_queues);

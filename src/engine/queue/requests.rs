@@ -1,18 +1,20 @@
 //! Requests about queues: declare, delete, and get one message.
 
+use crate::access::Limit;
 use crate::connection::Connection;
 use crate::connection::requests::Answer;
 use crate::management::counters::Counter;
 use crate::management::events::Disposition;
 use crate::queue::cell::LockedQueue;
 use crate::store::ReadRequest;
+use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::queue::Got;
-use fairlead_kernel::refusal::Resource;
+use fairlead_kernel::refusal::{Bound, Resource};
 use fairlead_kernel::session::Reply;
-use fairlead_kernel::settings::QueueSettings;
+use fairlead_kernel::settings::{QueueKind, QueueSettings};
 use fairlead_kernel::topology::{QueueDecision, Topology};
 use fairlead_kernel::{ConnectionId, QueueId, Refusal, SessionId, Time};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 /// How often a declaration is tried again because its queue is being deleted. Each time, that is another
 /// deletion.
@@ -79,6 +81,9 @@ impl Connection {
             }
             // The queue is being deleted. Whoever does it holds the right to change the topology until it is done.
             drop(self.opened_host()?.change());
+            if let Some(client) = &self.client {
+                return Err(client.overtaken());
+            }
         }
         Err(Refusal::NotFound(Resource::Queue, name.to_owned()))
     }
@@ -91,20 +96,12 @@ impl Connection {
         now: Time,
     ) -> Result<Option<(Reply, Disposition)>, Refusal> {
         let host = Arc::clone(self.opened_host()?);
-        let (decision, created) = self.broker.declare_queue(&host, name, request, self.id, now)?;
-        if let Some(cell) = created {
-            if request.is_some_and(|request| request.settings.exclusive.is_some()) {
-                if self.exclusive.len() == self.exclusive.capacity() {
-                    // Drop queues that were deleted without this connection before the list grows.
-                    self.exclusive.retain(|cell| self.broker.queues.get(cell.id()).is_some());
-                }
-                self.exclusive.push(cell);
+        let Some(id) = self.find_or_create_queue(&host, name, request, now)? else {
+            if request.is_some_and(|request| request.settings.kind == QueueKind::Quorum) {
+                warn_of_single_replica(name);
             }
             let reply = Reply::Queue { name: name.to_owned(), messages: 0, consumers: 0 };
             return Ok(Some((reply, Disposition::Created)));
-        }
-        let QueueDecision::Existing(id) = decision else {
-            return Err(Refusal::NotFound(Resource::Queue, name.to_owned()));
         };
         let Some(cell) = self.broker.queues.get(id) else { return Ok(None) };
         let found = self.enter(&cell, now, |q| {
@@ -115,6 +112,55 @@ impl Connection {
             (Reply::Queue { name: name.to_owned(), messages, consumers }, Disposition::Existing)
         };
         Ok(found.ok().map(reply))
+    }
+
+    /// The id of the queue if it exists; `None` if it was created now.
+    fn find_or_create_queue(
+        &mut self,
+        host: &Arc<VirtualHost>,
+        name: &str,
+        request: Option<QueueRequest<'_>>,
+        now: Time,
+    ) -> Result<Option<QueueId>, Refusal> {
+        let (broker, mut found) = (&self.broker, None);
+        let mut decide =
+            |topology: &Topology, id| match QueueRequest::decide(request, topology, name, (self.id, id))? {
+                QueueDecision::Existing(id) => {
+                    found = Some(id);
+                    Ok(Vec::new())
+                }
+                QueueDecision::Create(command) => match broker.limit(&host.holder(), Limit::Queues) {
+                    limit if topology.queue_count() as u64 >= limit => {
+                        Err(Refusal::TooMany { bound: Bound::Queues, limit })
+                    }
+                    _ => Ok(vec![command]),
+                },
+            };
+        if let Some(client) = &self.client {
+            client.decide(host, |topology| decide(topology, broker.queues.next_id()))?;
+            return Ok(found);
+        }
+        // Most declarations find their queue, and need no lock.
+        if decide(&host.topology(), QueueId(0))?.is_empty() {
+            return Ok(found);
+        }
+        let mut change = host.change_unless_deleted()?;
+        let commands = decide(&change.current, broker.queues.next_id())?;
+        if commands.is_empty() {
+            return Ok(found);
+        }
+        change.prepare(commands);
+        let cell = broker.create_cell(host, &change.current, name, now);
+        change.publish();
+        drop(change);
+        if request.is_some_and(|request| request.settings.exclusive.is_some()) {
+            if self.exclusive.len() == self.exclusive.capacity() {
+                // Drop queues that were deleted without this connection before the list grows.
+                self.exclusive.retain(|cell| broker.queues.get(cell.id()).is_some());
+            }
+            self.exclusive.extend(cell);
+        }
+        Ok(None)
     }
 
     pub(crate) fn delete_queue(
@@ -187,4 +233,12 @@ fn next_read_request(q: &mut LockedQueue<'_>) -> Option<ReadRequest> {
         false => Some(ReadRequest::Messages(fetches)),
         true => q.queue.next_page().map(ReadRequest::Page),
     }
+}
+
+/// Warn once a process that a quorum queue has one replica: whoever declares one may count on more.
+fn warn_of_single_replica(queue: &str) {
+    static TOLD: Once = Once::new();
+    TOLD.call_once(|| {
+        tracing::warn!(queue, "a quorum queue has one replica, this broker's: queues are not replicated yet");
+    });
 }

@@ -12,6 +12,11 @@ pub(crate) fn run_blocking<R>(work: impl FnOnce() -> R) -> R {
     if threads { tokio::task::block_in_place(work) } else { work() }
 }
 
+/// Wait for a future on this thread, while other threads take over its tasks.
+pub(crate) fn block_on<R>(future: impl Future<Output = R>) -> R {
+    run_blocking(|| futures_lite::future::block_on(tokio::task::unconstrained(future)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -56,6 +56,8 @@ pub(crate) struct BatchScratch {
     pub(crate) missed: Vec<u32>,
     /// Publishes that came while a queue was too full, with the queue.
     pub(crate) over_threshold: Vec<OverThreshold>,
+    /// Whether each publish has gone to another node, which confirms it. Empty if none has.
+    pub(crate) forwarded: Vec<bool>,
 }
 
 /// A publish that goes to the queue of a group.
@@ -130,6 +132,7 @@ impl BatchScratch {
         self.ordered.clear();
         self.refused.clear();
         self.missed.clear();
+        self.forwarded.clear();
         self.over_threshold.clear();
         self.placements.shrink_to(PLACEMENTS_KEPT);
         self.ordered.shrink_to(PLACEMENTS_KEPT);

@@ -117,7 +117,7 @@ impl Broker {
     /// # Errors
     /// A segment cannot be read. It stays.
     pub fn maintain_storage(&self, now: Time) -> Result<bool, ReadError> {
-        let Some(store) = &self.store else { return Ok(false) };
+        let Some(store) = self.store.as_ref().filter(|_| self.has_its_queues()) else { return Ok(false) };
         if store.is_checkpoint_due() {
             return match self.checkpoint() {
                 Ok(made) => Ok(made),
@@ -146,7 +146,7 @@ impl Broker {
     /// # Errors
     /// The journal takes no records, or a part of the last checkpoint cannot be read.
     pub fn checkpoint(&self) -> Result<bool, CheckpointError> {
-        let Some(store) = &self.store else { return Ok(false) };
+        let Some(store) = self.store.as_ref().filter(|_| self.has_its_queues()) else { return Ok(false) };
         let from = store.journal.next();
         let Some(checkpoint) = store.journal.checkpoint() else { return Ok(false) };
         // This checkpoint does not name records of queues that were deleted, so they may go after it.
@@ -225,6 +225,11 @@ impl Broker {
             // meanwhile is in the second.
             let topology = host.newest_topology();
             let mut items = crate::store::records::catalogue::durable_items(&topology);
+            if self.cluster.is_some() {
+                // The cluster's log has the rest.
+                let is_here = |id| self.queues.get(id).is_some_and(|cell| cell.home.is_none());
+                items.retain(|item| matches!(item, CatalogueItem::Queue(id, ..) if is_here(*id)));
+            }
             items.extend(self.backlogs_of(&topology));
             let emptying_queues = self.emptying_queues.in_host(name).into_iter();
             items.extend(emptying_queues.filter(|it| super::outlives_restart(&it.settings)).map(|it| {

@@ -28,13 +28,13 @@ mod waiting_for_disk;
 
 pub(crate) use paging::ReadRequest;
 pub(crate) use queue_log::Log;
-pub(crate) use recorded_position::with_recorded_position;
+pub(crate) use recorded_position::{recorded_so_far, with_recorded_position};
 pub(crate) use records::catalogue::outlives_restart;
 pub use records::describe::{Described, Describer, Detail};
 pub use snapshot::{Snapshot, SnapshotError};
 pub use startup::open::{OpenError, Opened, Storage};
 pub use startup::recovery::missing;
-pub(crate) use startup::recovery::{Recovered, TransactionOutcome, recover};
+pub(crate) use startup::recovery::{Recovered, RecoveredQueues, TransactionOutcome, recover};
 pub(crate) use waiting_for_disk::ConnectionWaits;
 
 use crate::connection::registry::Entry;

@@ -26,3 +26,8 @@ pub(crate) fn with_recorded_position<R>(f: impl FnOnce() -> R) -> (R, Option<Pos
     LAST.set(outer.max(inner));
     (result, inner)
 }
+
+/// The position of the last record that the running operation has appended until now.
+pub(crate) fn recorded_so_far() -> Option<Position> {
+    LAST.get()
+}

@@ -26,6 +26,11 @@ pub enum SnapshotError {
     /// The broker has no disk storage.
     #[error("this broker keeps nothing on a disk")]
     NothingKept,
+    /// The broker is a node, whose journal is only a part of what a cluster has.
+    #[error(
+        "a node of a cluster makes no snapshots: export the definitions, or copy the folders of stopped nodes"
+    )]
+    Node,
     /// The folder is not empty.
     #[error("the folder {} is not empty, expected an empty one or none", .0.display())]
     NotEmpty(PathBuf),
@@ -70,6 +75,9 @@ impl Broker {
     /// See [`SnapshotError`]. Nothing is left in the folder.
     pub fn snapshot_to(&self, folder: &Path) -> Result<Snapshot, SnapshotError> {
         let store = self.store.as_ref().ok_or(SnapshotError::NothingKept)?;
+        if self.cluster.is_some() {
+            return Err(SnapshotError::Node);
+        }
         let made = store.copy_to(folder);
         let counter = if made.is_ok() { Counter::SnapshotsMade } else { Counter::SnapshotsFailed };
         self.counters.add(counter, 1);

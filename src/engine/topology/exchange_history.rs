@@ -137,7 +137,9 @@ impl Connection {
         // Each queue is to get them in the order in which they came.
         scratch.batch.placements.sort_by_key(|placement| placement.publish);
     }
+}
 
+impl Broker {
     /// Give an exchange's last message to the queues that a new binding connects, if the exchange keeps it.
     pub(crate) fn send_last_message(
         &self,
@@ -149,7 +151,7 @@ impl Connection {
         let Some(exchange) = after.exchange(source).filter(|it| it.settings().extensions.keeps_last) else {
             return;
         };
-        let now = self.broker.clock.now();
+        let now = self.clock.now();
         Scratch::with(|scratch| {
             let histories = host.histories.0.lock();
             let history = histories.get(source).filter(|history| history.belongs_to(exchange));
@@ -159,14 +161,15 @@ impl Connection {
                 let LastMessage { ref message, expires, priority, .. } = *last;
                 for cell in self.newly_reached(source, message, (before, after), scratch) {
                     let mut entries = [NewEntry { message: Message::view(message), expires, priority }];
-                    cell.enter(&self.broker, scratch, now, |q| {
+                    self.depart(std::slice::from_ref(&cell), &entries[0], None, now);
+                    cell.enter(self, scratch, now, |q| {
                         // A queue that has gone again needs nothing.
                         let _ = q.queue.publish(&mut entries, &mut q.turn);
                     });
                 }
             }
             drop(histories);
-            self.broker.follow_up(scratch, now);
+            self.follow_up(scratch, now);
         });
     }
 
@@ -178,16 +181,14 @@ impl Connection {
         (before, after): (&Topology, &Topology),
         scratch: &mut Scratch,
     ) -> Vec<Arc<QueueCell>> {
-        let extra = self.broker.readers.of(message.origin).extra_keys(&message.head, true);
+        let extra = self.readers.of(message.origin).extra_keys(&message.head, true);
         let mut reached =
-            |topology| self.broker.queues_reached_internally(topology, source, message, &extra, scratch);
+            |topology| self.queues_reached_internally(topology, source, message, &extra, scratch);
         let (known, mut now) = (reached(before), reached(after));
         now.retain(|cell| !known.iter().any(|other| Arc::ptr_eq(other, cell)));
         now
     }
-}
 
-impl Broker {
     /// Forget the histories of exchanges that have gone. No lock may be held.
     pub(crate) fn forget_histories(&self, host: &VirtualHost) {
         let mut histories = host.histories.0.lock();

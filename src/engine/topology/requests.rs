@@ -3,7 +3,7 @@
 use crate::connection::Connection;
 use crate::connection::requests::Answer;
 use crate::management::events::Disposition;
-use crate::topology::virtual_host::VirtualHost;
+use crate::topology::virtual_host::{TopologyPair, VirtualHost};
 use fairlead_kernel::refusal::{BadBinding, Resource};
 use fairlead_kernel::session::Reply;
 use fairlead_kernel::settings::{Binding, Destination, ExchangeKind, ExchangeSettings};
@@ -12,48 +12,55 @@ use fairlead_kernel::{Refusal, SessionId};
 use std::sync::Arc;
 
 impl Connection {
-    /// Declare an exchange, or find one that is the same. Without settings, only look whether it exists.
-    pub(crate) fn declare_exchange(&self, name: &str, settings: Option<&ExchangeSettings>) -> Answer {
-        self.make_exchange(name, settings).map(|_| Reply::Done)
+    /// Decide on commands and have them applied. Returns the topologies before and after, if there were any.
+    fn change_topology<C: IntoIterator<Item = TopologyCommand>>(
+        &self,
+        decide: impl FnOnce(&Topology) -> Result<C, Refusal>,
+    ) -> Result<Option<TopologyPair>, Refusal> {
+        let (host, decide) =
+            (self.opened_host()?, |topology: &Topology| decide(topology).map(Vec::from_iter));
+        match &self.client {
+            None => host.apply_decision(decide),
+            Some(client) => client.decide(host, decide),
+        }
     }
 
-    /// Declare an exchange as [`Connection::declare_exchange`] does. Returns whether it is new.
-    pub(crate) fn make_exchange(
-        &self,
-        name: &str,
-        settings: Option<&ExchangeSettings>,
-    ) -> Result<bool, Refusal> {
-        let created = self
-            .opened_host()?
-            .apply_decision(|topology| topology.decide_declare_exchange(name, settings))?;
+    /// Tell of a new binding. In a cluster, each node sends its last message when it hears of the binding.
+    fn note_bound(&self, host: &VirtualHost, binding: &Binding, (before, after): &TopologyPair) {
+        self.emit_bound(host, binding);
+        if self.client.is_none() {
+            self.broker.send_last_message(host, &binding.source, before, after);
+        }
+    }
+
+    /// Declare an exchange, or find one that is the same. Without settings, only look whether it exists.
+    pub(crate) fn declare_exchange(&self, name: &str, settings: Option<&ExchangeSettings>) -> Answer {
+        let created =
+            self.change_topology(|topology| topology.decide_declare_exchange(name, settings))?.is_some();
         if settings.is_some() {
             self.emit_exchange_declared(name, disposition(created));
         }
-        Ok(created)
+        Ok(Reply::Done)
     }
 
     /// Declare an exchange, or take the one that exists.
     pub(crate) fn ensure_exchange(&self, name: &str, settings: &ExchangeSettings) -> Answer {
         let created =
-            self.opened_host()?.apply_decision(|topology| topology.decide_ensure_exchange(name, settings))?;
+            self.change_topology(|topology| topology.decide_ensure_exchange(name, settings))?.is_some();
         self.emit_exchange_declared(name, disposition(created));
         Ok(Reply::Done)
     }
 
     /// Delete an exchange. It is fine if there is none.
     pub(crate) fn delete_exchange(&self, name: &str, if_unused: bool) -> Answer {
-        self.remove_exchange(name, if_unused).map(|_| Reply::Done)
-    }
-
-    /// Delete an exchange as [`Connection::delete_exchange`] does. Returns whether there was one.
-    pub(crate) fn remove_exchange(&self, name: &str, if_unused: bool) -> Result<bool, Refusal> {
         let host = self.opened_host()?;
-        let deleted = host.apply_decision(|topology| topology.decide_delete_exchange(name, if_unused))?;
+        let deleted =
+            self.change_topology(|topology| topology.decide_delete_exchange(name, if_unused))?.is_some();
         if deleted {
             self.broker.forget_histories(host);
             self.emit_exchange_deleted(host, name);
         }
-        Ok(deleted)
+        Ok(Reply::Done)
     }
 
     /// The virtual host, if this session may create that binding by the present topology.
@@ -96,9 +103,8 @@ impl Connection {
             }
             Ok(command)
         };
-        let Some((before, after)) = host.apply_decision_between(decide)? else { return Ok(false) };
-        self.emit_bound(host, binding);
-        self.send_last_message(host, &binding.source, &before, &after);
+        let Some(change) = self.change_topology(decide)? else { return Ok(false) };
+        self.note_bound(host, binding, &change);
         Ok(true)
     }
 
@@ -119,11 +125,6 @@ impl Connection {
 
     /// Delete a binding, unless it leads to a queue that another session owns. It is fine if there is none.
     pub(crate) fn unbind(&self, session: SessionId, binding: &Binding) -> Answer {
-        self.remove_binding(session, binding).map(|_| Reply::Done)
-    }
-
-    /// Delete a binding as [`Connection::unbind`] does. Returns whether there was one.
-    pub(crate) fn remove_binding(&self, session: SessionId, binding: &Binding) -> Result<bool, Refusal> {
         let host = self.opened_host()?;
         let before = host.topology();
         before.decide_unbind(binding, self.id)?;
@@ -132,33 +133,30 @@ impl Connection {
         {
             self.queue_for_session(session, name)?;
         }
-        let deleted = host.apply_decision(|topology| topology.decide_unbind(binding, self.id))?;
-        if deleted {
+        let change = self.change_topology(|topology| topology.decide_unbind(binding, self.id))?;
+        if let Some((before, after)) = &change {
             self.emit_unbound(host, binding);
-            self.broker.emit_exchanges_gone(host, &before, &host.topology());
+            self.broker.emit_exchanges_gone(host, before, after);
         }
-        Ok(deleted)
+        Ok(Reply::Done)
     }
 
     /// Create a binding in place of all others with the same exchange and key, whosever queues they lead to.
     /// That is one change: no message finds both, or neither.
     pub(crate) fn bind_alone(&self, session: SessionId, binding: &Binding) -> Answer {
         let host = self.host_for_binding(session, binding)?;
-        let mut change = host.change_unless_deleted()?;
-        let before = Arc::clone(&change.current);
-        let bound = change.current.decide_bind(binding, self.id)?;
-        let created = bound.is_some();
-        // The new binding comes first, so that an auto-delete exchange is never without any.
-        change.prepare(bound.into_iter().collect());
-        let replaced = change.current.others_of_key(binding);
-        change.prepare(replaced.iter().cloned().map(TopologyCommand::Unbind).collect());
-        change.publish();
-        let after = Arc::clone(&change.current);
-        drop(change);
+        let change = self.change_topology(|topology| {
+            // The new binding comes first, so that an auto-delete exchange is never without any.
+            let bound = topology.decide_bind(binding, self.id)?;
+            Ok(bound
+                .into_iter()
+                .chain(topology.others_of_key(binding).into_iter().map(TopologyCommand::Unbind)))
+        })?;
+        let Some(change) = change else { return Ok(Reply::Done) };
+        let replaced = change.0.others_of_key(binding);
         replaced.iter().for_each(|other| self.emit_unbound(host, other));
-        if created {
-            self.emit_bound(host, binding);
-            self.send_last_message(host, &binding.source, &before, &after);
+        if change.0.decide_bind(binding, self.id) != Ok(None) {
+            self.note_bound(host, binding, &change);
         }
         if !replaced.is_empty() {
             let (exchange, key, count) = (&*binding.source, &*binding.key, replaced.len());
@@ -167,20 +165,20 @@ impl Connection {
         Ok(Reply::Done)
     }
 
-    /// Delete all bindings of a queue with that key, one by one.
+    /// Delete all bindings of a queue with that key.
     pub(crate) fn unbind_key(&self, session: SessionId, source: &str, queue: &str, key: &str) -> Answer {
         let host = self.opened_host()?;
         self.queue_for_session(session, queue)?;
-        if host.topology().exchange(source).is_none() {
-            return Err(Refusal::NotFound(Resource::Exchange, source.to_owned()));
-        }
-        let next = || {
-            let topology = host.topology();
-            let found = topology.bindings_with(source, queue, key).next();
-            found.map(BindingRecord::to_binding)
+        let found = |topology: &Topology| {
+            Vec::from_iter(topology.bindings_with(source, queue, key).map(BindingRecord::to_binding))
         };
-        while let Some(binding) = next() {
-            self.unbind(session, &binding)?;
+        let change = self.change_topology(|topology| match topology.exchange(source) {
+            Some(_) => Ok(found(topology).into_iter().map(TopologyCommand::Unbind)),
+            None => Err(Refusal::NotFound(Resource::Exchange, source.to_owned())),
+        })?;
+        if let Some((before, after)) = change {
+            found(&before).iter().for_each(|binding| self.emit_unbound(host, binding));
+            self.broker.emit_exchanges_gone(host, &before, &after);
         }
         Ok(Reply::Done)
     }

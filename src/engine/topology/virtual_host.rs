@@ -108,24 +108,18 @@ impl VirtualHost {
         Change { host: self, current: self.topology.load_full(), commands: Vec::new(), _writer: writer }
     }
 
-    /// Decide on one command and apply it. Returns false if there was nothing to do.
+    /// Decide on commands and apply them. Returns the topologies before and after the change, if there was one.
     pub(crate) fn apply_decision(
         &self,
-        decide: impl FnOnce(&Topology) -> Result<Option<TopologyCommand>, Refusal>,
-    ) -> Result<bool, Refusal> {
-        Ok(self.apply_decision_between(decide)?.is_some())
-    }
-
-    /// Decide on one command and apply it. Returns the topologies before and after the change, if there was
-    /// one.
-    pub(crate) fn apply_decision_between(
-        &self,
-        decide: impl FnOnce(&Topology) -> Result<Option<TopologyCommand>, Refusal>,
+        decide: impl FnOnce(&Topology) -> Result<Vec<TopologyCommand>, Refusal>,
     ) -> Result<Option<TopologyPair>, Refusal> {
         let mut change = self.change_unless_deleted()?;
         let before = Arc::clone(&change.current);
-        let Some(command) = decide(&before)? else { return Ok(None) };
-        change.prepare(vec![command]);
+        let commands = decide(&before)?;
+        if commands.is_empty() {
+            return Ok(None);
+        }
+        change.prepare(commands);
         change.publish();
         Ok(Some((before, Arc::clone(&change.current))))
     }
@@ -144,6 +138,11 @@ impl Change<'_> {
     pub(crate) fn prepare(&mut self, commands: Vec<TopologyCommand>) {
         self.current = Arc::new(self.current.apply_all(&commands));
         self.commands.extend(commands);
+    }
+
+    /// Take a topology that a cluster has agreed on. The journal gets only these commands.
+    pub(crate) fn replace(&mut self, topology: Arc<Topology>, recorded: Vec<TopologyCommand>) {
+        (self.current, self.commands) = (topology, recorded);
     }
 
     /// Record the prepared commands, and publish the result.

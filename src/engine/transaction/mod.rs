@@ -62,6 +62,11 @@ impl Connection {
         self.permit_publish(publish)?;
         // A publish that cannot be routed is refused now, and not at the commit.
         self.opened_host()?.topology().check_publish(publish.message.exchange)?;
+        if let Some(client) = self.client.clone()
+            && client.publish_in_branch(self, publish)?
+        {
+            return Ok(());
+        }
         let bytes = (publish.message.body.len() + publish.message.head.len()) as u64 + OVERHEAD;
         let session = self.session(publish.session);
         if let Some(branch) = session.branch.clone() {
@@ -185,6 +190,9 @@ impl Connection {
     ) -> Result<(), Refusal> {
         // An exchange may have gone since the publish.
         batch.first_refusal()?;
+        if let Some(client) = &self.client {
+            client.check_transaction(batch.publishes.len(), scratch)?;
+        }
         scratch.batch.order();
         let mut from = 0;
         for at in 0..scratch.batch.groups.len() {
@@ -341,7 +349,7 @@ impl WaitingPublish {
         }
     }
 
-    fn as_publish(&self, session: SessionId) -> Publish<'_> {
+    pub(crate) fn as_publish(&self, session: SessionId) -> Publish<'_> {
         Publish {
             session,
             message: Message::view(&self.message),

@@ -17,10 +17,11 @@ mod xid;
 pub use xid::{NoXid, Xid};
 
 use crate::ids::{ConnectionId, SessionId};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// A request to a branch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BranchStep {
     /// From now on, what the session does belongs to the branch.
     Start {
@@ -57,7 +58,7 @@ pub enum BranchStep {
 }
 
 /// The state of a branch, as its transaction manager sees it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Standing {
     /// The branch is as the manager wants it.
     Sound,
@@ -68,7 +69,7 @@ pub enum Standing {
 }
 
 /// Why a branch refused a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum BranchFault {
     /// The branch does not exist.
     #[error("there is no such branch")]

@@ -58,6 +58,19 @@ impl PartialEq for Selector {
     }
 }
 
+impl serde::Serialize for Selector {
+    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(self.text())
+    }
+}
+
+impl<'de> serde::Deserialize<'de> for Selector {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Selector, D::Error> {
+        let parsed = Selector::parse(&String::deserialize(from)?).map_err(serde::de::Error::custom)?;
+        parsed.ok_or_else(|| serde::de::Error::custom("the selector is empty"))
+    }
+}
+
 impl Selector {
     /// Parse a selector. `None` if the text is empty and so selects everything.
     ///

@@ -24,9 +24,10 @@ pub use unsettled::{Unsettled, UnsettledDeliveries};
 use crate::ids::{ConsumerId, QueueId, Sequence, SessionId, Time};
 use crate::message::MessageView;
 use crate::value::Value;
+use serde::{Deserialize, Serialize};
 
 /// How a delivery ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     /// The message is done, and is removed.
     Accepted,
@@ -43,7 +44,7 @@ pub enum Outcome {
 }
 
 /// How a session ended, by itself or with its connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionEnd {
     /// The client closed or detached the session, or closed its connection.
     InOrder,

@@ -3,9 +3,10 @@
 use crate::branch::{Standing, Xid};
 use crate::ids::Sequence;
 use crate::settings::{ExchangeSettings, QueueSettings};
+use serde::{Deserialize, Serialize};
 
 /// The answer to a [`Request`](super::Request) that was not refused.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Reply {
     /// Done.
     Done,
@@ -63,7 +64,7 @@ pub enum Reply {
 }
 
 /// The answer to [`Request::DescribeQueue`](super::Request::DescribeQueue).
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct QueueDescribed {
     /// The settings of the declaration.
     pub settings: QueueSettings,
@@ -77,7 +78,7 @@ pub struct QueueDescribed {
 
 /// The answer to [`Request::FindBinding`](super::Request::FindBinding). A field is also true if its part was
 /// not asked for.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(clippy::struct_excessive_bools, reason = "each is an independent finding")]
 pub struct BindingFound {
     /// The exchange exists.

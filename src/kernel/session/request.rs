@@ -5,10 +5,11 @@ use crate::branch::{BranchStep, Xid};
 use crate::ids::ConsumerId;
 use crate::settings::{Binding, ConsumerSettings, ExchangeSettings, QueueSettings};
 use crate::value::Value;
+use serde::{Deserialize, Serialize};
 
 /// A request of a session. The answer is [`Event::Reply`](super::Event::Reply), unless the text of a request
 /// says otherwise.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Request {
     /// Check who connects. The answer is for session 0.
     Authenticate {
@@ -244,7 +245,7 @@ pub enum Request {
 }
 
 /// A SASL mechanism.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mechanism {
     /// Name and password.
     Plain,
@@ -255,7 +256,7 @@ pub enum Mechanism {
 }
 
 /// The hash of a login by SCRAM.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ScramHash {
     /// RFC 5802.
     Sha1,

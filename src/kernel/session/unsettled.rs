@@ -5,10 +5,11 @@
 //! itself. Settling many tags at once (`multiple`, sequence sets, disposition ranges) takes one pass.
 
 use crate::ids::{ConsumerId, QueueId, Sequence, Time};
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// A delivery that is not settled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unsettled {
     /// The queue that the message came from.
     pub queue: QueueId,

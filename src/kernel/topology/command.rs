@@ -3,11 +3,12 @@
 use super::Policy;
 use crate::ids::QueueId;
 use crate::settings::{Binding, ExchangeSettings, QueueSettings};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// A change of the topology. It can always be applied. If it does not fit the state any more, it does
-/// nothing.
-#[derive(Clone, Debug, PartialEq)]
+/// nothing. The log of a cluster stores these names, and has policies in another form.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum TopologyCommand {
     /// Create an exchange, unless one has that name.
     DeclareExchange {
@@ -42,8 +43,10 @@ pub enum TopologyCommand {
     /// Delete a binding, and each auto-delete exchange whose last binding goes with it.
     Unbind(Binding),
     /// Replace all policies.
+    #[serde(skip)]
     SetPolicies(Vec<Policy>),
     /// Create a policy, or replace the one with its name.
+    #[serde(skip)]
     PutPolicy(Policy),
     /// Delete a policy.
     DeletePolicy {

@@ -241,6 +241,7 @@ mod tests {
 
     fn queue(name: &str, ready: u64) -> QueueReport {
         QueueReport {
+            node: None,
             vhost: "/".into(),
             name: name.into(),
             settings: Arc::default(),

@@ -221,6 +221,7 @@ impl AgentTask {
             let request = self.next().await;
             let request = Request::of(&request, self.agent.broker.readers());
             self.connection.act_for(request.from);
+            self.agent.broker.figures_caught_up().await;
             self.handle(request).await;
             // Many requests of one console must not keep other connections waiting.
             tokio::task::yield_now().await;

@@ -7,12 +7,14 @@
 
 use super::recovered_queue::RecoveredQueue;
 use crate::Broker;
+use crate::administration::AdministeredState;
+use crate::cluster::{Cluster, NodeSettings};
 use crate::queue::cell::QueueCell;
 use crate::queue::deletion::EmptyingQueue;
 use crate::runtime::scratch::Scratch;
 use crate::settings::Settings;
 use crate::store::records::prepared_branches::BranchesByNumber;
-use crate::store::{Fatal, Recovered, Store, TransactionOutcome, recover};
+use crate::store::{Fatal, Recovered, RecoveredQueues, Store, TransactionOutcome, recover};
 use crate::topology::virtual_host::VirtualHost;
 use crate::transaction::OVERHEAD;
 use crate::{SettingsError, broker::Hosts};
@@ -88,12 +90,9 @@ impl Broker {
             keeper,
             administered,
             hosts: recorded_hosts,
-            mut queues,
-            emptying_queues,
+            queues,
             next_queue,
             next_transaction,
-            transactions,
-            prepared,
             found,
         } = recover(backend, options, fatal, readers, clock.now())?;
         let mut hosts = Hosts::new();
@@ -108,38 +107,87 @@ impl Broker {
                 Arc::new(VirtualHost::new(Arc::clone(name), topology, Some(Arc::clone(&store))))
             });
         }
-        let broker = Broker::empty(&settings, readers, clock, Some(Arc::clone(&store)), administered);
+        let broker = Broker::empty(&settings, readers, clock, Some(Arc::clone(&store)), administered, None);
         broker.record_basis();
         broker.queues.continue_at(next_queue);
         broker.continue_transactions_at(next_transaction);
         broker.hosts.store(Arc::new(hosts));
         // There are no queues yet that could act by limits without the policies.
         broker.take_first_settings(settings)?;
-        let now = broker.clock().now();
-        let hosts = broker.hosts.load_full();
+        broker.register_queues(queues);
+        Ok(Opened { broker, writer, keeper, found })
+    }
+
+    /// Create a node of a cluster. Its storage has only its own queues. They are registered when its first run
+    /// begins, because all else comes from the cluster.
+    ///
+    /// # Errors
+    /// See [`OpenError`].
+    pub fn open_node(
+        settings: Settings,
+        readers: HeadReaders,
+        storage: Storage,
+        node: NodeSettings,
+    ) -> Result<Opened, OpenError> {
+        let Storage { backend, options, clock, fatal } = storage;
+        let Recovered { store, writer, keeper, hosts, mut queues, found, .. } =
+            recover(backend, options, fatal, readers, clock.now())?;
+        for (host, snapshot) in hosts {
+            queues.recorded.extend(
+                snapshot.queues.into_iter().map(|(id, _, settings)| (Arc::clone(&host), id, settings)),
+            );
+        }
+        let cluster = Some(Cluster::new(node, queues));
+        let broker =
+            Broker::empty(&settings, readers, clock, Some(store), AdministeredState::default(), cluster);
+        broker.record_basis();
+        broker.take_first_settings(settings)?;
+        Ok(Opened { broker, writer, keeper, found })
+    }
+
+    /// Register the recovered queues, end their transactions, and let them take their first steps.
+    pub(crate) fn register_queues(&self, recovered: RecoveredQueues) {
+        let RecoveredQueues { mut queues, emptying_queues, recorded, transactions, prepared } = recovered;
+        let Some(store) = &self.store else { return };
+        let now = self.clock().now();
+        let hosts = self.hosts.load_full();
         let mut found_queues = Vec::new();
         for host in hosts.values() {
             for record in host.topology().queues() {
                 let Some(queue) = queues.remove(&record.id()) else { continue };
-                let cell = broker.register_recovered(&store, queue, record.effective_limits(), host, now);
-                let unreadable = broker.load_needed_messages(&store, &cell, now);
+                let cell = self.register_recovered(store, queue, record.effective_limits(), host, now);
+                let unreadable = self.load_needed_messages(store, &cell, now);
                 found_queues.push((cell, Arc::clone(record.settings()), unreadable));
             }
         }
+        let mut register = |host: Arc<str>, id, settings: &QueueSettings| {
+            let queue = queues.remove(&id)?;
+            let host = hosts.get(&host).cloned().unwrap_or_else(|| self.new_host(host));
+            Some(self.register_recovered(store, queue, &settings.limits, &host, now))
+        };
+        let deleted: Vec<_> =
+            recorded.into_iter().filter_map(|(host, id, settings)| register(host, id, &settings)).collect();
         let mut left = Vec::new();
         for (host, id, settings) in emptying_queues {
-            let (Some(host), Some(queue)) = (hosts.get(&host), queues.remove(&id)) else { continue };
-            let cell = broker.register_recovered(&store, queue, &settings.limits, host, now);
-            broker.emptying_queues.insert(EmptyingQueue { cell: Arc::clone(&cell), settings });
+            let Some(cell) = register(host, id, &settings) else { continue };
+            self.emptying_queues.insert(EmptyingQueue { cell: Arc::clone(&cell), settings });
             left.push(cell);
         }
-        broker.end_open_transactions(transactions, prepared, now);
+        self.end_open_transactions(transactions, prepared, now);
         for (cell, settings, unreadable) in found_queues {
-            broker.continue_without(&cell, &unreadable, now);
-            broker.begin_auto_delete_delay(&settings, &cell, now);
+            self.continue_without(&cell, &unreadable, now);
+            self.begin_auto_delete_delay(&settings, &cell, now);
         }
-        left.iter().for_each(|cell| broker.resume_emptying(cell, now));
-        Ok(Opened { broker, writer, keeper, found })
+        left.iter().for_each(|cell| self.resume_emptying(cell, now));
+        for cell in deleted {
+            tracing::info!(
+                vhost = &**cell.host.name(),
+                queue = &*cell.name,
+                "the cluster has deleted this queue"
+            );
+            // This cannot be refused: there are no conditions.
+            let _ = self.delete_cell(&cell, (false, false), None, now);
+        }
     }
 
     /// Register a recovered queue. It takes no step yet.

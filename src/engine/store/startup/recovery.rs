@@ -33,18 +33,25 @@ pub(crate) struct Recovered {
     pub(crate) administered: AdministeredState,
     /// Virtual hosts with their topologies.
     pub(crate) hosts: Vec<(Arc<str>, TopologySnapshot)>,
-    pub(crate) queues: HashMap<QueueId, RecoveredQueue>,
-    /// Deleted queues whose messages are still leaving for an alternate exchange.
-    pub(crate) emptying_queues: Vec<(Arc<str>, QueueId, Arc<QueueSettings>)>,
+    pub(crate) queues: RecoveredQueues,
     /// Higher than the number of any queue that was ever recorded.
     pub(crate) next_queue: u64,
     /// Higher than the number of any transaction that was ever recorded.
     pub(crate) next_transaction: u64,
+    pub(crate) found: fairlead_journal::Recovered,
+}
+
+/// The queues that a start has recovered, with their open transactions.
+pub(crate) struct RecoveredQueues {
+    pub(crate) queues: HashMap<QueueId, RecoveredQueue>,
+    /// Deleted queues whose messages are still leaving for an alternate exchange.
+    pub(crate) emptying_queues: Vec<(Arc<str>, QueueId, Arc<QueueSettings>)>,
+    /// On a node: all queues. Its cluster may have deleted some of them meanwhile.
+    pub(crate) recorded: Vec<(Arc<str>, QueueId, Arc<QueueSettings>)>,
     /// Transactions that have not ended in these queues.
     pub(crate) transactions: Vec<(QueueId, u64, TransactionOutcome)>,
     /// Prepared branches.
     pub(crate) prepared: BranchesByNumber,
-    pub(crate) found: fairlead_journal::Recovered,
 }
 
 /// What becomes of a transaction whose end has not reached all its queues.
@@ -100,16 +107,19 @@ pub(crate) fn recover(
     });
     Ok(Recovered {
         store,
-        emptying_queues: emptying_queues.collect(),
+        queues: RecoveredQueues {
+            queues: recovery.queues,
+            emptying_queues: emptying_queues.collect(),
+            recorded: Vec::new(),
+            transactions,
+            prepared: recovery.prepared,
+        },
         writer: opened.writer,
         keeper: opened.keeper,
         administered: recovery.administered,
         hosts: recovery.hosts.into_iter().map(|(name, host)| (name, host.snapshot())).collect(),
-        queues: recovery.queues,
         next_queue: recovery.last_queue + 1,
         next_transaction: recovery.last_transaction + 1,
-        transactions,
-        prepared: recovery.prepared,
         found: opened.recovered,
     })
 }

@@ -110,6 +110,11 @@ impl BranchCell {
         Arc::new(BranchCell { host: Arc::clone(host), xid, owner, number, state: Mutex::new(state) })
     }
 
+    /// Whether the branch is neither rolled back nor being ended.
+    pub(crate) fn takes_work(&self) -> bool {
+        self.state.lock().branch.takes_work()
+    }
+
     fn key(&self) -> BranchKey {
         (Arc::clone(self.host.name()), self.xid.clone())
     }

@@ -81,7 +81,24 @@ impl Connection {
 
     /// Whoever ends a branch decides about messages, so only its own user may, and those who may do everything.
     fn may_touch(&self, cell: &BranchCell) -> bool {
-        cell.owner.is_none() || cell.owner == self.user || self.access.allows_everything()
+        cell.owner.is_none() || cell.owner == self.user || self.has_all_rights()
+    }
+
+    /// Forget the session's branch if it has no work and no other session, so that it can go on on another node.
+    /// Returns its name and its timeout.
+    pub(crate) fn give_up_empty_branch(&mut self, session: SessionId) -> Option<(Xid, u32)> {
+        let cell = self.branch_of(session)?;
+        let mut state = cell.state.lock();
+        if state.bytes > 0 || state.branch != fairlead_kernel::branch::Branch::start(self.member(session)) {
+            return None;
+        }
+        // Nobody can join it from now on.
+        state.branch.fail(false);
+        let seconds = state.timeout;
+        drop(state);
+        self.broker.branches.forget(&cell);
+        self.session(session).branch = None;
+        Some((cell.xid.clone(), seconds))
     }
 
     fn member(&self, session: SessionId) -> Member {

@@ -10,6 +10,7 @@ use crate::queue::entries::chunk::Chunks;
 use crate::queue::entries::labels::Labels;
 use crate::queue::entries::packed::{self, Lengths};
 use crate::session::Delivery;
+use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -25,6 +26,9 @@ pub struct Slot {
 }
 
 impl Slot {
+    /// The slot of a consumer whose queue is on another node.
+    pub const REMOTE: Slot = Slot { index: 0, generation: 0 };
+
     /// A small number, unique among the attached consumers. It can be an index for tables.
     #[must_use]
     pub fn index(self) -> usize {
@@ -33,11 +37,12 @@ impl Slot {
 }
 
 /// Consecutive deliveries from one queue to one consumer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
     /// The queue that the deliveries come from.
     pub queue: QueueId,
     /// The slot of the consumer; `None` for a Get.
+    #[serde(skip)]
     pub slot: Option<Slot>,
     /// The session that gets the deliveries.
     pub session: SessionId,
@@ -296,7 +301,7 @@ impl DeliveryBatch {
     }
 
     /// Begin a run. Deliveries that are added next belong to it.
-    pub(crate) fn begin(&mut self, run: Run) {
+    pub fn begin(&mut self, run: Run) {
         self.runs.push(run);
     }
 
@@ -355,6 +360,25 @@ impl DeliveryBatch {
         self.push(properties, Source::Packed { offset, label }, to_u32(lengths.packed()) + OVERHEAD)
     }
 
+    /// Add a delivery that another node has made, with what it has cost there.
+    pub fn push_remote(&mut self, delivery: &Delivery<'_>, cost: u32) {
+        let Delivery { sequence, delivery_count, redelivered, ref message, .. } = *delivery;
+        let source = if let Some(lengths) = packed::lengths(message) {
+            let label = match self.records.last() {
+                Some(Record { source: Source::Packed { label, .. }, .. }) if delivery.alike => *label,
+                _ => self.labels.note(message),
+            };
+            let offset = to_u32(self.bytes.len());
+            packed::pack(message, lengths, label, &mut self.bytes);
+            Source::Packed { offset, label }
+        } else {
+            self.shared_bytes += message.head.len() + message.body.len();
+            Source::Shared(message.to_shared())
+        };
+        self.push(DeliveryProperties { sequence, delivery_count, redelivered }, source, cost);
+        self.expires(delivery.expires);
+    }
+
     /// Add a shared message of that many bytes. Returns its cost.
     #[inline(never)]
     pub(crate) fn push_shared(
@@ -386,7 +410,8 @@ impl DeliveryBatch {
 
 impl Run {
     /// A delivery of this run, without a message yet.
-    fn delivery<'a>(&self) -> Delivery<'a> {
+    #[must_use]
+    pub fn delivery<'a>(&self) -> Delivery<'a> {
         Delivery {
             session: self.session,
             consumer: self.consumer,

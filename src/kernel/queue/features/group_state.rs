@@ -4,13 +4,14 @@ use crate::ids::Sequence;
 use crate::message::MessageView;
 use crate::queue::features::last_value::identity;
 use crate::queue::{Queue, STEP_LIMIT};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The most groups that are listed. Messages of other groups are not counted.
 pub const GROUPS_TOLD: usize = 10_000;
 
 /// A group that has messages.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupState {
     /// The messages in memory, including those that a consumer holds.
     pub messages: u64,

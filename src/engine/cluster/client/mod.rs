@@ -1,0 +1,225 @@
+//! A connection on a node. Its requests may have to wait: for the cluster to agree, or for another node to answer.
+//!
+//! A connection waits for one thing at a time, and later requests line up behind that. The outcome comes into its
+//! mailbox, and its task goes on when it looks at its outbox next.
+//!
+//! - `requests`: which node carries a request out
+//! - `changes`: requests that change the map
+//! - `visits`: the connection's guests on other nodes
+//! - `publish`: publishes for queues of other nodes
+//! - `transactions`: transactions on queues of another node
+
+pub(crate) mod changes;
+pub(crate) mod mailbox;
+pub(crate) mod publish;
+mod requests;
+mod transactions;
+mod visits;
+
+use super::link::Peer;
+use super::{Cluster, PATIENCE};
+use crate::connection::Connection;
+use crate::connection::outbox::Outbox;
+use crate::connection::requests::Answer;
+use changes::Decision;
+use fairlead_kernel::branch::Xid;
+use fairlead_kernel::cluster::NodeId;
+use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::session::{Event, Request, SessionEnd, Unsettled};
+use fairlead_kernel::{SessionId, Time};
+use mailbox::{Mailbox, Outcome};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use visits::Visit;
+
+/// What a connection has only on a node. It is shared so that it can be used beside `&mut Connection`; only the
+/// connection's task takes its lock, and never across a call of the connection.
+pub(crate) struct Client {
+    cluster: Arc<Cluster>,
+    mailbox: Arc<Mailbox>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    waiting: Option<(Asked, Wait)>,
+    behind: VecDeque<(SessionId, Request)>,
+    decision: Decision,
+    visits: BTreeMap<NodeId, Visit>,
+    /// Peers that the connection has published to since they last had room.
+    published_to: BTreeMap<NodeId, Arc<Peer>>,
+    /// The sessions that work on a branch on another node.
+    branches: BTreeMap<SessionId, (NodeId, Xid)>,
+    /// For a guest: whether its request may create a queue.
+    may_create: bool,
+    /// For a guest: whether its request's queue is not here any more.
+    moved_away: bool,
+}
+
+/// A request that is being carried out.
+struct Asked {
+    session: SessionId,
+    request: Request,
+    /// When it stops waiting for the cluster.
+    until: Time,
+}
+
+/// What a request waits for.
+enum Wait {
+    /// Its own proposal.
+    Proposal,
+    /// Another change of the map. Then it begins again.
+    Map,
+    /// That every node knows what this answer says.
+    Known(Answer),
+    /// The answer of that node, which goes straight to the client.
+    Node(NodeId),
+    /// The answer of the last of these nodes. They are asked in turn, and their answers are joined to this one.
+    Round(Vec<NodeId>, Answer),
+}
+
+/// A connection that ends when its last requests are done.
+pub(super) type Ending = (Connection, Vec<Unsettled>, SessionEnd);
+
+impl std::fmt::Debug for Client {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Client").finish_non_exhaustive()
+    }
+}
+
+impl Client {
+    pub(crate) fn new(cluster: &Arc<Cluster>, outbox: &Arc<Outbox>) -> Arc<Client> {
+        let mailbox = Arc::new(Mailbox::new(outbox));
+        Arc::new(Client { cluster: Arc::clone(cluster), mailbox, state: Mutex::default() })
+    }
+
+    fn is_waiting(&self) -> bool {
+        self.state.lock().waiting.is_some()
+    }
+
+    fn wait(&self, asked: Asked, wait: Wait) -> Option<Event> {
+        self.state.lock().waiting = Some((asked, wait));
+        None
+    }
+
+    /// Carry out a request, as [`Connection::execute`] does.
+    pub(crate) fn execute(
+        &self,
+        connection: &mut Connection,
+        session: SessionId,
+        request: Request,
+        now: Time,
+    ) -> Option<Event> {
+        if self.is_waiting() {
+            self.state.lock().behind.push_back((session, request));
+            return None;
+        }
+        self.dispatch(connection, Asked { session, request, until: now.after(PATIENCE) }, now)
+    }
+
+    /// Go on after a wait, and with the requests behind it.
+    pub(crate) fn resume(&self, connection: &mut Connection, now: Time) {
+        let Some(outcome) = self.mailbox.take() else { return };
+        let Some((asked, wait)) = self.state.lock().waiting.take() else { return };
+        connection.reply_by_outbox(|connection| self.go_on(connection, asked, wait, outcome, now));
+        while !self.is_waiting() {
+            let Some((session, request)) = self.state.lock().behind.pop_front() else { break };
+            connection.reply_by_outbox(|connection| self.execute(connection, session, request, now));
+        }
+    }
+
+    fn go_on(
+        &self,
+        connection: &mut Connection,
+        asked: Asked,
+        wait: Wait,
+        outcome: Outcome,
+        now: Time,
+    ) -> Option<Event> {
+        match (wait, outcome) {
+            (Wait::Node(node), outcome) => self.heard_from(connection, asked, node, outcome, now),
+            (Wait::Round(nodes, so_far), outcome) => {
+                self.go_on_in_round(connection, asked, nodes, so_far, outcome)
+            }
+            (Wait::Known(answer), outcome) => {
+                changes::reply(connection, &asked, answer, !matches!(outcome, Outcome::NoMajority))
+            }
+            (Wait::Proposal, Outcome::Agreed(pair)) => self.change_map(connection, asked, pair, now),
+            (Wait::Proposal | Wait::Map, Outcome::Agreed(_) | Outcome::Again) if now < asked.until => {
+                self.dispatch(connection, asked, now)
+            }
+            (Wait::Proposal | Wait::Map, _) => asked.reply(Err(Unavailable::Majority.into())),
+        }
+    }
+
+    /// Prepare the connection's end. Returns false if the janitor ends it later, because requests are not done.
+    pub(crate) fn end(
+        &self,
+        connection: &mut Connection,
+        unsettled: &[Unsettled],
+        end: SessionEnd,
+        now: Time,
+    ) -> bool {
+        let mut state = self.state.lock();
+        // A flush is answered only when the client reads.
+        let is_flush = |request: &Request| matches!(request, Request::Flush { .. });
+        state.behind.retain(|(_, request)| !is_flush(request));
+        let flushes = state.waiting.as_ref().is_some_and(|(asked, _)| is_flush(&asked.request));
+        drop(state);
+        if flushes {
+            self.mailbox.put(Outcome::Lost);
+        }
+        self.resume(connection, now);
+        if self.is_waiting() {
+            self.cluster.ending.lock().push((connection.take_over(), unsettled.to_vec(), end));
+            connection.broker.janitor.wake();
+            return false;
+        }
+        self.end_visits(connection, end);
+        if !connection.is_guest() {
+            let exclusive = self.cluster.exclusive.lock().remove(&connection.id).unwrap_or_default();
+            connection.exclusive =
+                exclusive.into_iter().filter_map(|id| connection.broker.queues.get(id)).collect();
+        }
+        true
+    }
+}
+
+impl Asked {
+    fn reply(&self, result: Answer) -> Option<Event> {
+        Some(Event::Reply { session: self.session, result })
+    }
+}
+
+impl Cluster {
+    /// End the connections whose last requests are done by now. Returns whether that were all.
+    pub(crate) fn end_connections(&self, now: Time) -> bool {
+        let ready: Vec<_> =
+            self.ending.lock().extract_if(.., |(connection, ..)| connection.outbox().take_nudge()).collect();
+        ready.into_iter().for_each(|(mut connection, unsettled, end)| connection.end(&unsettled, end, now));
+        self.ending.lock().is_empty()
+    }
+}
+
+impl Connection {
+    /// Put the reply of `execute` into the outbox, before the deliveries that it has caused.
+    fn reply_by_outbox(&mut self, execute: impl FnOnce(&mut Connection) -> Option<Event>) {
+        let deliveries = self.outbox().deliveries();
+        if let Some(event) = execute(self) {
+            self.outbox().send_behind(deliveries, event);
+        }
+    }
+
+    /// Carry out a request of another node's client. The outbox gets the reply.
+    pub(crate) fn execute_as_guest(&mut self, session: SessionId, request: Request, create: bool, now: Time) {
+        let Some(client) = self.client.clone() else { return };
+        client.state.lock().may_create = create;
+        self.reply_by_outbox(|connection| client.execute(connection, session, request, now));
+    }
+
+    /// Whether a guest's request has to go back to its node, because its queue is not here any more.
+    pub(crate) fn take_moved_away(&self) -> bool {
+        self.client.as_ref().is_some_and(|client| std::mem::take(&mut client.state.lock().moved_away))
+    }
+}

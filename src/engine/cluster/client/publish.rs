@@ -1,0 +1,181 @@
+//! Publishes for queues of other nodes. Each node gets a message once, with the list of its queues there.
+//!
+//! A publish is confirmed when all its nodes have confirmed it, and this node's queues have it on disk.
+
+use super::Client;
+use crate::Broker;
+use crate::cluster::Nodes;
+use crate::cluster::link::wire::Targets;
+use crate::cluster::link::{Fate, Unconfirmed};
+use crate::connection::Connection;
+use crate::connection::registry::Entry;
+use crate::management::counters::Counter;
+use crate::publish::batch::Batch;
+use crate::runtime::scratch::BatchScratch;
+use crate::store::recorded_so_far;
+use fairlead_journal::Position;
+use fairlead_kernel::cluster::{LinkEnd, NodeId};
+use fairlead_kernel::session::{Event, Publish};
+use fairlead_kernel::{QueueId, SessionId};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The confirm of one publish. The links that have to answer share it, and the last one tells it.
+#[derive(Debug)]
+pub(crate) struct Confirm {
+    publisher: Arc<Publisher>,
+    number: u64,
+    refused: AtomicBool,
+}
+
+/// The session that a row of confirms is for.
+#[derive(Debug)]
+struct Publisher {
+    entry: Arc<Entry>,
+    session: SessionId,
+    /// Whether the session has ended. Its numbers may be another session's by now.
+    ended: Arc<AtomicBool>,
+    /// The position in this node's journal that has to be on disk first.
+    position: Option<Position>,
+}
+
+impl Confirm {
+    /// Note one node's answer. Returns the confirm if that was the last one.
+    pub(crate) fn conclude(self: Arc<Self>, accepted: bool) -> Option<Confirm> {
+        if !accepted {
+            self.refused.store(true, Ordering::Relaxed);
+        }
+        Arc::into_inner(self)
+    }
+
+    fn is_accepted(&self) -> bool {
+        !self.refused.load(Ordering::Relaxed)
+    }
+}
+
+/// Tell confirms to their sessions, in ranges.
+pub(crate) fn tell_confirms(broker: &Broker, confirms: impl Iterator<Item = Confirm>) {
+    let mut confirms = confirms.peekable();
+    while let Some(first) = confirms.next() {
+        let (from, mut to, accepted) = (first.number, first.number, first.is_accepted());
+        let alike =
+            |next: &Confirm| Arc::ptr_eq(&next.publisher, &first.publisher) && next.is_accepted() == accepted;
+        while confirms.next_if(|next| alike(next) && next.number == to + 1).is_some() {
+            to += 1;
+        }
+        let Publisher { ref entry, session, ref ended, position } = *first.publisher;
+        if !ended.load(Ordering::Acquire) {
+            broker.counters.add(Counter::Confirmed, if accepted { to - from + 1 } else { 0 });
+            broker.tell_when_durable(entry, position, Event::Confirmed { session, from, to, accepted });
+        }
+    }
+}
+
+/// The part of a batch that goes to one node.
+struct Share<'a> {
+    /// Its queues, each with the indexes of its publishes in the batch.
+    queues: Vec<(QueueId, &'a [u32])>,
+    /// For each publish of the batch that goes there: whether one of its queues is durable.
+    durable: Vec<Option<bool>>,
+}
+
+impl Share<'_> {
+    /// The queues, each with the indexes of its publishes among those that go to the node.
+    fn targets(&self) -> Targets {
+        let count_before = |sent: &mut u32, it: &Option<bool>| {
+            Some(std::mem::replace(sent, *sent + u32::from(it.is_some())))
+        };
+        let before: Vec<u32> = self.durable.iter().scan(0, count_before).collect();
+        let ranges = |indexes: &[u32]| -> Vec<Range<u32>> {
+            let rows = indexes.chunk_by(|left, right| left + 1 == *right);
+            rows.map(|row| before[row[0] as usize]..before[row[0] as usize] + row.len() as u32).collect()
+        };
+        self.queues.iter().map(|(queue, indexes)| (*queue, ranges(indexes))).collect()
+    }
+}
+
+fn shares<'a>(lists: &'a BatchScratch, publishes: usize, nodes: &Nodes) -> BTreeMap<NodeId, Share<'a>> {
+    let (mut shares, mut rest) = (BTreeMap::new(), lists.ordered.as_slice());
+    for group in &lists.groups {
+        let indexes = rest.split_off(..group.count as usize).unwrap_or_default();
+        let Some(home) = group.cell.home.filter(|_| !nodes.has_gone(&group.cell)) else { continue };
+        let share = shares
+            .entry(home.node)
+            .or_insert_with(|| Share { queues: Vec::new(), durable: vec![None; publishes] });
+        share.queues.push((group.cell.id(), indexes));
+        indexes.iter().for_each(|index| *share.durable[*index as usize].get_or_insert(false) |= home.durable);
+    }
+    shares
+}
+
+impl Client {
+    /// Send the publishes of a batch to other nodes. This node's queues have got theirs.
+    pub(crate) fn forward_publishes(
+        &self,
+        connection: &mut Connection,
+        batch: &Batch<'_, '_>,
+        lists: &mut BatchScratch,
+    ) {
+        let (nodes, count) = (self.cluster.nodes.load(), batch.publishes.len());
+        if nodes.is_cut_off() {
+            // They may have missed a queue that this node does not know.
+            lists.refused.extend(0..count as u32);
+        }
+        let shares = shares(lists, count, &nodes);
+        if shares.is_empty() {
+            return;
+        }
+        let forwarded: Vec<bool> =
+            (0..count).map(|index| shares.values().any(|it| it.durable[index].is_some())).collect();
+        let confirms = confirms(connection, batch.publishes, &forwarded);
+        let refused = lists.refused.iter().filter_map(|index| confirms[*index as usize].as_ref());
+        refused.for_each(|confirm| confirm.refused.store(true, Ordering::Relaxed));
+        for (node, share) in shares {
+            let publishes = share.durable.iter().enumerate().filter_map(|(index, durable)| {
+                let durable = (*durable)?;
+                let publish =
+                    Publish { message: batch.entry(index as u32).message, ..batch.publishes[index] };
+                Some((publish, confirms[index].clone().map(|confirm| Unconfirmed::Publish(confirm, durable))))
+            });
+            let unsent = if let Some(peer) = nodes.peers.get(&node) {
+                self.state.lock().published_to.insert(node, Arc::clone(peer));
+                peer.publish(publishes, share.targets())
+            } else {
+                connection
+                    .broker
+                    .counters
+                    .add(Counter::Refused, share.durable.iter().flatten().count() as u64);
+                publishes.filter_map(|(_, waiting)| waiting).collect()
+            };
+            self.cluster.conclude(&connection.broker, unsent, Fate::Unknown(LinkEnd::Lost), batch.now);
+        }
+        tell_confirms(&connection.broker, confirms.into_iter().flatten().filter_map(Arc::into_inner));
+        lists.forwarded = forwarded;
+    }
+}
+
+/// The confirms of the publishes that are forwarded and want one.
+fn confirms(
+    connection: &mut Connection,
+    publishes: &[Publish<'_>],
+    forwarded: &[bool],
+) -> Vec<Option<Arc<Confirm>>> {
+    let mut last: Option<Arc<Publisher>> = None;
+    let confirm = |(publish, forwarded): (&Publish<'_>, &bool)| {
+        let (number, session) = (publish.confirm.filter(|_| *forwarded)?, publish.session);
+        last.take_if(|last| last.session != session);
+        let publisher = last.get_or_insert_with(|| {
+            let ended = Arc::clone(connection.session(session).ended.get_or_insert_default());
+            Arc::new(Publisher {
+                entry: Arc::clone(&connection.entry),
+                session,
+                ended,
+                position: recorded_so_far(),
+            })
+        });
+        Some(Arc::new(Confirm { publisher: Arc::clone(publisher), number, refused: AtomicBool::new(false) }))
+    };
+    publishes.iter().zip(forwarded).map(confirm).collect()
+}

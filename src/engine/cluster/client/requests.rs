@@ -1,0 +1,289 @@
+//! Which node carries a request out.
+//!
+//! A request that names a queue or a consumer goes to the queue's home. Settlements are divided by node. What
+//! concerns a whole session is done here, and then on each node that the session has used.
+
+use super::mailbox::Outcome;
+use super::{Asked, Client, Wait};
+use crate::cluster::PATIENCE;
+use crate::connection::Connection;
+use crate::connection::requests::Answer;
+use fairlead_kernel::cluster::NodeId;
+use fairlead_kernel::effect::Slot;
+use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::session::{self, Event, Reply, Request, Unsettled};
+use fairlead_kernel::settings::Destination;
+use fairlead_kernel::{SessionId, Time};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The name of the queue that a request is about.
+fn queue_of(request: &Request) -> Option<&str> {
+    match request {
+        Request::DeclareQueue { name, .. }
+        | Request::EnsureQueue { name, .. }
+        | Request::DeleteQueue { name, .. }
+        | Request::PurgeQueue { name }
+        | Request::DescribeQueue { name }
+        | Request::Subscribe { queue: name, .. }
+        | Request::Get { queue: name, .. }
+        | Request::UnbindKey { queue: name, .. } => Some(name),
+        Request::Bind(binding)
+        | Request::BindKey(binding)
+        | Request::BindAlone(binding)
+        | Request::Unbind(binding) => match &binding.destination {
+            Destination::Queue(name) => Some(name),
+            Destination::Exchange(_) => None,
+        },
+        _ => None,
+    }
+}
+
+/// Whether a declaration is of an exclusive queue; `None` for requests that create no queue.
+pub(super) fn declares_exclusive(request: &Request) -> Option<bool> {
+    match request {
+        Request::DeclareQueue { settings: Some(settings), .. } | Request::EnsureQueue { settings, .. } => {
+            Some(settings.exclusive.is_some())
+        }
+        _ => None,
+    }
+}
+
+impl Client {
+    pub(super) fn dispatch(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
+        if queue_of(&asked.request).is_some() {
+            return self.dispatch_by_queue(connection, asked, now);
+        }
+        if connection.is_guest() {
+            return self.execute_here(connection, asked, now);
+        }
+        let session = asked.session;
+        match asked.request {
+            Request::Settle { outcome, deliveries } => {
+                return self.settle(connection, session, outcome, &deliveries, now);
+            }
+            Request::Unsubscribe { consumer }
+            | Request::Grant { consumer, .. }
+            | Request::TakeCredit { consumer }
+            | Request::Flush { consumer } => {
+                if let Some(home) = connection.consumer(consumer).and_then(|consumer| consumer.cell.home) {
+                    if let Request::Grant { .. } = asked.request {
+                        self.tell_request(connection, home.node, session, asked.request);
+                        return None;
+                    }
+                    return self.forward(connection, asked, home.node, false);
+                }
+            }
+            Request::SetSessionWindow { .. } => {
+                for node in self.visited_by(session) {
+                    self.tell_request(connection, node, session, asked.request.clone());
+                }
+            }
+            Request::Acquire { ref deliveries } => {
+                let nodes = self.by_node(deliveries).into_keys().flatten().collect();
+                let here = connection.acquire(deliveries, now);
+                return self.ask_in_turn(connection, asked, nodes, Ok(here));
+            }
+            Request::Commit { .. } => return self.commit(connection, asked, now),
+            Request::Branch { .. } | Request::RecoverBranches => {
+                return self.branch_step(connection, asked, now);
+            }
+            _ => {}
+        }
+        self.execute_here(connection, asked, now)
+    }
+
+    fn dispatch_by_queue(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
+        let (proposals, nodes) = (&self.cluster.proposals, self.cluster.nodes.load());
+        let (index, waiter) = (proposals.index(), (Arc::clone(&self.mailbox), asked.until));
+        let host = match connection.opened_host() {
+            Ok(host) => host,
+            Err(refusal) => return asked.reply(Err(refusal)),
+        };
+        let queue = queue_of(&asked.request).and_then(|name| host.topology().queue(name).cloned());
+        let home = queue.as_ref().and_then(|queue| nodes.home_of(queue.id()));
+        if connection.is_guest() && (home.is_some() || (queue.is_none() && !self.state.lock().may_create)) {
+            self.state.lock().moved_away = true;
+            return None;
+        }
+        match (queue, home, &self.cluster.settings.place) {
+            (Some(queue), Some(node), _) => {
+                if !nodes.peers.contains_key(&node)
+                    && !crate::store::outlives_restart(queue.settings())
+                    && nodes.has_majority()
+                {
+                    // The queue is about to go with its run.
+                    proposals.wait_behind(index, waiter);
+                    return self.wait(asked, Wait::Map);
+                }
+                if let Request::Subscribe { consumer, settings, .. } = &asked.request {
+                    let Some(cell) = connection.broker.queues.get(queue.id()) else {
+                        return self.execute_here(connection, asked, now);
+                    };
+                    connection.add_consumer(
+                        (asked.session, *consumer),
+                        cell,
+                        Slot::REMOTE,
+                        settings.clone().into(),
+                    );
+                }
+                return self.forward(connection, asked, node, false);
+            }
+            (Some(queue), None, _) if self.cluster.deleted.lock().contains(&queue.id()) => {
+                return self.wait_for_deletion(asked);
+            }
+            (None, _, Some(place))
+                if declares_exclusive(&asked.request) == Some(false) && !connection.is_guest() =>
+            {
+                match nodes.names.iter().find(|(_, name)| ***name == **place) {
+                    Some((node, _)) if Some(*node) == nodes.own => {}
+                    Some((node, _)) => return self.forward(connection, asked, *node, true),
+                    None => return asked.reply(Err(Unavailable::Node(place.clone()).into())),
+                }
+            }
+            _ => {}
+        }
+        self.execute_here(connection, asked, now)
+    }
+
+    /// Have another node carry a request out, and answer the client.
+    pub(super) fn forward(
+        &self,
+        connection: &mut Connection,
+        asked: Asked,
+        node: NodeId,
+        create: bool,
+    ) -> Option<Event> {
+        if let Request::Unsubscribe { consumer } = asked.request {
+            connection.mark_cancelled(consumer);
+        }
+        self.ask(connection, node, &asked, create, true);
+        self.wait(asked, Wait::Node(node))
+    }
+
+    /// Go on with a request that was forwarded.
+    pub(super) fn heard_from(
+        &self,
+        connection: &mut Connection,
+        asked: Asked,
+        node: NodeId,
+        outcome: Outcome,
+        now: Time,
+    ) -> Option<Event> {
+        match (&asked.request, matches!(outcome, Outcome::Answered(Ok(_)))) {
+            (Request::Subscribe { consumer, .. }, false) => drop(connection.forget_consumer(*consumer)),
+            (Request::Commit { .. }, true) => connection.session(asked.session).transactions.committed += 1,
+            _ => {}
+        }
+        let nodes = self.cluster.nodes.load();
+        // A declaration can be repeated, and its name is free soon if the queue goes with the node's run.
+        let is_freed = || {
+            let queue = connection.host.as_ref()?.topology().queue(queue_of(&asked.request)?).cloned();
+            let goes = queue.map_or(self.cluster.settings.place.is_none(), |it| {
+                !crate::store::outlives_restart(it.settings())
+            });
+            declares_exclusive(&asked.request)
+                .filter(|_| goes && nodes.has_majority() && !self.mailbox.is_broken())
+        };
+        match outcome {
+            Outcome::Answered(_) => None,
+            Outcome::Again if now < asked.until => self.dispatch(connection, asked, now),
+            Outcome::Lost if is_freed().is_some() => {
+                self.dispatch(connection, Asked { until: now.after(PATIENCE), ..asked }, now)
+            }
+            Outcome::Lost | Outcome::Again | Outcome::Agreed(_) | Outcome::NoMajority => {
+                asked.reply(Err(nodes.away(node)))
+            }
+        }
+    }
+
+    /// Ask these nodes one after the other, and join their answers to this node's.
+    pub(super) fn ask_in_turn(
+        &self,
+        connection: &mut Connection,
+        asked: Asked,
+        nodes: Vec<NodeId>,
+        so_far: Answer,
+    ) -> Option<Event> {
+        let Some(node) = nodes.last() else { return asked.reply(so_far) };
+        self.ask(connection, *node, &asked, false, false);
+        self.wait(asked, Wait::Round(nodes, so_far))
+    }
+
+    pub(super) fn go_on_in_round(
+        &self,
+        connection: &mut Connection,
+        asked: Asked,
+        mut nodes: Vec<NodeId>,
+        so_far: Answer,
+        outcome: Outcome,
+    ) -> Option<Event> {
+        let node = nodes.pop()?;
+        let answer = match outcome {
+            Outcome::Answered(answer) => answer,
+            Outcome::Lost | Outcome::Again | Outcome::Agreed(_) | Outcome::NoMajority => {
+                Err(self.cluster.nodes.load().away(node))
+            }
+        };
+        let joined = match (&asked.request, so_far, answer) {
+            (Request::CloseSession { .. }, so_far, _) => {
+                self.end_visit_of(node, asked.session);
+                so_far
+            }
+            (Request::Branch { .. }, so_far, answer) => {
+                self.join_branch_answers(&asked, node, &mut nodes, so_far, answer)
+            }
+            (_, Ok(Reply::Branches(some)), Ok(Reply::Branches(more))) => {
+                Ok(Reply::Branches([some, more].concat()))
+            }
+            (_, Ok(Reply::Acquired { sequences }), Ok(Reply::Acquired { sequences: more })) => {
+                Ok(Reply::Acquired {
+                    sequences: sequences.into_iter().zip(more).map(|(one, other)| one.or(other)).collect(),
+                })
+            }
+            (_, so_far, answer) => so_far.and(answer),
+        };
+        self.ask_in_turn(connection, asked, nodes, joined)
+    }
+
+    /// Deliveries by the node of their queue; `None` is this one.
+    pub(super) fn by_node(&self, deliveries: &[Unsettled]) -> BTreeMap<Option<NodeId>, Vec<Unsettled>> {
+        let (nodes, mut by_node) = (self.cluster.nodes.load(), BTreeMap::<_, Vec<_>>::new());
+        for of_queue in deliveries.chunk_by(|left, right| left.queue == right.queue) {
+            by_node.entry(nodes.home_of(of_queue[0].queue)).or_default().extend_from_slice(of_queue);
+        }
+        by_node
+    }
+
+    pub(super) fn settle(
+        &self,
+        connection: &mut Connection,
+        session: SessionId,
+        mut outcome: session::Outcome,
+        deliveries: &[Unsettled],
+        now: Time,
+    ) -> Option<Event> {
+        let by_node = self.by_node(deliveries);
+        let mut refused = None;
+        if outcome == session::Outcome::Accepted
+            && connection.branch_of(session).is_some_and(|it| !it.takes_work())
+        {
+            outcome = session::Outcome::Released { delivered: true };
+        }
+        if outcome == session::Outcome::Accepted
+            && let Err(refusal) =
+                self.place_branch(connection, session, |_| Ok(by_node.keys().copied().collect()))
+        {
+            outcome = session::Outcome::Returned;
+            refused = Some(Event::PublishRefused { session, refusal });
+        }
+        for (node, deliveries) in by_node {
+            let request = Request::Settle { outcome, deliveries };
+            match node {
+                Some(node) => self.tell_request(connection, node, session, request),
+                None => drop(connection.execute_permitted(session, request, now)),
+            }
+        }
+        refused
+    }
+}

@@ -1,0 +1,212 @@
+//! Transactions on queues of another node. All queues of one transaction have to be on one node.
+//!
+//! A session's transaction waits here, and goes to that node as a whole with its commit. A branch of a distributed
+//! transaction begins here, and moves to the node of its first message. Steps of a branch that is not here are
+//! offered to all other nodes, so a transaction manager may use any node.
+
+use super::{Asked, Client};
+use crate::cluster::link::wire::{Record, ToGuest};
+use crate::connection::Connection;
+use crate::connection::requests::Answer;
+use crate::publish::batch::Batch;
+use crate::runtime::scratch::Scratch;
+use fairlead_kernel::branch::{BranchFault, BranchStep, Standing};
+use fairlead_kernel::cluster::NodeId;
+use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::session::{Event, Outcome, Publish, Reply, Request, Unsettled};
+use fairlead_kernel::{Refusal, SessionId, Time};
+use std::collections::BTreeSet;
+
+/// The nodes that some work touches; `None` is this one.
+type Touched = BTreeSet<Option<NodeId>>;
+
+/// Whether an answer says that its node does not have the branch.
+fn is_elsewhere(answer: &Answer) -> bool {
+    matches!(
+        answer,
+        Err(Refusal::Branch(BranchFault::Unknown | BranchFault::NotSuspended | BranchFault::NotAssociated))
+    )
+}
+
+impl Client {
+    /// The nodes whose queues these publishes reach.
+    fn reached_by(&self, connection: &Connection, publishes: &[Publish<'_>]) -> Result<Touched, Refusal> {
+        let (mut events, mut touched, nodes) = (Vec::new(), Touched::new(), self.cluster.nodes.load());
+        if let Some(mut batch) = Batch::new(connection, publishes, connection.broker.clock.now(), &mut events)
+        {
+            for publish in publishes {
+                let found = Scratch::with(|scratch| connection.find_queues(publish, &mut batch, scratch))?;
+                touched.extend(
+                    found
+                        .cells
+                        .iter()
+                        .filter(|cell| !nodes.has_gone(cell))
+                        .map(|cell| cell.home.map(|home| home.node)),
+                );
+            }
+        }
+        Ok(touched)
+    }
+
+    /// Check that a transaction with these publishes may end on this node.
+    pub(crate) fn check_transaction(&self, publishes: usize, scratch: &Scratch) -> Result<(), Refusal> {
+        let nodes = self.cluster.nodes.load();
+        if scratch.batch.groups.iter().any(|group| group.cell.home.is_some() && !nodes.has_gone(&group.cell))
+        {
+            return Err(Refusal::SeveralNodes);
+        }
+        if publishes > 0 && nodes.is_cut_off() { Err(Unavailable::Majority.into()) } else { Ok(()) }
+    }
+
+    fn send_transacted(
+        &self,
+        connection: &Connection,
+        node: NodeId,
+        session: SessionId,
+        publishes: &[Publish<'_>],
+    ) -> Result<(), Refusal> {
+        let peer = self.visit(connection, node, session)?;
+        // If the link ends now, a new guest must not commit the rest.
+        self.mailbox.hold(node, session);
+        for publish in publishes {
+            peer.write(|writer| {
+                writer.publish(publish);
+                Record::ToGuest(connection.id, ToGuest::Transacted(session))
+            });
+        }
+        self.state.lock().published_to.insert(node, peer);
+        Ok(())
+    }
+
+    pub(super) fn commit(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
+        let (session, Request::Commit { settlements }) = (asked.session, &asked.request) else { return None };
+        let deliveries: Vec<Unsettled> = settlements.iter().flat_map(|(_, some)| some).copied().collect();
+        let waiting = std::mem::take(&mut connection.session(session).waiting_publishes);
+        let publishes: Vec<_> = waiting.iter().map(|publish| publish.as_publish(session)).collect();
+        let node = self.reached_by(connection, &publishes).and_then(|mut touched| {
+            touched.extend(self.by_node(&deliveries).into_keys());
+            match (touched.pop_first().flatten(), touched.is_empty()) {
+                (_, false) => Err(Refusal::SeveralNodes),
+                (None, true) => Ok(None),
+                (Some(node), true) => {
+                    self.send_transacted(connection, node, session, &publishes).map(|()| Some(node))
+                }
+            }
+        });
+        match node {
+            Ok(None) => {
+                connection.session(session).waiting_publishes = waiting;
+                self.execute_here(connection, asked, now)
+            }
+            Ok(Some(node)) => {
+                connection.roll_back(session);
+                self.forward(connection, asked, node, false)
+            }
+            Err(refusal) => {
+                connection.roll_back(session);
+                // The refusal ends the session, and its adapter does not have these deliveries any more.
+                self.settle(connection, session, Outcome::Returned, &deliveries, now);
+                asked.reply(Err(refusal))
+            }
+        }
+    }
+
+    /// Have a session's branch, if it has one, on the node that its next work touches. Returns that node if it is
+    /// another one.
+    pub(super) fn place_branch(
+        &self,
+        connection: &mut Connection,
+        session: SessionId,
+        touched: impl FnOnce(&Connection) -> Result<Touched, Refusal>,
+    ) -> Result<Option<NodeId>, Refusal> {
+        let present = self.state.lock().branches.get(&session).map(|(node, _)| *node);
+        if connection.is_guest() || (present.is_none() && connection.branch_of(session).is_none()) {
+            return Ok(None);
+        }
+        let node = match Vec::from_iter(touched(connection)?)[..] {
+            [] => return Ok(present),
+            [node] if node == present => return Ok(present),
+            [Some(node)] if present.is_none() => node,
+            _ => return Err(Refusal::SeveralNodes),
+        };
+        let peer = self.visit(connection, node, session)?;
+        let (xid, seconds) = connection.give_up_empty_branch(session).ok_or(Refusal::SeveralNodes)?;
+        self.mailbox.hold(node, session);
+        peer.send(Record::ToGuest(connection.id, ToGuest::Branch(session, xid.clone(), seconds)));
+        self.state.lock().branches.insert(session, (node, xid));
+        Ok(Some(node))
+    }
+
+    /// Send a transacted publish to its branch, if that is on another node. Returns whether it is.
+    pub(crate) fn publish_in_branch(
+        &self,
+        connection: &mut Connection,
+        publish: &Publish<'_>,
+    ) -> Result<bool, Refusal> {
+        let (session, publishes) = (publish.session, std::slice::from_ref(publish));
+        if connection.branch_of(session).is_some_and(|branch| !branch.takes_work()) {
+            return Ok(false);
+        }
+        let Some(node) =
+            self.place_branch(connection, session, |connection| self.reached_by(connection, publishes))?
+        else {
+            return Ok(false);
+        };
+        self.send_transacted(connection, node, session, publishes).map(|()| true)
+    }
+
+    pub(super) fn branch_step(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
+        let nodes = self.cluster.nodes.load();
+        let others = nodes.names.keys().copied().filter(|node| Some(*node) != nodes.own).collect();
+        let Request::Branch { xid, step } = &asked.request else {
+            let here = connection.recover_branches();
+            return self.ask_in_turn(connection, asked, others, here);
+        };
+        let present = self.state.lock().branches.get(&asked.session).cloned();
+        match (present, step) {
+            (Some(_), BranchStep::Start { .. } | BranchStep::Resume) => {
+                asked.reply(Err(BranchFault::OtherBranch.into()))
+            }
+            (Some((node, own)), _) if own == **xid => {
+                self.ask_in_turn(connection, asked, vec![node], Err(BranchFault::Unknown.into()))
+            }
+            _ => match connection.execute_permitted(asked.session, asked.request.clone(), now) {
+                Some(Event::Reply { result, .. }) if is_elsewhere(&result) => {
+                    self.ask_in_turn(connection, asked, others, result)
+                }
+                event => event,
+            },
+        }
+    }
+
+    /// Join a node's answer to a step with those before. If it has the branch, no more nodes are `left` to ask.
+    pub(super) fn join_branch_answers(
+        &self,
+        asked: &Asked,
+        node: NodeId,
+        left: &mut Vec<NodeId>,
+        so_far: Answer,
+        answer: Answer,
+    ) -> Answer {
+        if is_elsewhere(&answer) {
+            return so_far;
+        }
+        // A node that is away may have the branch, unless a later one does.
+        if !matches!(answer, Err(Refusal::Unavailable(_))) {
+            left.clear();
+        }
+        if let (Request::Branch { xid, step }, Ok(Reply::Branch(standing))) = (&asked.request, &answer) {
+            let branches = &mut self.state.lock().branches;
+            match step {
+                BranchStep::Start { .. } | BranchStep::Resume if *standing == Standing::Sound => {
+                    branches.insert(asked.session, (node, (**xid).clone()));
+                }
+                BranchStep::Suspend | BranchStep::End { .. } => {
+                    branches.retain(|session, (_, own)| *session != asked.session || *own != **xid);
+                }
+                _ => {}
+            }
+        }
+        answer
+    }
+}

@@ -1,0 +1,170 @@
+//! A connection's guests on other nodes. Each is opened with the first request for its node.
+
+use super::requests::declares_exclusive;
+use super::{Asked, Client};
+use crate::cluster::Home;
+use crate::cluster::link::Peer;
+use crate::cluster::link::wire::{Record, ToGuest};
+use crate::connection::Connection;
+use fairlead_kernel::branch::BranchStep;
+use fairlead_kernel::cluster::NodeId;
+use fairlead_kernel::session::{Request, SessionEnd};
+use fairlead_kernel::{ConsumerId, Refusal, SessionId};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+/// The link to a guest, and the sessions that it knows.
+pub(super) struct Visit {
+    peer: Arc<Peer>,
+    sessions: BTreeSet<SessionId>,
+}
+
+/// Whether a request may leave something with a guest that the client counts on.
+fn holds(request: &Request) -> bool {
+    match request {
+        Request::Subscribe { .. } => true,
+        Request::Get { acknowledge, .. } => *acknowledge,
+        Request::EnsureQueue { .. } => declares_exclusive(request) == Some(true),
+        Request::Branch { step, .. } => matches!(step, BranchStep::Start { .. }),
+        _ => false,
+    }
+}
+
+impl Client {
+    /// The link to the guest on a node, which knows the session afterwards.
+    pub(super) fn visit(
+        &self,
+        connection: &Connection,
+        node: NodeId,
+        session: SessionId,
+    ) -> Result<Arc<Peer>, Refusal> {
+        let (id, nodes) = (connection.id, self.cluster.nodes.load());
+        let mut state = self.state.lock();
+        if let Some(visit) = state.visits.get(&node).filter(|visit| visit.peer.is_closed()) {
+            self.mailbox.lose(node, &visit.peer.away());
+            state.visits.remove(&node);
+        }
+        // A new guest would take settlements of the old one's deliveries for its own.
+        if self.mailbox.is_broken() {
+            return Err(nodes.away(node));
+        }
+        let visit = match state.visits.entry(node) {
+            std::collections::btree_map::Entry::Occupied(visit) => visit.into_mut(),
+            std::collections::btree_map::Entry::Vacant(free) => {
+                let (peer, host) = (nodes.peer(node)?, Arc::clone(connection.opened_host()?.name()));
+                peer.add_client(id, &self.mailbox);
+                let restricted = !connection.access.allows_everything();
+                peer.send(Record::Open { connection: id, host, actor: connection.actor(), restricted });
+                free.insert(Visit { peer, sessions: BTreeSet::new() })
+            }
+        };
+        if visit.sessions.insert(session) {
+            let own = connection.sessions.iter().find(|own| own.id == session);
+            let request =
+                Request::SetSessionWindow { window: own.and_then(|own| Some(own.window.as_ref()?.1)) };
+            visit.peer.send(Record::ToGuest(id, ToGuest::Request { session, request, create: false }));
+        }
+        Ok(Arc::clone(&visit.peer))
+    }
+
+    /// Send a request that has an answer. The mailbox gets that, or hears that the node is lost.
+    pub(super) fn ask(
+        &self,
+        connection: &Connection,
+        node: NodeId,
+        asked: &Asked,
+        create: bool,
+        direct: bool,
+    ) {
+        let (session, request) = (asked.session, asked.request.clone());
+        let peer = self.visit(connection, node, session);
+        if peer.is_ok() && holds(&request) {
+            self.mailbox.hold(node, session);
+        }
+        self.mailbox.expect(node, direct);
+        if !peer.is_ok_and(|peer| {
+            peer.send(Record::ToGuest(connection.id, ToGuest::Request { session, request, create }))
+        }) {
+            self.mailbox.lose(node, &self.cluster.nodes.load().away(node));
+        }
+    }
+
+    /// Send a request without an answer to a guest that exists.
+    pub(super) fn tell_request(
+        &self,
+        connection: &Connection,
+        node: NodeId,
+        session: SessionId,
+        request: Request,
+    ) {
+        self.tell(connection, node, ToGuest::Request { session, request, create: false });
+    }
+
+    fn tell(&self, connection: &Connection, node: NodeId, message: ToGuest) {
+        self.state
+            .lock()
+            .visits
+            .get(&node)
+            .map(|visit| visit.peer.send(Record::ToGuest(connection.id, message)));
+    }
+
+    /// Give a consumer of another node's queue the credit for bytes that its client has taken.
+    pub(crate) fn grant(&self, connection: &Connection, home: Home, consumer: ConsumerId, bytes: u64) {
+        self.tell(connection, home.node, ToGuest::Credit(consumer, bytes));
+    }
+
+    /// The nodes whose guests know a session.
+    pub(super) fn visited_by(&self, session: SessionId) -> Vec<NodeId> {
+        let state = self.state.lock();
+        state
+            .visits
+            .iter()
+            .filter(|(_, visit)| visit.sessions.contains(&session))
+            .map(|(node, _)| *node)
+            .collect()
+    }
+
+    /// Note that a session has ended on a node.
+    pub(super) fn end_visit_of(&self, node: NodeId, session: SessionId) {
+        self.mailbox.let_go(node, session);
+        let mut state = self.state.lock();
+        state.branches.remove(&session);
+        state.visits.get_mut(&node).map(|visit| visit.sessions.remove(&session));
+    }
+
+    /// Let the connection's consumers on other nodes get nothing more.
+    pub(crate) fn begin_leaving(&self, connection: &Connection) {
+        for visit in self.state.lock().visits.values() {
+            visit.peer.send(Record::ToGuest(connection.id, ToGuest::Leave));
+        }
+    }
+
+    /// End all guests. They return what they have delivered.
+    pub(crate) fn end_visits(&self, connection: &Connection, end: SessionEnd) {
+        // When this node stops, the deliveries are not at fault.
+        let end = if connection.broker.is_draining() { SessionEnd::InOrder } else { end };
+        let mut state = self.state.lock();
+        for (node, Visit { peer, .. }) in std::mem::take(&mut state.visits) {
+            peer.remove_client(connection.id);
+            peer.send(Record::ToGuest(connection.id, ToGuest::End(end)));
+            self.mailbox.lose(node, &peer.away());
+        }
+        state.published_to.values().for_each(|peer| peer.remove_client(connection.id));
+    }
+
+    /// Ready when the nodes that the connection sends to can take more.
+    pub(crate) fn poll_room(&self, connection: &Connection, context: &mut Context<'_>) -> Poll<()> {
+        let (id, waker) = (connection.id, context.waker());
+        let mut state = self.state.lock();
+        state.published_to.retain(|_, peer| !peer.has_room(id, true, waker));
+        let room = state.published_to.is_empty()
+            && state.visits.values().all(|visit| visit.peer.has_room(id, false, waker));
+        if room { Poll::Ready(()) } else { Poll::Pending }
+    }
+
+    /// Whether the connection has published to a node that may have no room.
+    pub(crate) fn has_published(&self) -> bool {
+        !self.state.lock().published_to.is_empty()
+    }
+}

@@ -1,0 +1,162 @@
+//! Messages that the broker itself sends to queues of other nodes: dead letters, moved messages and events.
+//!
+//! A message that leaves a queue stays in it until all its targets have confirmed it. It waits while a target's
+//! node is away, and is sent again if a link ends before the confirm. So it arrives at least once. Nothing holds
+//! other messages back, so they are dropped if they cannot be sent soon.
+
+use super::Cluster;
+use super::link::wire::time_left;
+use super::link::{Fate, Peer, Unconfirmed};
+use crate::Broker;
+use crate::queue::cell::QueueCell;
+use crate::runtime::scratch::Scratch;
+use fairlead_kernel::cluster::NodeId;
+use fairlead_kernel::command::{DropReason, NewEntry};
+use fairlead_kernel::message::Message;
+use fairlead_kernel::session::Publish;
+use fairlead_kernel::{Sequence, SessionId, Time};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// A message that no queue holds is dropped if this many wait for its node.
+const WAITING_MOST: usize = 65_536;
+
+/// Messages that wait for each node. Rank: above a peer.
+#[derive(Default)]
+pub(super) struct Departures(Mutex<BTreeMap<NodeId, VecDeque<Departure>>>);
+
+/// A message on its way to queues of one node.
+#[derive(Debug)]
+pub(crate) struct Departure {
+    node: NodeId,
+    targets: Vec<Arc<QueueCell>>,
+    message: Arc<Message>,
+    expires: Time,
+    priority: u8,
+    /// The entry that the message leaves, shared with its departures to other nodes, and whether one was refused.
+    source: Option<Arc<(Source, AtomicBool)>>,
+}
+
+/// The queue that a message leaves, its sequence there, and why it leaves.
+pub(crate) type Source = (Arc<QueueCell>, Sequence, DropReason);
+
+impl Departure {
+    fn bytes(&self) -> i64 {
+        (self.message.head.len() + Message::view(&self.message).body.len() + size_of::<Departure>()) as i64
+    }
+
+    /// Returns itself if the link is closed.
+    fn send(self, peer: &Peer, now: Time) -> Option<Unconfirmed> {
+        let message = Arc::clone(&self.message);
+        let publish = Publish {
+            session: SessionId(0),
+            message: Message::view(&message),
+            time_to_live: time_left(self.expires, now),
+            priority: self.priority,
+            mandatory: false,
+            transacted: false,
+            extra_keys: false,
+            user_id: None,
+            confirm: None,
+        };
+        let targets = self.targets.iter().map(|cell| (cell.id(), std::iter::once(0..1).collect())).collect();
+        peer.publish([(publish, Some(Unconfirmed::Departure(Box::new(self))))].into_iter(), targets).pop()
+    }
+}
+
+/// Send what waits for a peer, as far as its credit goes.
+fn send(waiting: &mut VecDeque<Departure>, peer: &Peer, now: Time) {
+    while let Some(departure) = waiting.pop_front_if(|_| peer.has_credit()) {
+        if let Some(Unconfirmed::Departure(unsent)) = departure.send(peer, now) {
+            return waiting.push_front(*unsent);
+        }
+    }
+}
+
+impl Broker {
+    /// Send a message to those of `targets` that live on other nodes. Returns whether there are any. Then its
+    /// source drops it later, and the caller must not do that.
+    pub(crate) fn depart(
+        &self,
+        targets: &[Arc<QueueCell>],
+        entry: &NewEntry<'_>,
+        source: Option<Source>,
+        now: Time,
+    ) -> bool {
+        let Some(cluster) = &self.cluster else { return false };
+        let mut by_node: BTreeMap<NodeId, Vec<Arc<QueueCell>>> = BTreeMap::new();
+        for (cell, home) in targets.iter().filter_map(|cell| Some((cell, cell.home?))) {
+            by_node.entry(home.node).or_default().push(Arc::clone(cell));
+        }
+        let (count, nodes) = (by_node.len(), cluster.nodes.load());
+        let sources =
+            std::iter::repeat_n(source.map(|source| Arc::new((source, AtomicBool::new(false)))), count);
+        for ((node, targets), source) in by_node.into_iter().zip(sources) {
+            let NewEntry { message, expires, priority } = *entry;
+            let departure =
+                Departure { node, targets, message: message.to_shared(), expires, priority, source };
+            let mut all = cluster.departures.0.lock();
+            let (waiting, peer) = (all.entry(node).or_default(), nodes.peers.get(&node));
+            if departure.source.is_some() || (peer.is_some() && waiting.len() < WAITING_MOST) {
+                self.memory_changed(departure.bytes());
+                waiting.push_back(departure);
+                peer.inspect(|peer| send(waiting, peer, now));
+            }
+        }
+        count > 0
+    }
+}
+
+impl Cluster {
+    /// Send what waits. Messages whose queues have gone need not wait for their node.
+    pub(crate) fn send_departures(&self, broker: &Broker, now: Time) {
+        let nodes = self.nodes.load();
+        let is_gone = |cell: &Arc<QueueCell>| nodes.has_gone(cell) || broker.queues.get(cell.id()).is_none();
+        let mut done = Vec::new();
+        self.departures.0.lock().retain(|node, waiting| {
+            match nodes.peers.get(node) {
+                Some(peer) => send(waiting, peer, now),
+                None => done
+                    .extend(std::iter::from_fn(|| waiting.pop_front_if(|it| it.targets.iter().all(is_gone)))),
+            }
+            !waiting.is_empty()
+        });
+        self.conclude_departures(broker, done, Fate::Taken, now);
+    }
+
+    pub(super) fn conclude_departures(
+        &self,
+        broker: &Broker,
+        departures: Vec<Departure>,
+        fate: Fate,
+        now: Time,
+    ) {
+        if let Fate::Unknown(_) = fate {
+            let mut all = self.departures.0.lock();
+            return departures
+                .into_iter()
+                .rev()
+                .for_each(|it| all.entry(it.node).or_default().push_front(it));
+        }
+        for departure in departures {
+            broker.memory_changed(-departure.bytes());
+            let Some(source) = departure.source else { continue };
+            source.1.fetch_or(fate == Fate::Refused, Ordering::Relaxed);
+            let Some(((cell, sequence, reason), refused)) = Arc::into_inner(source) else { continue };
+            let (refused, moved) = (refused.into_inner(), reason == DropReason::Moved);
+            if let (true, Some(target)) = (refused && !moved, departure.targets.first()) {
+                broker.report_lost(target, 1, now);
+            }
+            Scratch::with(|scratch| {
+                // A source that is gone has dropped everything.
+                let _ = cell.enter(broker, scratch, now, |q| match refused && moved {
+                    true => q.queue.stay(&[sequence], &mut q.turn),
+                    false => q.queue.departed(&[sequence], reason, &mut q.turn),
+                });
+                broker.follow_up(scratch, now);
+            });
+        }
+    }
+}

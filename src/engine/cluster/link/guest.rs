@@ -1,0 +1,226 @@
+//! A guest: a connection that works on this node's queues for a client of another node.
+//!
+//! It has the client's id, sessions and consumers. The client's node has checked the permissions. Like an adapter, a
+//! guest remembers what it has delivered, so it can return that when the other node is lost. Its consumers get
+//! credit when the client has taken their deliveries, so both nodes together hold one window.
+
+use super::Peer;
+use super::wire::{FromGuest, Reader, Record, ToGuest};
+use crate::Broker;
+use crate::connection::Connection;
+use crate::management::events::Actor;
+use fairlead_kernel::branch::BranchStep;
+use fairlead_kernel::cluster::Unreadable;
+use fairlead_kernel::session::{Event, Reply, Request, SessionEnd, Unsettled};
+use fairlead_kernel::{ConnectionId, ConsumerId, QueueId, Refusal, Sequence, SessionId, Time};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
+
+pub(super) struct Guest {
+    connection: Connection,
+    peer: Arc<Peer>,
+    waker: Waker,
+    held: BTreeMap<(SessionId, QueueId, Sequence), Option<ConsumerId>>,
+    /// Sessions whose transaction lacks a publish, and why. They cannot commit.
+    refused: BTreeMap<SessionId, Refusal>,
+    ended: bool,
+}
+
+/// Puts a guest in line for sending.
+struct Ready(Arc<Peer>, ConnectionId);
+
+impl Wake for Ready {
+    fn wake(self: Arc<Self>) {
+        self.0.wake_with(|state| state.ready.push_back(self.1));
+    }
+}
+
+impl Guest {
+    pub(super) fn new(
+        broker: &Arc<Broker>,
+        peer: &Arc<Peer>,
+        id: ConnectionId,
+        host: &str,
+        (actor, restricted): (Option<Actor>, bool),
+    ) -> Guest {
+        let user = actor.as_ref().map(|actor| Arc::clone(&actor.user));
+        let mut connection = Connection::acting_for(broker, broker.host(host), actor, Some(id));
+        connection.user = user;
+        connection.become_guest(restricted);
+        let waker = Waker::from(Arc::new(Ready(Arc::clone(peer), id)));
+        Guest {
+            connection,
+            peer: Arc::clone(peer),
+            waker,
+            held: BTreeMap::new(),
+            refused: BTreeMap::new(),
+            ended: false,
+        }
+    }
+
+    pub(super) fn take(
+        &mut self,
+        message: ToGuest,
+        messages: Reader<'_>,
+        now: Time,
+    ) -> Result<(), Unreadable> {
+        if self.ended {
+            return Ok(());
+        }
+        match message {
+            ToGuest::Request { session, request, create } => {
+                self.execute(session, request, create, now);
+                // A connection is not woken for what it puts into its own outbox.
+                self.send(now);
+            }
+            ToGuest::Transacted(session) => {
+                let held = messages.publishes(session, true, |all| {
+                    all.iter().try_for_each(|it| self.connection.hold_publish(it))
+                })?;
+                self.refused.extend(held.err().map(|refusal| (session, refusal)));
+            }
+            ToGuest::Branch(session, xid, seconds) => {
+                let mut steps =
+                    [BranchStep::Start { join: false }, BranchStep::SetTimeout { seconds }].into_iter();
+                if let Err(why) =
+                    steps.try_for_each(|step| self.connection.branch_step(session, &xid, step, now).map(drop))
+                {
+                    // What follows would be done outside the branch.
+                    self.tell(FromGuest::Failed(why));
+                    self.end(SessionEnd::Broken, now);
+                }
+            }
+            ToGuest::Credit(consumer, bytes) => {
+                if let Some(consumer) = self.connection.consumer(consumer) {
+                    // A queue that is gone has no consumers to grant to.
+                    let _ = self
+                        .connection
+                        .enter(&consumer.cell, now, |q| q.queue.grant(consumer.slot, 0, bytes, &mut q.turn));
+                }
+            }
+            ToGuest::Leave => self.leave(),
+            ToGuest::End(end) => self.end(end, now),
+        }
+        Ok(())
+    }
+
+    fn execute(&mut self, session: SessionId, mut request: Request, create: bool, now: Time) {
+        if let (Request::Commit { .. } | Request::Branch { .. }, Some(refusal)) =
+            (&request, self.refused.get(&session))
+        {
+            return self.tell(FromGuest::Reply(session, Err(refusal.clone())));
+        }
+        match &mut request {
+            Request::Settle { deliveries, .. } => self.let_go(session, deliveries),
+            Request::Commit { settlements } => {
+                settlements.iter_mut().for_each(|(_, it)| self.let_go(session, it))
+            }
+            Request::CloseSession { unsettled, .. } => {
+                *unsettled = self.take_held(session, session);
+                self.refused.remove(&session);
+            }
+            Request::Acquire { deliveries } => return self.acquire(session, deliveries, now),
+            _ => {}
+        }
+        self.connection.execute_as_guest(session, request, create, now);
+    }
+
+    /// Forget deliveries that are being settled. Those that the end of their session has returned already are taken
+    /// off the list: somebody else may have them now.
+    fn let_go(&mut self, session: SessionId, deliveries: &mut Vec<Unsettled>) {
+        // Two browsers may have the same message. Their sequences are marked in the highest bit.
+        deliveries.retain(|it| {
+            self.held.remove(&(session, it.queue, it.sequence)).is_some() || it.sequence.0 >> 63 == 1
+        });
+    }
+
+    fn acquire(&mut self, session: SessionId, deliveries: &[Unsettled], now: Time) {
+        let reply = self.connection.acquire(deliveries, now);
+        if let Reply::Acquired { sequences } = &reply {
+            for (browsed, sequence) in
+                deliveries.iter().zip(sequences).filter_map(|(it, got)| Some((it, (*got)?)))
+            {
+                self.held.remove(&(session, browsed.queue, browsed.sequence));
+                self.held.insert((session, browsed.queue, sequence), browsed.consumer);
+            }
+        }
+        self.connection.send_later(Event::Reply { session, result: Ok(reply) });
+    }
+
+    fn take_held(&mut self, first: SessionId, last: SessionId) -> Vec<Unsettled> {
+        let range = (first, QueueId(0), Sequence(0))..=(last, QueueId(u64::MAX), Sequence(u64::MAX));
+        let held = self.held.extract_if(range, |_, _| true);
+        held.map(|((_, queue, sequence), consumer)| Unsettled { queue, sequence, consumer }).collect()
+    }
+
+    /// Send all that waits in the outbox. The consumers' windows bound that.
+    pub(super) fn send(&mut self, now: Time) {
+        while !self.ended && self.connection.poll_filled(&mut Context::from_waker(&self.waker)).is_ready() {
+            match self.connection.next_event() {
+                Some(event) => self.send_event(event),
+                None => self.send_deliveries(now),
+            }
+        }
+        if self.connection.take_moved_away() {
+            self.tell(FromGuest::Again);
+        }
+        self.connection.count_all_walked();
+    }
+
+    fn send_event(&self, event: Event) {
+        match event {
+            Event::Reply { session, result } => self.tell(FromGuest::Reply(session, result)),
+            Event::ConsumerCancelled { session, consumer } => {
+                self.tell(FromGuest::Cancelled(session, consumer))
+            }
+            Event::Returned { session, message } => {
+                self.peer.write(|writer| {
+                    writer.message(&fairlead_kernel::message::Message::view(&message));
+                    Record::FromGuest(self.connection.id, FromGuest::Returned(session))
+                });
+            }
+            // These come from the client's own node.
+            Event::Confirmed { .. }
+            | Event::PublishRefused { .. }
+            | Event::Blocked { .. }
+            | Event::Unblocked
+            | Event::SettlementTimeout { .. }
+            | Event::Close { .. } => {}
+        }
+    }
+
+    fn send_deliveries(&mut self, now: Time) {
+        let Guest { connection, peer, held, .. } = self;
+        let Some(run) = connection.taken_events.next_run() else { return };
+        if run.consumer.is_some_and(|consumer| connection.consumer(consumer).is_none()) {
+            // They were returned to their queue when their session ended.
+            connection.taken_events.walk_run(run, |_| ());
+            return;
+        }
+        let Connection { id, taken_events, .. } = connection;
+        peer.write(move |writer| {
+            let walked = taken_events.walk_run(run, |delivery| {
+                if run.acknowledge {
+                    held.insert((run.session, run.queue, delivery.sequence), run.consumer);
+                }
+                writer.delivery(delivery, now);
+            });
+            Record::FromGuest(*id, FromGuest::Deliveries(walked))
+        });
+    }
+
+    fn tell(&self, message: FromGuest) {
+        self.peer.send(Record::FromGuest(self.connection.id, message));
+    }
+
+    pub(super) fn leave(&mut self) {
+        self.connection.begin_leaving();
+    }
+
+    pub(super) fn end(&mut self, end: SessionEnd, now: Time) {
+        self.ended = true;
+        let held = self.take_held(SessionId(0), SessionId(u16::MAX));
+        self.connection.end(&held, end, now);
+    }
+}

@@ -1,0 +1,79 @@
+//! Publishes that another node has routed to queues of this one.
+//!
+//! One internal connection takes them all, so their confirms wait for the disk and for flow thresholds as a client's
+//! do. The other node gets credit back only while this one would read its own publishers.
+
+use super::Peer;
+use super::peer::CREDIT;
+use super::wire::{Reader, Record, Targets, unreadable};
+use crate::Broker;
+use crate::connection::Connection;
+use crate::reload::DEFAULT_HOST;
+use fairlead_kernel::cluster::Unreadable;
+use fairlead_kernel::session::Event;
+use fairlead_kernel::{SessionId, Time};
+use std::sync::Arc;
+use std::task::Context;
+
+pub(super) struct Intake {
+    connection: Connection,
+    /// Bytes for which the other node has not got credit back.
+    taken: u64,
+}
+
+impl Intake {
+    pub(super) fn new(broker: &Arc<Broker>) -> Intake {
+        // Nothing is routed, so any virtual host will do.
+        let mut connection = Connection::acting_for(broker, broker.host(DEFAULT_HOST), None, None);
+        connection.become_guest(false);
+        Intake { connection, taken: 0 }
+    }
+
+    pub(super) fn publish(
+        &mut self,
+        peer: &Peer,
+        messages: Reader<'_>,
+        targets: &Targets,
+        now: Time,
+    ) -> Result<(), Unreadable> {
+        self.taken += messages.rest.len() as u64;
+        let mut events = Vec::new();
+        messages.publishes(SessionId(1), false, |publishes| {
+            if targets.iter().flat_map(|(_, ranges)| ranges).any(|range| range.end as usize > publishes.len())
+            {
+                return Err(unreadable("a queue is to get a message that is not there"));
+            }
+            self.connection.publish_routed(publishes, targets, now, &mut events);
+            Ok(())
+        })??;
+        self.connection.tell_confirms(&mut events);
+        events.iter().for_each(|event| send_confirm(peer, event));
+        if self.owes_room() {
+            peer.wake_with(|_| ());
+        }
+        Ok(())
+    }
+
+    fn owes_room(&self) -> bool {
+        self.taken >= CREDIT / 8
+    }
+
+    /// Send late confirms, and credit. After an alarm, the janitor has this called again.
+    pub(super) fn poll(&mut self, peer: &Peer, context: &mut Context<'_>) {
+        while self.connection.poll_filled(context).is_ready() {
+            self.connection.next_event().inspect(|event| send_confirm(peer, event));
+        }
+        if self.owes_room()
+            && self.connection.broker.pressure.reason().is_none()
+            && self.connection.poll_caught_up(context).is_ready()
+        {
+            peer.send(Record::Room(std::mem::take(&mut self.taken)));
+        }
+    }
+}
+
+fn send_confirm(peer: &Peer, event: &Event) {
+    if let Event::Confirmed { from, to, accepted, .. } = *event {
+        peer.send(Record::Confirmed { from, to, accepted });
+    }
+}

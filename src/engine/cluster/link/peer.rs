@@ -1,0 +1,199 @@
+//! Another node, as this one's tasks see it: where they write to, and what waits for its answers.
+
+use super::calls::{Call, Returned, SentFigures};
+use super::frames::Frames;
+use super::wire::{Record, Targets, Writer};
+use crate::cluster::client::mailbox::Mailbox;
+use crate::cluster::client::publish::Confirm;
+use crate::cluster::departures::Departure;
+use bytes::Bytes;
+use fairlead_kernel::cluster::NodeId;
+use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::session::Publish;
+use fairlead_kernel::{ConnectionId, Refusal};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, Waker};
+use tokio::sync::oneshot;
+
+/// Bytes of publishes that may be on their way to a peer. A connection that sends more is not read.
+pub(super) const CREDIT: u64 = 4 << 20;
+/// Each connection can send one batch beyond the credit. At this many bytes all publishers are stopped.
+const FAR_BEHIND: u64 = 256 << 20;
+/// While this many bytes of any kind wait to be sent, the peer's clients on this node are not read.
+const UNSENT: usize = 16 << 20;
+
+/// What waits for the confirm of one message.
+#[derive(Debug)]
+pub(crate) enum Unconfirmed {
+    /// A client's publish, and whether one of its queues there is durable.
+    Publish(Arc<Confirm>, bool),
+    Departure(Box<Departure>),
+}
+
+/// The sending end of a link.
+#[derive(Debug)]
+pub(crate) struct Peer {
+    pub(crate) node: NodeId,
+    name: Arc<str>,
+    /// `None` when the link is closed. Rank: leaf.
+    state: Mutex<Option<PeerState>>,
+    /// Bytes of publishes for which the peer has not made room again.
+    owed: AtomicU64,
+    /// Rank: above `state`.
+    pub(super) figures: Mutex<SentFigures>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct PeerState {
+    pub(super) frames: Frames,
+    /// The task that sends the frames.
+    sender: Option<Waker>,
+    /// The last number that a publish or a call got.
+    number: u64,
+    pub(super) unconfirmed: BTreeMap<u64, Unconfirmed>,
+    pub(super) calls: BTreeMap<u64, oneshot::Sender<Result<Returned, Refusal>>>,
+    /// This node's connections that have a guest there.
+    pub(super) clients: BTreeMap<ConnectionId, Arc<Mailbox>>,
+    /// Connections that are not read until there is room.
+    pub(super) paused: BTreeMap<ConnectionId, Waker>,
+    /// Guests of the peer's clients that have something to send.
+    pub(super) ready: std::collections::VecDeque<ConnectionId>,
+}
+
+impl Peer {
+    pub(super) fn new(node: NodeId, name: Arc<str>) -> Peer {
+        Peer {
+            node,
+            name,
+            state: Mutex::new(Some(PeerState::default())),
+            owed: AtomicU64::new(0),
+            figures: Mutex::default(),
+        }
+    }
+
+    /// The refusal for what needs this peer when its link is closed.
+    pub(crate) fn away(&self) -> Refusal {
+        Unavailable::Node(self.name.to_string()).into()
+    }
+
+    /// Use the state, unless the link is closed.
+    pub(super) fn with<R>(&self, look: impl FnOnce(&mut PeerState) -> R) -> Option<R> {
+        self.state.lock().as_mut().map(look)
+    }
+
+    /// Change the state unless the link is closed, and wake the task that sends.
+    pub(super) fn wake_with<R>(&self, change: impl FnOnce(&mut PeerState) -> R) -> Option<R> {
+        let (result, sender) = self.with(|state| (change(state), state.sender.take()))?;
+        sender.into_iter().for_each(Waker::wake);
+        Some(result)
+    }
+
+    pub(super) fn close(&self) -> Option<PeerState> {
+        self.state.lock().take()
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state.lock().is_none()
+    }
+
+    /// Send a record without messages. Returns false if the link is closed.
+    pub(crate) fn send(&self, record: Record) -> bool {
+        self.write(|_| record)
+    }
+
+    /// Send a record with the messages that `write` writes. Returns false if the link is closed.
+    pub(crate) fn write<'m>(&self, write: impl FnOnce(&mut Writer<'_, 'm>) -> Record) -> bool {
+        self.wake_with(|state| state.frames.write(write)).is_some()
+    }
+
+    /// Send publishes to their queues, each with what waits for it. Returns those if the link is closed.
+    pub(crate) fn publish<'m>(
+        &self,
+        mut publishes: impl Iterator<Item = (Publish<'m>, Option<Unconfirmed>)>,
+        targets: Targets,
+    ) -> Vec<Unconfirmed> {
+        self.wake_with(|PeerState { frames, number, unconfirmed, .. }| {
+            let bytes = frames.write(|writer| {
+                for (publish, waiting) in publishes.by_ref() {
+                    let confirm = waiting.map(|waiting| {
+                        *number += 1;
+                        unconfirmed.insert(*number, waiting);
+                        *number
+                    });
+                    writer.publish(&Publish { confirm, ..publish });
+                }
+                Record::Publish(targets)
+            });
+            self.owed.fetch_add(bytes, Ordering::Relaxed);
+        });
+        publishes.filter_map(|(_, waiting)| waiting).collect()
+    }
+
+    /// Send a call now. The future has its result.
+    pub(super) fn call(&self, call: Call) -> impl Future<Output = Result<Returned, Refusal>> {
+        let (sender, returned) = oneshot::channel();
+        self.wake_with(|state| {
+            state.number += 1;
+            state.calls.insert(state.number, sender);
+            state.frames.write(|_| Record::Call(state.number, call));
+        });
+        async { returned.await.unwrap_or_else(|_| Err(self.away())) }
+    }
+
+    /// Have what a connection's guest says put into its mailbox.
+    pub(crate) fn add_client(&self, connection: ConnectionId, mailbox: &Arc<Mailbox>) {
+        self.with(|state| state.clients.insert(connection, Arc::clone(mailbox)));
+    }
+
+    pub(crate) fn remove_client(&self, connection: ConnectionId) {
+        self.with(|state| (state.clients.remove(&connection), state.paused.remove(&connection)));
+    }
+
+    pub(crate) fn has_credit(&self) -> bool {
+        self.owed.load(Ordering::Relaxed) < CREDIT
+    }
+
+    pub(crate) fn is_far_behind(&self) -> bool {
+        self.owed.load(Ordering::Relaxed) > FAR_BEHIND
+    }
+
+    /// Whether a connection may send more. If not, it is woken when that may have changed.
+    pub(crate) fn has_room(&self, connection: ConnectionId, publishes: bool, waker: &Waker) -> bool {
+        self.with(|state| {
+            let room = state.frames.full_bytes() < UNSENT && (!publishes || self.has_credit());
+            if !room {
+                state.paused.insert(connection, waker.clone());
+            }
+            room
+        })
+        .unwrap_or(true)
+    }
+
+    /// Take credit for publishes back, and wake the connections that wait.
+    pub(super) fn make_room(&self, bytes: u64) {
+        self.owed.fetch_sub(bytes.min(self.owed.load(Ordering::Relaxed)), Ordering::Relaxed);
+        let paused = self.with(|state| std::mem::take(&mut state.paused));
+        paused.unwrap_or_default().into_values().for_each(Waker::wake);
+    }
+
+    /// The next frame; `None` if there is none, but a guest is ready.
+    pub(super) fn poll_frame(&self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        let mut was_full = false;
+        let polled = self.with(|state| {
+            was_full = state.frames.full_bytes() >= UNSENT;
+            let frame = state.frames.take();
+            if frame.is_some() || !state.ready.is_empty() {
+                return Poll::Ready(frame);
+            }
+            state.sender = Some(context.waker().clone());
+            Poll::Pending
+        });
+        if was_full {
+            self.make_room(0);
+        }
+        polled.unwrap_or(Poll::Pending)
+    }
+}

@@ -1,0 +1,290 @@
+//! The frames of a link. A frame is a row of records.
+//!
+//! A record has the lengths of its two parts (64 and 32 bits, little-endian), its messages, and a [`Record`] in
+//! MessagePack. Messages have a form of their own, in which they are read without a copy. Times are sent as what is
+//! left of them, because the clocks of nodes differ.
+
+use super::calls::{Call, Returned};
+use crate::connection::requests::Answer;
+use crate::management::events::Actor;
+use bytes::{BufMut, BytesMut};
+use fairlead_kernel::branch::Xid;
+use fairlead_kernel::cluster::Unreadable;
+use fairlead_kernel::effect::Run;
+use fairlead_kernel::message::{Body, Message, Overlay};
+use fairlead_kernel::session::{Delivery, Publish, Request, SessionEnd};
+use fairlead_kernel::{
+    ConnectionId, ConsumerId, MessageView, Origin, QueueId, Refusal, Sequence, SessionId, Time,
+};
+use serde::{Deserialize, Serialize};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The queues that a row of messages goes to, each with the indexes of its messages.
+pub(crate) type Targets = Vec<(QueueId, Vec<Range<u32>>)>;
+
+/// What one node tells another.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Record {
+    /// Put the record's publishes into these queues.
+    Publish(Targets),
+    /// The publishes with these numbers are safe in their queues, or were refused.
+    Confirmed {
+        from: u64,
+        to: u64,
+        accepted: bool,
+    },
+    /// The receiver may send this many more bytes of publishes.
+    Room(u64),
+    /// A client of the sender needs a guest. `restricted` says that it does not have all rights.
+    Open {
+        connection: ConnectionId,
+        host: Arc<str>,
+        actor: Option<Actor>,
+        restricted: bool,
+    },
+    ToGuest(ConnectionId, ToGuest),
+    FromGuest(ConnectionId, FromGuest),
+    /// The figures of the sender's queues that have changed.
+    Figures(Vec<(QueueId, Vec<u64>)>),
+    /// An operator's request, with its number.
+    Call(u64, Call),
+    Return(u64, Result<Returned, Refusal>),
+}
+
+/// What a client's node tells its guest.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum ToGuest {
+    /// Carry out a request. A queue that does not exist may be created only with `create`.
+    Request {
+        session: SessionId,
+        request: Request,
+        create: bool,
+    },
+    /// Add the record's publishes to the session's transaction.
+    Transacted(SessionId),
+    /// Go on with a branch that the session has begun on its own node, and that has this timeout.
+    Branch(SessionId, Xid, u32),
+    /// The client has taken this many bytes of a consumer's deliveries.
+    Credit(ConsumerId, u64),
+    /// The connection is about to end.
+    Leave,
+    End(SessionEnd),
+}
+
+/// What a guest tells its client's node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum FromGuest {
+    Reply(SessionId, Answer),
+    /// The request's queue is not on this node any more.
+    Again,
+    /// The record's messages are these deliveries.
+    Deliveries(Run),
+    /// The record's publish has found no queue.
+    Returned(SessionId),
+    Cancelled(SessionId, ConsumerId),
+    /// The guest has ended for this reason.
+    Failed(Refusal),
+}
+
+/// Append a record. `write` writes its messages. Returns their bytes.
+pub(super) fn write_record<'m>(out: &mut BytesMut, write: impl FnOnce(&mut Writer<'_, 'm>) -> Record) -> u64 {
+    let start = out.len();
+    out.put_bytes(0, 12);
+    let record = write(&mut Writer { out, last: None });
+    let middle = out.len();
+    // This cannot fail: it is plain data of known types, written to memory.
+    let _ = rmp_serde::encode::write(&mut out.writer(), &record);
+    let (messages, rest) = ((middle - start - 12) as u64, (out.len() - middle) as u32);
+    out[start..start + 8].copy_from_slice(&messages.to_le_bytes());
+    out[start + 8..start + 12].copy_from_slice(&rest.to_le_bytes());
+    messages
+}
+
+/// Milliseconds until an expiry; `None` if there is none.
+pub(crate) fn time_left(expires: Time, now: Time) -> Option<u64> {
+    (expires.0 != 0).then(|| expires.0.saturating_sub(now.0).div_ceil(1_000_000))
+}
+
+/// Stands for a number that is not there.
+const NONE: u64 = u64::MAX;
+
+/// Writes the messages of a record.
+pub(crate) struct Writer<'o, 'm> {
+    out: &'o mut BytesMut,
+    /// The last message that was written with its names. The next ones mostly have the same.
+    last: Option<MessageView<'m>>,
+}
+
+impl<'m> Writer<'_, 'm> {
+    pub(crate) fn publish(&mut self, publish: &Publish<'m>) {
+        self.out.put_u64_le(publish.time_to_live.unwrap_or(NONE));
+        self.out.put_u64_le(publish.confirm.unwrap_or(NONE));
+        self.out.put_slice(&[publish.priority, publish.mandatory.into(), publish.extra_keys.into()]);
+        self.message(&publish.message);
+    }
+
+    pub(crate) fn delivery(&mut self, delivery: &Delivery<'m>, now: Time) {
+        self.out.put_u64_le(time_left(delivery.expires, now).unwrap_or(NONE));
+        self.out.put_u64_le(delivery.sequence.0);
+        self.out.put_u16_le(delivery.delivery_count);
+        self.out.put_u8(delivery.redelivered.into());
+        self.message(&delivery.message);
+    }
+
+    pub(crate) fn message(&mut self, message: &MessageView<'m>) {
+        let label =
+            |it: &MessageView<'m>| (it.origin, it.persistent, it.publisher, it.exchange, it.routing_key);
+        let alike = self.last.as_ref().is_some_and(|last| label(last) == label(message));
+        self.out.put_slice(&[alike.into(), message.overlay.is_some().into()]);
+        if !alike {
+            self.out.put_slice(&[message.origin as u8, message.persistent.into()]);
+            self.out.put_u64_le(message.publisher.0);
+            self.bytes(message.exchange.as_bytes());
+            self.bytes(message.routing_key.as_bytes());
+            self.last = Some(*message);
+        }
+        self.bytes(message.head);
+        self.out.put_u64_le(message.body.len() as u64);
+        match message.body {
+            Body::Slice(slice) => self.out.put_slice(slice),
+            Body::Segments(segments) => segments.iter().for_each(|segment| self.out.put_slice(segment)),
+        }
+        if let Some(overlay) = message.overlay {
+            self.bytes(&rmp_serde::to_vec(overlay).unwrap_or_default());
+        }
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) {
+        self.out.put_u64_le(bytes.len() as u64);
+        self.out.put_slice(bytes);
+    }
+}
+
+/// Reads the records of a frame, or the messages of a record.
+pub(super) struct Reader<'a> {
+    pub(super) rest: &'a [u8],
+    last: MessageView<'a>,
+}
+
+/// A message that was read.
+pub(super) struct Read<'a> {
+    view: MessageView<'a>,
+    /// The same message with its overlay, if it has one. That cannot be borrowed from the frame.
+    owned: Option<Arc<Message>>,
+    /// Whether it has the names of the one before.
+    alike: bool,
+}
+
+impl Read<'_> {
+    pub(super) fn view(&self) -> MessageView<'_> {
+        self.owned.as_ref().map_or(self.view, Message::view)
+    }
+}
+
+#[cold]
+pub(super) fn unreadable(what: impl std::fmt::Display) -> Unreadable {
+    Unreadable(format!("a record of a link: {what}"))
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(rest: &'a [u8]) -> Reader<'a> {
+        Reader { rest, last: MessageView::EMPTY }
+    }
+
+    pub(super) fn record(&mut self) -> Result<(Record, Reader<'a>), Unreadable> {
+        let (messages, record) = (self.number()?, u32::from_le_bytes(self.array()?));
+        let messages = Reader::new(self.take(messages)?);
+        Ok((rmp_serde::from_slice(self.take(record.into())?).map_err(unreadable)?, messages))
+    }
+
+    /// Read all that is left as publishes of a session, and give them to `take`.
+    pub(super) fn publishes<R>(
+        mut self,
+        session: SessionId,
+        transacted: bool,
+        take: impl FnOnce(&[Publish<'_>]) -> R,
+    ) -> Result<R, Unreadable> {
+        let (mut publishes, mut owned) = (Vec::with_capacity((self.rest.len() / 512).min(512)), Vec::new());
+        while !self.rest.is_empty() {
+            let (time_to_live, confirm) = (self.optional()?, self.optional()?);
+            let [priority, mandatory, extra_keys] = self.array()?;
+            let (mandatory, extra_keys, read) = (mandatory != 0, extra_keys != 0, self.message()?);
+            owned.extend(read.owned.map(|message| (publishes.len(), message)));
+            let (message, user_id) = (read.view, None);
+            publishes.push(Publish {
+                session,
+                message,
+                time_to_live,
+                priority,
+                mandatory,
+                transacted,
+                extra_keys,
+                user_id,
+                confirm,
+            });
+        }
+        owned.iter().for_each(|(index, message)| publishes[*index].message = Message::view(message));
+        Ok(take(&publishes))
+    }
+
+    /// Read a delivery of that run, and give it to `take`.
+    pub(super) fn delivery(
+        &mut self,
+        run: &Run,
+        now: Time,
+        take: impl FnOnce(&Delivery<'_>),
+    ) -> Result<(), Unreadable> {
+        let expires = self.optional()?.map_or(Time(0), |left| now.after_milliseconds(left));
+        let (sequence, delivery_count) = (Sequence(self.number()?), u16::from_le_bytes(self.array()?));
+        let (redelivered, read) = (self.array()? != [0], self.message()?);
+        let (message, alike) = (read.view(), read.alike);
+        take(&Delivery { expires, sequence, delivery_count, redelivered, message, alike, ..run.delivery() });
+        Ok(())
+    }
+
+    #[inline]
+    pub(super) fn message(&mut self) -> Result<Read<'a>, Unreadable> {
+        let [alike, has_overlay] = self.array()?.map(|flag| flag != 0);
+        if !alike {
+            let [origin, persistent] = self.array()?;
+            let origins = [Origin::Amqp091, Origin::Amqp010, Origin::Amqp100];
+            self.last.origin =
+                *origins.get(usize::from(origin)).ok_or_else(|| unreadable("unknown protocol"))?;
+            self.last.persistent = persistent != 0;
+            self.last.publisher = ConnectionId(self.number()?);
+            self.last.exchange = str::from_utf8(self.bytes()?).map_err(unreadable)?;
+            self.last.routing_key = str::from_utf8(self.bytes()?).map_err(unreadable)?;
+        }
+        let view = MessageView { head: self.bytes()?, body: Body::Slice(self.bytes()?), ..self.last };
+        let mut owned = None;
+        if has_overlay {
+            let overlay: Overlay = rmp_serde::from_slice(self.bytes()?).map_err(unreadable)?;
+            owned = Some(MessageView { overlay: Some(&overlay), ..view }.to_shared());
+        }
+        Ok(Read { view, owned, alike })
+    }
+
+    fn take(&mut self, length: u64) -> Result<&'a [u8], Unreadable> {
+        self.rest
+            .split_off(..usize::try_from(length).unwrap_or(usize::MAX))
+            .ok_or_else(|| unreadable("it ends too early"))
+    }
+
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], Unreadable> {
+        self.take(N as u64)?.try_into().map_err(unreadable)
+    }
+
+    fn number(&mut self) -> Result<u64, Unreadable> {
+        self.array().map(u64::from_le_bytes)
+    }
+
+    fn optional(&mut self) -> Result<Option<u64>, Unreadable> {
+        Ok(Some(self.number()?).filter(|number| *number != NONE))
+    }
+
+    fn bytes(&mut self) -> Result<&'a [u8], Unreadable> {
+        let length = self.number()?;
+        self.take(length)
+    }
+}

@@ -1,0 +1,136 @@
+//! What the cluster layer calls: entries of the log, snapshots, the beginning of a run, and new links.
+
+use super::Map;
+use crate::Broker;
+use crate::cluster::Cluster;
+use crate::cluster::link::OpenLink;
+use fairlead_kernel::cluster::{Agreed, AgreedLog, Application, Link, RunId, Unreadable};
+use fairlead_kernel::session::{CloseReason, Event};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+struct Node {
+    broker: Arc<Broker>,
+    cluster: Arc<Cluster>,
+}
+
+impl Broker {
+    /// The broker for its cluster layer, which has to keep it; `None` if it is no node.
+    #[must_use]
+    pub fn application(self: &Arc<Self>) -> Option<Arc<dyn Application>> {
+        Some(Arc::new(Node { broker: Arc::clone(self), cluster: self.cluster.clone()? }))
+    }
+
+    /// The index of the last entry that a node has applied, and a hash of its map.
+    #[must_use]
+    pub fn map_hash(&self) -> Option<(u64, u64)> {
+        let map = self.cluster.as_ref()?.map.lock();
+        Some((map.head.index, crc32c::crc32c(&map.snapshot()).into()))
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        // These connections hold the broker that holds them.
+        self.cluster.proposals.set_log(None);
+        self.cluster.end_connections(self.broker.clock.now());
+    }
+}
+
+impl Node {
+    /// Publish the map's runs and names. If this process's run has ended, its clients have lost their queues.
+    fn follow_runs(&self, map: &Map) {
+        self.cluster.change_nodes(|nodes| {
+            let known = nodes.runs.last().map_or(RunId(0), |(run, _)| *run);
+            map.head.runs.range(known..).for_each(|(run, node)| nodes.runs.insert_mut(*run, *node));
+            nodes.names.clone_from(&map.head.names);
+        });
+        if self.own_run().is_some_and(|run| !map.head.living.contains_key(&run)) {
+            self.cluster.change_nodes(|nodes| nodes.run = None);
+            self.cluster.joined.send_replace(false);
+            self.cluster.proposals.set_log(None);
+            let reason = CloseReason::Operator("this node was away from its cluster for too long".to_owned());
+            for entry in self.broker.connections.all() {
+                entry.outbox.send_urgently(Event::Close { reason: reason.clone() });
+            }
+        }
+    }
+
+    fn own_run(&self) -> Option<RunId> {
+        self.cluster.nodes.load().run.as_ref().map(|(run, _)| *run)
+    }
+
+    /// The number of this run's last proposal that the map has had.
+    fn own_number(&self, map: &Map) -> u64 {
+        self.own_run().and_then(|run| map.head.living.get(&run).copied()).unwrap_or(0)
+    }
+}
+
+impl Application for Node {
+    fn apply(&self, index: u64, agreed: Agreed<'_>) -> Result<(), Unreadable> {
+        let Node { broker, cluster } = self;
+        let mut map = cluster.map.lock();
+        let changes = map.apply(index, agreed)?;
+        cluster.proposals.applying(index);
+        if !matches!(agreed, Agreed::Change(..)) {
+            self.follow_runs(&map);
+        }
+        let mut last = None;
+        for change in changes.into_iter().filter(|_| cluster.is_following()) {
+            last = Some(cluster.follow(broker, &map, change));
+        }
+        cluster.proposals.applied(map.head.version, self.own_number(&map), last.as_ref());
+        if cluster.declaring.lock().is_some() {
+            broker.janitor.wake();
+        }
+        Ok(())
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        self.cluster.map.lock().snapshot()
+    }
+
+    fn restore(&self, snapshot: &[u8]) -> Result<(), Unreadable> {
+        let Node { broker, cluster } = self;
+        let mut map = cluster.map.lock();
+        *map = Map::restore(snapshot)?;
+        cluster.proposals.applying(map.head.index);
+        self.follow_runs(&map);
+        if cluster.is_following() {
+            cluster.align(broker, &map);
+            cluster.delete_missing_queues(broker);
+        }
+        cluster.proposals.applied(map.head.version, self.own_number(&map), None);
+        Ok(())
+    }
+
+    fn begin(&self, run: RunId, log: Arc<dyn AgreedLog>) {
+        let Node { broker, cluster } = self;
+        let map = cluster.map.lock();
+        broker.queues.continue_at(run.first_number());
+        broker.connections.continue_at(run.first_number());
+        broker.continue_transactions_at(run.first_number());
+        cluster.change_nodes(|nodes| {
+            nodes.own = map.head.runs.get(&run).copied();
+            nodes.run = Some((run, Arc::clone(&log)));
+        });
+        cluster.proposals.set_log(Some(log));
+        let recovered = cluster.recovered.lock().take();
+        if let Some(recovered) = recovered {
+            cluster.align(broker, &map);
+            broker.register_queues(recovered);
+            cluster.following.store(true, Ordering::Release);
+        }
+        cluster.delete_missing_queues(broker);
+        cluster.declare_soon(broker);
+    }
+
+    fn known_everywhere(&self, index: u64) {
+        self.cluster.proposals.known_everywhere(index);
+        self.cluster.proposals.release(self.cluster.nodes.load().is_cut_off(), self.broker.clock.now());
+    }
+
+    fn open_link(&self, peer: RunId) -> Arc<dyn Link> {
+        Arc::new(OpenLink::new(&self.broker, &self.cluster, peer))
+    }
+}

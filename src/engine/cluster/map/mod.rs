@@ -1,0 +1,260 @@
+//! The map: what exists in a cluster, and where. The same log gives the same map on every node.
+//!
+//! The node that is asked decides on a change. Its proposal says which version of the map it has seen, and which
+//! parts the decision has read. If one of them has changed since, every node skips the proposal, and its node
+//! decides again.
+//!
+//! - `proposals`: this node's proposals, and who waits for them
+//! - `application`: what the cluster layer calls
+//! - `follow`: how the running broker takes over changes of the map
+//! - `declared`: proposals of the configuration and of administrators
+
+mod application;
+mod declared;
+mod follow;
+pub(crate) mod proposals;
+
+use crate::administration::{AdministeredChange, AdministeredState};
+use crate::store::outlives_restart;
+use fairlead_kernel::QueueId;
+use fairlead_kernel::cluster::{Agreed, NodeId, RunId, Unreadable};
+use fairlead_kernel::settings::Destination;
+use fairlead_kernel::topology::{Topology, TopologyBounds, TopologyCommand};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// A change of the map. Variants and fields may only be added, because the log stores them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Change {
+    /// Commands for a virtual host, which is created if the map lacks it.
+    Topology(Arc<str>, Vec<TopologyCommand>),
+    /// What an administrator has changed.
+    Administered(Vec<AdministeredChange>),
+    /// The address for direct replies with that token leads to this queue, or to none any more.
+    ReplyAddress(Box<str>, Option<QueueId>),
+}
+
+/// A part of the map, by a hash of its name. Parts that share a hash only make nodes decide again.
+type Part = u16;
+
+fn part(names: &[&str]) -> Part {
+    (names.iter().fold(0, |hash, name| crc32c::crc32c_append(hash, name.as_bytes())) % 8192) as Part
+}
+
+/// A change with what it depends on.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Proposal {
+    /// The version of the map before the decision began.
+    basis: u64,
+    reads: BTreeSet<Part>,
+    writes: BTreeSet<Part>,
+    change: Change,
+}
+
+impl Proposal {
+    pub(crate) fn new(basis: u64, change: Change) -> Proposal {
+        let (mut reads, mut writes) = (BTreeSet::new(), BTreeSet::new());
+        match &change {
+            Change::Topology(host, commands) => {
+                reads.insert(part(&[host]));
+                commands.iter().for_each(|command| add_parts(host, command, &mut reads, &mut writes));
+            }
+            Change::Administered(records) => {
+                reads.insert(part(&[]));
+                writes.insert(part(&[]));
+                writes.extend(records.iter().filter_map(|record| match record {
+                    AdministeredChange::NoVirtualHost(host, _) => Some(part(&[host])),
+                    _ => None,
+                }));
+            }
+            Change::ReplyAddress(..) => {}
+        }
+        Proposal { basis, reads, writes, change }
+    }
+
+    /// A change that has happened on its node already, so that nothing can be against it.
+    pub(crate) fn of_fact(change: Change) -> Proposal {
+        Proposal { reads: BTreeSet::new(), ..Proposal::new(0, change) }
+    }
+
+    /// Note that the decision has looked at all bindings of an exchange.
+    pub(crate) fn read_bindings_of(&mut self, host: &str, exchange: &str) {
+        self.reads.insert(part(&[host, "bindings", exchange]));
+    }
+}
+
+fn add_parts(host: &str, command: &TopologyCommand, reads: &mut BTreeSet<Part>, writes: &mut BTreeSet<Part>) {
+    let own = match command {
+        TopologyCommand::DeclareExchange { name, .. } => part(&[host, "exchange", name]),
+        TopologyCommand::DeleteExchange { name } => {
+            reads.insert(part(&[host, "bindings", name]));
+            part(&[host, "exchange", name])
+        }
+        TopologyCommand::DeclareQueue { name, .. } | TopologyCommand::DeleteQueue { name, .. } => {
+            part(&[host, "queue", name])
+        }
+        TopologyCommand::Bind(binding) | TopologyCommand::Unbind(binding) => {
+            let (kind, name) = match &binding.destination {
+                Destination::Queue(name) => ("queue", name),
+                Destination::Exchange(name) => ("exchange", name),
+            };
+            reads.extend([part(&[host, "exchange", &binding.source]), part(&[host, kind, name])]);
+            writes.insert(part(&[host, "bindings", &binding.source]));
+            part(&[host, "binding", &binding.source, name, &binding.key])
+        }
+        // The map has policies as changes of administrators.
+        TopologyCommand::SetPolicies(_)
+        | TopologyCommand::PutPolicy(_)
+        | TopologyCommand::DeletePolicy { .. } => return,
+    };
+    reads.insert(own);
+    writes.insert(own);
+}
+
+/// The agreed state.
+#[derive(Default)]
+pub(crate) struct Map {
+    head: Head,
+    administered: AdministeredState,
+    /// Topologies without policies.
+    hosts: BTreeMap<Arc<str>, Topology>,
+    replies: BTreeMap<Box<str>, QueueId>,
+}
+
+/// What a snapshot holds besides the changes that make its map.
+#[derive(Default, Serialize, Deserialize)]
+struct Head {
+    /// The index of the last entry. Several changes may share one.
+    index: u64,
+    /// How many proposals have been applied.
+    version: u64,
+    /// The version that has last changed each part.
+    changed: BTreeMap<Part, u64>,
+    runs: BTreeMap<RunId, NodeId>,
+    /// The runs that have not ended, with the number of their last proposal.
+    living: BTreeMap<RunId, u64>,
+    names: BTreeMap<NodeId, Arc<str>>,
+}
+
+impl Map {
+    /// Apply an entry. Returns what has changed.
+    fn apply(&mut self, index: u64, agreed: Agreed<'_>) -> Result<Vec<Change>, Unreadable> {
+        self.head.index = index;
+        let changes = match agreed {
+            Agreed::RunBegan(run, node, name) => {
+                self.head.runs.insert(run, node);
+                self.head.living.insert(run, 0);
+                self.head.names.insert(node, name.into());
+                Vec::new()
+            }
+            Agreed::RunEnded(run) => {
+                self.head.living.remove(&run);
+                self.deletions(|of, durable| of == run && !durable)
+            }
+            Agreed::NodeForgotten(node) => {
+                self.head.names.remove(&node);
+                self.deletions(|of, _| self.head.runs.get(&of) == Some(&node))
+            }
+            Agreed::Change(run, number, bytes) => {
+                let proposal = rmp_serde::from_slice(bytes)
+                    .map_err(|error| Unreadable(format!("a change of the map: {error}")))?;
+                let Some(last) = self.head.living.get_mut(&run) else { return Ok(Vec::new()) };
+                *last = number;
+                self.accept(proposal).into_iter().collect()
+            }
+        };
+        changes.iter().for_each(|change| self.change(change));
+        Ok(changes)
+    }
+
+    /// The change of a proposal, unless that is out of date.
+    fn accept(&mut self, Proposal { basis, reads, writes, change }: Proposal) -> Option<Change> {
+        let Head { version, changed, .. } = &mut self.head;
+        let stale = reads.iter().any(|part| changed.get(part).is_some_and(|changed| *changed > basis));
+        // The late deletion of a queue must not bring its virtual host back.
+        let late = reads.is_empty()
+            && matches!(&change, Change::Topology(host, _) if !self.hosts.contains_key(host));
+        if stale || late {
+            return None;
+        }
+        *version += 1;
+        changed.extend(writes.into_iter().map(|part| (part, *version)));
+        Some(change)
+    }
+
+    /// The changes that delete queues, which `goes` chooses by their run and durability.
+    fn deletions(&self, goes: impl Fn(RunId, bool) -> bool) -> Vec<Change> {
+        let queues = self.hosts.iter().filter_map(|(host, topology)| {
+            let gone = topology
+                .queues()
+                .filter(|it| goes(RunId::of_number(it.id().0), outlives_restart(it.settings())));
+            let commands: Vec<_> = gone
+                .map(|it| TopologyCommand::DeleteQueue { id: it.id(), name: Arc::clone(it.name()) })
+                .collect();
+            (!commands.is_empty()).then(|| Change::Topology(Arc::clone(host), commands))
+        });
+        let replies = self.replies.iter().filter(|(_, id)| goes(RunId::of_number(id.0), false));
+        queues.chain(replies.map(|(token, _)| Change::ReplyAddress(token.clone(), None))).collect()
+    }
+
+    fn change(&mut self, change: &Change) {
+        match change {
+            Change::Topology(host, commands) => {
+                let topology = self.host(host);
+                *topology = topology.apply_all(commands);
+            }
+            Change::Administered(records) => {
+                for record in records {
+                    self.administered.apply(record);
+                    if let AdministeredChange::VirtualHost(host, _) = record {
+                        self.host(host);
+                    } else if let AdministeredChange::NoVirtualHost(host, _) = record {
+                        self.hosts.remove(host);
+                    }
+                }
+            }
+            Change::ReplyAddress(token, Some(queue)) => drop(self.replies.insert(token.clone(), *queue)),
+            Change::ReplyAddress(token, None) => drop(self.replies.remove(token)),
+        }
+    }
+
+    fn host(&mut self, name: &Arc<str>) -> &mut Topology {
+        // Bounds count only in decisions, and none is made on this topology.
+        self.hosts
+            .entry(Arc::clone(name))
+            .or_insert_with(|| Topology::new(TopologyBounds { exchanges: 0, queues: 0, bindings: 0 }))
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        let mut changes = vec![Change::Administered(self.administered.records().collect())];
+        for (host, topology) in &self.hosts {
+            let all = topology.snapshot();
+            let exchanges = all
+                .exchanges
+                .into_iter()
+                .map(|(name, settings)| TopologyCommand::DeclareExchange { name, settings });
+            let queues = all.queues.into_iter().map(|(id, name, settings)| TopologyCommand::DeclareQueue {
+                id,
+                name,
+                settings,
+            });
+            let bindings = all.bindings.into_iter().map(TopologyCommand::Bind);
+            changes
+                .push(Change::Topology(Arc::clone(host), exchanges.chain(queues).chain(bindings).collect()));
+        }
+        changes.extend(
+            self.replies.iter().map(|(token, queue)| Change::ReplyAddress(token.clone(), Some(*queue))),
+        );
+        // This cannot fail: it is plain data of known types.
+        rmp_serde::to_vec_named(&(&self.head, changes)).unwrap_or_default()
+    }
+
+    fn restore(snapshot: &[u8]) -> Result<Map, Unreadable> {
+        let (head, changes): (Head, Vec<Change>) = rmp_serde::from_slice(snapshot)
+            .map_err(|error| Unreadable(format!("a snapshot of the map: {error}")))?;
+        let mut map = Map { head, ..Map::default() };
+        changes.iter().for_each(|change| map.change(change));
+        Ok(map)
+    }
+}

@@ -1,0 +1,230 @@
+//! The broker as one node of a cluster; docs/decisions/0015-clusters.md says why it is built this way.
+//!
+//! Every node has the whole map, and routes by it. A queue lives on one node, its home. On all other nodes its cell
+//! is a proxy, which has figures and no messages.
+//!
+//! - `map`: what all nodes agree on, how changes are proposed, and how the broker follows them
+//! - `link`: what two nodes tell each other, and the guests that work for another node's clients
+//! - `client`: requests, publishes and transactions of this node's clients
+//! - `departures`: messages that the broker itself sends to other nodes, such as dead letters
+//!
+//! Nothing here has a task or a socket: the cluster layer drives it through [`fairlead_kernel::cluster`].
+
+pub(crate) mod client;
+pub(crate) mod departures;
+pub(crate) mod link;
+pub(crate) mod map;
+
+use crate::Broker;
+use crate::queue::cell::QueueCell;
+use crate::store::RecoveredQueues;
+use arc_swap::ArcSwap;
+use client::Ending;
+use departures::Departures;
+use fairlead_kernel::cluster::{AgreedLog, NodeId, RunId};
+use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::{ConnectionId, QueueId, Refusal, Time};
+use link::Peer;
+use map::Map;
+use map::proposals::Proposals;
+use parking_lot::Mutex;
+use rpds::RedBlackTreeMapSync;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The reason given to publishers while their node may not route.
+pub const CUT_OFF: &str = "cut off from the cluster";
+/// The reason given to publishers while too much waits for another node.
+const PEER_BEHIND: &str = "another node takes no messages";
+/// How long a client waits for the cluster before it is refused.
+pub const PATIENCE: Duration = Duration::from_secs(10);
+/// Milliseconds between two looks at deadlines, leases and credit.
+const TICK: u64 = 100;
+
+/// What the engine has to know about its node.
+#[derive(Clone, Debug, Default)]
+pub struct NodeSettings {
+    /// The node on which this node's clients declare their shared queues; `None` is this one.
+    pub place: Option<String>,
+}
+
+/// The state of a broker that is a node.
+pub(crate) struct Cluster {
+    settings: NodeSettings,
+    /// Held while an entry is applied. Rank: above `Broker::reloading`.
+    map: Mutex<Map>,
+    pub(crate) nodes: ArcSwap<Nodes>,
+    pub(crate) proposals: Proposals,
+    departures: Departures,
+    /// The queues of the journal, until the first run begins. Before that they would lack policies and exchanges.
+    recovered: Mutex<Option<RecoveredQueues>>,
+    /// Whether the broker has its queues, and follows the map.
+    following: AtomicBool,
+    joined: watch::Sender<bool>,
+    /// Whether the configuration may declare something that the map lacks, and the proposal that has to be applied
+    /// before the next look. Rank: leaf.
+    declaring: Mutex<Option<u64>>,
+    /// Queues of this node that are deleted, while the map still has them. Rank: leaf.
+    deleted: Mutex<BTreeSet<QueueId>>,
+    /// The exclusive queues of open connections. Rank: leaf.
+    exclusive: Mutex<BTreeMap<ConnectionId, BTreeSet<QueueId>>>,
+    /// Connections whose clients have gone before their last requests were done. Rank: leaf.
+    ending: Mutex<Vec<Ending>>,
+    /// Whether somebody was told to stop publishing.
+    has_blocked: AtomicBool,
+}
+
+/// The nodes as this one knows them at one moment.
+#[derive(Clone, Default)]
+pub(crate) struct Nodes {
+    own: Option<NodeId>,
+    /// This process's run, unless it has none at the moment.
+    run: Option<(RunId, Arc<dyn AgreedLog>)>,
+    /// The node of every run that there ever was.
+    runs: RedBlackTreeMapSync<RunId, NodeId>,
+    names: BTreeMap<NodeId, Arc<str>>,
+    peers: BTreeMap<NodeId, Arc<Peer>>,
+    /// The last run of each node that is known to have ended, even if the map does not say so yet.
+    ended: BTreeMap<NodeId, RunId>,
+}
+
+/// The home of a queue that lives on another node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Home {
+    node: NodeId,
+    /// Whether the queue outlives the run that has declared it.
+    durable: bool,
+}
+
+impl Nodes {
+    /// The other node on which a queue lives or has lived. That is the one that has numbered it.
+    pub(crate) fn home_of(&self, queue: QueueId) -> Option<NodeId> {
+        self.runs.get(&RunId::of_number(queue.0)).copied().filter(|node| Some(*node) != self.own)
+    }
+
+    fn peer(&self, node: NodeId) -> Result<Arc<Peer>, Refusal> {
+        self.peers.get(&node).cloned().ok_or_else(|| self.away(node))
+    }
+
+    fn away(&self, node: NodeId) -> Refusal {
+        Unavailable::Node(self.names.get(&node).map(ToString::to_string).unwrap_or_default()).into()
+    }
+
+    /// Whether a proxy's queue has gone with its run.
+    fn has_gone(&self, cell: &QueueCell) -> bool {
+        let ended = cell.home.filter(|home| !home.durable).and_then(|home| self.ended.get(&home.node));
+        ended.is_some_and(|ended| RunId::of_number(cell.id().0) <= *ended)
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.run.as_ref().is_none_or(|(_, log)| log.is_cut_off())
+    }
+
+    fn has_majority(&self) -> bool {
+        self.run.as_ref().is_some_and(|(_, log)| log.has_majority())
+    }
+}
+
+impl Cluster {
+    pub(crate) fn new(settings: NodeSettings, recovered: RecoveredQueues) -> Cluster {
+        Cluster {
+            settings,
+            map: Mutex::default(),
+            nodes: ArcSwap::default(),
+            proposals: Proposals::default(),
+            departures: Departures::default(),
+            recovered: Mutex::new(Some(recovered)),
+            following: AtomicBool::new(false),
+            joined: watch::Sender::new(false),
+            declaring: Mutex::default(),
+            deleted: Mutex::default(),
+            exclusive: Mutex::default(),
+            ending: Mutex::default(),
+            has_blocked: AtomicBool::new(false),
+        }
+    }
+
+    fn change_nodes(&self, change: impl Fn(&mut Nodes)) {
+        self.nodes.rcu(|nodes| {
+            let mut next = (**nodes).clone();
+            change(&mut next);
+            next
+        });
+    }
+
+    pub(crate) fn is_following(&self) -> bool {
+        self.following.load(Ordering::Acquire)
+    }
+
+    /// Why the cluster stops this node's publishers, if it does.
+    pub(crate) fn blocked(&self) -> Option<&'static str> {
+        let nodes = self.nodes.load();
+        let reason = if nodes.is_cut_off() {
+            CUT_OFF
+        } else {
+            nodes.peers.values().any(|peer| peer.is_far_behind()).then_some(PEER_BEHIND)?
+        };
+        self.has_blocked.store(true, Ordering::SeqCst);
+        Some(reason)
+    }
+
+    /// Check that a connection has come in the present run, and may be served.
+    pub(crate) fn admit(&self, connection: ConnectionId) -> Result<(), Refusal> {
+        let run = self.nodes.load().run.as_ref().map(|(run, _)| *run);
+        let admitted = *self.joined.borrow() && run == Some(RunId::of_number(connection.0));
+        if admitted { Ok(()) } else { Err(Unavailable::NotJoined.into()) }
+    }
+
+    /// Do what is due. Returns when to call again.
+    pub(crate) fn run_due(&self, broker: &Broker, now: Time) -> Time {
+        if self.has_blocked.swap(false, Ordering::SeqCst) && self.blocked().is_none() {
+            broker.connections.all().iter().for_each(|entry| entry.outbox.wake_reader());
+        }
+        let nodes = self.nodes.load();
+        self.proposals.release(nodes.is_cut_off(), now);
+        self.propose_declarations(broker);
+        nodes.peers.values().for_each(|peer| peer.run_due(broker, now));
+        self.send_departures(broker, now);
+        now.after_milliseconds(if self.end_connections(now) { TICK } else { 2 })
+    }
+}
+
+impl Broker {
+    /// Whether clients can be served. A node has to hear from its cluster first.
+    #[must_use]
+    pub fn has_joined(&self) -> bool {
+        self.cluster.as_ref().is_none_or(|cluster| *cluster.joined.borrow())
+    }
+
+    /// Wait until clients can be served.
+    pub async fn joined(&self) {
+        if let Some(cluster) = &self.cluster {
+            // This cannot fail: the sender lives as long as the broker.
+            let _ = cluster.joined.subscribe().wait_for(|joined| *joined).await;
+        }
+    }
+
+    /// Whether the queues of the journal are registered. A checkpoint before that would lose them.
+    pub(crate) fn has_its_queues(&self) -> bool {
+        self.cluster.as_ref().is_none_or(|cluster| cluster.is_following())
+    }
+
+    /// Whether this is a node whose cluster may have changed the map without it.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.nodes.load().is_cut_off())
+    }
+
+    /// Whether a queue lives, or has lived, in this broker.
+    pub(crate) fn is_home_of(&self, queue: QueueId) -> bool {
+        self.cluster.as_ref().is_none_or(|cluster| cluster.nodes.load().home_of(queue).is_none())
+    }
+
+    /// The name of the other node on which a queue lives.
+    pub(crate) fn home_name(&self, cell: &QueueCell) -> Option<Arc<str>> {
+        let node = cell.home?.node;
+        self.cluster.as_ref()?.nodes.load().names.get(&node).cloned()
+    }
+}
