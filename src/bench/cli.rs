@@ -52,12 +52,15 @@ pub struct Compare {
     #[command(flatten)]
     pub broker: Broker,
     /// A running broker to measure beside it; may be given more than once
-    #[arg(long, required_unless_present = "peer_binary", value_name = "URL")]
+    #[arg(long, required_unless_present_any = ["peer_binary", "peer_nodes"], value_name = "URL")]
     pub peer: Vec<Address>,
     /// Another Fairlead to start and measure beside it, such as an older version; may be given more than once. The
     /// results call the first one `peer 1`. It gets no --binary-arg
     #[arg(long, value_name = "FILE")]
     pub peer_binary: Vec<PathBuf>,
+    /// Two running nodes of one cluster to measure beside it: consumers use the first, publishers the second
+    #[arg(long, num_args = 2, value_name = "URL")]
+    pub peer_nodes: Vec<Address>,
     /// Measure the relay too
     #[arg(long)]
     pub limit: bool,
@@ -80,6 +83,11 @@ pub struct Broker {
     /// How the Fairlead of --binary is reached. Given twice, both are measured in turn and compared
     #[arg(long, value_enum, default_value = "plain", requires = "binary", conflicts_with = "url")]
     pub transport: Vec<Transport>,
+    /// How many nodes of --binary are started. With 2, publishers use one and consumers the other, both on the broker's
+    /// core; only transient flows and latency are run. Given twice, both are measured in turn and compared
+    #[arg(long, default_value = "1", value_parser = clap::value_parser!(u8).range(1..=2))]
+    #[arg(requires = "binary", conflicts_with = "url")]
+    pub nodes: Vec<u8>,
     /// An argument for it, such as --binary-arg=--config=FILE; may be given more than once
     #[arg(long, requires = "binary", allow_hyphen_values = true, value_name = "ARGUMENT")]
     pub binary_arg: Vec<String>,

@@ -10,6 +10,7 @@
 
 mod amqp_0_10;
 mod cli;
+mod cluster;
 mod error;
 mod flow;
 mod folder;
@@ -29,6 +30,7 @@ mod wire;
 
 use clap::Parser;
 use cli::{Arguments, Broker, Command, Common, Compare};
+use cluster::SecondNode;
 use error::Error;
 use machine::Machine;
 use machine::pin::Pinned;
@@ -67,8 +69,8 @@ fn list() {
     }
 }
 
-/// The broker by each transport and protocol that is wanted, then its peers and the relay.
-fn sources(broker: &Broker, peers: Vec<Place>, limit: bool) -> Vec<Source> {
+/// The broker by each transport, number of nodes and protocol that is wanted, then its peers and the relay.
+fn sources(broker: &Broker, peers: Vec<Source>, limit: bool) -> Vec<Source> {
     let mut sources = Vec::new();
     for &transport in &broker.transport {
         let place = match &broker.binary {
@@ -78,15 +80,19 @@ fn sources(broker: &Broker, peers: Vec<Place>, limit: bool) -> Vec<Source> {
             }
             None => Place::Url(broker.url.clone()),
         };
-        sources.extend(broker.protocol.iter().map(|&protocol| Source { place: place.clone(), protocol }));
+        for &nodes in &broker.nodes {
+            let second = || (nodes == 2).then_some(SecondNode::Started);
+            let source = |&protocol| Source { place: place.clone(), protocol, second: second() };
+            sources.extend(broker.protocol.iter().map(source));
+        }
     }
-    sources.extend(peers.into_iter().map(usual));
+    sources.extend(peers);
     sources.extend(limit.then_some(Place::Relay).map(usual));
     sources
 }
 
 /// What a broker is compared with: binaries first, then what runs already.
-fn peers(compare: &Compare) -> Vec<Place> {
+fn peers(compare: &Compare) -> Vec<Source> {
     let binaries = compare.peer_binary.iter().zip(1..).map(|(path, number)| {
         Place::Binary(FairleadBinary {
             path: path.clone(),
@@ -95,11 +101,16 @@ fn peers(compare: &Compare) -> Vec<Place> {
             transport: Transport::Plain,
         })
     });
-    binaries.chain(compare.peer.iter().cloned().map(Place::Url)).collect()
+    let clusters =
+        compare.peer_nodes.as_chunks().0.iter().cloned().map(|[first, second]| Source {
+            second: Some(SecondNode::Url(second)),
+            ..usual(Place::Url(first))
+        });
+    binaries.chain(compare.peer.iter().cloned().map(Place::Url)).map(usual).chain(clusters).collect()
 }
 
 fn usual(place: Place) -> Source {
-    Source { place, protocol: Protocol::default() }
+    Source { place, protocol: Protocol::default(), second: None }
 }
 
 fn measure(sources: Vec<Source>, common: &Common) -> Result<ExitCode, Error> {

@@ -266,6 +266,7 @@ pub fn median(samples: &[Sample]) -> Sample {
 #[derive(Debug)]
 pub struct Stopwatch {
     broker: Option<Process>,
+    second: Option<Process>,
     began: Instant,
     broker_before: Duration,
     generator_before: Duration,
@@ -280,10 +281,17 @@ impl Stopwatch {
         }
         Ok(Self {
             broker,
+            second: None,
             broker_before: broker.map_or(Ok(Duration::ZERO), Process::cpu_time)?,
             generator_before: Process::this().cpu_time()?,
             began: Instant::now(),
         })
+    }
+
+    /// Counts the CPU time of a second node too. Memory stays that of the first.
+    pub fn with_second(self, second: Option<Process>) -> Result<Self, Error> {
+        let before = second.map_or(Ok(Duration::ZERO), Process::cpu_time)?;
+        Ok(Self { second, broker_before: self.broker_before + before, ..self })
     }
 
     /// The time since.
@@ -303,7 +311,8 @@ impl Stopwatch {
         let generator = (Process::this().cpu_time()? - self.generator_before).as_secs_f64();
         sample.put(Metric::GeneratorCpuShare, generator / seconds);
         if let Some(broker) = self.broker {
-            let used = broker.cpu_time()?.saturating_sub(self.broker_before).as_secs_f64();
+            let now = broker.cpu_time()? + self.second.map_or(Ok(Duration::ZERO), Process::cpu_time)?;
+            let used = now.saturating_sub(self.broker_before).as_secs_f64();
             sample.put(Metric::BrokerCpuShare, used / seconds);
             if count > 0 {
                 sample.put(Metric::BrokerCpuPerMillion, used / (count as f64 / 1e6));

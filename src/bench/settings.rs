@@ -24,6 +24,9 @@ pub struct Settings {
     /// Messages between a publisher and its consumers at most [default: 8 MiB of bodies, 128 to 50,000]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub window: Option<u64>,
+    /// With two nodes: declare queues on the publishers' node instead of the consumers'
+    #[arg(long)]
+    pub queues_with_publishers: bool,
     /// Messages in a second in the scenarios latency and logins
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub rate: u32,

@@ -1,12 +1,14 @@
 //! What is measured: a broker at a URL, a fresh Fairlead from its binary, or the relay.
 
 use crate::amqp_0_10::Session;
+use crate::cluster::{self, SecondNode};
 use crate::error::Error;
 use crate::folder::Folder;
 use crate::machine::listener::process_of;
 use crate::machine::pin::{Pinned, started_on};
 use crate::machine::process::Process;
 use crate::program::Program;
+use crate::settings::Settings;
 use crate::tls::{self, Transport};
 use crate::wire::{Protocol, Wire};
 use fairlead_client::{Address, Connection, Consumer, Options};
@@ -26,6 +28,8 @@ pub struct Source {
     pub place: Place,
     /// How messages go through it.
     pub protocol: Protocol,
+    /// The publishers' node, if it is a cluster.
+    pub second: Option<SecondNode>,
 }
 
 /// Where a target comes from.
@@ -43,10 +47,22 @@ impl Source {
     /// Finds or starts the target, on that core if one is given, and asks its name, so that a wrong address is told
     /// before anything is measured. `configuration` is for a Fairlead that is started.
     pub async fn open(&self, core: Option<usize>, configuration: Option<&str>) -> Result<Target, Error> {
-        let mut target = match &self.place {
-            Place::Url(address) => Target::at(address.clone(), core)?,
-            Place::Binary(binary) => Target::fairlead(binary, core, configuration)?,
-            Place::Relay => Target::relay(core)?,
+        let open = |configuration: Option<&str>| match &self.place {
+            Place::Url(address) => Target::at(address.clone(), core),
+            Place::Binary(binary) => Target::fairlead(binary, core, configuration),
+            Place::Relay => Target::relay(core),
+        };
+        let (mut target, second) = match &self.second {
+            None => (open(configuration)?, None),
+            Some(SecondNode::Url(address)) => {
+                (open(configuration)?, Some(Target::at(address.clone(), core)?))
+            }
+            Some(SecondNode::Started) => {
+                let [first, second] = cluster::configurations()?;
+                let (first, second) = (open(Some(&first))?, open(Some(&second))?);
+                tokio::try_join!(cluster::joined(&first), cluster::joined(&second))?;
+                (first, Some(second))
+            }
         };
         target.identify().await?;
         if let Place::Binary(FairleadBinary { peer: Some(number), .. }) = &self.place {
@@ -58,6 +74,12 @@ impl Source {
         }
         if target.address.tls.is_some() {
             target.name.push_str(" with TLS");
+        }
+        if let Some(mut second) = second {
+            second.identify().await?;
+            second.protocol = self.protocol;
+            target.second = Some(Box::new(second));
+            target.name.push_str(", 2 nodes");
         }
         Ok(target)
     }
@@ -89,6 +111,8 @@ pub struct Target {
     pub process: Option<Process>,
     /// The port of its metrics and health, if it was started here and has one.
     pub http: Option<u16>,
+    /// The publishers' node, if this is one of a cluster.
+    second: Option<Box<Target>>,
     // In this order: the core is given back before the program ends, and that before its folder goes.
     _pinned: Option<Pinned>,
     program: Option<Program>,
@@ -142,6 +166,7 @@ impl Target {
             protocol: Protocol::default(),
             process,
             http: None,
+            second: None,
             _pinned: pinned,
             program: None,
             launch: None,
@@ -212,10 +237,26 @@ impl Target {
             protocol: Protocol::default(),
             process,
             http: None,
+            second: None,
             _pinned: None,
             program: None,
             launch: None,
         }
+    }
+
+    /// The node that publishers use.
+    pub fn for_publishers(&self) -> &Target {
+        self.second.as_deref().unwrap_or(self)
+    }
+
+    /// The node where queues are declared.
+    pub fn for_queues(&self, settings: &Settings) -> &Target {
+        if settings.queues_with_publishers { self.for_publishers() } else { self }
+    }
+
+    /// The process of the second node, if there is one that may be looked at.
+    pub fn second_process(&self) -> Option<Process> {
+        self.second.as_ref()?.process
     }
 
     /// The folder of a Fairlead that was started here; what it keeps is in it.

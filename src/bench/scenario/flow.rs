@@ -81,7 +81,7 @@ pub async fn run(
 ) -> Result<Sample, Error> {
     with_objects(target, async |objects| {
         report("setting up");
-        let mut control = target.connect(0).await?;
+        let mut control = target.for_queues(settings).connect(0).await?;
         let plans = declare(shape, &mut control, objects).await.map_err(|source| target.failed(source))?;
         let mut tasks = Endless::new();
         let mut lanes = Vec::new();
@@ -172,7 +172,7 @@ async fn start(
         let lane = Rc::clone(&lane);
         tasks.spawn_local(async move { consume(&mut wire, &lane, number, acknowledge).await });
     }
-    let mut wire = target.wire(0).await?;
+    let mut wire = target.for_publishers().wire(0).await?;
     let batches = Batches::new(&wire, &plan.exchange, &plan.keys, body_size);
     let publishing = Rc::clone(&lane);
     tasks.spawn_local(async move { publish(&mut wire, &publishing, &batches).await });
@@ -189,7 +189,7 @@ async fn measure(
     tokio::time::sleep(settings.warm_up).await;
     report("measuring");
     let before = received(lanes);
-    let stopwatch = Stopwatch::start(target.process)?;
+    let stopwatch = Stopwatch::start(target.process)?.with_second(target.second_process())?;
     tokio::time::sleep(settings.duration).await;
     let counts: Vec<u64> =
         received(lanes).iter().zip(&before).map(|(after, before)| after - before).collect();

@@ -168,7 +168,10 @@ impl Scenario {
 
     /// Whether it can be run against such a target.
     pub fn suits(&self, source: &Source) -> bool {
-        let Source { place, protocol } = source;
+        let Source { place, protocol, second } = source;
+        if second.is_some() {
+            return matches!(self.work, Work::Flow(_) | Work::Latency);
+        }
         // What is about the broker and not about the way of messages is measured by one protocol.
         let usual = *protocol == Protocol::default();
         match self.work {

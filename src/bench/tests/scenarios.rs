@@ -78,6 +78,13 @@ fn messages_and_logins_go_by_tls() {
 }
 
 #[test]
+fn messages_go_from_one_node_to_another() {
+    check("1x1-256b", &["--nodes", "2"], &["messages_per_second", "broker_cpu_seconds_per_million"]);
+    let arguments = ["--nodes", "2", "--queues-with-publishers", "--rate", "1000"];
+    check("latency", &arguments, &["messages_per_second"]);
+}
+
+#[test]
 fn a_backlog_outlives_a_kill_and_is_drained() {
     let figures = [
         "start_milliseconds",

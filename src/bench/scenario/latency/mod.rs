@@ -73,8 +73,8 @@ impl Schedule {
 pub async fn run(target: &Target, settings: &Settings, report: Report<'_>) -> Result<Sample, Error> {
     with_objects(target, async |objects| {
         report("setting up");
-        let mut control = target.connect(0).await?;
-        let mut publisher = target.wire(0).await?;
+        let mut control = target.for_queues(settings).connect(0).await?;
+        let mut publisher = target.for_publishers().wire(0).await?;
         let mut consumer = target.wire(0).await?;
         let queue = async {
             let queue = objects.queues(&mut control, 1).await?.remove(0);
@@ -87,7 +87,7 @@ pub async fn run(target: &Target, settings: &Settings, report: Report<'_>) -> Re
         let schedule = Schedule::new(settings, Instant::now());
         let pulse = Pulse::default();
         let mut receiver = Receiver::new(schedule, &pulse)?;
-        let stopwatch = Stopwatch::start(target.process)?;
+        let stopwatch = Stopwatch::start(target.process)?.with_second(target.second_process())?;
         let (sent, received) = tokio::join!(
             send(&mut publisher, &queue, schedule, &pulse),
             tokio::time::timeout(
