@@ -54,6 +54,27 @@ data_dir: ./fairlead-data
 # built-in `guest`. "" is none.
 definitions: ""
 
+# Several brokers as one: docs/clusters.md. A data_dir belongs either to a single broker or to a node.
+cluster:
+  # The name of this node: up to 63 letters, digits, '-', '_' and '.'. "": a single broker.
+  name: ""
+  # Where other nodes come in. Any address but a loopback one needs secret_file or tls.
+  listen: "127.0.0.1:5680"
+  # HOST:PORT of all nodes by their names, this one included, as in {c1: "mq1:5680", c2: "mq2:5680"}; up to 64.
+  peers: {}
+  # A file with 16 to 4096 bytes that all nodes share. It keeps strangers from connecting, and encrypts nothing.
+  secret_file: ""
+  # Mutual TLS between nodes: three files in PEM, which are read again when they change. The certificate is for this node's
+  # host in `peers`, as a server and as a client. Whoever has a certificate of these authorities can act as a node.
+  tls:
+    certificate: ""
+    key: ""
+    authorities: ""
+  # How long a node may be silent before it is given up, and its transient queues with it; 3 s to 1 h.
+  node_timeout: 15 s
+  # For tests: the node that gets all shared queues that are declared here. "": this one.
+  place: ""
+
 # How long things may take. [reload]
 timeouts:
   # Interval of heartbeats that is suggested to clients, which have the last word; whole seconds, 0 to

@@ -1,12 +1,14 @@
 //! The program `fairlead`: the broker and its command line tools.
 //!
 //! - `cli`: the commands.
+//! - `cluster`: sockets and files of a node of a cluster.
 //! - `config`: reads the configuration.
 //! - `lifecycle`: starts, reloads and stops the broker.
 //! - `net`: moves bytes between sockets and the protocol adapters.
 //! - `logging`: writes log lines.
 
 mod cli;
+mod cluster;
 mod config;
 mod lifecycle;
 mod logging;

@@ -10,6 +10,7 @@ mod acceptor;
 mod connector;
 mod encrypted;
 mod error;
+mod mutual;
 mod names;
 mod pem;
 mod stream;
@@ -18,6 +19,7 @@ mod verifier;
 pub use acceptor::{Acceptor, HANDSHAKE_BYTES, LOGIN_BYTES, Settings};
 pub use connector::{ClientSettings, Connector, Identity, authorities};
 pub use error::TlsError;
+pub use mutual::Mutual;
 pub use names::UserFrom;
 pub use stream::Stream;
 

@@ -2,11 +2,12 @@
 //!
 //! - `sources`: finds and reads the files. `overrides`: flags and environment variables.
 //! - `yaml`: turns their text into checked values, and collects all errors with their places.
-//! - `access`, `declared`, `journal`, `limits`, `memory`, `permissions`, `tls`, `token_issuers`, `traces`: the
+//! - `access`, `cluster`, `declared`, `journal`, `limits`, `memory`, `permissions`, `tls`, `token_issuers`, `traces`: the
 //!   sections of the configuration. The others are here.
 //! - `difference`: what a reload has changed.
 
 mod access;
+mod cluster;
 mod declared;
 mod difference;
 mod journal;
@@ -23,6 +24,7 @@ mod traces;
 mod yaml;
 
 pub use access::{Authentication, Credential, Mechanism, User};
+pub use cluster::{Cluster, host_of};
 pub use declared::Topology;
 pub use declared::policies::VhostPolicy;
 pub use difference::AT_RESTART;
@@ -56,6 +58,8 @@ pub struct Config {
     pub tls: Option<Tls>,
     /// The issuers whose tokens are taken.
     pub token_issuers: Vec<fairlead_tokens::Issuer>,
+    /// The cluster, if this broker is a node of one.
+    pub cluster: Option<Cluster>,
     /// The data folder.
     pub data_dir: PathBuf,
     /// The file of definitions that is imported at a start; empty for none.
@@ -186,7 +190,8 @@ impl Config {
         let limits = root.section("limits", Limits::read);
         let bounds = limits.topology();
         let topology = root.section("topology", |section| Topology::read(section, bounds));
-        Config {
+        let config = Config {
+            cluster: None,
             listeners: root.section("listeners", Listeners::read),
             tls: root.section("tls", Tls::read),
             token_issuers: root.items("token_issuers", &["issuer"], token_issuers::read),
@@ -207,7 +212,8 @@ impl Config {
             topology,
             files: Vec::new(),
             effective: Effective::new(),
-        }
+        };
+        Config { cluster: Cluster::read(root, &config), ..config }
     }
 }
 

@@ -3,7 +3,13 @@
 use super::StartError;
 use fairlead_engine::Broker;
 use fairlead_management::{DefinitionsError, check_definitions, import_at_start};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::block_in_place;
+
+/// The pause after a node's import has failed.
+const RETRY: Duration = Duration::from_secs(5);
 
 fn with_file(file: &Path, work: impl FnOnce() -> Result<(), DefinitionsError>) -> Result<(), StartError> {
     if file.as_os_str().is_empty() {
@@ -31,4 +37,16 @@ pub(super) fn import(file: &Path, broker: &Broker) -> Result<(), StartError> {
         }
         Ok(())
     })
+}
+
+/// The same on a node, once it has joined. The majority may be away for a while, so a failure is not the end.
+pub(super) async fn import_when_joined(file: PathBuf, broker: Arc<Broker>) {
+    loop {
+        broker.joined().await;
+        match block_in_place(|| import(&file, &broker)) {
+            Ok(()) => return,
+            Err(error) => tracing::error!("{error}; the node is not ready, and tries again"),
+        }
+        tokio::time::sleep(RETRY).await;
+    }
 }

@@ -60,20 +60,29 @@ impl Keys {
             }
         };
         let certificates = async {
-            while let Some(tls) = self.tls.clone() {
-                tokio::time::sleep(CHECK_EVERY).await;
-                match spawn_blocking(move || tls.reload_if_changed()).await {
-                    Ok(Ok(true)) => {
-                        tracing::info!(target: "audit", audit = "change", "certificates reloaded")
-                    }
-                    Ok(Err(error)) => {
-                        tracing::error!("certificates not reloaded, the ones before stay: {error}")
-                    }
-                    Ok(Ok(false)) | Err(_) => {}
-                }
+            if let Some(tls) = self.tls.clone() {
+                follow_certificates(move || tls.reload_if_changed()).await;
             }
         };
         tokio::join!(issuers, certificates);
+    }
+}
+
+/// Calls `reload` again and again, and logs what it has found.
+pub(super) async fn follow_certificates(
+    reload: impl Fn() -> Result<bool, TlsError> + Clone + Send + 'static,
+) {
+    loop {
+        tokio::time::sleep(CHECK_EVERY).await;
+        match spawn_blocking(reload.clone()).await {
+            Ok(Ok(true)) => {
+                tracing::info!(target: "audit", audit = "change", "certificates reloaded")
+            }
+            Ok(Err(error)) => {
+                tracing::error!("certificates not reloaded, the ones before stay: {error}")
+            }
+            Ok(Ok(false)) | Err(_) => {}
+        }
     }
 }
 

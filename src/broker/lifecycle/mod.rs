@@ -8,6 +8,7 @@
 //! - `file_limit`: raises the limit of open files.
 //! - `keys`: keeps certificates and the keys of token issuers current.
 //! - `management`: starts the QMF agent.
+//! - `node`: starts and stops the broker's part in a cluster.
 //! - `release_memory`: returns free memory to the system.
 //! - `reload`: reads the configuration again.
 //! - `service_manager`: tells systemd about the broker's state.
@@ -19,6 +20,7 @@ mod definitions;
 mod file_limit;
 mod keys;
 mod management;
+mod node;
 mod release_memory;
 mod reload;
 mod service_manager;
@@ -26,6 +28,7 @@ mod signals;
 mod storage;
 mod translate;
 
+use crate::cluster::{Credentials, SetupError};
 use crate::config::{Config, Overrides};
 use crate::logging::Levels;
 use crate::net::accept::listener;
@@ -87,6 +90,12 @@ pub enum StartError {
     /// Certificates or keys cannot be used.
     #[error(transparent)]
     Keys(#[from] keys::KeysError),
+    /// The section `cluster` does not fit the files of this machine.
+    #[error(transparent)]
+    ClusterSetup(#[from] SetupError),
+    /// The node cannot take part in its cluster.
+    #[error("cluster: {0}")]
+    Cluster(#[from] fairlead_cluster::Error),
     /// The file of definitions cannot be read, or asks for something that cannot be made.
     #[error("definitions: {}: {source}", file.display())]
     Definitions {
@@ -112,8 +121,12 @@ impl StartError {
     /// Whether the configuration is wrong, and not the machine.
     pub fn is_configuration_error(&self) -> bool {
         match self {
-            StartError::Settings(_) | StartError::Keys(_) | StartError::Definitions { .. } => true,
+            StartError::Settings(_)
+            | StartError::Keys(_)
+            | StartError::ClusterSetup(_)
+            | StartError::Definitions { .. } => true,
             StartError::System(_)
+            | StartError::Cluster(_)
             | StartError::Management(_)
             | StartError::Randomness(_)
             | StartError::DataFolder { .. }
@@ -152,6 +165,7 @@ pub fn run(config: Config, overrides: &Overrides, levels: &Levels) -> Result<Exi
 /// One of them cannot be used.
 pub fn check_files(config: &Config) -> Result<(), StartError> {
     Keys::read(config)?;
+    config.cluster.as_ref().map(Credentials::read).transpose()?;
     definitions::check(&config.definitions)
 }
 
@@ -163,6 +177,7 @@ fn shut_down(runtime: Runtime) {
 async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> Result<ExitCode, StartError> {
     let mut signals = Signals::new()?;
     let keys = Keys::read(&config)?;
+    let credentials = node::prepare(&config)?;
     make_data_folder(&config.data_dir)?;
     let progress = Progress::default();
     // The HTTP port opens before the journal is read. That may take a while, and health probes ask meanwhile.
@@ -180,9 +195,18 @@ async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> R
         }
     };
     let (broker, journal) = opened.inspect_err(|_| http.abort())?;
-    let served =
-        serve(CurrentConfig::new(config, keys, overrides, levels), (levels, &startup), &broker, signals)
-            .await;
+    let served = async {
+        let running = node::start(&config, credentials, &broker)?;
+        let current = CurrentConfig::new(config, keys, overrides, levels);
+        let node = running.as_ref().map(|running| &running.node);
+        let served = serve(current, (levels, &startup), (&broker, node), signals).await;
+        // The goodbye comes after the clients have gone: their last acknowledgements still need the links.
+        if let Some(running) = running {
+            running.stop().await;
+        }
+        served
+    }
+    .await;
     http.abort();
     // The journal is closed even if no client could connect: without a proper end, the next start would
     // report a crash.
@@ -197,11 +221,17 @@ async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> R
 async fn serve(
     mut current: CurrentConfig<'_>,
     (levels, startup): (&Levels, &Arc<StartupServer>),
-    broker: &Arc<Broker>,
+    (broker, node): (&Arc<Broker>, Option<&fairlead_cluster::Node>),
     mut signals: Signals,
 ) -> Result<(), StartError> {
     let config = current.config();
-    definitions::import(&config.definitions, broker)?;
+    match node {
+        None => definitions::import(&config.definitions, broker)?,
+        Some(_) => drop(tokio::spawn(definitions::import_when_joined(
+            config.definitions.clone(),
+            Arc::clone(broker),
+        ))),
+    }
     warn_if_open(config);
     broker.set_token_verifier(Arc::<Keys>::clone(&current.keys));
     current.keys.refresh_issuers().await;

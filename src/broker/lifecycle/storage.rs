@@ -7,6 +7,7 @@
 use super::{StartError, translate};
 use crate::config::Config;
 use crate::logging;
+use fairlead_engine::cluster::NodeSettings;
 use fairlead_engine::{Broker, Clock, JOURNAL_FOLDER, OpenError, Opened, Storage};
 use fairlead_journal::{Error, Folder, Options, Progress};
 use fairlead_kernel::message::HeadReaders;
@@ -48,7 +49,13 @@ pub fn open(
         logging::abort();
     });
     let storage = Storage { backend, options, clock: Clock::from_machine(), fatal };
-    let opened = Broker::open(settings, readers, storage).map_err(|error| match error {
+    let opened = match &config.cluster {
+        None => Broker::open(settings, readers, storage),
+        Some(cluster) => {
+            Broker::open_node(settings, readers, storage, NodeSettings { place: cluster.place.clone() })
+        }
+    };
+    let opened = opened.map_err(|error| match error {
         OpenError::Journal(error) => failed(error),
         OpenError::Settings(error) => StartError::Settings(error),
     })?;
@@ -69,7 +76,7 @@ pub fn open(
     Ok((broker, JournalThreads { threads }))
 }
 
-fn spawn(name: &'static str, work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
+pub(super) fn spawn(name: &'static str, work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
     Builder::new().name(name.to_owned()).spawn(move || run(name, work, || logging::abort()))
 }
 

@@ -38,7 +38,8 @@ pub fn filter(level: &str) -> Result<EnvFilter, BadFilter> {
     let mut words = level.split(',').map(str::trim);
     match words.find(|word| !word.contains(['=', '[']) && !is_level(word)) {
         Some(word) => Err(BadFilter::NotALevel(word.to_owned())),
-        None => Ok(EnvFilter::builder().parse(level)?),
+        // openraft logs an error for each try to reach a node. The cluster layer says once what matters.
+        None => Ok(EnvFilter::builder().parse(format!("openraft=off,{level}"))?),
     }
 }
 

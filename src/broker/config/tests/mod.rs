@@ -1,6 +1,7 @@
 //! Tests of the embedded defaults, of every kind of error with its place, of overrides, and of what a reload
 //! reports.
 
+mod cluster;
 mod declared;
 mod files;
 

@@ -1,0 +1,14 @@
+# One of two nodes on one machine; the other is c1.yaml. docs/clusters.md says what nodes on several machines need.
+listeners:
+  amqp: "127.0.0.1:5671"
+  http: "127.0.0.1:15671"
+data_dir: ./c2-data
+# For trying things out: clients need no login.
+authentication:
+  required: false
+cluster:
+  name: c2
+  listen: "127.0.0.1:5681"
+  peers:
+    c1: "127.0.0.1:5680"
+    c2: "127.0.0.1:5681"

@@ -1,0 +1,24 @@
+//! Keeps the data of nodes and of single brokers apart. Each would take the other's queues for deleted ones.
+
+use super::SetupError;
+use fairlead_engine::JOURNAL_FOLDER;
+use std::path::Path;
+
+/// The folder in `data_dir` with the node's identity and the agreed log. It is made before the journal, so that a
+/// crash in between does not leave what looks like a single broker.
+pub const NAME: &str = "cluster";
+
+/// Checks that the data folder is new, or of the right kind.
+///
+/// # Errors
+/// It is of the other kind, or incomplete.
+pub fn check(data_dir: &Path, is_node: bool) -> Result<(), SetupError> {
+    let has_files = |name| data_dir.join(name).read_dir().is_ok_and(|mut files| files.next().is_some());
+    let error = match (is_node, data_dir.join(NAME).is_dir()) {
+        (false, true) => SetupError::FolderOfNode,
+        (true, false) if has_files(JOURNAL_FOLDER) => SetupError::FolderOfSingleBroker,
+        (true, true) if has_files(NAME) && !has_files(JOURNAL_FOLDER) => SetupError::JournalLost,
+        (false, false) | (true, _) => return Ok(()),
+    };
+    Err(error(data_dir.to_owned()))
+}

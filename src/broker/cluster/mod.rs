@@ -1,0 +1,39 @@
+//! What a node of a cluster needs of its machine. `lifecycle::node` starts and stops it.
+//!
+//! - `credentials`: the shared secret and the certificates.
+//! - `folder`: keeps the data of nodes and of single brokers apart.
+//! - `transport`: connections to other nodes, by TCP or mutual TLS.
+
+mod credentials;
+pub mod folder;
+mod transport;
+
+pub use credentials::Credentials;
+pub use transport::Tcp;
+
+use std::path::PathBuf;
+
+/// The configuration of the cluster does not fit the files of this machine.
+#[derive(Debug, thiserror::Error)]
+pub enum SetupError {
+    /// The secret cannot be used.
+    #[error("cluster.secret_file: `{}` {fault}: expected a file with 16 to 4096 bytes, as `openssl rand -hex 32` prints them", path.display())]
+    Secret {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        fault: String,
+    },
+    /// A certificate or its key cannot be used.
+    #[error("cluster.tls: {0}")]
+    Tls(#[from] fairlead_tls::TlsError),
+    /// A node was given the folder of a single broker.
+    #[error("data_dir: {} has the data of a single broker, and `cluster` is set; nothing was changed: give the node an empty folder, or leave `cluster` out", .0.display())]
+    FolderOfSingleBroker(PathBuf),
+    /// A single broker was given the folder of a node.
+    #[error("data_dir: {} has the data of a node of a cluster, and `cluster` is not set; nothing was changed: set it as before, or give the broker another folder", .0.display())]
+    FolderOfNode(PathBuf),
+    /// The node has its identity, and has lost its queues.
+    #[error("data_dir: {} has the identity of a node, but no journal; nothing was changed: put the journal back, or empty the folder to begin as a new node", .0.display())]
+    JournalLost(PathBuf),
+}

@@ -1,0 +1,195 @@
+//! The configuration of a node of a cluster.
+
+use crate::config::yaml::node::Value;
+use crate::config::yaml::section::Section;
+use crate::config::yaml::values::{Parsed, address, duration, text, unexpected};
+use fairlead_cluster::MAX_NODES;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The longest message in a cluster, in bytes. It has to fit into one frame of a link.
+const MESSAGE_MAX: u64 = 3 << 30;
+const NAME: &str = "a name of 1 to 63 letters, digits, '-', '_' and '.'";
+
+/// This broker as a node of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cluster {
+    /// The name of this node.
+    pub name: String,
+    /// Where other nodes come in.
+    pub listen: SocketAddr,
+    /// `HOST:PORT` of all nodes by name, this one included.
+    pub peers: BTreeMap<String, String>,
+    /// The file with the shared secret.
+    pub secret_file: Option<PathBuf>,
+    /// Mutual TLS, if it is on.
+    pub tls: Option<ClusterTls>,
+    /// A node is given up after so long a silence.
+    pub node_timeout: Duration,
+    /// The node for all shared queues that are declared here.
+    pub place: Option<String>,
+}
+
+/// The files for TLS between nodes, in PEM.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterTls {
+    /// This node's certificate, as a server and as a client.
+    pub certificate: PathBuf,
+    /// Its private key.
+    pub key: PathBuf,
+    /// The authorities that sign certificates of nodes.
+    pub authorities: PathBuf,
+}
+
+impl Cluster {
+    /// Reads the section `cluster`, and checks it against the others. `None` for a single broker.
+    pub(super) fn read(root: &Section, config: &super::Config) -> Option<Cluster> {
+        let cluster = root.section("cluster", |section| {
+            let cluster = Cluster::read_keys(section)?;
+            cluster.check_peers(section);
+            cluster.check_protection(section);
+            cluster.check_beside(section, config);
+            Some(cluster)
+        })?;
+        if config.data_dir.as_os_str().is_empty() {
+            root.fault("data_dir", "empty in a cluster, expected a folder: a node keeps its identity there");
+        }
+        Some(cluster)
+    }
+
+    fn read_keys(section: &Section) -> Option<Cluster> {
+        let name = section.optional("name", node_name);
+        let listen = section.optional("listen", address);
+        let peers = section.free("peers", peer);
+        let secret_file = file(section, "secret_file");
+        let tls = section.section("tls", ClusterTls::read);
+        let node_timeout =
+            section.required("node_timeout", duration(Duration::from_secs(3)..=Duration::from_secs(3600)));
+        let place = section.optional("place", node_name).filter(|name| !name.is_empty());
+        let (name, listen, peers) = (name?, listen?, BTreeMap::from_iter(peers?));
+        if !name.is_empty() {
+            return Some(Cluster { name, listen, peers, secret_file, tls, node_timeout, place });
+        }
+        let given = [
+            ("peers", !peers.is_empty()),
+            ("secret_file", secret_file.is_some()),
+            ("tls", tls.is_some()),
+            ("place", place.is_some()),
+        ];
+        if let Some((key, _)) = given.into_iter().find(|(_, is_given)| *is_given) {
+            section.fault(key, "given without cluster.name, expected the name of this node too");
+        }
+        None
+    }
+
+    fn check_peers(&self, section: &Section) {
+        for (key, name) in [("name", Some(&self.name)), ("place", self.place.as_ref())] {
+            if let Some(name) = name.filter(|name| !self.peers.contains_key(*name)) {
+                section.fault(
+                    key,
+                    format!("{name:?} is not in cluster.peers, expected it there with its address"),
+                );
+            }
+        }
+        if self.peers.len() > MAX_NODES {
+            section.fault("peers", format!("{} nodes, expected at most {MAX_NODES}", self.peers.len()));
+        }
+        let mut seen = BTreeSet::new();
+        if let Some(address) = self.peers.values().find(|address| !seen.insert(*address)) {
+            section.fault("peers", format!("two nodes at {address}, expected an address for each"));
+        }
+    }
+
+    /// Whoever is taken for a node may do everything, so other machines have to prove that they are one.
+    fn check_protection(&self, section: &Section) {
+        const EXPECTED: &str = "is no loopback address, expected cluster.secret_file or cluster.tls with it";
+        if self.is_protected() {
+            return;
+        }
+        let is_loopback =
+            |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        if !self.listen.ip().is_loopback() {
+            section.fault("listen", format!("{} {EXPECTED}", self.listen));
+        } else if let Some(address) = self.peers.values().find(|address| !is_loopback(host_of(address))) {
+            section.fault("peers", format!("{address} {EXPECTED}"));
+        }
+    }
+
+    fn check_beside(&self, section: &Section, config: &super::Config) {
+        for (key, other) in [("amqp", config.listeners.amqp), ("http", config.listeners.http)] {
+            if super::overlap(self.listen, other) {
+                section.fault(
+                    "listen",
+                    format!("{} is taken by listeners.{key}, expected a port of its own", self.listen),
+                );
+            }
+        }
+        if config.limits.message_size > MESSAGE_MAX {
+            let size = config.limits.message_size;
+            section.fault(
+                "name",
+                format!("limits.message_size is {size} bytes, expected at most 3 GiB in a cluster"),
+            );
+        }
+    }
+
+    /// Whether nodes have to prove who they are.
+    pub fn is_protected(&self) -> bool {
+        self.secret_file.is_some() || self.tls.is_some()
+    }
+}
+
+impl ClusterTls {
+    fn read(section: &Section) -> Option<ClusterTls> {
+        const KEYS: [&str; 3] = ["certificate", "key", "authorities"];
+        let files = KEYS.map(|key| file(section, key));
+        let given = files.iter().position(Option::is_some)?;
+        if let Some(missing) = files.iter().position(Option::is_none) {
+            let text = format!(
+                "given without cluster.tls.{}, expected certificate, key and authorities",
+                KEYS[missing]
+            );
+            section.fault(KEYS[given], text);
+        }
+        let [certificate, key, authorities] = files.map(Option::unwrap_or_default);
+        Some(ClusterTls { certificate, key, authorities })
+    }
+}
+
+/// The host of `HOST:PORT`, without the brackets of IPv6.
+pub fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
+}
+
+fn file(section: &Section, key: &'static str) -> Option<PathBuf> {
+    section.optional(key, text).filter(|path| !path.is_empty()).map(PathBuf::from)
+}
+
+fn is_name(text: &str, most: usize) -> bool {
+    (1..=most).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+}
+
+fn node_name(value: &Value) -> Parsed<String> {
+    Some(text(value)?)
+        .filter(|name| name.is_empty() || is_name(name, 63))
+        .ok_or_else(|| unexpected(value, NAME))
+}
+
+fn peer(name: &str, value: &Value) -> Parsed<String> {
+    if !is_name(name, 63) {
+        return Err(format!("the key {name:?}, expected {NAME}"));
+    }
+    let can_be_dialled = |address: &String| match address.parse::<SocketAddr>() {
+        Ok(address) => address.port() != 0 && !address.ip().is_unspecified(),
+        Err(_) => address
+            .rsplit_once(':')
+            .is_some_and(|(host, port)| is_name(host, 253) && port.parse().is_ok_and(|port: u16| port != 0)),
+    };
+    text(value)
+        .ok()
+        .filter(can_be_dialled)
+        .ok_or_else(|| unexpected(value, "HOST:PORT where the others reach that node"))
+}
