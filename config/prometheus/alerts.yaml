@@ -70,3 +70,24 @@ groups:
         annotations:
           summary: "{{ $value }} prepared transactions of {{ $labels.instance }} wait for their transaction manager"
           runbook: docs/operating/alerts.md#fairleadtransactionindoubt
+      - alert: FairleadClusterNodeAway
+        expr: fairlead_cluster_nodes{state!="up"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} sees {{ $value }} nodes {{ $labels.state }}: their queues cannot be used"
+          runbook: docs/operating/alerts.md#fairleadclusternodeaway
+      - alert: FairleadClusterNoLeader
+        expr: fairlead_cluster_has_leader == 0
+        for: 10s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} sees no leader: nothing can be declared"
+          runbook: docs/operating/alerts.md#fairleadclusternoleader
+      - alert: FairleadClusterNodeNotServing
+        expr: fairlead_cluster_cut_off == 1 or fairlead_cluster_joined == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is cut off from its cluster, or has not joined it"
+          runbook: docs/operating/alerts.md#fairleadclusternodenotserving

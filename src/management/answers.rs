@@ -27,6 +27,12 @@ pub(crate) enum Fault {
     /// There is no route with this path.
     #[error("no address '{0}'")]
     NoAddress(String),
+    /// A single broker was asked about its cluster.
+    #[error("this broker is no node of a cluster: its configuration has no cluster.name")]
+    NoCluster,
+    /// The cluster did not do what it was asked.
+    #[error(transparent)]
+    Cluster(#[from] fairlead_cluster::Error),
     /// No such node.
     #[error("no node '{0}'")]
     NoNode(String),
@@ -170,6 +176,7 @@ impl Fault {
     fn code(&self) -> (StatusCode, &'static str) {
         match self {
             Fault::NoAddress(_)
+            | Fault::NoCluster
             | Fault::NoNode(_)
             | Fault::NoVirtualHost(_)
             | Fault::NoQueue { .. }
@@ -197,6 +204,7 @@ impl Fault {
                 (StatusCode::SERVICE_UNAVAILABLE, "unavailable")
             }
             Fault::TooManyFailedLogins => (StatusCode::TOO_MANY_REQUESTS, "too_many_requests"),
+            Fault::Cluster(error) => crate::cluster::code(error),
             Fault::NoMethod(_) => (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed"),
             Fault::NoPage { .. } => (StatusCode::BAD_REQUEST, "page_out_of_range"),
             Fault::Paging(_) => (StatusCode::BAD_REQUEST, "invalid_pagination_parameters"),

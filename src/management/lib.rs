@@ -6,6 +6,7 @@
 //!
 //! - `access`: who sent a request, and what that client may do.
 //! - `api`: one file for each kind of object; `api::changes` has the engine carry out changes.
+//! - `cluster`: status, health and metrics of a node of a cluster.
 //! - `definitions`: all that is declared and administered, as one file.
 //! - `lists`: columns, order, rates and samples.
 //! - `messages`: publishes, shows and moves messages.
@@ -19,6 +20,7 @@
 mod access;
 mod answers;
 mod api;
+mod cluster;
 pub mod configuration;
 mod definitions;
 mod document;
@@ -38,6 +40,7 @@ mod tests;
 mod to_json;
 
 pub use api::RABBITMQ_VERSION;
+pub use cluster::Cluster;
 pub use definitions::{DefinitionsError, Imported, check_definitions, import_at_start};
 pub use health::checks::Listeners;
 pub use life::Life;
@@ -68,6 +71,8 @@ pub struct Options {
     pub queue_metrics: usize,
     /// The configuration in force.
     pub configuration: Arc<configuration::Configuration>,
+    /// The cluster, if the broker is a node of one.
+    pub cluster: Option<Arc<Cluster>>,
     /// Whether the broker is about to stop.
     pub life: Arc<Life>,
     /// Which clients need no login. This may change while the port serves.
@@ -149,6 +154,9 @@ fn status_routes() -> Router<AppState> {
     Router::new()
         .route("/api/overview", get(api::overview))
         .route("/api/openapi.json", get(openapi::show))
+        .route("/api/cluster", get(cluster::status))
+        .route("/api/cluster/forget", post(cluster::forget))
+        .route("/api/cluster/found", post(cluster::found))
         .route("/api/nodes", get(nodes::all))
         .route("/api/nodes/{name}", get(nodes::one))
         .route("/api/nodes/{name}/memory", get(nodes::memory))

@@ -9,9 +9,13 @@ const ALERTS: &str = include_str!("../../config/prometheus/alerts.yaml");
 const PAGE: &str = include_str!("../../docs/operating/alerts.md");
 const METRICS: &str = include_str!("../../docs/reference/metrics.md");
 
-/// The metrics of a broker that has a queue: without one, queues have none.
+/// The metrics of a broker that has a queue, since queues have none without one, and those of a node.
 fn metrics() -> String {
-    let broker = Broker::start_with("topology: {queues: [{name: orders}]}").expect("a broker");
+    metrics_with("topology: {queues: [{name: orders}]}") + &metrics_with(crate::LONE_NODE)
+}
+
+fn metrics_with(configuration: &str) -> String {
+    let broker = Broker::start_with(configuration).expect("a broker");
     let url = format!("{}/metrics", broker.http_url().unwrap());
     ureq::get(url).call().unwrap().body_mut().read_to_string().unwrap()
 }

@@ -21,3 +21,6 @@ mod socket;
 mod tls;
 mod unread_log;
 mod volume;
+
+/// The configuration of a cluster of one node. Nobody dials its address.
+const LONE_NODE: &str = "cluster: {name: a, listen: '127.0.0.1:0', peers: {a: '127.0.0.1:1'}}";

@@ -1,6 +1,7 @@
 //! `fairlead ctl`: uses the HTTP API of a running broker from the command line.
 
 use super::api::{Api, CtlError, Target, segment};
+use super::cluster::Cluster;
 use super::definitions::Definitions;
 use super::objects::{Call, Filter, Kind, Objects};
 use clap::{Args, Subcommand, ValueEnum};
@@ -51,6 +52,9 @@ enum Action {
     /// Save or load all that is declared and administered, as RabbitMQ's tools do
     #[command(subcommand)]
     Definitions(Definitions),
+    /// Show the nodes of a cluster, or decide about those that are away
+    #[command(subcommand)]
+    Cluster(Cluster),
     /// Close a connection
     Close {
         /// Its name, as `list connections` shows it
@@ -89,6 +93,7 @@ impl Ctl {
                 let answer = api.delete(&path)?;
                 Ok(call.done(&answer, &format!("{done} branch {xid} in virtual host {vhost:?}")))
             }
+            Action::Cluster(cluster) => cluster.run(&api, self.json),
             Action::Definitions(definitions) => definitions.run(&api, self.json),
             Action::Close { connection, reason } => call.close(connection, reason.as_deref()),
         }

@@ -5,6 +5,7 @@
 //! and `drain` are in `qpid`, and speak AMQP 0-10 to any broker.
 
 mod api;
+mod cluster;
 mod ctl;
 mod definitions;
 mod journal;

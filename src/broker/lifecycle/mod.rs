@@ -198,8 +198,7 @@ async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> R
     let served = async {
         let running = node::start(&config, credentials, &broker)?;
         let current = CurrentConfig::new(config, keys, overrides, levels);
-        let node = running.as_ref().map(|running| &running.node);
-        let served = serve(current, (levels, &startup), (&broker, node), signals).await;
+        let served = serve(current, (levels, &startup), (&broker, running.as_ref()), signals).await;
         // The goodbye comes after the clients have gone: their last acknowledgements still need the links.
         if let Some(running) = running {
             running.stop().await;
@@ -221,16 +220,13 @@ async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> R
 async fn serve(
     mut current: CurrentConfig<'_>,
     (levels, startup): (&Levels, &Arc<StartupServer>),
-    (broker, node): (&Arc<Broker>, Option<&fairlead_cluster::Node>),
+    (broker, node): (&Arc<Broker>, Option<&node::RunningNode>),
     mut signals: Signals,
 ) -> Result<(), StartError> {
     let config = current.config();
-    match node {
-        None => definitions::import(&config.definitions, broker)?,
-        Some(_) => drop(tokio::spawn(definitions::import_when_joined(
-            config.definitions.clone(),
-            Arc::clone(broker),
-        ))),
+    let cluster = node.map(|node| node.finish_start(config, broker));
+    if cluster.is_none() {
+        definitions::import(&config.definitions, broker)?;
     }
     warn_if_open(config);
     broker.set_token_verifier(Arc::<Keys>::clone(&current.keys));
@@ -242,7 +238,7 @@ async fn serve(
     let agent = management::start(config, broker, address.port(), levels)?;
     let accepting = accept(&current, &service, amqp, startup)?;
     let life = Arc::new(Life::default());
-    startup.serve_broker(Arc::clone(broker), http_options(&current, &life, address));
+    startup.serve_broker(Arc::clone(broker), http_options(&current, &life, cluster, address));
     let janitor = tokio::spawn(Arc::clone(broker).run_janitor());
     let releasing_memory = tokio::spawn(release_memory::run(Arc::clone(broker)));
     service_manager::notify(Stage::Ready);
@@ -354,11 +350,14 @@ fn serve_http(
 fn http_options(
     current: &CurrentConfig<'_>,
     life: &Arc<Life>,
+    cluster: Option<Arc<fairlead_management::Cluster>>,
     amqp: SocketAddr,
 ) -> fairlead_management::Options {
     let host = rustix::system::uname();
+    let name = current.config().cluster.as_ref().map(|cluster| cluster.name.as_str().into());
     fairlead_management::Options {
-        node: format!("fairlead@{}", host.nodename().to_string_lossy()).into(),
+        node: format!("fairlead@{}", name.unwrap_or(host.nodename().to_string_lossy())).into(),
+        cluster,
         amqp: Some(amqp),
         queue_metrics: current.config().metrics.queues_in_detail as usize,
         configuration: current.status(),

@@ -7,6 +7,7 @@ use crate::logging;
 use fairlead_cluster::{Node, Options, Parts, Started, TokioRuntime};
 use fairlead_engine::Broker;
 use fairlead_journal::Folder;
+use fairlead_management::Cluster;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use tokio::runtime::Handle;
@@ -14,7 +15,7 @@ use tokio::task::block_in_place;
 
 /// A node that was started, and the threads of its log.
 pub struct RunningNode {
-    pub node: Node,
+    node: Node,
     threads: [JoinHandle<()>; 2],
 }
 
@@ -75,6 +76,18 @@ pub fn start(
 }
 
 impl RunningNode {
+    /// Imports the definitions as soon as the node has joined. The result says that it is not ready until then.
+    pub fn finish_start(&self, config: &Config, broker: &Arc<Broker>) -> Arc<Cluster> {
+        let cluster = Arc::new(Cluster::new(self.node.clone(), Arc::clone(broker)));
+        let import = super::definitions::import_when_joined(config.definitions.clone(), Arc::clone(broker));
+        let starting = Arc::clone(&cluster);
+        tokio::spawn(async move {
+            import.await;
+            starting.finish_start();
+        });
+        cluster
+    }
+
     /// Says goodbye to the others, and closes the log.
     pub async fn stop(self) {
         self.node.stop().await;

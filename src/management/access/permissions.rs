@@ -38,6 +38,11 @@ impl Caller {
         Ok(by)
     }
 
+    /// Checks that the caller may see what belongs to no virtual host.
+    pub(crate) fn check_sees_all(&self) -> Result<(), Fault> {
+        self.restricted(SEE_ALL).map_or(Ok(()), |_| self.tagged(SEE_ALL).map(drop))
+    }
+
     /// Checks that the caller may purge this queue.
     pub(crate) fn permit_purge(&self, state: &AppState, vhost: &str, queue: &str) -> Result<Actor, Fault> {
         match self.requester {

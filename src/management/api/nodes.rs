@@ -1,4 +1,4 @@
-//! `/api/nodes`: the broker as the only node of a cluster. RabbitMQ's tools ask for this first.
+//! `/api/nodes`: this broker, and the other nodes of its cluster. RabbitMQ's tools ask for this first.
 
 use crate::answers::{Answer, Fault};
 use crate::api::pages::Paging;
@@ -15,9 +15,19 @@ const ERLANG_MEMORY: &str = "connection_readers connection_writers connection_ch
     stream_queue_coordinator_procs plugins metadata_store other_proc metrics mgmt_db mnesia quorum_ets \
     metadata_store_ets other_ets msg_index atom allocated_unused reserved_unallocated";
 
-/// Lists all nodes, which is only this one.
+fn others(state: &AppState) -> Vec<Value> {
+    state.options.cluster.as_ref().map(|cluster| cluster.other_nodes()).unwrap_or_default()
+}
+
+/// Lists all nodes, this one first.
 pub(crate) async fn all(State(state): State<AppState>, Query(paging): Query<Paging>) -> Answer {
-    paging.list(std::slice::from_ref(&state), |state| &state.options.node, put_node)
+    let own = json!({ "name": &*state.options.node });
+    let nodes = [vec![own.clone()], others(&state)].concat();
+    paging.list(
+        &nodes,
+        |node| node["name"].as_str().unwrap_or_default(),
+        |node, object| if *node == own { put_node(&state, object) } else { object.members(node) },
+    )
 }
 
 fn check_node(state: &AppState, name: String) -> Result<(), Fault> {
@@ -30,6 +40,9 @@ pub(crate) async fn one(
     Path(name): Path<String>,
     Query(paging): Query<Paging>,
 ) -> Answer {
+    if let Some(other) = others(&state).iter().find(|node| node["name"] == name) {
+        return paging.one(|object| object.members(other));
+    }
     check_node(&state, name)?;
     paging.one(|object| put_node(&state, object))
 }

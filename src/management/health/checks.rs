@@ -75,15 +75,21 @@ pub(crate) async fn node(state: State<AppState>, Path(name): Path<String>) -> An
 
 /// Fails while clients are turned away. Virtual hosts cannot stop one by one.
 pub(crate) async fn in_service(State(state): State<AppState>) -> Response {
-    match state.source.not_ready().iter().find(|trouble| trouble.keep_away) {
+    match super::not_ready(&state).iter().find(|trouble| trouble.keep_away) {
         Some(trouble) => failed(&trouble.detail, json!({})),
         None => passed(json!({})),
     }
 }
 
-/// A single node has no replicas to wait for before it stops. RabbitMQ answers the same.
-pub(crate) async fn not_critical() -> Response {
-    passed(json!({ "reason": "single node cluster" }))
+/// Fails if the others need this node for their majority. For a single broker, RabbitMQ answers the same.
+pub(crate) async fn not_critical(State(state): State<AppState>) -> Response {
+    match &state.options.cluster {
+        None => passed(json!({ "reason": "single node cluster" })),
+        Some(cluster) if cluster.is_critical() => {
+            failed("the cluster has no majority without this node", json!({}))
+        }
+        Some(_) => passed(json!({})),
+    }
 }
 
 /// Succeeds at once, because the queues of a single node are balanced.

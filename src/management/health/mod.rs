@@ -12,6 +12,13 @@ use serde_json::{Value, json};
 /// The reason that a stopping broker gives for not being ready.
 const DRAINING: &str = "draining";
 
+/// What keeps the broker from serving all clients.
+fn not_ready(state: &AppState) -> Vec<NotReady> {
+    let mut reasons = state.source.not_ready();
+    reasons.extend(state.options.cluster.iter().flat_map(|cluster| cluster.not_ready()));
+    reasons
+}
+
 /// Answers that the process lives. That it answers at all is the proof.
 pub(crate) async fn live() -> Json<Value> {
     Json(json!({ "status": "ok" }))
@@ -20,7 +27,7 @@ pub(crate) async fn live() -> Json<Value> {
 /// Answers with status 200 if clients can be served, and names problems that only some clients have. Status
 /// 503 means that clients should go elsewhere.
 pub(crate) async fn ready(State(state): State<AppState>) -> (StatusCode, Json<Value>) {
-    let mut reasons = state.source.not_ready();
+    let mut reasons = not_ready(&state);
     if state.options.life.is_leaving() && !reasons.iter().any(|reason| reason.reason == DRAINING) {
         let detail = "the broker will stop, and serves until then".to_owned();
         reasons.push(NotReady { keep_away: true, reason: DRAINING, detail });

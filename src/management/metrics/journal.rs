@@ -17,8 +17,8 @@ pub(crate) fn families(journal: &JournalReport) -> Vec<MetricFamily> {
             "Reads of messages that failed or found damage.",
             journal.read_errors as f64,
         ),
-        histogram("sync_seconds", "How long syncs took.", &journal.sync_seconds),
-        histogram("batch_bytes", "Bytes that were written before each sync.", &journal.batch_bytes),
+        histogram("journal_sync_seconds", "How long syncs took.", &journal.sync_seconds),
+        histogram("journal_batch_bytes", "Bytes that were written before each sync.", &journal.batch_bytes),
         segments(journal),
     ];
     let gauges = [
@@ -95,7 +95,8 @@ fn segments(journal: &JournalReport) -> MetricFamily {
     family("journal_segments", "Segment files by state.", MetricType::GAUGE, metrics.to_vec())
 }
 
-fn histogram(name: &str, help: &str, distribution: &Distribution) -> MetricFamily {
+/// A metric with buckets.
+pub(crate) fn histogram(name: &str, help: &str, distribution: &Distribution) -> MetricFamily {
     let buckets = distribution.below.iter().map(|(bound, count)| {
         let mut bucket = Bucket::default();
         bucket.set_upper_bound(*bound);
@@ -107,7 +108,7 @@ fn histogram(name: &str, help: &str, distribution: &Distribution) -> MetricFamil
     histogram.set_sample_count(distribution.count);
     histogram.set_sample_sum(distribution.sum);
     metric.set_histogram(histogram);
-    family(&format!("journal_{name}"), help, MetricType::HISTOGRAM, vec![metric])
+    family(name, help, MetricType::HISTOGRAM, vec![metric])
 }
 
 #[cfg(test)]

@@ -32,6 +32,10 @@ pub(crate) async fn metrics(State(state): State<AppState>) -> Response {
     let source = &state.source;
     let mut families = source.journal().as_ref().map(journal::families).unwrap_or_default();
     families.extend(state.options.configuration.families());
+    match state.options.cluster.as_ref().map(|cluster| cluster.families()).transpose() {
+        Ok(of_cluster) => families.extend(of_cluster.into_iter().flatten()),
+        Err(error) => return respond(Err(error)),
+    }
     respond(render(&source.overview(), families, source.queues(), state.options.queue_metrics))
 }
 

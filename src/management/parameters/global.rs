@@ -44,10 +44,12 @@ pub(crate) fn command(name: String, value: &Value) -> Result<Command, Fault> {
     Ok(Command::SetGlobalParameter { name, value: Some(value.to_string()) })
 }
 
-/// The cluster's name. Until one is set, it is that of the node.
+/// The cluster's name. Until one is set, it is the cluster's identity, or the name of a single broker.
 pub(crate) fn cluster_name(state: &AppState) -> String {
     let set = state.administration.global_parameters().remove(CLUSTER_NAME);
-    set.and_then(|name| serde_json::from_str(&name).ok()).unwrap_or_else(|| state.options.node.to_string())
+    set.and_then(|name| serde_json::from_str(&name).ok())
+        .or_else(|| state.options.cluster.as_ref()?.identity())
+        .unwrap_or_else(|| state.options.node.to_string())
 }
 
 /// Lists all global parameters. They may hold secrets, so not every reader may see them.

@@ -68,6 +68,7 @@ impl Port {
             node: "fairlead@mq1".into(),
             amqp: Some(HERE.parse().unwrap()),
             queue_metrics: 10,
+            cluster: None,
             configuration: Arc::default(),
             life: Arc::default(),
             trust: watch::channel(Trust { loopback: true, anonymous_reads: false }).1,

@@ -78,6 +78,11 @@ fn addresses_members_and_metrics_stay() {
     );
     make_read_and_delete(&mut asked);
     asked.metrics();
+    let node = Broker::start_with(crate::LONE_NODE).expect("a node");
+    asked.url = node.http_url().unwrap();
+    asked.await_that("the node has joined", |asked| asked.get("/health/ready").contains("\"ok\""));
+    asked.ask("GET", "/api/cluster", "/api/cluster");
+    asked.metrics();
     hold_against_the_list(&["address", "member", "metric"], &asked.found);
 }
 

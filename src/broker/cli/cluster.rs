@@ -1,0 +1,60 @@
+//! `fairlead ctl cluster`: shows the nodes of a cluster, and decides about those that are away.
+
+use super::api::{Api, CtlError};
+use super::table;
+use clap::Subcommand;
+use serde_json::{Value, json};
+
+const SUMMARY: [&str; 7] = ["name", "cluster", "phase", "leader", "has_majority", "cut_off", "waiting_for"];
+const NODES: [&str; 8] = ["name", "state", "address", "voter", "run", "applied", "format", "problem"];
+
+/// What to do with a cluster.
+#[derive(Debug, Subcommand)]
+pub enum Cluster {
+    /// Show the cluster as the asked node sees it
+    Status,
+    /// Remove a stopped node for good; its queues and their messages are given up
+    Forget {
+        /// Its name
+        node: String,
+        /// Do it without a majority too. Only for a node that will never run on its data folder again
+        #[arg(long)]
+        lost: bool,
+    },
+    /// Found the cluster without peers that were never started
+    Found {
+        /// Such a peer; may be given more than once
+        #[arg(long, required = true, value_name = "NODE")]
+        without: Vec<String>,
+    },
+}
+
+impl Cluster {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// The broker does not answer or refuses.
+    pub fn run(&self, api: &Api, as_json: bool) -> Result<String, CtlError> {
+        let (answer, text) = match self {
+            Cluster::Status => {
+                let status = api.get("cluster")?;
+                let text = tables(&status).ok_or_else(|| api.unexpected("a list of nodes was expected"))?;
+                (status, text)
+            }
+            Cluster::Forget { node, lost } => (
+                api.post("cluster/forget", &json!({ "name": node, "lost": lost }))?,
+                format!("forgot node {node:?}\n"),
+            ),
+            Cluster::Found { without } => (
+                api.post("cluster/found", &json!({ "without": without }))?,
+                format!("founding does not wait for {} any more\n", without.join(", ")),
+            ),
+        };
+        Ok(if as_json { format!("{answer:#}\n") } else { text })
+    }
+}
+
+fn tables(status: &Value) -> Option<String> {
+    let nodes = table::render(&NODES, status["nodes"].as_array()?);
+    Some(format!("{}\n{nodes}", table::render(&SUMMARY, std::slice::from_ref(status))))
+}

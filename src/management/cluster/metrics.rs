@@ -1,0 +1,87 @@
+//! The metrics of a node of a cluster.
+
+use super::{Cluster, is_member};
+use crate::MetricsError;
+use crate::metrics::journal::{counter, gauge, histogram};
+use fairlead_cluster::{CommitTimes, NodeState, Status};
+use fairlead_engine::report::Distribution;
+use prometheus::core::Collector;
+use prometheus::proto::MetricFamily;
+use prometheus::{IntCounterVec, IntGaugeVec, Opts};
+
+const STATES: [(NodeState, &str); 4] = [
+    (NodeState::Up, "up"),
+    (NodeState::Joining, "joining"),
+    (NodeState::Silent, "silent"),
+    (NodeState::Down, "down"),
+];
+
+impl Cluster {
+    pub(crate) fn families(&self) -> Result<Vec<MetricFamily>, MetricsError> {
+        let status = self.node.status();
+        let CommitTimes { count, seconds, buckets } = status.commit_times;
+        let times = Distribution {
+            below: CommitTimes::BOUNDS.into_iter().zip(buckets).collect(),
+            count,
+            sum: seconds,
+        };
+        let has_leader = status.leader.is_some() && status.has_majority;
+        let mut families = vec![
+            gauge(
+                "cluster_joined",
+                "1 while this node has joined its cluster.",
+                self.broker.has_joined().into(),
+            ),
+            gauge(
+                "cluster_cut_off",
+                "1 while this node is cut off, and stops publishers.",
+                status.cut_off.into(),
+            ),
+            gauge(
+                "cluster_has_leader",
+                "1 while this node knows a leader and sees a majority.",
+                has_leader.into(),
+            ),
+            gauge("cluster_is_leader", "1 while this node leads.", status.leads_in_term.is_some().into()),
+            gauge("cluster_term", "The term; it rises with each election.", status.term as f64),
+            gauge(
+                "cluster_applied_index",
+                "The last entry of the log that is applied here.",
+                status.applied as f64,
+            ),
+            gauge(
+                "cluster_pending_changes",
+                "Changes of this node that are not agreed yet.",
+                status.pending_changes as f64,
+            ),
+            counter(
+                "cluster_refused_connections",
+                "Connections between nodes that did not pass the handshake.",
+                status.refused_connections as f64,
+            ),
+            histogram("cluster_commit_seconds", "Time until a change of this node was applied here.", &times),
+        ];
+        families.extend(of_nodes(&status)?);
+        Ok(families)
+    }
+}
+
+fn of_nodes(status: &Status) -> Result<Vec<MetricFamily>, MetricsError> {
+    let nodes = IntGaugeVec::new(Opts::new("fairlead_cluster_nodes", "Members by state."), &["state"])?;
+    let members = || status.nodes.iter().filter(|node| is_member(node));
+    for (state, word) in STATES {
+        nodes.with_label_values(&[word]).set(members().filter(|node| node.state == state).count() as i64);
+    }
+    let bytes = Opts::new("fairlead_link_bytes_total", "Bytes of clients' work on the link to another node.");
+    let bytes = IntCounterVec::new(bytes, &["direction", "peer"])?;
+    for peer in members().filter(|node| node.name != status.name) {
+        bytes.with_label_values(&["sent", &peer.name]).inc_by(peer.sent_bytes);
+        bytes.with_label_values(&["received", &peer.name]).inc_by(peer.received_bytes);
+    }
+    Ok(nodes
+        .collect()
+        .into_iter()
+        .chain(bytes.collect())
+        .filter(|family| !family.get_metric().is_empty())
+        .collect())
+}

@@ -1,0 +1,155 @@
+//! `/api/cluster`: the cluster as this node sees it, and what administrators may tell it.
+//!
+//! - `metrics`: the same for Prometheus.
+
+mod metrics;
+
+use crate::AppState;
+use crate::access::{Administrator, Caller};
+use crate::answers::Fault;
+use crate::api::Fields;
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use fairlead_cluster::{Error, Node, NodeState, NodeStatus};
+use fairlead_engine::Broker;
+use fairlead_engine::report::NotReady;
+use serde_json::{Value, json};
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tracing::warn;
+
+/// The broker's part in a cluster.
+pub struct Cluster {
+    node: Node,
+    broker: Arc<Broker>,
+    started: AtomicBool,
+}
+
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cluster").finish_non_exhaustive()
+    }
+}
+
+impl Cluster {
+    /// A node that is not ready until [`Cluster::finish_start`].
+    #[must_use]
+    pub fn new(node: Node, broker: Arc<Broker>) -> Cluster {
+        Cluster { node, broker, started: AtomicBool::new(false) }
+    }
+
+    /// Records that the node has joined, and has imported its definitions.
+    pub fn finish_start(&self) {
+        self.started.store(true, Ordering::Release);
+    }
+
+    /// What keeps this node from serving all clients.
+    pub(crate) fn not_ready(&self) -> Vec<NotReady> {
+        let status = self.node.status();
+        let mut reasons = Vec::new();
+        let mut add = |keep_away, reason, detail: &str| {
+            reasons.push(NotReady { keep_away, reason, detail: detail.to_owned() })
+        };
+        // Anybody may read this, so names and addresses are left to `/api/cluster`.
+        if !self.broker.has_joined() {
+            add(true, "not_joined", "this node has not joined its cluster");
+        } else if !self.started.load(Ordering::Acquire) {
+            add(true, "not_joined", "this node has not imported its definitions");
+        } else if status.cut_off {
+            add(true, "cut_off", "this node is cut off from its cluster, and has stopped publishers");
+        } else if !status.has_majority {
+            add(false, "no_majority", "nothing can be declared or deleted until more nodes are back");
+        }
+        if status
+            .nodes
+            .iter()
+            .any(|node| node.name != status.name && is_member(node) && node.state != NodeState::Up)
+        {
+            add(false, "node_away", "another node is away, and its queues cannot be used");
+        }
+        reasons
+    }
+
+    /// Whether the other voters that are up are no majority.
+    pub(crate) fn is_critical(&self) -> bool {
+        let status = self.node.status();
+        let voters = || status.nodes.iter().filter(|node| node.voter);
+        let others = voters().filter(|node| node.name != status.name && node.state == NodeState::Up);
+        voters().count() > 1 && 2 * others.count() <= voters().count()
+    }
+
+    /// The cluster's identity, once it is founded.
+    pub(crate) fn identity(&self) -> Option<String> {
+        self.node.status().cluster
+    }
+
+    /// The other members, as `/api/nodes` lists them. Their figures are known only to themselves.
+    pub(crate) fn other_nodes(&self) -> Vec<Value> {
+        let status = self.node.status();
+        let others = status.nodes.iter().filter(|node| node.name != status.name && is_member(node));
+        others.map(|node| json!({ "name": format!("fairlead@{}", node.name), "type": "disc", "running": node.state == NodeState::Up })).collect()
+    }
+}
+
+/// Until a node belongs to a cluster, it lists the peers of its configuration.
+fn is_member(node: &NodeStatus) -> bool {
+    node.id.is_some()
+}
+
+fn of(state: &AppState) -> Result<&Cluster, Fault> {
+    state.options.cluster.as_deref().ok_or(Fault::NoCluster)
+}
+
+/// The HTTP status for an error, and its word.
+pub(crate) fn code(error: &Error) -> (StatusCode, &'static str) {
+    match error {
+        Error::UnknownNode(_) => (StatusCode::NOT_FOUND, "Object Not Found"),
+        Error::Options(_) | Error::Refused(_) => (StatusCode::CONFLICT, "conflict"),
+        Error::Storage(_) | Error::TimedOut(_) => (StatusCode::SERVICE_UNAVAILABLE, "not_agreed"),
+    }
+}
+
+/// Shows the cluster.
+pub(crate) async fn status(State(state): State<AppState>, caller: Caller) -> Result<Json<Value>, Fault> {
+    caller.check_sees_all()?;
+    let cluster = of(&state)?;
+    let mut status = json!(cluster.node.status());
+    // The hash takes the longer the more is declared.
+    let broker = Arc::clone(&cluster.broker);
+    let map = tokio::task::spawn_blocking(move || broker.map_hash()).await.map_err(|_| Fault::Ending)?;
+    status["map"] = json!(map.map(|(index, hash)| json!({ "index": index, "hash": format!("{hash:016x}") })));
+    Ok(Json(status))
+}
+
+/// Removes a node that will never come back, and its queues.
+pub(crate) async fn forget(
+    State(state): State<AppState>,
+    Administrator(by): Administrator,
+    fields: Fields,
+) -> Result<Json<Value>, Fault> {
+    let (name, lost) = (fields.needed_text("name")?, fields.flag("lost")?);
+    let node = of(&state)?.node.clone();
+    // In a task of its own, so that it is finished and audited also if the client leaves.
+    let forgetting = tokio::spawn(async move {
+        node.forget(&name, lost).await?;
+        warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, node = name, lost, "a node was forgotten");
+        Ok(Json(json!({})))
+    });
+    forgetting.await.map_err(|_| Fault::Ending)?
+}
+
+/// Founds the cluster without peers that were never started.
+pub(crate) async fn found(
+    State(state): State<AppState>,
+    Administrator(by): Administrator,
+    fields: Fields,
+) -> Result<Json<Value>, Fault> {
+    let without = fields.words("without")?.filter(|names| !names.is_empty());
+    let without = without
+        .ok_or_else(|| Fault::Body("without is missing or empty, expected names of nodes".to_owned()))?;
+    of(&state)?.node.found_without(&without)?;
+    warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, ?without, "told to found the cluster without some peers");
+    Ok(Json(json!({})))
+}
