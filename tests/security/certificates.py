@@ -46,7 +46,8 @@ class Authority:
     def issue(self, subject, names=(), usage=CLIENT, days=(-1, 1), key=None, form=PrivateFormat.PKCS8):
         """A certificate for a subject as RFC 4514 writes it, valid between so many days from now."""
         key = key or new_key()
-        extensions = [x509.ExtendedKeyUsage([usage])] + ([x509.SubjectAlternativeName(names)] if names else [])
+        extensions = [x509.ExtendedKeyUsage(usage if isinstance(usage, list) else [usage])]
+        extensions += [x509.SubjectAlternativeName(names)] if names else []
         signed = self.sign(x509.Name.from_rfc4514_string(subject), key, days, extensions)
         serial = signed.serial_number
         pair = Pair(self.folder / f"{serial}.crt", self.folder / f"{serial}.key", serial)

@@ -20,6 +20,11 @@ const STRACE: Need = Need {
     packages: &["strace"],
     is_there: || works("strace", &["-D", "-f", "-e", "trace=fdatasync", "true"]),
 };
+const FAULTS: Need = Need {
+    name: "faketime, ip, nft, vde_switch and wirefilter",
+    packages: &["faketime", "iproute2", "nftables", "vde-switch", "vde-wirefilter"],
+    is_there: || works("which", &["faketime", "ip", "nft", "vde_switch", "wirefilter"]),
+};
 const PYTHON_2: Need = Need {
     name: "Python 2.7 with pip, as python2.7, or by pyenv",
     packages: &["python2.7"],
@@ -94,6 +99,15 @@ pub fn python_and_strace(root: &Path, logs: &Path) -> Result<(), MachineError> {
 pub fn python_and_qpid(root: &Path, logs: &Path) -> Result<(), MachineError> {
     python(root, logs)?;
     qpid_python(root, logs)
+}
+
+/// The same, and what shifts clocks, cuts links and slows them.
+///
+/// # Errors
+/// What is missing, or the step that did not work.
+pub fn cluster_of_brokers(root: &Path, logs: &Path) -> Result<(), MachineError> {
+    need(&FAULTS, logs)?;
+    python_and_qpid(root, logs)
 }
 
 /// Where the packages of Apache Qpid's Python client are put.

@@ -75,7 +75,7 @@ const GO: Suite = Suite {
 
 /// All, in the order in which they run. `rust` is the whole workspace; its cases start their own brokers, and so do
 /// those about what is on disk.
-pub static ALL: [Suite; 19] = [
+pub static ALL: [Suite; 20] = [
     Suite {
         name: "rust",
         set_up: set_up::nothing,
@@ -118,6 +118,8 @@ pub static ALL: [Suite; 19] = [
     pytest("traces", "tests/traces", set_up::traces),
     // Brokers that are stopped, killed and started again, and what clients find then.
     pytest("durability", "tests/durability", set_up::python_and_qpid),
+    // Several brokers as one, and what happens when nodes and links fail.
+    pytest("cluster", "tests/cluster", set_up::cluster_of_brokers),
     // Charts, operator and broker on a real Kubernetes.
     Suite {
         name: "kubernetes",

@@ -53,8 +53,8 @@ BODIES = {
     "Move": {"destination": "other"},
 }
 SEGMENTS = {"kind": "q", "limit": "max-connections", "component": "operator_policy", "within": 1, "unit": "days", "protocol": "amqp"}
-# It takes a transaction manager to prepare a branch.
-CANNOT_SUCCEED = {"DELETE /api/branches/{vhost}/{xid}"}
+# It takes a transaction manager to prepare a branch, and this broker has no cluster.
+CANNOT_SUCCEED = {"DELETE /api/branches/{vhost}/{xid}", "GET /api/cluster", "POST /api/cluster/forget", "POST /api/cluster/found"}
 # A generated folder could be anywhere on this machine.
 NOT_GENERATED = {"POST /api/journal/snapshot"}
 

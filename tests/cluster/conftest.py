@@ -1,0 +1,22 @@
+"""Fixtures: nodes that a test has for itself, and two that the tests of a file share."""
+
+import pytest
+from members import Members
+
+
+@pytest.fixture
+def members(tmp_path):
+    with Members(tmp_path) as members:
+        yield members
+
+
+@pytest.fixture(scope="module")
+def pair(tmp_path_factory):
+    with Members(tmp_path_factory.mktemp("pair")) as members:
+        yield members.started(2)
+
+
+@pytest.fixture
+def name(request):
+    """A name that no other test uses."""
+    return request.node.name

@@ -1,0 +1,40 @@
+"""What a cluster costs while nothing happens. The figures are printed: they depend on the build and the machine."""
+
+import os
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from waiting import until
+
+QUEUES, CLIENTS, SECONDS = 10_000, 12, 20
+
+
+def usage(node):
+    """Seconds of processor time, and resident bytes."""
+    fields = Path(f"/proc/{node.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK"), int(fields[21]) * os.sysconf("SC_PAGE_SIZE")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_ten_thousand_idle_queues_add_nothing_to_the_log(members, capsys):
+    nodes = members.started(3)
+
+    def declare(client):
+        with nodes[client % 3].connect() as connection:
+            channel = connection.channel()
+            for number in range(client, QUEUES, CLIENTS):
+                channel.queue_declare(f"idle.{number}", durable=True)
+
+    with ThreadPoolExecutor(CLIENTS) as pool:
+        list(pool.map(declare, range(CLIENTS)))
+    until(lambda: len({node.status()["applied"] for node in nodes}) == 1, "all have applied the same")
+    applied, before = nodes[0].status()["applied"], [usage(node) for node in nodes]
+    time.sleep(SECONDS)
+    with capsys.disabled():
+        for node, (began, _), (ended, memory) in zip(nodes, before, map(usage, nodes)):
+            print(f"\n{node.name}: {(ended - began) / SECONDS:.2%} of a core, {memory / 1e6:.0f} MB", end="")
+    assert nodes[0].status()["applied"] == applied
+    assert [len(node.api.get("queues")) for node in nodes] == [QUEUES] * 3

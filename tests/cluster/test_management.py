@@ -1,0 +1,120 @@
+"""What is administered on one node holds on the other, and what operators see of a cluster."""
+
+import json
+
+import pika
+import pytest
+from client import Client
+from members import check_flow, start, together
+from steps import channel_refused, depth, get_bodies
+from waiting import until
+
+
+def test_users_permissions_and_virtual_hosts_hold_at_once(pair):
+    c1, c2 = pair
+    c1.api.put("vhosts/shop")
+    c2.api.put("users/ann", password="secret", tags="")
+    c1.api.put("permissions/shop/ann", configure="^ann", write=".*", read=".*")
+    login = {"virtual_host": "shop", "credentials": pika.PlainCredentials("ann", "secret")}
+    channel = c2.connect(**login).channel()
+    channel.queue_declare("anns")
+    with channel_refused(403):
+        channel.queue_declare("bobs")
+    assert [queue["name"] for queue in c1.api.get("queues/shop")] == ["anns"]
+    c2.api.delete("users/ann")
+    with pytest.raises(pika.exceptions.ProbableAuthenticationError):
+        c1.connect(**login)
+    c1.api.delete("vhosts/shop")
+    c2.api.refused(404, "GET", "vhosts/shop")
+
+
+def test_a_policy_reaches_a_queue_of_the_other_node(pair, name):
+    channel = pair[0].channel()
+    channel.queue_declare(name)
+    pair[1].api.put("policies/%2F/short", pattern=name, definition={"max-length": 2})
+    for body in "abc":
+        channel.basic_publish("", name, body)
+    assert get_bodies(channel, name, 2) == [b"b", b"c"]
+
+
+@pytest.fixture
+def filled(pair, name):
+    """The path of a queue on c1 with three messages."""
+    pair[0].api.put(f"queues/%2F/{name}", durable=True)
+    channel = pair[0].channel()
+    for body in "abc":
+        channel.basic_publish("", name, body)
+    return f"queues/%2F/{name}"
+
+
+def test_figures_of_a_queue_of_the_other_node(pair, filled):
+    until(lambda: pair[1].api.get(filled)["messages_ready"] == 3, "the figures are there")
+    assert [node.api.get(filled)["node"] for node in pair] == ["fairlead@c1"] * 2
+
+
+def test_purge_and_delete_from_the_other_node(pair, filled, name):
+    c1, c2 = pair
+    c2.api.refused(400, "DELETE", f"{filled}?if-empty=true")
+    c2.api.delete(f"{filled}/contents")
+    assert depth(c1.channel(), name) == 0
+    c2.api.delete(filled)
+    c1.api.refused(404, "GET", filled)
+
+
+def test_publish_and_get_from_the_other_node(pair, filled, name):
+    api = pair[1].api
+    assert api.post("exchanges/%2F/amq.default/publish", routing_key=name, properties={}, payload="d", payload_encoding="string")["routed"]
+    got = api.post(f"{filled}/get", count=5, ackmode="ack_requeue_false", encoding="auto")
+    assert [message["payload"] for message in got] == list("abcd")
+    assert depth(pair[0].channel(), name) == 0
+
+
+def test_status_nodes_and_metrics(pair):
+    c1, c2 = pair
+    check_flow(c1, c2)
+    until(lambda: c1.status()["map"] == c2.status()["map"], "both have the same map")
+    assert json.loads(c1.ctl("status", "--json"))["cluster"] == c2.status()["cluster"]
+    assert [line.split()[:2] for line in c2.ctl("status").splitlines()[-3:]] == [["NAME", "STATE"], ["c1", "up"], ["c2", "up"]]
+    assert [(node["name"], node["running"]) for node in c2.api.get("nodes")] == [("fairlead@c2", True), ("fairlead@c1", True)]
+    assert c2.api.get("nodes/fairlead@c1")["running"]
+    metrics = c1.metrics()
+    assert (metrics['fairlead_cluster_nodes{state="up"}'], metrics["fairlead_cluster_cut_off"]) == (2, 0)
+    assert metrics['fairlead_link_bytes_total{direction="sent",peer="c2"}'] > 0
+    assert c2.metrics()["fairlead_cluster_commit_seconds_count"] > 0
+
+
+def test_only_administrators_change_the_members(pair):
+    api = pair[0].api
+    watcher = api.add_user("watcher", "monitoring")
+    assert watcher.get("cluster")["name"] == "c1"
+    api.add_user("tenant").refused(403, "GET", "cluster")
+    for path in ("cluster/forget", "cluster/found"):
+        watcher.refused(403, "POST", path, name="c2", without=["c2"])
+        Client(pair[0], None).refused(401, "POST", path, name="c2", without=["c2"])
+        assert "expected" in api.refused(400, "POST", path)
+    assert "c9" in api.refused(404, "POST", "cluster/forget", name="c9")
+    assert "c2" in api.refused(409, "POST", "cluster/forget", name="c2", lost=True)
+    api.refused(409, "POST", "cluster/found", without=["c2"])
+
+
+def test_all_nodes_may_have_the_same_definitions_and_topology(members, tmp_path):
+    definitions = {
+        "users": [{"name": "guest", "password": "guest", "tags": "administrator"}],
+        "permissions": [{"user": "guest", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}],
+        "queues": [{"name": "imported", "vhost": "/", "durable": True}],
+    }
+    (tmp_path / "definitions.json").write_text(json.dumps(definitions))
+    c1, c2 = members.planned(2)
+    for node in (c1, c2):
+        node.settings.update(definitions=tmp_path / "definitions.json", topology={"queues": [{"name": "declared"}]})
+    together(*start(c1, c2))
+    for queue in ("imported", "declared"):
+        c1.channel().basic_publish("", queue, "one", mandatory=True)
+        assert get_bodies(c2.channel(), queue, 1) == [b"one"]
+
+
+def test_a_single_broker_says_that_it_has_no_cluster(members):
+    (single,) = members.planned(1)
+    single.section = None
+    assert "no node of a cluster" in single.start().ctl("status", code=1)
+    assert not [metric for metric in single.metrics() if metric.startswith("fairlead_cluster")]

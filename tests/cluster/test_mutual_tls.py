@@ -1,0 +1,63 @@
+"""Links by mutual TLS, without a secret."""
+
+import os
+import shutil
+import socket
+import ssl
+
+import pytest
+from certificates import CLIENT, SERVER, THIS_MACHINE, Authority, files
+from cryptography import x509
+from members import check_flow, start, together
+from steps import get_one
+
+
+@pytest.fixture
+def authority(tmp_path):
+    return Authority(tmp_path)
+
+
+def issue(authority, names=THIS_MACHINE):
+    return files(authority.issue("CN=node", names, [SERVER, CLIENT]))
+
+
+@pytest.fixture
+def nodes(members, authority):
+    nodes = members.planned(2, secret_file="")
+    for node in nodes:
+        node.section["tls"] = {**issue(authority), "authorities": authority.file}
+    return nodes
+
+
+def test_messages_cross_and_a_caller_without_a_certificate_is_refused(nodes, authority):
+    c1, c2 = together(*start(*nodes))
+    host, port = c1.section["listen"].split(":")
+    with pytest.raises(ssl.SSLError, match="CERTIFICATE_REQUIRED"):
+        authority.context().wrap_socket(socket.create_connection((host, port)), server_hostname=host).recv(1)
+    c1.channel().queue_declare("long")
+    channel, body = c2.channel(), os.urandom(10 << 20)
+    channel.basic_publish("", "long", body)
+    unchanged = get_one(channel, "long").body == body
+    assert unchanged
+
+
+def test_a_node_without_tls_is_refused(nodes):
+    c1, c2 = nodes
+    del c2.section["tls"]
+    start(c1, c2)
+    c1.logs("does not speak TLS")
+    c2.logs("it sends TLS")
+    assert c1.status()["cluster"] is None
+
+
+@pytest.mark.parametrize("fault", ["UnknownIssuer", "not valid for name"])
+def test_a_wrong_certificate_is_refused_until_its_files_are_replaced(nodes, authority, tmp_path, fault):
+    c1, c2 = nodes
+    wrong = issue(Authority(tmp_path, "other")) if fault == "UnknownIssuer" else issue(authority, [x509.DNSName("other.example")])
+    c2.section["tls"].update(wrong)
+    start(c2, c1)
+    c1.logs(fault)
+    assert c1.status()["cluster"] is None
+    for key, path in issue(authority).items():
+        shutil.copy(path, wrong[key])
+    check_flow(*together(c1, c2))
