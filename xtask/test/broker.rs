@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
@@ -64,6 +65,47 @@ impl Broker {
         }
         Err(TestError::Broker(lines(&log)?.pop().unwrap_or_default()))
     }
+}
+
+/// Start a cluster of two nodes, whose shared queues all live on the second.
+///
+/// # Errors
+/// One did not start in time.
+pub fn two_nodes(
+    binary: &Path,
+    logs: &Path,
+    suite: &str,
+    configuration: Option<&Path>,
+) -> Result<Vec<Broker>, TestError> {
+    let common =
+        configuration.map(|file| fs::read_to_string(file).map_err(|source| io(file, source))).transpose()?;
+    // Nothing else uses these addresses, so the ports stay free until the nodes take them.
+    let free =
+        |host| TcpListener::bind((host, 0)).and_then(|it| it.local_addr()).map_err(|source| io(logs, source));
+    let (first, second) = (free("127.0.16.1")?, free("127.0.16.2")?);
+    let start = |(node, address)| {
+        let name = format!("{suite}-{node}");
+        // The folder of an earlier run has other addresses. Mostly there is none.
+        let _removed = fs::remove_dir_all(logs.join(format!("{name}-data")));
+        let (file, common) = (logs.join(format!("{name}.yaml")), common.as_deref().unwrap_or_default());
+        let peers = format!("{{c1: '{first}', c2: '{second}'}}");
+        let text =
+            format!("{common}cluster: {{name: {node}, listen: '{address}', place: c2, peers: {peers}}}\n");
+        fs::write(&file, text).map_err(|source| io(&file, source))?;
+        Broker::start(binary, logs, &name, Some(&file))
+    };
+    let nodes = [("c1", first), ("c2", second)].into_iter().map(start).collect::<Result<_, _>>()?;
+    let end = Instant::now() + PATIENCE;
+    for node in ["c1", "c2"] {
+        let log = logs.join(format!("{suite}-{node}-broker.log"));
+        while !lines(&log)?.iter().any(|line| line.contains("has joined the cluster")) {
+            if Instant::now() > end {
+                return Err(TestError::Broker(format!("{node} has not joined its cluster")));
+            }
+            std::thread::yield_now();
+        }
+    }
+    Ok(nodes)
 }
 
 impl Drop for Broker {

@@ -83,9 +83,11 @@ pub fn run(arguments: &Arguments) -> Result<(), TestError> {
         }
     };
     let mut total = Outcome::default();
-    for suite in
-        suites.iter().filter(|suite| arguments.suite.as_deref().is_none_or(|only| only == suite.name))
-    {
+    let is_wanted = |suite: &&Suite| match &arguments.suite {
+        Some(only) => only == suite.name,
+        None => arguments.long || suite.name != suites::LONG,
+    };
+    for suite in suites.iter().filter(is_wanted) {
         println!("{}: set up ...", suite.name);
         if let Err(error) = (suite.set_up)(&root, &logs) {
             println!("{}: cannot be set up, skipped: {error}", suite.name);

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use super::broker::Broker;
+use super::broker::{Broker, two_nodes};
 use super::outcome::Outcome;
 use super::within::run_within;
 use super::{TestError, io, reports, set_up};
@@ -43,6 +43,8 @@ enum Wanted {
     Usual,
     /// One with that configuration.
     Configured(&'static str),
+    /// Two nodes, perhaps with a configuration. Clients use one, and their shared queues live on the other.
+    TwoNodes(Option<&'static str>),
 }
 
 /// Cases in Python that start their own brokers.
@@ -72,10 +74,21 @@ const GO: Suite = Suite {
     runner: Runner::Program(go_test, reports::go),
     broker: Wanted::Usual,
 };
+const QPID_CONFIGURATION: &str = "tests/conformance/amqp_0_10/broker.yaml";
+/// The suites of Apache Qpid's Python client, over AMQP 0-10.
+const QPID_PYTHON: Suite = Suite {
+    name: "qpid_python",
+    set_up: set_up::qpid_python,
+    runner: Runner::Program(qpid_python, reports::qpid),
+    broker: Wanted::Configured(QPID_CONFIGURATION),
+};
+
+/// The suite that runs only with `--long`, or by its name.
+pub const LONG: &str = "qpid_python_two_nodes";
 
 /// All, in the order in which they run. `rust` is the whole workspace; its cases start their own brokers, and so do
 /// those about what is on disk.
-pub static ALL: [Suite; 20] = [
+pub static ALL: [Suite; 24] = [
     Suite {
         name: "rust",
         set_up: set_up::nothing,
@@ -85,13 +98,11 @@ pub static ALL: [Suite; 20] = [
     PYTHON,
     JAVASCRIPT,
     GO,
-    // The suites of Apache Qpid's Python client, over AMQP 0-10.
-    Suite {
-        name: "qpid_python",
-        set_up: set_up::qpid_python,
-        runner: Runner::Program(qpid_python, reports::qpid),
-        broker: Wanted::Configured("tests/conformance/amqp_0_10/broker.yaml"),
-    },
+    QPID_PYTHON,
+    Suite { name: "python_two_nodes", broker: Wanted::TwoNodes(None), ..PYTHON },
+    Suite { name: "javascript_two_nodes", broker: Wanted::TwoNodes(None), ..JAVASCRIPT },
+    Suite { name: "go_two_nodes", broker: Wanted::TwoNodes(None), ..GO },
+    Suite { name: LONG, broker: Wanted::TwoNodes(Some(QPID_CONFIGURATION)), ..QPID_PYTHON },
     // JMS over AMQP 0-10, by Apache Qpid's client.
     pytest("jms", "tests/conformance/amqp_0_10/jms", set_up::qpid_clients),
     // Messages that come by one protocol and go by another.
@@ -165,22 +176,25 @@ impl Suite {
             command.env("PYTEST_ADDOPTS", "-m 'not long'");
         }
         // Held until the suite has ended.
-        let mut _broker = None;
+        let mut _brokers = Vec::new();
         match *target {
             Target::Peer(url) => {
                 command.env("AMQP_URL", url);
             }
             Target::Fresh(binary) => {
                 command.env("FAIRLEAD_BIN", binary);
-                let configuration = match self.broker {
-                    Wanted::Nothing => None,
-                    Wanted::Usual => Some(None),
-                    Wanted::Configured(file) => Some(Some(root.join(file))),
+                _brokers = match self.broker {
+                    Wanted::Nothing => Vec::new(),
+                    Wanted::Usual => vec![Broker::start(binary, logs, self.name, None)?],
+                    Wanted::Configured(file) => {
+                        vec![Broker::start(binary, logs, self.name, Some(&root.join(file)))?]
+                    }
+                    Wanted::TwoNodes(file) => {
+                        two_nodes(binary, logs, self.name, file.map(|file| root.join(file)).as_deref())?
+                    }
                 };
-                if let Some(configuration) = configuration {
-                    let broker = Broker::start(binary, logs, self.name, configuration.as_deref())?;
+                if let Some(broker) = _brokers.first() {
                     command.env("AMQP_URL", &broker.amqp_url).env("FAIRLEAD_HTTP", &broker.http_url);
-                    _broker = Some(broker);
                 }
             }
         }

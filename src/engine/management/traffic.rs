@@ -4,14 +4,16 @@
 use crate::Broker;
 use crate::queue::cell::QueueCell;
 use crate::queue::figures::Figures;
+use fairlead_kernel::cluster::NodeId;
 use fairlead_kernel::queue::Volume;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::ops::AddAssign;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Messages that have gone through one queue or several, since this process knows of them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Traffic {
     /// Messages that ever were in the queue: found by a start, or let in.
     pub entered: Volume,
@@ -71,7 +73,7 @@ impl AddAssign for Traffic {
 }
 
 /// The traffic of all queues, including deleted ones.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct TotalTraffic {
     /// The traffic through queues.
     pub queues: Traffic,
@@ -86,6 +88,8 @@ pub struct TotalTraffic {
 pub(crate) struct DeletedQueueTraffic {
     /// Rank: leaf.
     total: Mutex<TotalTraffic>,
+    /// The same of other nodes. Rank: leaf.
+    elsewhere: Mutex<BTreeMap<NodeId, TotalTraffic>>,
 }
 
 impl Figures {
@@ -123,11 +127,26 @@ impl Broker {
         *if emptying { &mut total.emptying } else { &mut total.abandoned } += messages;
     }
 
+    /// The traffic of this broker's deleted queues.
+    pub(crate) fn deleted_traffic(&self) -> TotalTraffic {
+        *self.deleted_queue_traffic.total.lock()
+    }
+
+    /// Keep the traffic of another node's deleted queues.
+    pub(crate) fn set_deleted_traffic(&self, node: NodeId, traffic: TotalTraffic) {
+        self.deleted_queue_traffic.elsewhere.lock().insert(node, traffic);
+    }
+
     /// The traffic of all queues.
     #[must_use]
     pub fn total_traffic(&self) -> TotalTraffic {
         // In this order, a queue that is removed meanwhile is missed, which is better than counting it twice.
-        let mut total = *self.deleted_queue_traffic.total.lock();
+        let mut total = self.deleted_traffic();
+        for other in self.deleted_queue_traffic.elsewhere.lock().values() {
+            total.queues += other.queues;
+            total.abandoned += other.abandoned;
+            total.emptying += other.emptying;
+        }
         let cells: Vec<Arc<QueueCell>> = self.queues.load().values().cloned().collect();
         for cell in cells {
             total.queues += cell.figures.traffic();

@@ -158,7 +158,7 @@ impl Figures {
         let dropped = [&left.rejected, &left.purged, &left.refused, &left.expired, &left.displaced];
         let volumes = [&self.depth, &self.recovered, &rare.transacted_in, &rare.transacted_out];
         let volumes = volumes.into_iter().flat_map(|volume| [&volume.messages, &volume.bytes]);
-        let rare = [&rare.replaced, &rare.moved, &rare.browsed, &rare.acquired];
+        let rare = [&rare.replaced, &rare.moved, &rare.browsed, &rare.acquired, &self.served];
         [held, sent, more, dropped].into_iter().flatten().chain(volumes).chain(rare)
     }
 

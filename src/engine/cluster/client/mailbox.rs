@@ -4,7 +4,7 @@ use crate::connection::outbox::Outbox;
 use crate::connection::requests::Answer;
 use crate::topology::virtual_host::TopologyPair;
 use fairlead_kernel::cluster::NodeId;
-use fairlead_kernel::effect::DeliveryBatch;
+use fairlead_kernel::effect::{DeliveryBatch, Slot};
 use fairlead_kernel::session::{CloseReason, Event, Reply};
 use fairlead_kernel::{Refusal, SessionId};
 use parking_lot::Mutex;
@@ -31,6 +31,8 @@ pub(crate) struct Mailbox {
     outbox: Arc<Outbox>,
     /// Rank: leaf.
     state: Mutex<State>,
+    /// The slot of the newest consumer on another node, by which operators see whether it is served. Rank: leaf.
+    pub(crate) slot: Mutex<Option<Slot>>,
 }
 
 #[derive(Debug, Default)]
@@ -46,7 +48,7 @@ struct State {
 
 impl Mailbox {
     pub(super) fn new(outbox: &Arc<Outbox>) -> Mailbox {
-        Mailbox { outbox: Arc::clone(outbox), state: Mutex::default() }
+        Mailbox { outbox: Arc::clone(outbox), ..Mailbox::default() }
     }
 
     pub(crate) fn put(&self, outcome: Outcome) {

@@ -172,6 +172,11 @@ impl Client {
     ) -> Option<Event> {
         match (&asked.request, matches!(outcome, Outcome::Answered(Ok(_)))) {
             (Request::Subscribe { consumer, .. }, false) => drop(connection.forget_consumer(*consumer)),
+            (Request::Subscribe { consumer, .. }, true) => {
+                if let Some(consumer) = connection.consumers.iter_mut().rfind(|it| it.id == *consumer) {
+                    consumer.slot = self.mailbox.slot.lock().take().unwrap_or(Slot::REMOTE);
+                }
+            }
             (Request::Commit { .. }, true) => connection.session(asked.session).transactions.committed += 1,
             _ => {}
         }

@@ -119,6 +119,7 @@ impl Client {
         session: SessionId,
         touched: impl FnOnce(&Connection) -> Result<Touched, Refusal>,
     ) -> Result<Option<NodeId>, Refusal> {
+        self.follow_branch(connection, session)?;
         let present = self.state.lock().branches.get(&session).map(|(node, _)| *node);
         if connection.is_guest() || (present.is_none() && connection.branch_of(session).is_none()) {
             return Ok(None);
@@ -129,12 +130,30 @@ impl Client {
             [Some(node)] if present.is_none() => node,
             _ => return Err(Refusal::SeveralNodes),
         };
-        let peer = self.visit(connection, node, session)?;
-        let (xid, seconds) = connection.give_up_empty_branch(session).ok_or(Refusal::SeveralNodes)?;
+        self.move_branch(connection, session, node).map(|()| Some(node))
+    }
+
+    /// Join a session's branch on the node to which another of its sessions has moved it, if one has.
+    fn follow_branch(&self, connection: &mut Connection, session: SessionId) -> Result<(), Refusal> {
+        let moved_to = connection.branch_of(session).and_then(|branch| branch.moved_to());
+        moved_to
+            .filter(|_| !connection.is_guest())
+            .map_or(Ok(()), |node| self.move_branch(connection, session, node))
+    }
+
+    fn move_branch(
+        &self,
+        connection: &mut Connection,
+        session: SessionId,
+        node: NodeId,
+    ) -> Result<(), Refusal> {
+        let (peer, id) = (self.visit(connection, node, session)?, connection.id);
         self.mailbox.hold(node, session);
-        peer.send(Record::ToGuest(connection.id, ToGuest::Branch(session, xid.clone(), seconds)));
-        self.state.lock().branches.insert(session, (node, xid));
-        Ok(Some(node))
+        let xid = connection.move_branch(session, node, |xid, seconds| {
+            peer.send(Record::ToGuest(id, ToGuest::Branch(session, xid.clone(), seconds)));
+        });
+        self.state.lock().branches.insert(session, (node, xid.ok_or(Refusal::SeveralNodes)?));
+        Ok(())
     }
 
     /// Send a transacted publish to its branch, if that is on another node. Returns whether it is.
@@ -162,6 +181,9 @@ impl Client {
             let here = connection.recover_branches();
             return self.ask_in_turn(connection, asked, others, here);
         };
+        if let Err(refusal) = self.follow_branch(connection, asked.session) {
+            return asked.reply(Err(refusal));
+        }
         let present = self.state.lock().branches.get(&asked.session).cloned();
         match (present, step) {
             (Some(_), BranchStep::Start { .. } | BranchStep::Resume) => {

@@ -106,10 +106,8 @@ impl Peer {
         if sent.versions.len() > 2 * queues.size() {
             sent.versions.retain(|id, _| queues.contains_key(id));
         }
-        if !changed.is_empty() {
-            changed.sort_unstable();
-            self.send(Record::Figures(changed));
-        }
+        changed.sort_unstable();
+        self.send(Record::Figures(changed, Box::new(broker.deleted_traffic())));
     }
 }
 

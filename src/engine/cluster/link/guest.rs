@@ -9,7 +9,7 @@ use super::wire::{FromGuest, Reader, Record, ToGuest};
 use crate::Broker;
 use crate::connection::Connection;
 use crate::management::events::Actor;
-use fairlead_kernel::branch::BranchStep;
+use fairlead_kernel::branch::{BranchFault, BranchStep};
 use fairlead_kernel::cluster::Unreadable;
 use fairlead_kernel::session::{Event, Reply, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{ConnectionId, ConsumerId, QueueId, Refusal, Sequence, SessionId, Time};
@@ -81,11 +81,12 @@ impl Guest {
                 self.refused.extend(held.err().map(|refusal| (session, refusal)));
             }
             ToGuest::Branch(session, xid, seconds) => {
-                let mut steps =
-                    [BranchStep::Start { join: false }, BranchStep::SetTimeout { seconds }].into_iter();
-                if let Err(why) =
-                    steps.try_for_each(|step| self.connection.branch_step(session, &xid, step, now).map(drop))
-                {
+                let timeout = seconds.map(|seconds| BranchStep::SetTimeout { seconds });
+                let mut steps = [BranchStep::Start { join: timeout.is_none() }].into_iter().chain(timeout);
+                let begun = steps
+                    .try_for_each(|step| self.connection.branch_step(session, &xid, step, now).map(drop));
+                if self.connection.branch_of(session).is_none() {
+                    let why = begun.err().unwrap_or(BranchFault::NotAssociated.into());
                     // What follows would be done outside the branch.
                     self.tell(FromGuest::Failed(why));
                     self.end(SessionEnd::Broken, now);
@@ -111,7 +112,9 @@ impl Guest {
         {
             return self.tell(FromGuest::Reply(session, Err(refusal.clone())));
         }
+        let mut subscribes = None;
         match &mut request {
+            Request::Subscribe { consumer, .. } => subscribes = Some(*consumer),
             Request::Settle { deliveries, .. } => self.let_go(session, deliveries),
             Request::Commit { settlements } => {
                 settlements.iter_mut().for_each(|(_, it)| self.let_go(session, it))
@@ -124,6 +127,9 @@ impl Guest {
             _ => {}
         }
         self.connection.execute_as_guest(session, request, create, now);
+        if let Some(consumer) = subscribes.and_then(|consumer| self.connection.consumer(consumer)) {
+            self.tell(FromGuest::Attached(consumer.slot));
+        }
     }
 
     /// Forget deliveries that are being settled. Those that the end of their session has returned already are taken

@@ -130,7 +130,10 @@ impl OpenLink {
                     self.tell_client(&mailbox, message, messages, &mut serving.arrived, now)?;
                 }
             }
-            Record::Figures(figures) => calls::take_figures(broker, &figures),
+            Record::Figures(figures, deleted) => {
+                calls::take_figures(broker, &figures);
+                broker.set_deleted_traffic(peer.node, *deleted);
+            }
             Record::Call(number, call) => serving.returns.call(broker, peer, number, call),
             Record::Return(number, result) => {
                 // The caller may have given up.
@@ -150,6 +153,7 @@ impl OpenLink {
     ) -> Result<(), Unreadable> {
         match message {
             FromGuest::Reply(session, answer) => mailbox.answer(session, answer),
+            FromGuest::Attached(slot) => *mailbox.slot.lock() = Some(slot),
             FromGuest::Again => mailbox.put(Outcome::Again),
             FromGuest::Deliveries(run) => {
                 batch.clear(KEEP);

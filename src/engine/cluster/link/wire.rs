@@ -7,10 +7,11 @@
 use super::calls::{Call, Returned};
 use crate::connection::requests::Answer;
 use crate::management::events::Actor;
+use crate::management::traffic::TotalTraffic;
 use bytes::{BufMut, BytesMut};
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::cluster::Unreadable;
-use fairlead_kernel::effect::Run;
+use fairlead_kernel::effect::{Run, Slot};
 use fairlead_kernel::message::{Body, Message, Overlay};
 use fairlead_kernel::session::{Delivery, Publish, Request, SessionEnd};
 use fairlead_kernel::{
@@ -45,8 +46,8 @@ pub(crate) enum Record {
     },
     ToGuest(ConnectionId, ToGuest),
     FromGuest(ConnectionId, FromGuest),
-    /// The figures of the sender's queues that have changed.
-    Figures(Vec<(QueueId, Vec<u64>)>),
+    /// The figures of the sender's queues that have changed, and the traffic of its deleted queues.
+    Figures(Vec<(QueueId, Vec<u64>)>, Box<TotalTraffic>),
     /// An operator's request, with its number.
     Call(u64, Call),
     Return(u64, Result<Returned, Refusal>),
@@ -63,8 +64,9 @@ pub(crate) enum ToGuest {
     },
     /// Add the record's publishes to the session's transaction.
     Transacted(SessionId),
-    /// Go on with a branch that the session has begun on its own node, and that has this timeout.
-    Branch(SessionId, Xid, u32),
+    /// Go on with a branch that the session has begun on its own node. With a timeout the branch is new
+    /// there; without one, another session has brought it.
+    Branch(SessionId, Xid, Option<u32>),
     /// The client has taken this many bytes of a consumer's deliveries.
     Credit(ConsumerId, u64),
     /// The connection is about to end.
@@ -78,6 +80,8 @@ pub(crate) enum FromGuest {
     Reply(SessionId, Answer),
     /// The request's queue is not on this node any more.
     Again,
+    /// The slot of the consumer that the next reply is about.
+    Attached(Slot),
     /// The record's messages are these deliveries.
     Deliveries(Run),
     /// The record's publish has found no queue.
@@ -286,5 +290,36 @@ impl<'a> Reader<'a> {
     fn bytes(&mut self) -> Result<&'a [u8], Unreadable> {
         let length = self.number()?;
         self.take(length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use fairlead_kernel::message::HeaderValue;
+
+    fn read(frame: &[u8]) -> Result<Vec<Arc<Message>>, Unreadable> {
+        let (_, mut messages) = Reader::new(frame).record()?;
+        (0..3).map(|_| Ok(messages.message()?.view().to_shared())).collect()
+    }
+
+    #[test]
+    fn messages_come_back_whole_and_damaged_frames_do_no_harm() {
+        let first =
+            MessageView { exchange: "x", head: b"head", body: Body::Slice(b"body"), ..MessageView::EMPTY };
+        let other = MessageView { routing_key: "k", persistent: true, origin: Origin::Amqp010, ..first };
+        let sent = [first.to_shared(), first.with_header("n", HeaderValue::Number(7)), other.to_shared()];
+        let mut frame = BytesMut::new();
+        write_record(&mut frame, |writer| {
+            sent.iter().for_each(|message| writer.message(&Message::view(message)));
+            Record::Room(1)
+        });
+        assert_eq!(read(&frame).unwrap(), sent);
+        for at in 0..frame.len() {
+            assert!(read(&frame[..at]).is_err());
+            let mut damaged = frame.clone();
+            damaged[at] ^= 0xff;
+            assert!(read(&damaged).is_err() || at >= 12, "a wrong length is noticed");
+        }
     }
 }

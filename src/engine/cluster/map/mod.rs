@@ -13,6 +13,8 @@ mod application;
 mod declared;
 mod follow;
 pub(crate) mod proposals;
+#[cfg(test)]
+mod tests;
 
 use crate::administration::{AdministeredChange, AdministeredState};
 use crate::store::outlives_restart;

@@ -16,6 +16,7 @@ use crate::topology::virtual_host::VirtualHost;
 use crate::transaction::{PreparedParts, SettlementsByQueue, WaitingPublish};
 use fairlead_kernel::Time;
 use fairlead_kernel::branch::{Branch, BranchFault, Member, Xid};
+use fairlead_kernel::cluster::NodeId;
 use fairlead_kernel::refusal::{Bound, Refusal};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -70,6 +71,8 @@ struct BranchState {
     prepared_parts: PreparedParts,
     /// Bytes that are counted for the branch.
     bytes: u64,
+    /// The node on which the branch goes on. It takes no work here any more.
+    moved_to: Option<NodeId>,
 }
 
 /// Publishes and accepted deliveries that wait for the branch's end.
@@ -106,8 +109,13 @@ impl BranchCell {
             work: BranchWork::default(),
             prepared_parts: PreparedParts::recovered(number),
             bytes: 0,
+            moved_to: None,
         };
         Arc::new(BranchCell { host: Arc::clone(host), xid, owner, number, state: Mutex::new(state) })
+    }
+
+    pub(crate) fn moved_to(&self) -> Option<NodeId> {
+        self.state.lock().moved_to
     }
 
     /// Whether the branch is neither rolled back nor being ended.

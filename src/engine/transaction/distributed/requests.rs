@@ -5,6 +5,7 @@ use super::{BranchCell, TIMEOUT, TIMEOUT_MOST};
 use crate::connection::requests::Answer;
 use crate::connection::{Connection, Session};
 use fairlead_kernel::branch::{BranchFault, BranchStep, Member, Standing, Xid};
+use fairlead_kernel::cluster::NodeId;
 use fairlead_kernel::session::{Outcome, Reply};
 use fairlead_kernel::{Refusal, SessionId, Time};
 use std::sync::Arc;
@@ -84,21 +85,24 @@ impl Connection {
         cell.owner.is_none() || cell.owner == self.user || self.has_all_rights()
     }
 
-    /// Forget the session's branch if it has no work and no other session, so that it can go on on another node.
-    /// Returns its name and its timeout.
-    pub(crate) fn give_up_empty_branch(&mut self, session: SessionId) -> Option<(Xid, u32)> {
+    /// Let the session's branch go on on another node, unless it has work elsewhere. `tell` tells that node, and
+    /// gets the timeout if no other session of the branch has done so.
+    pub(crate) fn move_branch(
+        &mut self,
+        session: SessionId,
+        to: NodeId,
+        tell: impl FnOnce(&Xid, Option<u32>),
+    ) -> Option<Xid> {
         let cell = self.branch_of(session)?;
         let mut state = cell.state.lock();
-        if state.bytes > 0 || state.branch != fairlead_kernel::branch::Branch::start(self.member(session)) {
+        if state.bytes > 0 || !state.branch.takes_work() || state.moved_to.is_some_and(|node| node != to) {
             return None;
         }
-        // Nobody can join it from now on.
-        state.branch.fail(false);
-        let seconds = state.timeout;
+        tell(&cell.xid, state.moved_to.replace(to).is_none().then_some(state.timeout));
         drop(state);
         self.broker.branches.forget(&cell);
         self.session(session).branch = None;
-        Some((cell.xid.clone(), seconds))
+        Some(cell.xid.clone())
     }
 
     fn member(&self, session: SessionId) -> Member {

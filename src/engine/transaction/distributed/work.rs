@@ -38,6 +38,9 @@ impl Broker {
             (settings.transaction_bytes, settings.branch_bytes)
         };
         let mut state = cell.state.lock();
+        if state.moved_to.is_some() {
+            return Err(Refusal::SeveralNodes);
+        }
         if !state.branch.takes_work() {
             return Ok(false);
         }

@@ -19,14 +19,14 @@ use std::sync::Arc;
 const OVERHEAD: u32 = 64;
 
 /// The place of a consumer in its queue. A later consumer in the same place has a different `Slot`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Slot {
     pub(crate) index: u32,
     pub(crate) generation: u32,
 }
 
 impl Slot {
-    /// The slot of a consumer whose queue is on another node.
+    /// The slot of a consumer on another node, until that node has told it.
     pub const REMOTE: Slot = Slot { index: 0, generation: 0 };
 
     /// A small number, unique among the attached consumers. It can be an index for tables.
@@ -42,7 +42,6 @@ pub struct Run {
     /// The queue that the deliveries come from.
     pub queue: QueueId,
     /// The slot of the consumer; `None` for a Get.
-    #[serde(skip)]
     pub slot: Option<Slot>,
     /// The session that gets the deliveries.
     pub session: SessionId,

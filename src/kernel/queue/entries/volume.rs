@@ -3,7 +3,7 @@
 use std::ops::{Add, AddAssign, SubAssign};
 
 /// Messages and their bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Volume {
     /// Messages.
     pub messages: u64,

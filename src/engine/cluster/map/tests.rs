@@ -1,0 +1,67 @@
+//! The map by itself: stale proposals, ends of runs, snapshots, and the stored form.
+
+use super::*;
+use fairlead_kernel::settings::QueueSettings;
+
+fn two_runs() -> Map {
+    let mut map = Map::default();
+    map.apply(1, Agreed::RunBegan(RunId(1), NodeId(10), "c1")).unwrap();
+    map.apply(2, Agreed::RunBegan(RunId(2), NodeId(20), "c2")).unwrap();
+    map
+}
+
+/// Returns whether the declaration was applied.
+fn declare(map: &mut Map, run: u32, basis: u64, name: &str, durable: bool) -> bool {
+    let (run, index) = (RunId(run), map.head.index + 1);
+    let settings = Arc::new(QueueSettings { durable, ..QueueSettings::default() });
+    let command = TopologyCommand::DeclareQueue {
+        id: QueueId(run.first_number() + index),
+        name: name.into(),
+        settings,
+    };
+    let bytes =
+        rmp_serde::to_vec_named(&Proposal::new(basis, Change::Topology("/".into(), vec![command]))).unwrap();
+    !map.apply(index, Agreed::Change(run, index, &bytes)).unwrap().is_empty()
+}
+
+fn queues(map: &Map) -> Vec<&str> {
+    map.hosts["/"].queues().map(|queue| &**queue.name()).collect()
+}
+
+#[test]
+fn a_proposal_is_skipped_if_what_it_has_read_has_changed_also_behind_a_snapshot() {
+    let mut map = two_runs();
+    assert!(declare(&mut map, 1, 0, "a", true));
+    let mut restored = Map::restore(&map.snapshot()).unwrap();
+    for map in [&mut map, &mut restored] {
+        assert!(!declare(map, 2, 0, "a", false));
+        assert!(declare(map, 2, 0, "b", false));
+    }
+    assert_eq!(map.snapshot(), restored.snapshot());
+}
+
+#[test]
+fn transient_queues_go_with_their_run_and_durable_ones_with_their_node() {
+    let mut map = two_runs();
+    for (run, name, durable) in [(1, "durable", true), (1, "transient", false), (2, "other", false)] {
+        assert!(declare(&mut map, run, 0, name, durable));
+    }
+    map.apply(10, Agreed::RunEnded(RunId(1))).unwrap();
+    assert!(!declare(&mut map, 1, 9, "late", false));
+    assert_eq!(queues(&map), ["durable", "other"]);
+    map.apply(20, Agreed::NodeForgotten(NodeId(10))).unwrap();
+    assert_eq!(queues(&map), ["other"]);
+}
+
+#[test]
+fn stored_snapshots_and_changes_are_read_and_unknown_ones_are_refused() {
+    let snapshot = b"\x92\x86\xa5index\x02\xa7version\x01\xa7changed\x81\x07\x01\xa4runs\x81\x01\x0a\xa6living\x81\x01\x00\
+        \xa5names\x81\x0a\xa2c1\x92\x81\xacAdministered\x90\x81\xacReplyAddress\x92\xa1t\x05";
+    let mut map = Map::restore(snapshot).unwrap();
+    assert_eq!(map.snapshot(), snapshot);
+    let change = b"\x84\xa5basis\x01\xa5reads\x91\x07\xa6writes\x90\xa6change\x81\xa8Topology\x92\xa1/\
+        \x91\x81\xabDeleteQueue\x82\xa2id\x01\xa4name\xa1q";
+    assert_eq!(map.apply(3, Agreed::Change(RunId(1), 1, change)).unwrap().len(), 1);
+    let unknown = b"\x84\xa5basis\x01\xa5reads\x90\xa6writes\x90\xa6change\x81\xa5Later\x90";
+    assert!(map.apply(4, Agreed::Change(RunId(1), 2, unknown)).unwrap_err().0.contains("Later"));
+}
