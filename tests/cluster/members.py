@@ -66,8 +66,8 @@ class Member(Node):
     def reasons(self):
         return [reason["reason"] for reason in json.loads(self.fetch("/health/ready")[1])["reasons"]]
 
-    def metrics(self):
-        pairs = (line.rsplit(" ", 1) for line in self.fetch("/metrics")[1].splitlines() if not line.startswith("#"))
+    def metrics(self, path="/metrics"):
+        pairs = (line.rsplit(" ", 1) for line in self.fetch(path)[1].splitlines() if not line.startswith("#"))
         return {name: float(value) for name, value in pairs}
 
     def logs(self, *words):

@@ -48,8 +48,44 @@ def filled(pair, name):
 
 
 def test_figures_of_a_queue_of_the_other_node(pair, filled):
-    until(lambda: pair[1].api.get(filled)["messages_ready"] == 3, "the figures are there")
+    assert pair[1].api.get(filled)["messages_ready"] == 3
     assert [node.api.get(filled)["node"] for node in pair] == ["fairlead@c1"] * 2
+
+
+def test_metrics_count_a_queue_on_its_own_node_only(pair, filled, name):
+    ready = pair[1].api.get("overview")["queue_totals"]["messages_ready"]
+    assert [name in node.fetch("/metrics")[1] for node in pair] == [True, False]
+    assert sum(node.metrics()["fairlead_messages_ready"] for node in pair) == ready >= 3
+    assert sum(node.metrics("/metrics/rabbitmq")["rabbitmq_queue_messages_ready"] for node in pair) == ready
+
+
+def test_a_move_drops_nothing_in_a_short_queue_of_the_other_node(pair, filled, name):
+    channel = pair[0].channel()
+    channel.queue_declare(f"{name}.short", arguments={"x-max-length": 2})
+    channel.basic_publish("", f"{name}.short", "first")
+    assert pair[1].api.post(f"{filled}/move", destination=f"{name}.short")["moved"] == 1
+    assert get_bodies(channel, f"{name}.short", 2) == [b"first", b"a"]
+
+
+def test_a_queue_whose_node_is_away(members):
+    c1, c2 = members.started(2)
+    c2.api.put("queues/%2F/far", durable=True, arguments={"x-queue-type": "quorum"})
+    c1.api.put("queues/%2F/near")
+    c1.channel().basic_publish("", "near", "stays")
+    c1.api.get("healthchecks/node/fairlead@c2")
+    c2.kill()
+    until(lambda: c1.api.get("queues/%2F/far")["state"] == "down", "the queue is down")
+    queue = c1.api.get("queues/%2F/far")
+    assert (queue["leader"], queue["members"], queue["online"]) == ("fairlead@c2", ["fairlead@c2"], [])
+    c1.api.refused(503, "GET", "healthchecks/node/fairlead@c2")
+    assert "c2" in c1.api.refused(503, "DELETE", "queues/%2F/far/contents")
+    assert "c2" in c1.api.refused(503, "POST", "queues/%2F/far/get", count=1, ackmode="ack_requeue_true", encoding="auto")
+    message = {"routing_key": "far", "properties": {}, "payload": "", "payload_encoding": "string"}
+    assert "c2" in c1.api.refused(503, "POST", "exchanges/%2F/amq.default/publish", **message)
+    assert "away" in c1.api.post("queues/%2F/near/move", destination="far")["stopped"]
+    assert get_bodies(c1.channel(), "near", 1) == [b"stays"]
+    c1.kill()
+    assert "joined" in c1.start().api.refused(503, "POST", "queues/%2F/near/move", destination="far")
 
 
 def test_purge_and_delete_from_the_other_node(pair, filled, name):

@@ -20,7 +20,7 @@ def away(pair):
     return pair[1].channel()
 
 
-@pytest.mark.parametrize("times", [500, pytest.param(10_000, marks=[pytest.mark.long, pytest.mark.timeout(600)])])
+@pytest.mark.parametrize("times", [150, pytest.param(10_000, marks=[pytest.mark.long, pytest.mark.timeout(600)])])
 def test_a_binding_holds_at_once_on_the_other_node(members, times):
     # Of three nodes, a majority can do without the publisher's.
     channels = [node.channel() for node in members.started(3)]

@@ -7,7 +7,7 @@ use crate::connection::registry::Endpoints;
 use crate::management::events::Actor;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::queue::Volume;
-use fairlead_kernel::refusal::Resource;
+use fairlead_kernel::refusal::{Resource, Unavailable};
 use fairlead_kernel::router::Routable;
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::topology::Targets;
@@ -22,6 +22,9 @@ impl Broker {
         vhost: &str,
     ) -> Result<(Arc<Broker>, Connection), Refusal> {
         let broker = self.this.upgrade().filter(|_| !self.is_draining()).ok_or(Refusal::ShuttingDown)?;
+        if !self.has_joined() {
+            return Err(Unavailable::NotJoined.into());
+        }
         let host = self.host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
         let now = self.clock.now();
         let endpoints = Endpoints { peer: by.peer, local: by.local, loopback: by.peer.ip().is_loopback() };

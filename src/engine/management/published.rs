@@ -101,12 +101,9 @@ impl Broker {
         all.filter_map(|entry| entry.description.load_full().map(|description| (entry, description)))
             .collect()
     }
-}
 
-impl Source for Broker {
-    fn overview(&self) -> Overview {
+    fn overview_of(&self, cells: &[Arc<QueueCell>]) -> Overview {
         let described = self.described();
-        let cells = self.cells();
         let sum = |figure: fn(&QueueCell) -> u64| cells.iter().map(|cell| figure(cell)).sum();
         let (branches, branches_prepared) = self.branches.counts();
         let exchanges = self.all_hosts().iter().map(|host| host.topology().exchange_count() as u64).sum();
@@ -130,6 +127,18 @@ impl Source for Broker {
             memory_alarm: self.pressure.memory(),
             disk_alarm: self.pressure.disk() != Space::Enough,
         }
+    }
+}
+
+impl Source for Broker {
+    fn overview(&self) -> Overview {
+        self.overview_of(&self.cells())
+    }
+
+    fn own_overview(&self) -> Overview {
+        let mut cells = self.cells();
+        cells.retain(|cell| cell.home.is_none());
+        self.overview_of(&cells)
     }
 
     fn journal(&self) -> Option<JournalReport> {

@@ -388,6 +388,10 @@ pub struct NotOnDisk;
 pub trait Source: Send + Sync + 'static {
     /// Sums over the whole broker.
     fn overview(&self) -> Overview;
+    /// The same without the queues of other nodes, so that the sums of all nodes can be added.
+    fn own_overview(&self) -> Overview {
+        self.overview()
+    }
     /// The journal's figures; `None` for a broker in memory.
     fn journal(&self) -> Option<JournalReport>;
     /// The names of all virtual hosts, in order.

@@ -20,11 +20,11 @@ impl SkippedNames {
         }
         for command in commands {
             match command {
-                TopologyCommand::DeclareQueue { name, .. } => {
-                    self.check_name(vhost, name, AppliesTo::Queues, topology.policies());
+                TopologyCommand::DeclareQueue { name, settings, .. } => {
+                    self.check_name(vhost, name, |to| to.has_queues(settings.kind), topology.policies());
                 }
                 TopologyCommand::DeclareExchange { name, .. } => {
-                    self.check_name(vhost, name, AppliesTo::Exchanges, topology.policies());
+                    self.check_name(vhost, name, AppliesTo::has_exchanges, topology.policies());
                 }
                 TopologyCommand::PutPolicy(policy) => {
                     self.check_all_names(vhost, topology, std::slice::from_ref(policy))
@@ -40,15 +40,15 @@ impl SkippedNames {
             return;
         }
         for queue in topology.queues() {
-            self.check_name(vhost, queue.name(), AppliesTo::Queues, policies);
+            self.check_name(vhost, queue.name(), |to| to.has_queues(queue.settings().kind), policies);
         }
         for exchange in topology.exchanges() {
-            self.check_name(vhost, exchange.name(), AppliesTo::Exchanges, policies);
+            self.check_name(vhost, exchange.name(), AppliesTo::has_exchanges, policies);
         }
     }
 
-    fn check_name(&self, vhost: &str, name: &str, kind: AppliesTo, policies: &[Policy]) {
-        let concerned = policies.iter().filter(|policy| [AppliesTo::All, kind].contains(&policy.applies_to));
+    fn check_name(&self, vhost: &str, name: &str, is_meant: impl Fn(AppliesTo) -> bool, policies: &[Policy]) {
+        let concerned = policies.iter().filter(|policy| is_meant(policy.applies_to));
         for policy in concerned.filter(|policy| policy.gives_up_on(name)) {
             let names = self.0.fetch_add(1, Ordering::Relaxed) + 1;
             if names.is_power_of_two() {

@@ -47,7 +47,9 @@ impl AppliesTo {
         matches!(self, AppliesTo::All | AppliesTo::Exchanges)
     }
 
-    fn has_queues(self, kind: QueueKind) -> bool {
+    /// Whether queues of this kind are meant.
+    #[must_use]
+    pub fn has_queues(self, kind: QueueKind) -> bool {
         match self {
             AppliesTo::All | AppliesTo::Queues => true,
             AppliesTo::Exchanges => false,

@@ -27,6 +27,7 @@ pub(crate) use fields::{Fields, read_body};
 use crate::AppState;
 use crate::access::Visible;
 use crate::answers::{Answer, Fault};
+use crate::cluster::refresh_figures;
 use crate::lists::object::Object;
 use crate::lists::rates::{Figures, Kind, named};
 use crate::parameters::global::cluster_name;
@@ -65,6 +66,7 @@ pub(crate) async fn federation_links(_: Visible, Query(paging): Query<Paging>) -
 
 /// Shows the broker's version and totals.
 pub(crate) async fn overview(State(state): State<AppState>, Query(paging): Query<Paging>) -> Answer {
+    refresh_figures(&state).await;
     let (overview, histories) = (state.source.overview(), state.samples.broker());
     let lengths =
         Figures::new([overview.messages_ready, overview.messages_unacknowledged], &histories.lengths);

@@ -16,7 +16,8 @@ const ERLANG_MEMORY: &str = "connection_readers connection_writers connection_ch
     metadata_store_ets other_ets msg_index atom allocated_unused reserved_unallocated";
 
 fn others(state: &AppState) -> Vec<Value> {
-    state.options.cluster.as_ref().map(|cluster| cluster.other_nodes()).unwrap_or_default()
+    let nodes = crate::cluster::other_nodes(state).into_iter();
+    nodes.map(|(name, running)| json!({ "name": name, "type": "disc", "running": running })).collect()
 }
 
 /// Lists all nodes, this one first.

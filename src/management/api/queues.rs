@@ -7,6 +7,7 @@ use crate::access::{Caller, Manager, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::Paging;
+use crate::cluster::refresh_figures;
 use crate::lists::queue::QueueWriter;
 use axum::Json;
 use axum::extract::{Path, Query, State};
@@ -26,6 +27,7 @@ pub(crate) async fn all(
     visible: Visible,
     Query(paging): Query<Paging>,
 ) -> Answer {
+    refresh_figures(&state).await;
     answer(&state, &paging, &visible.of(state.source.queues(), |queue| &queue.vhost))
 }
 
@@ -36,6 +38,7 @@ pub(crate) async fn detailed(
     visible: Visible,
     Query(paging): Query<Paging>,
 ) -> Answer {
+    refresh_figures(&state).await;
     let mut queues = visible.of(state.source.queues(), |queue| &queue.vhost);
     if check_vhost(&state, "detailed").is_ok() {
         queues.retain(|queue| &*queue.vhost == "detailed");
@@ -59,6 +62,7 @@ pub(crate) async fn one(
     Path((vhost, name)): Path<(String, String)>,
     Query(paging): Query<Paging>,
 ) -> Answer {
+    refresh_figures(&state).await;
     let queue = find(&state, vhost, name)?;
     let writer = QueueWriter::new(&state, paging.statistics()?);
     paging.one(|object| {

@@ -6,6 +6,7 @@ use crate::access::{Administrator, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::Paging;
+use crate::cluster::refresh_figures;
 use crate::lists::object::Object;
 use crate::lists::rates::Figures;
 use crate::{AppState, to_json};
@@ -43,6 +44,7 @@ pub(crate) async fn all(
     visible: Visible,
     Query(paging): Query<Paging>,
 ) -> Answer {
+    refresh_figures(&state).await;
     let queues = state.source.queues();
     let messages = messages(&queues);
     let hosts = visible.of(state.administration.virtual_hosts(), |host| &host.name);
@@ -58,6 +60,7 @@ pub(crate) async fn one(
 ) -> Answer {
     let found = state.administration.virtual_hosts().into_iter().find(|host| *host.name == *name);
     let host = found.ok_or(Fault::NoVirtualHost(name))?;
+    refresh_figures(&state).await;
     let queues = state.source.queues();
     let messages = messages(&queues).get(&*host.name).copied().unwrap_or_default();
     paging.one(|object| put_host(object, &state, &host, messages))

@@ -14,7 +14,9 @@ use axum::http::StatusCode;
 use fairlead_cluster::{Error, Node, NodeState, NodeStatus};
 use fairlead_engine::Broker;
 use fairlead_engine::report::NotReady;
+use fairlead_kernel::refusal::Unavailable;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -84,12 +86,33 @@ impl Cluster {
     pub(crate) fn identity(&self) -> Option<String> {
         self.node.status().cluster
     }
+}
 
-    /// The other members, as `/api/nodes` lists them. Their figures are known only to themselves.
-    pub(crate) fn other_nodes(&self) -> Vec<Value> {
-        let status = self.node.status();
-        let others = status.nodes.iter().filter(|node| node.name != status.name && is_member(node));
-        others.map(|node| json!({ "name": format!("fairlead@{}", node.name), "type": "disc", "running": node.state == NodeState::Up })).collect()
+/// A node's name as the API has it.
+pub(crate) fn full_name(name: &str) -> String {
+    format!("fairlead@{name}")
+}
+
+/// The other members by their full names, and whether each is up. Their figures are known only to themselves.
+pub(crate) fn other_nodes(state: &AppState) -> BTreeMap<String, bool> {
+    let Some(cluster) = &state.options.cluster else { return BTreeMap::new() };
+    let status = cluster.node.status();
+    let others = status.nodes.iter().filter(|node| node.name != status.name && is_member(node));
+    others.map(|node| (full_name(&node.name), node.state == NodeState::Up)).collect()
+}
+
+/// Refuses if one of these queues is on a node that is away.
+pub(crate) fn check_homes(state: &AppState, vhost: &str, queues: &[String]) -> Result<(), Fault> {
+    let others = other_nodes(state);
+    let mut homes = queues.iter().filter_map(|name| state.source.queue(vhost, name)?.node);
+    let away = homes.find(|home| others.get(&full_name(home)) != Some(&true));
+    away.map_or(Ok(()), |home| Err(Fault::Refused(Unavailable::Node(home.to_string()).into())))
+}
+
+/// Asks the other nodes, if there are any, for the present figures of their queues.
+pub(crate) async fn refresh_figures(state: &AppState) {
+    if let Some(cluster) = &state.options.cluster {
+        cluster.broker.figures_caught_up().await;
     }
 }
 

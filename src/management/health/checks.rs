@@ -52,7 +52,7 @@ fn failed(reason: &str, mut details: Value) -> Response {
     (StatusCode::SERVICE_UNAVAILABLE, Json(details)).into_response()
 }
 
-/// Fails while publishers are stopped for lack of memory or disk.
+/// Fails while this node has stopped publishers for lack of memory or disk.
 pub(crate) async fn alarms(State(state): State<AppState>) -> Response {
     let (mut alarms, mut reasons) = (Vec::new(), Vec::new());
     for trouble in state.source.not_ready() {
@@ -68,9 +68,14 @@ pub(crate) async fn alarms(State(state): State<AppState>) -> Response {
     }
 }
 
-/// The same for a node by its name.
+/// The same for a node by its name. Of another node, it is only known whether it is up.
 pub(crate) async fn node(state: State<AppState>, Path(name): Path<String>) -> Answer {
-    if *state.options.node == *name { Ok(alarms(state).await) } else { Err(Fault::NoNode(name)) }
+    match crate::cluster::other_nodes(&state).get(&name) {
+        Some(true) => Ok(passed(json!({}))),
+        Some(false) => Ok(failed("the node is away", json!({}))),
+        None if *state.options.node == *name => Ok(alarms(state).await),
+        None => Err(Fault::NoNode(name)),
+    }
 }
 
 /// Fails while clients are turned away. Virtual hosts cannot stop one by one.
@@ -92,7 +97,7 @@ pub(crate) async fn not_critical(State(state): State<AppState>) -> Response {
     }
 }
 
-/// Succeeds at once, because the queues of a single node are balanced.
+/// Succeeds at once, because a queue never leaves its node.
 pub(crate) async fn rebalance(_: Administrator) -> StatusCode {
     StatusCode::NO_CONTENT
 }

@@ -4,12 +4,12 @@ use super::object::Object;
 use super::rates::Figures;
 use crate::api::pages::Statistics;
 use crate::api::policies;
-use crate::{AppState, to_json};
+use crate::{AppState, cluster, to_json};
 use fairlead_engine::administration::PolicyReport;
 use fairlead_engine::report::{ConsumerReport, QueueReport};
 use fairlead_kernel::settings::QueueKind;
 use serde_json::{Value, json};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// A virtual host, and a name in it.
@@ -18,6 +18,8 @@ type Key = (Arc<str>, Arc<str>);
 /// Writes queues, with what was looked up once for all of them.
 pub(crate) struct QueueWriter<'a> {
     node: &'a str,
+    /// Whether each of the other nodes is up.
+    others: BTreeMap<String, bool>,
     statistics: Statistics,
     /// The definitions of policies.
     policies: HashMap<Key, Value>,
@@ -34,6 +36,7 @@ impl<'a> QueueWriter<'a> {
         }
         QueueWriter {
             node: &state.options.node,
+            others: cluster::other_nodes(state),
             statistics,
             policies: definitions(state.administration.policies()),
             operator_policies: definitions(state.administration.operator_policies()),
@@ -67,11 +70,14 @@ impl<'a> QueueWriter<'a> {
 
     fn put_settings(&self, object: &mut Object<'_>, queue: &QueueReport) {
         let settings = &queue.settings;
+        let other = queue.node.as_deref().map(cluster::full_name);
+        let node = other.as_deref().unwrap_or(self.node);
+        let is_up = other.is_none() || self.others.get(node) == Some(&true);
         object.put("name", &*queue.name);
         object.put("vhost", &*queue.vhost);
-        object.put("node", self.node);
+        object.put("node", node);
         object.put("type", to_json::queue_type(settings.kind));
-        object.put("state", "running");
+        object.put("state", if is_up { "running" } else { "down" });
         object.put("durable", settings.durable);
         object.put("auto_delete", settings.auto_delete);
         object.put("exclusive", settings.exclusive.is_some());
@@ -86,9 +92,9 @@ impl<'a> QueueWriter<'a> {
         object.put("operator_policy", queue.operator_policy.as_deref());
         object.object("effective_policy_definition", |definition| self.put_definition(definition, queue));
         if settings.kind == QueueKind::Quorum {
-            object.put("leader", self.node);
-            object.put("members", [self.node]);
-            object.put("online", [self.node]);
+            object.put("leader", node);
+            object.put("members", [node]);
+            object.put("online", is_up.then_some(node).as_slice());
         }
     }
 

@@ -46,12 +46,15 @@ pub(crate) async fn publish(
     // Parsed JSON can be much larger than its text, and the wait can be long.
     drop((fields, json));
     let publish = checked(&exchange, &key, &head, &body)?;
-    let mut session = Session::open(&state, &manager, vhost)?;
+    let mut session = Session::open(&state, &manager, vhost.clone())?;
     session.connection.permit(&[Right::Write.topic(&exchange, &key)])?;
     // This comes first, so that a client cannot escape the audit trail by going away.
     session.audit("sent", &exchange, Some(&key), 1);
     let published = session.publish(&mut [publish]).await?;
     if published.accepted != [true] {
+        // A nack does not say why.
+        let reached = session.connection.queues_reached(&checked(&exchange, &key, &head, &body)?);
+        crate::cluster::check_homes(&state, &vhost, &reached.unwrap_or_default())?;
         return Err(Fault::Body("a queue is full, and has refused the message".to_owned()).into());
     }
     Ok(Json(json!({ "routed": !published.returned })))

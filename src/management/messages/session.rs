@@ -259,7 +259,9 @@ fn check(event: Event) -> Result<Event, Failure> {
     match event {
         Event::PublishRefused { refusal, .. } => Err(refusal.into()),
         Event::ConsumerCancelled { .. } => Err(Failure::Unavailable("the queue has gone".to_owned())),
-        Event::Close { reason: CloseReason::NotAllowed(reason) } => Err(Failure::Unavailable(reason)),
+        Event::Close { reason: CloseReason::NotAllowed(reason) | CloseReason::Operator(reason) } => {
+            Err(Failure::Unavailable(reason))
+        }
         Event::Close { .. } => Err(Fault::Ending.into()),
         other => Ok(other),
     }

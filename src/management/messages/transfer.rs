@@ -163,6 +163,7 @@ impl Transfer {
 
     /// Moves browsed messages to one queue, as far as it has room.
     async fn send(&mut self, queue: &str, mut messages: Vec<Received>) -> Result<(), Failure> {
+        self.session.broker.figures_caught_up().await;
         let (room, readers) = (room(&self.session, queue)?, *self.session.broker.readers());
         let (wanted, mut taken) = (messages.len(), Volume::default());
         messages.retain(|it| {
@@ -181,7 +182,10 @@ impl Transfer {
         self.session.settle(Outcome::Accepted, |index| published.accepted.get(index) == Some(&true));
         self.report.moved += published.accepted.iter().filter(|accepted| **accepted).count() as u64;
         if fitting < wanted || published.accepted.contains(&false) {
-            return Err(Failure::Unavailable(format!("queue '{queue}' is full")));
+            // A nack does not say why.
+            let may_be_away = fitting == wanted && self.session.broker.application().is_some();
+            let or_away = if may_be_away { ", or its node is away" } else { "" };
+            return Err(Failure::Unavailable(format!("queue '{queue}' is full{or_away}")));
         }
         Ok(())
     }

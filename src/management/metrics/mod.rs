@@ -2,7 +2,7 @@
 //!
 //! Names contain their units. Only a limited number of queues have series of their own, those with the most
 //! messages first, so that ten thousand reply queues do not become ten thousand series. The totals always
-//! include all queues.
+//! include all queues of this node.
 
 pub(crate) mod journal;
 pub(crate) mod process;
@@ -36,7 +36,9 @@ pub(crate) async fn metrics(State(state): State<AppState>) -> Response {
         Ok(of_cluster) => families.extend(of_cluster.into_iter().flatten()),
         Err(error) => return respond(Err(error)),
     }
-    respond(render(&source.overview(), families, source.queues(), state.options.queue_metrics))
+    let mut queues = source.queues();
+    queues.retain(|queue| queue.node.is_none());
+    respond(render(&source.own_overview(), families, queues, state.options.queue_metrics))
 }
 
 fn respond(rendered: Result<Vec<u8>, MetricsError>) -> Response {

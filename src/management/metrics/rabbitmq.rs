@@ -53,7 +53,7 @@ pub(crate) async fn metrics(State(state): State<AppState>) -> Response {
 }
 
 fn render(state: &AppState) -> Result<Vec<u8>, MetricsError> {
-    let (overview, journal) = (state.source.overview(), state.source.journal());
+    let (overview, journal) = (state.source.own_overview(), state.source.journal());
     let registry = Registry::new();
     for (name, help, value) in counters(&overview, journal.as_ref()) {
         let metric = IntCounter::new(format!("rabbitmq_{name}_total"), help)?;
