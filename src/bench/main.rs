@@ -101,11 +101,10 @@ fn peers(compare: &Compare) -> Vec<Source> {
             transport: Transport::Plain,
         })
     });
-    let clusters =
-        compare.peer_nodes.as_chunks().0.iter().cloned().map(|[first, second]| Source {
-            second: Some(SecondNode::Url(second)),
-            ..usual(Place::Url(first))
-        });
+    let clusters = compare.peer_nodes.as_chunks().0.iter().cloned().map(|[first, second]| Source {
+        second: Some(SecondNode::Url(Box::new(second))),
+        ..usual(Place::Url(first))
+    });
     binaries.chain(compare.peer.iter().cloned().map(Place::Url)).map(usual).chain(clusters).collect()
 }
 

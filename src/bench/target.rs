@@ -55,7 +55,7 @@ impl Source {
         let (mut target, second) = match &self.second {
             None => (open(configuration)?, None),
             Some(SecondNode::Url(address)) => {
-                (open(configuration)?, Some(Target::at(address.clone(), core)?))
+                (open(configuration)?, Some(Target::at(Address::clone(address), core)?))
             }
             Some(SecondNode::Started) => {
                 let [first, second] = cluster::configurations()?;

@@ -16,7 +16,7 @@ pub enum SecondNode {
     /// It is started as the first one is.
     Started,
     /// It runs already.
-    Url(Address),
+    Url(Box<Address>),
 }
 
 /// The configurations of two nodes on free ports of this machine.
