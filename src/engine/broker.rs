@@ -384,7 +384,7 @@ impl Broker {
         self.announce_access();
         let delayed = self.end_delays(now);
         let mut more = self.left_dead_letters_due(now) == Some(now) && self.send_left_dead_letters(now);
-        for turn in 0.. {
+        for turn in (0..).take_while(|_| self.has_its_queues()) {
             if turn == TURN {
                 more = true;
                 break;
@@ -406,10 +406,17 @@ impl Broker {
         if more {
             Some(now)
         } else {
-            [dead_letters, self.janitor.next(), self.branches.next(), settled_at, delayed, cluster]
-                .into_iter()
-                .flatten()
-                .min()
+            [
+                dead_letters,
+                self.janitor.next().filter(|_| self.has_its_queues()),
+                self.branches.next(),
+                settled_at,
+                delayed,
+                cluster,
+            ]
+            .into_iter()
+            .flatten()
+            .min()
         }
     }
 

@@ -90,7 +90,13 @@ impl InHost {
         }
     }
 
-    /// The topology before the command, which tells whether the command changes anything.
+    /// Whether the command has changed something. Another node does not tell that, so a node goes by what it has
+    /// `expected`.
+    fn has_changed(&self, expected: bool) -> bool {
+        self.connection.has_changed_topology.load(Ordering::Relaxed)
+            || (expected && self.connection.client.is_some())
+    }
+
     fn topology(&self) -> Result<Arc<Topology>, Refusal> {
         Ok(Arc::clone(&self.connection.opened_host()?.topology()))
     }
@@ -119,13 +125,13 @@ impl InHost {
         subject.check_other_name("alternate-exchange", settings.alternate.as_deref().unwrap_or_default())?;
         subject.check_settings(settings)?;
         let request = Request::DeclareExchange { name: name.to_owned(), settings: Some(settings.clone()) };
-        self.ask(request).map(|_| made(!is_there)).map_err(refused)
+        self.ask(request).map(|_| made(self.has_changed(false))).map_err(refused)
     }
 
     pub(super) fn delete_exchange(&mut self, name: &str, if_unused: bool) -> Result<Outcome, Fault> {
         let before = self.topology().map_err(refused(Thing::Exchange, name))?;
         match self.ask(Request::DeleteExchange { name: name.to_owned(), if_unused }) {
-            Ok(_) => deleted(Thing::Exchange, name, before.exchange(name).is_some()),
+            Ok(_) => deleted(Thing::Exchange, name, self.has_changed(false)),
             Err(Refusal::InUse(..)) => {
                 let bindings = before.exchange(name).map_or(0, |exchange| exchange.binding_count());
                 let (name, found) = (name.to_owned(), counted(bindings as u64, "binding"));
@@ -186,7 +192,9 @@ impl InHost {
         subject.check_settings(binding)?;
         let is_new =
             self.topology().and_then(|before| before.decide_bind(binding, self.connection.id)) != Ok(None);
-        self.ask(Request::Bind(binding.clone())).map(|_| made(is_new)).map_err(refused(Thing::Binding, &name))
+        self.ask(Request::Bind(binding.clone()))
+            .map(|_| made(self.has_changed(is_new)))
+            .map_err(refused(Thing::Binding, &name))
     }
 
     pub(super) fn unbind(&mut self, binding: &Binding) -> Result<Outcome, Fault> {
@@ -194,6 +202,6 @@ impl InHost {
         let was_there =
             self.topology().and_then(|before| before.decide_unbind(binding, self.connection.id)) != Ok(None);
         self.ask(Request::Unbind(binding.clone())).map_err(refused(Thing::Binding, &name))?;
-        deleted(Thing::Binding, &name, was_there)
+        deleted(Thing::Binding, &name, self.has_changed(was_there))
     }
 }

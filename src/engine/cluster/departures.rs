@@ -47,6 +47,11 @@ impl Departure {
         (self.message.head.len() + Message::view(&self.message).body.len() + size_of::<Departure>()) as i64
     }
 
+    /// A moved message stays in its queue if its target has gone.
+    fn is_moved(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.0.2 == DropReason::Moved)
+    }
+
     /// Returns itself if the link is closed.
     fn send(self, peer: &Peer, now: Time) -> Option<Unconfirmed> {
         let message = Arc::clone(&self.message);
@@ -55,7 +60,7 @@ impl Departure {
             message: Message::view(&message),
             time_to_live: time_left(self.expires, now),
             priority: self.priority,
-            mandatory: false,
+            mandatory: self.is_moved(),
             transacted: false,
             extra_keys: false,
             user_id: None,
@@ -66,9 +71,10 @@ impl Departure {
     }
 }
 
-/// Send what waits for a peer, as far as its credit goes.
+/// Send what waits for a peer, as far as its credit goes. Without credit, messages go one by one: else two
+/// nodes whose memory is full of them would wait for each other.
 fn send(waiting: &mut VecDeque<Departure>, peer: &Peer, now: Time) {
-    while let Some(departure) = waiting.pop_front_if(|_| peer.has_credit()) {
+    while let Some(departure) = waiting.pop_front_if(|_| peer.has_credit() || peer.has_confirmed_all()) {
         if let Some(Unconfirmed::Departure(unsent)) = departure.send(peer, now) {
             return waiting.push_front(*unsent);
         }
@@ -123,7 +129,9 @@ impl Cluster {
             }
             !waiting.is_empty()
         });
-        self.conclude_departures(broker, done, Fate::Taken, now);
+        let (moved, others) = done.into_iter().partition(Departure::is_moved);
+        self.conclude_departures(broker, moved, Fate::Refused, now);
+        self.conclude_departures(broker, others, Fate::Taken, now);
     }
 
     pub(super) fn conclude_departures(

@@ -75,6 +75,8 @@ pub struct Connection {
     /// Whether the connection is not read because it waits for the disk; see [`Connection::poll_caught_up`].
     pub(crate) waits_for_disk: bool,
     pub(crate) taken_events: TakenEvents,
+    /// Whether the connection has changed exchanges or bindings.
+    pub(crate) has_changed_topology: AtomicBool,
     /// `None` on a single broker.
     pub(crate) client: Option<Arc<Client>>,
     /// Bytes of messages that have not arrived completely.
@@ -144,6 +146,7 @@ impl Connection {
             id: entry.id,
             entry,
             counted: true,
+            has_changed_topology: AtomicBool::new(false),
             user: None,
             access: Access::default(),
             login: None,

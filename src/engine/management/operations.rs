@@ -24,6 +24,8 @@ use std::sync::Arc;
 
 /// Most messages that one step picks.
 const STEP: u64 = 256;
+/// A move ends early when this many bytes of it wait for other nodes.
+const LEAVING_MOST: u64 = 64 << 20;
 
 /// The target of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -251,7 +253,9 @@ impl Broker {
             }) {
                 let sent = self.publish_moving(&source, &moving, to, selection, now);
                 moved += sent as u64;
-                if sent < moving.len() {
+                let is_ahead = self.cluster.is_some()
+                    && source.with_log(|queue, _| queue.leaving().bytes > LEAVING_MOST);
+                if sent < moving.len() || is_ahead {
                     break;
                 }
             }

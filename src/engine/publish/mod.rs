@@ -65,7 +65,7 @@ impl Connection {
         })
     }
 
-    /// Publish messages that another node has routed. A queue that is not here was deleted after it got them.
+    /// Publish messages that another node has routed.
     pub(crate) fn publish_routed(
         &mut self,
         publishes: &[Publish<'_>],
@@ -81,6 +81,7 @@ impl Connection {
             for (id, ranges) in targets {
                 let Some(cell) = batch.queues.get(id).cloned().or_else(|| self.broker.replies.get_by_id(*id))
                 else {
+                    scratch.batch.missed.extend(ranges.iter().cloned().flatten());
                     continue;
                 };
                 let group = scratch.batch.group(&cell);
@@ -95,7 +96,11 @@ impl Connection {
         let ((), recorded) = with_recorded_position(|| {
             self.enqueue_in_order(batch, scratch, |this, batch, scratch| {
                 this.enqueue_groups(batch, scratch);
-                if !this.is_guest() {
+                if this.is_guest() {
+                    // A queue that has gone counts as deleted after it got its messages, unless they had to arrive.
+                    let BatchScratch { missed, refused, .. } = &mut scratch.batch;
+                    refused.extend(missed.iter().filter(|index| batch.publishes[**index as usize].mandatory));
+                } else {
                     this.publish_missed(batch, scratch);
                     this.client
                         .clone()
@@ -355,6 +360,11 @@ impl Connection {
         for (index, cells) in self.route_again(batch, scratch) {
             let mut reached = false;
             for cell in cells {
+                if cell.home.is_some() {
+                    // This is too rare for a way of its own to other nodes: the publisher sends it again.
+                    scratch.batch.refused.push(index);
+                    reached = true;
+                }
                 let mut entries = [batch.entry(index)];
                 let taken = cell
                     .enter(&self.broker, scratch, batch.now, |q| q.queue.publish(&mut entries, &mut q.turn));

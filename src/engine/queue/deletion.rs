@@ -158,6 +158,12 @@ impl Broker {
         for (cell, if_unused) in cells {
             if self.emptying_queues.remove(cell.id()) {
                 self.remove_cell(&cell);
+            } else if if_unused
+                && self.cluster.is_some()
+                && cell.with_log(|queue, _| queue.limits().expires.is_some() && queue.leaving().messages > 0)
+            {
+                // The queue has the only stored copy of dead letters that wait for another node, so it expires later.
+                self.janitor.schedule(cell.id(), &cell.deadline, now.after_milliseconds(100));
             } else {
                 // It may be in use again, or deleted by somebody else. Both are fine.
                 let if_empty = if_unused && cell.with_log(|queue, _| queue.spares_messages());

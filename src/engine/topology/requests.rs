@@ -10,6 +10,7 @@ use fairlead_kernel::settings::{Binding, Destination, ExchangeKind, ExchangeSett
 use fairlead_kernel::topology::{BindingRecord, Topology, TopologyCommand};
 use fairlead_kernel::{Refusal, SessionId};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 impl Connection {
     /// Decide on commands and have them applied. Returns the topologies before and after, if there were any.
@@ -19,10 +20,12 @@ impl Connection {
     ) -> Result<Option<TopologyPair>, Refusal> {
         let (host, decide) =
             (self.opened_host()?, |topology: &Topology| decide(topology).map(Vec::from_iter));
-        match &self.client {
+        let change = match &self.client {
             None => host.apply_decision(decide),
             Some(client) => client.decide(host, decide),
-        }
+        }?;
+        self.has_changed_topology.fetch_or(change.is_some(), Ordering::Relaxed);
+        Ok(change)
     }
 
     /// Tell of a new binding. In a cluster, each node sends its last message when it hears of the binding.

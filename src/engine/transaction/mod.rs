@@ -214,6 +214,9 @@ impl Connection {
         }
         let again = self.route_again(batch, scratch);
         batch.first_refusal()?;
+        if again.iter().flat_map(|(_, cells)| cells).any(|cell| cell.home.is_some()) {
+            return Err(Refusal::SeveralNodes);
+        }
         for (index, cells) in again {
             let mut reached = false;
             for cell in cells {

@@ -115,13 +115,24 @@ impl Client {
     pub(crate) fn forward_publishes(
         &self,
         connection: &mut Connection,
-        batch: &Batch<'_, '_>,
+        batch: &mut Batch<'_, '_>,
         lists: &mut BatchScratch,
     ) {
         let (nodes, count) = (self.cluster.nodes.load(), batch.publishes.len());
         if nodes.is_cut_off() {
             // They may have missed a queue that this node does not know.
             lists.refused.extend(0..count as u32);
+        }
+        if lists.groups.iter().any(|group| nodes.has_gone(&group.cell)) {
+            let mut reached = BTreeMap::new();
+            for placement in &lists.placements {
+                *reached.entry(placement.publish).or_insert(false) |=
+                    !nodes.has_gone(&lists.groups[placement.group as usize].cell);
+            }
+            reached
+                .iter()
+                .filter(|(_, reached)| !**reached)
+                .for_each(|(index, _)| batch.unroutable(*index as usize, connection));
         }
         let shares = shares(lists, count, &nodes);
         if shares.is_empty() {

@@ -84,6 +84,14 @@ impl Client {
                 let here = connection.acquire(deliveries, now);
                 return self.ask_in_turn(connection, asked, nodes, Ok(here));
             }
+            // Only its home knows a deleted queue whose messages are still leaving.
+            Request::IsAlternate { ref name } => {
+                let (nodes, here) = (
+                    self.cluster.nodes.load().peers.keys().copied().collect(),
+                    connection.is_alternate(name),
+                );
+                return self.ask_in_turn(connection, asked, nodes, here);
+            }
             Request::Commit { .. } => return self.commit(connection, asked, now),
             Request::Branch { .. } | Request::RecoverBranches => {
                 return self.branch_step(connection, asked, now);
@@ -246,6 +254,7 @@ impl Client {
                     sequences: sequences.into_iter().zip(more).map(|(one, other)| one.or(other)).collect(),
                 })
             }
+            (_, Ok(Reply::IsAlternate(true)), _) => Ok(Reply::IsAlternate(true)),
             (_, so_far, answer) => so_far.and(answer),
         };
         self.ask_in_turn(connection, asked, nodes, joined)

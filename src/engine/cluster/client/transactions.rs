@@ -84,6 +84,9 @@ impl Client {
         let waiting = std::mem::take(&mut connection.session(session).waiting_publishes);
         let publishes: Vec<_> = waiting.iter().map(|publish| publish.as_publish(session)).collect();
         let node = self.reached_by(connection, &publishes).and_then(|mut touched| {
+            if !publishes.is_empty() {
+                connection.check_room(now)?;
+            }
             touched.extend(self.by_node(&deliveries).into_keys());
             match (touched.pop_first().flatten(), touched.is_empty()) {
                 (_, false) => Err(Refusal::SeveralNodes),

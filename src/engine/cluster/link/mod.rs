@@ -106,6 +106,9 @@ impl OpenLink {
                     if accepted { Fate::Taken } else { Fate::Refused },
                     now,
                 );
+                if !peer.has_credit() {
+                    cluster.send_departures(broker, now);
+                }
             }
             Record::Room(bytes) => {
                 peer.make_room(bytes);

@@ -156,6 +156,10 @@ impl Peer {
         self.owed.load(Ordering::Relaxed) < CREDIT
     }
 
+    pub(crate) fn has_confirmed_all(&self) -> bool {
+        self.with(|state| state.unconfirmed.is_empty()) == Some(true)
+    }
+
     pub(crate) fn is_far_behind(&self) -> bool {
         self.owed.load(Ordering::Relaxed) > FAR_BEHIND
     }
