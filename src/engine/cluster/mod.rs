@@ -199,6 +199,12 @@ impl Broker {
         self.cluster.as_ref().is_none_or(|cluster| *cluster.joined.borrow())
     }
 
+    /// Whether the broker is a node of a cluster.
+    #[must_use]
+    pub fn is_node(&self) -> bool {
+        self.cluster.is_some()
+    }
+
     /// Wait until clients can be served.
     pub async fn joined(&self) {
         if let Some(cluster) = &self.cluster {

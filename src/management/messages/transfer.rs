@@ -183,7 +183,7 @@ impl Transfer {
         self.report.moved += published.accepted.iter().filter(|accepted| **accepted).count() as u64;
         if fitting < wanted || published.accepted.contains(&false) {
             // A nack does not say why.
-            let may_be_away = fitting == wanted && self.session.broker.application().is_some();
+            let may_be_away = fitting == wanted && self.session.broker.is_node();
             let or_away = if may_be_away { ", or its node is away" } else { "" };
             return Err(Failure::Unavailable(format!("queue '{queue}' is full{or_away}")));
         }

@@ -75,8 +75,8 @@ impl Client {
         Unavailable::Majority.into()
     }
 
-    /// Begin a request again when the map has heard of the queues that were deleted here.
-    pub(super) fn wait_for_deletion(&self, asked: Asked) -> Option<Event> {
+    /// Begin a request again when this node is not cut off, and the map has heard of the queues deleted here.
+    pub(super) fn wait_for_map(&self, asked: Asked) -> Option<Event> {
         if !self.cluster.proposals.wait_until_known(true, (Arc::clone(&self.mailbox), asked.until)) {
             self.mailbox.put(Outcome::Again);
         }
@@ -115,6 +115,12 @@ impl Client {
     ) -> Option<Event> {
         let proposals = &self.cluster.proposals;
         let (basis, is_made) = (proposals.basis(), made.is_some());
+        // The map of a node that is cut off may be old, so it cannot show that there is nothing to do.
+        let stale = !is_made && self.cluster.nodes.load().is_cut_off();
+        let deletes = matches!(asked.request, Request::DeleteQueue { .. });
+        if stale && deletes {
+            return self.wait_for_map(asked);
+        }
         self.state.lock().decision = made.map_or(Decision::None, Decision::Made);
         let answer = connection.answer(asked.session, asked.request.clone(), now);
         let (decision, waiter) =
@@ -131,10 +137,10 @@ impl Client {
                 proposals.propose(&proposal, Some(waiter));
                 self.wait(asked, Wait::Proposal)
             }
-            Decision::Overtaken => self.wait_for_deletion(asked),
+            Decision::Overtaken => self.wait_for_map(asked),
+            Decision::None if stale && answer.is_ok() => self.wait_for_map(asked),
             Decision::None | Decision::Made(_) => {
                 // Somebody else may have brought this about a moment ago, and not every node may know it yet.
-                let deletes = matches!(asked.request, Request::DeleteQueue { .. });
                 if answer.is_ok() && !is_made && proposals.wait_until_known(deletes, waiter) {
                     return self.wait(asked, Wait::Known(answer));
                 }

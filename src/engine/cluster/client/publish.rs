@@ -146,8 +146,11 @@ impl Client {
         for (node, share) in shares {
             let publishes = share.durable.iter().enumerate().filter_map(|(index, durable)| {
                 let durable = (*durable)?;
-                let publish =
-                    Publish { message: batch.entry(index as u32).message, ..batch.publishes[index] };
+                let message = batch.entry(index as u32).message;
+                // The other node refuses a mandatory message if one of its queues has just gone. An operator's move
+                // needs that, and a client does not expect it.
+                let mandatory = batch.publishes[index].mandatory && !connection.counted;
+                let publish = Publish { message, mandatory, ..batch.publishes[index] };
                 Some((publish, confirms[index].clone().map(|confirm| Unconfirmed::Publish(confirm, durable))))
             });
             let unsent = if let Some(peer) = nodes.peers.get(&node) {

@@ -138,7 +138,7 @@ impl Client {
                 return self.forward(connection, asked, node, false);
             }
             (Some(queue), None, _) if self.cluster.deleted.lock().contains(&queue.id()) => {
-                return self.wait_for_deletion(asked);
+                return self.wait_for_map(asked);
             }
             (None, _, Some(place))
                 if declares_exclusive(&asked.request) == Some(false) && !connection.is_guest() =>

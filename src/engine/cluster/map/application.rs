@@ -15,7 +15,8 @@ struct Node {
 }
 
 impl Broker {
-    /// The broker for its cluster layer, which has to keep it; `None` if it is no node.
+    /// The broker for its cluster layer; `None` if it is no node. Call this once: the node's run ends when the result
+    /// is dropped.
     #[must_use]
     pub fn application(self: &Arc<Self>) -> Option<Arc<dyn Application>> {
         Some(Arc::new(Node { broker: Arc::clone(self), cluster: self.cluster.clone()? }))
