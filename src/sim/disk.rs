@@ -34,6 +34,19 @@ pub struct Seen {
 }
 
 impl Seen {
+    /// Add what a power cut has left on a disk. A write may have survived without its sync.
+    pub(crate) fn add_found(&mut self, disk: &Disk) {
+        for file in disk.list().into_iter().flatten().filter_map(|name| disk.open(&name).ok()) {
+            let mut bytes = vec![0; file.length().unwrap_or(0) as usize];
+            let count = file.read_at(&mut bytes, 0).unwrap_or(0);
+            let mut written = Written::default();
+            written.take(&bytes[..count], 0);
+            for message in written.messages {
+                self.synced.entry(message).or_insert(1);
+            }
+        }
+    }
+
     /// How many records with that message are known to be on the disk.
     #[must_use]
     pub fn synced(&self, message: u64) -> usize {

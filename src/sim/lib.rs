@@ -4,10 +4,12 @@
 //! one thread, in an order that follows from the seed's number; the disk loses power, the process is killed, writes
 //! are short or fail, bits flip. What clients are told, and what each restart finds, is held against the [`oracle`].
 //! The same seed does the same again, byte by byte: [`Ran::hash`] says so. docs/internals/simulation.md has more.
+//! [`cluster`] does the same with several nodes.
 
 mod actions;
 pub mod bug;
 pub mod client;
+pub mod cluster;
 pub mod disk;
 mod inspect;
 pub mod message;
@@ -74,9 +76,9 @@ impl Summary {
 
 /// How a seed ended.
 #[derive(Debug)]
-pub struct Ran {
+pub struct Ran<S = Summary> {
     /// All it went through, or what does not hold.
-    pub result: Result<Summary, Violation>,
+    pub result: Result<S, Violation>,
     /// The hash of all that happened, every byte written included.
     pub hash: u64,
     /// What happened, line by line, if it was asked for.

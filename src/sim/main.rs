@@ -1,7 +1,8 @@
 //! `fairlead-sim`: runs seeds, or one of them with its trace.
 
 use clap::Parser;
-use fairlead_sim::{Bug, Seed, Summary, run};
+use fairlead_sim::{Bug, Ran, Seed, Summary, cluster, run};
+use std::fmt::Debug;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,9 +10,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 #[derive(Parser)]
 #[command(name = "fairlead-sim")]
 struct Arguments {
-    /// How many seeds.
-    #[arg(long, default_value_t = 10_000)]
-    seeds: u64,
+    /// Run clusters only. Without this, `--seeds`, `--seed` and `--bug` run single brokers only.
+    #[arg(long)]
+    cluster: bool,
+    /// How many seeds [default: 10,000 of single brokers, 1,000 of clusters].
+    #[arg(long)]
+    seeds: Option<u64>,
     /// The first one.
     #[arg(long, default_value_t = 0)]
     from: u64,
@@ -24,34 +28,72 @@ struct Arguments {
     /// Run each seed twice and demand the same.
     #[arg(long)]
     twice: bool,
-    /// Put a bug in, by its name in src/sim/bug.rs.
-    #[arg(long, value_parser = bug_of, default_value = "None")]
-    bug: Bug,
+    /// Put a bug in, by its name in src/sim/bug.rs or src/sim/cluster/bug.rs.
+    #[arg(long)]
+    bug: Option<String>,
     /// Go on after a seed that fails.
     #[arg(long)]
     all: bool,
 }
 
-fn bug_of(name: &str) -> Result<Bug, String> {
-    let named = |bug: &Bug| format!("{bug:?}") == name;
-    let unknown = || format!("expected None, or one of {:?}", Bug::ALL);
-    Bug::ALL.into_iter().chain([Bug::None]).find(named).ok_or_else(unknown)
+fn bug_of<B: Copy + Debug + Default>(arguments: &Arguments, all: &[B]) -> B {
+    let name = arguments.bug.as_deref().unwrap_or("None");
+    all.iter().copied().chain([B::default()]).find(|bug| format!("{bug:?}") == name).unwrap_or_else(|| {
+        let words = format!("there is no bug {name:?}; expected None, or one of {all:?}\n");
+        clap::Error::raw(clap::error::ErrorKind::InvalidValue, words).exit()
+    })
 }
 
 /// The seed that is running, for the line that a panic writes.
 static RUNNING: AtomicU64 = AtomicU64::new(0);
 
-/// One seed; what is wrong with it.
-fn try_seed(number: u64, arguments: &Arguments, summary: &mut Summary) -> Result<(), String> {
-    RUNNING.store(number, Ordering::Relaxed);
-    let seed = Seed { number, bug: arguments.bug };
-    let ran = run(seed, arguments.trace);
-    ran.lines.iter().for_each(|line| println!("{line}"));
-    summary.add(&ran.result.map_err(|violation| violation.to_string())?);
-    if arguments.twice && run(seed, false).hash != ran.hash {
-        return Err("it does not do the same again".to_owned());
+/// Seeds of single brokers, or of clusters.
+struct Simulation<'a, S> {
+    /// What the seeds are called.
+    name: &'a str,
+    /// The flags before the number of one seed.
+    flags: &'a str,
+    seeds: u64,
+    run: &'a dyn Fn(u64, bool) -> Ran<S>,
+    add: fn(&mut S, &S),
+}
+
+impl<S: Debug + Default> Simulation<'_, S> {
+    /// One seed; what is wrong with it.
+    fn try_seed(&self, number: u64, arguments: &Arguments) -> Result<S, String> {
+        RUNNING.store(number, Ordering::Relaxed);
+        let ran = (self.run)(number, arguments.trace);
+        ran.lines.iter().for_each(|line| println!("{line}"));
+        let summary = ran.result.map_err(|violation| violation.to_string())?;
+        if arguments.twice && (self.run)(number, false).hash != ran.hash {
+            return Err("it does not do the same again".to_owned());
+        }
+        Ok(summary)
     }
-    Ok(())
+
+    /// Whether all seeds hold.
+    fn holds(&self, arguments: &Arguments) -> bool {
+        let seeds = match arguments.seed {
+            Some(seed) => seed..seed + 1,
+            None => arguments.from..arguments.from + arguments.seeds.unwrap_or(self.seeds),
+        };
+        let (mut summary, mut failed) = (S::default(), 0);
+        for number in seeds.clone() {
+            match self.try_seed(number, arguments) {
+                Ok(more) => (self.add)(&mut summary, &more),
+                Err(words) => {
+                    println!("seed {number} fails: {words}");
+                    failed += 1;
+                    if !arguments.all {
+                        println!("fairlead-sim {} {number} --trace shows what led to it", self.flags);
+                        return false;
+                    }
+                }
+            }
+        }
+        println!("{} {}, {failed} failed: {summary:?}", seeds.end - seeds.start, self.name);
+        failed == 0
+    }
 }
 
 fn main() -> ExitCode {
@@ -61,21 +103,19 @@ fn main() -> ExitCode {
         eprintln!("seed {} panics; --seed {0} --trace shows what led to it", RUNNING.load(Ordering::Relaxed));
         before(panic);
     }));
-    let seeds = match arguments.seed {
-        Some(seed) => seed..seed + 1,
-        None => arguments.from..arguments.from + arguments.seeds,
-    };
-    let (mut summary, mut failed) = (Summary::default(), 0);
-    for number in seeds.clone() {
-        if let Err(words) = try_seed(number, &arguments, &mut summary) {
-            println!("seed {number} fails: {words}");
-            failed += 1;
-            if !arguments.all {
-                println!("fairlead-sim --seed {number} --trace shows what led to it");
-                return ExitCode::FAILURE;
-            }
-        }
+    let both = arguments.seeds.is_none() && arguments.seed.is_none() && arguments.bug.is_none();
+    let mut holds = true;
+    if !arguments.cluster {
+        let bug = bug_of(&arguments, &Bug::ALL);
+        let run = &|number, keep| run(Seed { number, bug }, keep);
+        holds &= Simulation { name: "seeds", flags: "--seed", seeds: 10_000, run, add: Summary::add }
+            .holds(&arguments);
     }
-    println!("{} seeds, {failed} failed: {summary:?}", seeds.end - seeds.start);
-    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if arguments.cluster || (both && (holds || arguments.all)) {
+        let bug = bug_of(&arguments, &cluster::Bug::ALL.map(|(bug, _)| bug));
+        let (run, add) = (&|number, keep| cluster::run(number, bug, keep), cluster::Counts::add);
+        holds &= Simulation { name: "seeds of clusters", flags: "--cluster --seed", seeds: 1_000, run, add }
+            .holds(&arguments);
+    }
+    if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

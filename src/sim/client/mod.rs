@@ -121,24 +121,64 @@ fn endpoints() -> Endpoints {
     Endpoints { peer: address, local: address, loopback: true }
 }
 
+/// Connect, log in, and open the session.
+pub(crate) fn open_session(broker: &Arc<Broker>, now: Time) -> Checked<Connection> {
+    let mut connection = broker
+        .connect(endpoints(), now)
+        .map_err(|refusal| violated("service", format!("no connection: {refusal:?}")))?;
+    let (user, secret) = ("guest".to_owned(), b"guest".to_vec());
+    let login = Request::Authenticate { mechanism: Mechanism::Plain, user, secret };
+    let host = Request::OpenVirtualHost { name: "/".to_owned() };
+    for request in [login, host, Request::OpenSession] {
+        if let Some(Event::Reply { result: Err(refusal), .. }) = connection.execute(SESSION, request, now) {
+            return Err(violated("service", format!("no session: {refusal:?}")));
+        }
+    }
+    Ok(connection)
+}
+
+/// Give a batch to a broker, after `adjust` has had it.
+pub(crate) fn send_batch(
+    connection: &mut Connection,
+    messages: &[Message],
+    confirms: &[Option<u64>],
+    now: Time,
+    adjust: impl FnOnce(&mut [Publish<'_>]),
+) -> Vec<Event> {
+    let heads: Vec<_> = messages.iter().map(Message::head).collect();
+    let bodies: Vec<_> = messages.iter().map(Message::body).collect();
+    let publisher = connection.id();
+    let mut publishes: Vec<Publish<'_>> = Vec::new();
+    for (at, message) in messages.iter().enumerate() {
+        let body = match bodies[at].as_slice() {
+            [one] if one.len() < 1024 => Body::Slice(one),
+            segments => Body::Segments(segments),
+        };
+        publishes.push(Publish {
+            session: SESSION,
+            message: view(message, &heads[at], body, publisher),
+            time_to_live: message.time_to_live,
+            priority: message.priority,
+            mandatory: false,
+            transacted: false,
+            extra_keys: false,
+            user_id: None,
+            confirm: confirms[at],
+        });
+    }
+    adjust(&mut publishes);
+    let mut events = Vec::new();
+    connection.publish_batch(&publishes, now, &mut events);
+    events
+}
+
 impl Client {
     /// Connect.
     ///
     /// # Errors
     /// The broker refuses, which it has no reason for.
     pub fn connect(broker: &Arc<Broker>, number: u64, mode: Mode, now: Time) -> Checked<Client> {
-        let mut connection = broker
-            .connect(endpoints(), now)
-            .map_err(|refusal| violated("service", format!("no connection: {refusal:?}")))?;
-        let (user, secret) = ("guest".to_owned(), b"guest".to_vec());
-        let login = Request::Authenticate { mechanism: Mechanism::Plain, user, secret };
-        let host = Request::OpenVirtualHost { name: "/".to_owned() };
-        for request in [login, host, Request::OpenSession] {
-            if let Some(Event::Reply { result: Err(refusal), .. }) = connection.execute(SESSION, request, now)
-            {
-                return Err(violated("service", format!("no session: {refusal:?}")));
-            }
-        }
+        let connection = open_session(broker, now)?;
         Ok(Client {
             number,
             mode,
@@ -206,33 +246,12 @@ impl Client {
         transacted: bool,
         context: &mut Context<'_>,
     ) -> Vec<Event> {
-        let heads: Vec<_> = messages.iter().map(Message::head).collect();
-        let bodies: Vec<_> = messages.iter().map(Message::body).collect();
-        let publisher = self.connection.id();
-        let mut publishes: Vec<Publish<'_>> = Vec::new();
-        for (at, message) in messages.iter().enumerate() {
-            let body = match bodies[at].as_slice() {
-                [one] if one.len() < 1024 => Body::Slice(one),
-                segments => Body::Segments(segments),
-            };
-            publishes.push(Publish {
-                session: SESSION,
-                message: view(message, &heads[at], body, publisher),
-                time_to_live: message.time_to_live,
-                priority: message.priority,
-                mandatory: false,
-                transacted,
-                extra_keys: false,
-                user_id: None,
-                confirm: confirms[at],
-            });
-        }
-        if context.bug == Bug::BatchReversed {
-            publishes.reverse();
-        }
-        let mut events = Vec::new();
-        self.connection.publish_batch(&publishes, context.now, &mut events);
-        events
+        send_batch(&mut self.connection, messages, confirms, context.now, |publishes| {
+            publishes.iter_mut().for_each(|publish| publish.transacted = transacted);
+            if context.bug == Bug::BatchReversed {
+                publishes.reverse();
+            }
+        })
     }
 
     /// Settle deliveries, or note that the transaction will.

@@ -1,6 +1,7 @@
 //! The invariants, one file each. They hold what clients are told, and what a restart has found, against the model.
 
 pub mod again;
+pub(crate) mod cluster;
 pub mod declared;
 pub mod kept;
 pub mod order;

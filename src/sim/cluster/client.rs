@@ -1,0 +1,339 @@
+//! A client of one node, and what it is told. Like an adapter, it does nothing while it waits for a reply.
+
+use super::Bug;
+use super::model::{Bound, CopyId, Existence, Model, queue_named};
+use super::watch::Witness;
+use super::world::Plan;
+use crate::client::SESSION;
+use crate::message::id_of;
+use crate::oracle::cluster::{holders, once, order, quorum, visible};
+use crate::oracle::{Checked, violated};
+use fairlead_engine::Connection;
+use fairlead_journal::backend::simulated::Random;
+use fairlead_kernel::message::Message;
+use fairlead_kernel::refusal::Refusal;
+use fairlead_kernel::session::{Event, Reply, Request, SessionEnd, Unsettled};
+use fairlead_kernel::{ConsumerId, Time};
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
+use std::task::Waker;
+
+/// What a client works with.
+pub(crate) struct Context<'a> {
+    pub model: &'a mut Model,
+    pub random: &'a mut Random,
+    pub witness: &'a Witness,
+    pub plan: &'a Plan,
+    /// The time by the clock of the client's node.
+    pub now: Time,
+}
+
+/// A request, in the model's terms. The first field is the queue.
+#[derive(Debug)]
+pub(crate) enum Ask {
+    Declare(usize),
+    /// With whether the queue was there.
+    Delete(usize, bool),
+    Bind(usize, String),
+    Unbind(usize, String),
+    Get(usize),
+    Count(usize),
+    Subscribe(usize, ConsumerId),
+    Unsubscribe(usize, ConsumerId),
+    Commit {
+        messages: Range<u64>,
+        accepted: Vec<CopyId>,
+    },
+}
+
+impl Ask {
+    fn queue(&self) -> Option<usize> {
+        match self {
+            Ask::Declare(queue)
+            | Ask::Delete(queue, _)
+            | Ask::Bind(queue, _)
+            | Ask::Unbind(queue, _)
+            | Ask::Get(queue)
+            | Ask::Count(queue)
+            | Ask::Subscribe(queue, _)
+            | Ask::Unsubscribe(queue, _) => Some(*queue),
+            Ask::Commit { .. } => None,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Pending {
+    ask: Ask,
+    request: u64,
+    /// The node had to know the queue when it was asked.
+    known: bool,
+}
+
+struct Received {
+    unsettled: Unsettled,
+    message: Checked<u64>,
+    died_in: Option<usize>,
+    acknowledge: bool,
+    redelivered: bool,
+}
+
+pub(crate) struct Client {
+    pub number: u64,
+    pub node: usize,
+    pub connection: Connection,
+    /// It publishes in transactions, not with confirms.
+    pub transacted: bool,
+    pub closed: bool,
+    /// It reads nothing before this time.
+    pub busy_until: u64,
+    pub pending: Option<Pending>,
+    pub held: Vec<(CopyId, Unsettled)>,
+    /// The queue of each consumer. A consumer has the number of its request.
+    pub consumers: BTreeMap<ConsumerId, usize>,
+    /// Messages by the numbers of their confirms.
+    pub unconfirmed: BTreeMap<u64, u64>,
+    pub last_confirm: u64,
+    /// The consumers that the last count has found.
+    pub counted: Option<u32>,
+    order: order::Order,
+}
+
+impl Client {
+    pub fn new(number: u64, node: usize, connection: Connection, transacted: bool) -> Client {
+        Client {
+            number,
+            node,
+            connection,
+            transacted,
+            closed: false,
+            busy_until: 0,
+            pending: None,
+            held: Vec::new(),
+            consumers: BTreeMap::new(),
+            unconfirmed: BTreeMap::new(),
+            last_confirm: 0,
+            counted: None,
+            order: order::Order::default(),
+        }
+    }
+
+    /// Whether the connection would be woken, and its peer reads.
+    pub fn reads_at(&self, time: u64) -> bool {
+        let context = &mut std::task::Context::from_waker(Waker::noop());
+        self.busy_until <= time
+            && (self.connection.poll_filled(context).is_ready()
+                || self.connection.poll_urgent(context).is_ready())
+    }
+
+    pub fn may_publish(&mut self) -> bool {
+        let context = &mut std::task::Context::from_waker(Waker::noop());
+        self.connection.blocked().is_none() && self.connection.poll_caught_up(context).is_ready()
+    }
+
+    pub fn end(mut self, in_order: bool, now: Time) {
+        let held: Vec<Unsettled> = self.held.iter().map(|(_, unsettled)| *unsettled).collect();
+        self.connection.end(&held, if in_order { SessionEnd::InOrder } else { SessionEnd::Broken }, now);
+    }
+
+    pub fn ask(&mut self, ask: Ask, request: Request, context: &mut Context<'_>) -> Checked {
+        context.witness.note("asked", format_args!("client {} on node {}, {ask:?}", self.number, self.node));
+        context.model.requests += 1;
+        let is_there = ask.queue().is_some_and(|queue| context.model.queues[queue].is_there());
+        let known = is_there && self.connection.blocked().is_none();
+        self.pending = Some(Pending { ask, request: context.model.requests, known });
+        let event = self.connection.execute(SESSION, request, context.now);
+        event.map_or(Ok(()), |event| self.on_event(event, context))
+    }
+
+    /// Take all events and deliveries that wait.
+    pub fn receive(&mut self, context: &mut Context<'_>) -> Checked {
+        while !self.closed {
+            if let Some(event) = self.connection.next_urgent().or_else(|| self.connection.next_event()) {
+                self.on_event(event, context)?;
+                continue;
+            }
+            let mut received = Vec::new();
+            self.connection.walk_deliveries(|delivery| {
+                let death = delivery.message.overlay.and_then(|overlay| overlay.deaths.first());
+                received.push(Received {
+                    unsettled: Unsettled {
+                        queue: delivery.queue,
+                        sequence: delivery.sequence,
+                        consumer: delivery.consumer,
+                    },
+                    message: once::identify(context.model, &delivery.message),
+                    died_in: death.and_then(|death| queue_named(&death.queue)),
+                    acknowledge: delivery.acknowledge,
+                    redelivered: delivery.redelivered,
+                });
+                ControlFlow::Continue(())
+            });
+            self.connection.delivered(context.now);
+            if received.is_empty() {
+                break;
+            }
+            received.into_iter().try_for_each(|received| self.on_delivery(received, context))?;
+        }
+        Ok(())
+    }
+
+    fn unexpected(&self, what: impl std::fmt::Debug) -> Checked {
+        Err(violated(
+            "service",
+            format!("client {} on node {} does not expect {what:?}", self.number, self.node),
+        ))
+    }
+
+    fn on_delivery(&mut self, received: Received, context: &mut Context<'_>) -> Checked {
+        let Received { unsettled, message, died_in, acknowledge, mut redelivered } = received;
+        let asked = match unsettled.consumer {
+            Some(consumer) => self.consumers.get(&consumer).map(|queue| (*queue, consumer.0.into())),
+            None => match self.pending.take() {
+                Some(Pending { ask: Ask::Get(queue), request, .. }) => Some((queue, request)),
+                _ => None,
+            },
+        };
+        let Some((queue, request)) = asked else { return self.unexpected(unsettled) };
+        let (id, model) = (CopyId { queue, message: message?, died_in }, &mut *context.model);
+        let is_remote = !model.queues[queue].homes.contains(&self.node);
+        redelivered &= !(is_remote && context.witness.bug == Bug::FlagLost);
+        let kind = match died_in {
+            Some(_) => "dead letter",
+            None if is_remote => "remote delivery",
+            None => "delivery",
+        };
+        let sequence = unsettled.sequence;
+        context
+            .witness
+            .note(kind, format_args!("client {}, {id:?}, {sequence:?}, flagged {redelivered}", self.number));
+        visible::delivered(model, id)?;
+        once::delivered(model, id, sequence)?;
+        holders::delivered(model, id, redelivered, request)?;
+        if !redelivered {
+            self.order.delivered(model, id, unsettled.consumer)?;
+        }
+        if model.at_peace {
+            // A transaction is there as a whole, also if its commit was never answered.
+            model.published(id.message).transaction.clone().for_each(|message| model.confirm(message));
+        }
+        let copy = model.copies.entry(id).or_default();
+        copy.sequence = Some(sequence);
+        copy.seen_unflagged |= !redelivered;
+        if acknowledge {
+            copy.holder = Some(self.number);
+            self.held.push((id, unsettled));
+        } else {
+            copy.accepted = true;
+        }
+        Ok(())
+    }
+
+    pub fn on_event(&mut self, event: Event, context: &mut Context<'_>) -> Checked {
+        match event {
+            Event::Reply { result, .. } => match (self.pending.take(), result) {
+                (Some(pending), Ok(reply)) => self.on_reply(pending.ask, &reply, context),
+                (Some(pending), Err(refusal)) => self.on_refusal(&pending, &refusal, context),
+                (None, result) => self.unexpected(result),
+            },
+            Event::Confirmed { from, to, accepted, .. } => {
+                (from..=to).try_for_each(|number| self.on_confirm(number, accepted, context))
+            }
+            Event::Returned { message, .. } => match id_of(Message::view(&message).head) {
+                Some(message) => visible::returned(context.model, message),
+                None => self.unexpected(message),
+            },
+            Event::ConsumerCancelled { consumer, .. } => match self.consumers.remove(&consumer) {
+                Some(queue) if context.model.queues[queue].is_there() => self.unexpected(event),
+                _ => Ok(()),
+            },
+            Event::Blocked { .. } | Event::Unblocked => Ok(()),
+            Event::Close { reason } if context.model.has_losses() && !context.model.at_peace => {
+                context.witness.note("closed", format_args!("client {}, {reason:?}", self.number));
+                self.closed = true;
+                Ok(())
+            }
+            Event::Close { .. } | Event::PublishRefused { .. } | Event::SettlementTimeout { .. } => {
+                self.unexpected(event)
+            }
+        }
+    }
+
+    fn on_reply(&mut self, ask: Ask, reply: &Reply, context: &mut Context<'_>) -> Checked {
+        let kind = if matches!(ask, Ask::Commit { .. }) { "committed" } else { "answered" };
+        context.witness.note(kind, format_args!("client {}, {ask:?}, {reply:?}", self.number));
+        let model = &mut *context.model;
+        match ask {
+            Ask::Declare(queue) if model.queues[queue].existence == Existence::Asked => {
+                model.queues[queue].existence = Existence::There;
+            }
+            Ask::Delete(queue, true) if model.queues[queue].declarations == 1 => {
+                model.queues[queue].existence = Existence::Gone;
+            }
+            Ask::Bind(queue, key) => {
+                model.new_bindings.push(key.clone());
+                model.bindings.insert((queue, key), Bound::Yes);
+            }
+            Ask::Unbind(queue, key) => {
+                model.bindings.insert((queue, key), Bound::Until(model.next_message()));
+            }
+            Ask::Unsubscribe(_, consumer) => drop(self.consumers.remove(&consumer)),
+            Ask::Count(_) => {
+                let Reply::Queue { consumers, .. } = reply else { return self.unexpected(reply) };
+                self.counted = Some(*consumers);
+            }
+            Ask::Commit { messages, accepted } => {
+                for message in messages {
+                    model.confirm(message);
+                    quorum::confirmed(model, &context.witness.queue_disks, message)?;
+                }
+                for id in accepted {
+                    model.copies.entry(id).or_default().committed = Some(model.requests);
+                }
+            }
+            Ask::Declare(_) | Ask::Delete(..) | Ask::Get(_) | Ask::Subscribe(..) => {}
+        }
+        Ok(())
+    }
+
+    fn on_refusal(&mut self, pending: &Pending, refusal: &Refusal, context: &mut Context<'_>) -> Checked {
+        context
+            .witness
+            .note("refused", format_args!("client {}, {:?}, {refusal:?}", self.number, pending.ask));
+        let model = &mut *context.model;
+        if let Ask::Subscribe(_, consumer) = &pending.ask {
+            self.consumers.remove(consumer);
+        }
+        match (refusal, &pending.ask) {
+            (Refusal::SeveralNodes | Refusal::QueueFull(_), Ask::Commit { messages, accepted }) => {
+                accepted.iter().for_each(|id| model.copies.entry(*id).or_default().in_commits -= 1);
+                messages.clone().try_for_each(|message| once::refused(model, message))
+            }
+            (Refusal::NotFound(..), ask) => {
+                visible::not_found(model, self.node, ask.queue().filter(|_| pending.known))
+            }
+            (Refusal::Unavailable { .. }, _) if !context.plan.mild && !model.at_peace => Ok(()),
+            _ => self.unexpected((pending, refusal)),
+        }
+    }
+
+    fn on_confirm(&mut self, number: u64, accepted: bool, context: &mut Context<'_>) -> Checked {
+        let Some(message) = self.unconfirmed.remove(&number) else {
+            return self.unexpected(("confirm", number));
+        };
+        let (model, witness) = (&mut *context.model, context.witness);
+        witness.note(if accepted { "confirmed" } else { "nacked" }, format_args!("message {message}"));
+        let sent = &model.published(message).message;
+        let may_be_full = queue_named(&sent.key).is_some_and(|queue| model.queues[queue].limited);
+        if accepted || (witness.bug == Bug::LossConfirmed && !may_be_full && !sent.persistent) {
+            model.confirm(message);
+            quorum::confirmed(model, &witness.queue_disks, message)
+        } else if model.has_losses() && !model.at_peace {
+            Ok(())
+        } else if may_be_full {
+            once::refused(model, message)
+        } else {
+            self.unexpected(("nack", message))
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Several nodes from one seed: the real engine and the real cluster layer, on a simulated runtime, network and
+//! disks. The invariants are in `oracle/cluster`.
+
+mod actions;
+mod bug;
+mod client;
+mod faults;
+mod machine;
+pub(crate) mod model;
+mod network;
+mod peace;
+mod runtime;
+#[cfg(test)]
+mod tests;
+mod watch;
+mod world;
+
+pub use bug::Bug;
+
+use crate::Ran;
+use crate::trace::Trace;
+use std::collections::BTreeMap;
+
+/// How often each kind of thing has happened.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Counts(pub BTreeMap<&'static str, u64>);
+
+impl Counts {
+    /// Add those of another seed.
+    pub fn add(&mut self, other: &Counts) {
+        other.0.iter().for_each(|(name, count)| *self.0.entry(name).or_default() += count);
+    }
+}
+
+/// Run the cluster of a seed; `keep` its trace, or only the trace's hash.
+#[must_use]
+pub fn run(seed: u64, bug: Bug, keep: bool) -> Ran<Counts> {
+    let trace = Trace::new(keep);
+    let mut world = world::World::new(seed, bug, trace.clone());
+    // A panic is a failure like any other, so that its trace is shown.
+    let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| world.run()))
+        .unwrap_or_else(|_| Err(crate::oracle::violated("service", "a node has panicked".to_owned())));
+    Ran { result, hash: trace.hash(), lines: trace.take_lines() }
+}

@@ -1,0 +1,51 @@
+//! At peace each queue is in one place, which all nodes find. Nothing is left of runs and clients that have ended.
+
+use super::{Checked, demand};
+use crate::cluster::model::{Existence, Model};
+use fairlead_engine::report::QueueReport;
+use std::collections::BTreeSet;
+
+/// These are the queues that each node lists.
+pub(crate) fn listed(model: &Model, lists: &[BTreeSet<usize>]) -> Checked {
+    model.queues.iter().enumerate().try_for_each(|(number, queue)| {
+        let nodes = lists.iter().filter(|list| list.contains(&number)).count();
+        let holds = match queue.existence {
+            Existence::There => nodes == lists.len(),
+            Existence::Gone => nodes == 0,
+            Existence::Asked | Existence::Unknown => nodes == 0 || nodes == lists.len(),
+        };
+        demand("placed", holds, format_args!("{nodes} nodes list queue {number}: {queue:?}"))
+    })
+}
+
+/// A node lists these queues just after it has applied the end of a run of `home`.
+pub(crate) fn run_ended(node: usize, home: usize, queues: &[QueueReport]) -> Checked {
+    let name = (home != node).then(|| home.to_string());
+    queues.iter().filter(|queue| queue.node.as_deref() == name.as_deref()).try_for_each(|queue| {
+        demand(
+            "placed",
+            queue.settings.durable && queue.settings.exclusive.is_none(),
+            format_args!("node {node} lists {} after the run of node {home} has ended", queue.name),
+        )
+    })
+}
+
+/// One consumer of each queue has accepted all that it got, so no node may have any message left.
+pub(crate) fn emptied(node: usize, queues: &[QueueReport]) -> Checked {
+    queues.iter().try_for_each(|QueueReport { name, ready, unacknowledged, .. }| {
+        demand(
+            "placed",
+            ready + unacknowledged == 0,
+            format_args!("{name} on node {node} has {ready} ready and {unacknowledged} held"),
+        )
+    })
+}
+
+/// Each node has to count that one consumer, and no other.
+pub(crate) fn counted(node: usize, queue: usize, consumers: Option<u32>) -> Checked {
+    demand(
+        "placed",
+        consumers == Some(1),
+        format_args!("node {node} counts {consumers:?} consumers of queue {queue}"),
+    )
+}
