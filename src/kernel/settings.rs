@@ -114,7 +114,7 @@ pub enum QueueKind {
     /// A local queue.
     #[default]
     Classic,
-    /// A replicated queue. It has one replica until clustering is built.
+    /// A replicated queue. It has one replica until queues are replicated.
     Quorum,
 }
 
@@ -242,6 +242,9 @@ pub struct ConsumerSettings {
     pub no_local: bool,
     /// Whether the consumer looks at messages without taking them.
     pub browse: bool,
+    /// Whether a browser leaves no trace, as an operator's does: it is not counted, is no use of the queue, and
+    /// exclusive consumers do not mind it.
+    pub observer: bool,
     /// The consumer gets only messages that this selects.
     pub selector: Option<Selector>,
     /// The arguments as the client gave them, for management.

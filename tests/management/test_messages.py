@@ -105,8 +105,9 @@ def test_browse_leaves_messages_and_queues_as_they_are(node, api):
     got = api.post("queues/%2F/q/get", count=9, ackmode="ack_requeue_false")
     assert [it["redelivered"] for it in got] == [False] * 5
     fill(node, "fragile", 1, auto_delete=True)
-    assert "auto-delete" in api.refused(400, "POST", "queues/%2F/fragile/browse")
-    assert node.queue("fragile")["messages"] == 1
+    assert numbers(api, "fragile") == [0]
+    fragile = node.queue("fragile")
+    assert (fragile["messages"], fragile["message_stats"]["deliver_get"]) == (1, 0)
 
 
 def test_a_move_keeps_the_order_of_messages_from_the_disk(node, api):

@@ -334,7 +334,7 @@ impl Connection {
                 {
                     session.unsettled += count;
                 }
-            } else {
+            } else if !consumer.settings.observer {
                 settled += count;
             }
         });

@@ -156,12 +156,13 @@ impl Session {
         else {
             return Err(Refusal::NotFound(Resource::Queue, queue).into());
         };
-        if found.settings.auto_delete && found.consumers == 0 {
-            let why = "is auto-delete and has no consumer, so it would go when this request ends: use get";
-            return Err(Fault::Body(format!("queue '{queue}' {why}")).into());
-        }
-        let settings =
-            ConsumerSettings { granted: true, browse: true, selector, ..ConsumerSettings::default() };
+        let settings = ConsumerSettings {
+            granted: true,
+            browse: true,
+            observer: true,
+            selector,
+            ..ConsumerSettings::default()
+        };
         self.ask(Request::Subscribe { consumer: BROWSER, queue, settings: Box::new(settings) }).await?;
         Ok(found.messages)
     }

@@ -93,6 +93,7 @@ impl Connection {
             // As with RabbitMQ, this is accepted and has no effect.
             no_local: false,
             browse: false,
+            observer: false,
             selector: consumer_selector(method.arguments)?,
             arguments: table_fields(method.arguments),
         })

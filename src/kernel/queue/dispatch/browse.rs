@@ -54,6 +54,9 @@ impl Queue {
                 );
                 let Some(consumer) = self.consumers.at_mut(index) else { break };
                 consumer.mark_seen(level, sequence);
+                if consumer.observer {
+                    continue;
+                }
                 self.seldom_counters.get_or_insert_default().browsed += 1;
                 if acknowledge {
                     self.counters.delivered += 1;

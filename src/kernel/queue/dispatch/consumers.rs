@@ -35,6 +35,7 @@ pub(crate) struct Consumer {
     pub(crate) exclusive: bool,
     pub(crate) no_local: bool,
     pub(crate) browse: bool,
+    pub(crate) observer: bool,
     /// The consumer wants only messages that this selects.
     pub(crate) selector: Option<Selector>,
     /// The session has a window of its own, over all its queues.
@@ -85,6 +86,7 @@ pub(crate) struct NewConsumer {
     pub(crate) exclusive: bool,
     pub(crate) no_local: bool,
     pub(crate) browse: bool,
+    pub(crate) observer: bool,
     pub(crate) selector: Option<Selector>,
     pub(crate) shared_window: bool,
 }
@@ -185,6 +187,8 @@ pub(crate) struct Consumers {
     by_arrival: Vec<u32>,
     /// Consumers that look at messages without taking them.
     pub(crate) browsers: Vec<u32>,
+    /// How many of the browsers do not count as consumers.
+    observers: u32,
     /// The number of consumers that do not want what their own connection publishes.
     pub(crate) no_local: u32,
     /// The number of consumers with selectors, without browsers.
@@ -199,18 +203,21 @@ pub(crate) struct Consumers {
 impl Consumers {
     /// The number of attached consumers.
     pub(crate) fn len(&self) -> usize {
-        self.by_arrival.len()
+        self.by_arrival.len() - self.observers as usize
     }
 
     /// Whether a new consumer must be refused, because it or another one is exclusive.
     pub(crate) fn refuses(&self, exclusive: bool) -> bool {
-        !self.by_arrival.is_empty() && (exclusive || self.exclusive().is_some())
+        self.len() > 0 && (exclusive || self.exclusive().is_some())
     }
 
     /// The connection of the exclusive consumer, if there is one.
     pub(crate) fn exclusive(&self) -> Option<ConnectionId> {
         // An exclusive consumer is the only one, so it is the first.
-        self.iter().next().filter(|(_, consumer)| consumer.exclusive).map(|(_, consumer)| consumer.connection)
+        self.iter()
+            .find(|(_, consumer)| !consumer.observer)
+            .filter(|(_, consumer)| consumer.exclusive)
+            .map(|(_, consumer)| consumer.connection)
     }
 
     /// Attach a consumer. It stands in no ring yet.
@@ -235,6 +242,7 @@ impl Consumers {
             exclusive: new.exclusive,
             no_local: new.no_local,
             browse: new.browse,
+            observer: new.observer,
             selector: new.selector.clone(),
             shared_window: new.shared_window,
             waiting: false,
@@ -251,6 +259,7 @@ impl Consumers {
         if new.browse {
             self.browsers.push(index);
         }
+        self.observers += u32::from(new.observer);
         self.no_local += u32::from(new.no_local);
         if new.selector.is_some() && !new.browse {
             self.begin_selecting();
@@ -267,6 +276,7 @@ impl Consumers {
         if consumer.browse {
             remove_member(&mut self.browsers, slot.index);
         }
+        self.observers -= u32::from(consumer.observer);
         self.no_local -= u32::from(consumer.no_local);
         self.selecting -= u32::from(consumer.is_selecting());
         self.limited -= usize::from(consumer.is_limited());

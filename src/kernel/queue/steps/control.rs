@@ -20,8 +20,11 @@ impl Queue {
     ) -> Result<Slot, QueueError> {
         self.check_usable()?;
         let settings = attachment.settings;
+        let observer = settings.observer && settings.browse;
         // A queue with a single active consumer has others waiting, so none can be exclusive.
-        if self.consumers.refuses(settings.exclusive) || (settings.exclusive && self.settings.single_active) {
+        if (!observer && self.consumers.refuses(settings.exclusive))
+            || (settings.exclusive && self.settings.single_active)
+        {
             return Err(Refusal::InExclusiveUse(self.name.to_string()).into());
         }
         let slot = self.consumers.insert(&NewConsumer {
@@ -36,6 +39,7 @@ impl Queue {
             exclusive: settings.exclusive,
             no_local: settings.no_local,
             browse: settings.browse || self.settings.browse_only,
+            observer,
             selector: settings.selector.clone(),
             shared_window: attachment.shared_window && settings.acknowledge,
         });
@@ -47,7 +51,9 @@ impl Queue {
         }
         self.consumers.join_ring(slot.index);
         self.retry_parked = true;
-        self.mark_used(turn.now);
+        if !observer {
+            self.mark_used(turn.now);
+        }
         self.dispatch(turn);
         self.finish(turn);
         Ok(slot)

@@ -76,7 +76,7 @@ impl Queue {
 
     pub(crate) fn remove_consumers<L, W>(&mut self, slots: &[Slot], turn: &mut Turn<'_, L, W>) {
         for slot in slots {
-            let Some(gone) = self.consumers.remove(*slot) else { continue };
+            let Some(gone) = self.consumers.remove(*slot).filter(|gone| !gone.observer) else { continue };
             if gone.no_local || (gone.is_selecting() && self.consumers.selecting == 0) {
                 // Perhaps every consumer takes any message now.
                 self.wake_all();
