@@ -33,7 +33,7 @@ QUEUES = {
 
 def described(node):
     """All that the HTTP API says of what is declared; the predeclared exchanges are in it too."""
-    exchanges = node.ask("/api/exchanges")
+    exchanges = [exchange | {"message_stats": None} for exchange in node.ask("/api/exchanges")]
     bindings = node.ask("/api/bindings")
     fields = ("name", "vhost", "type", "durable", "auto_delete", "exclusive", "arguments")
     queues = [{field: queue[field] for field in fields} for queue in node.ask("/api/queues")]

@@ -221,6 +221,8 @@ final class Destinations {
         subscriber.close();
         session.unsubscribe(name);
         client.send(topic, "e");
+        // A send does not wait. After an answer on its session, the broker has routed it.
+        client.session.createConsumer(client.session.createTopic(address)).close();
         subscriber = session.createDurableSubscriber(session.createTopic(address), name);
         Client.isEmpty(subscriber);
         subscriber.close();
