@@ -6,7 +6,6 @@ import shutil
 import socket
 import struct
 import time
-from pathlib import Path
 
 import pytest
 from members import Members, check_flow, free_address, start, together
@@ -47,12 +46,6 @@ def test_another_secret(two_of_three, stranger, members):
     is_refused(stranger, two_of_three[0], "another secret")
 
 
-def test_a_clock_that_is_hours_away(two_of_three, stranger):
-    (library,) = Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")
-    stranger.wrapper = ["env", f"LD_PRELOAD={library}", "FAKETIME=+3h", "FAKETIME_DONT_FAKE_MONOTONIC=1"]
-    is_refused(stranger, two_of_three[0], "180 minutes apart")
-
-
 def test_a_node_of_another_cluster(two_of_three, stranger):
     section, address = stranger.section, free_address()
     stranger.section = {**section, "listen": address, "peers": {"c3": address}}
@@ -73,17 +66,18 @@ def sized(data):
     return struct.pack(">I", len(data)) + data
 
 
-def test_another_version(two_of_three, stranger):
-    """There is only one version so far, so the test greets as a later one would."""
-    hello = struct.pack(">II16s", 98, 99, os.urandom(16)) + sized(b"c3") + sized(stranger.section["listen"].encode())
-    hello += struct.pack(">QQBQB", 1, 1, 0, int(time.time()), 0)
+@pytest.mark.parametrize(("formats", "ahead", "fault"), [((98, 99), 0, "another version"), ((1, 1), 3 * 3600 + 20, "180 minutes apart")])
+def test_another_version_or_a_clock_that_is_hours_away(two_of_three, stranger, formats, ahead, fault):
+    """There is only one version so far, and a static binary takes no false clock. So the test greets as such a node would."""
+    hello = struct.pack(">II16s", *formats, os.urandom(16)) + sized(b"c3") + sized(stranger.section["listen"].encode())
+    hello += struct.pack(">QQBQB", 1, 1, 0, int(time.time()) + ahead, 0)
     with socket.create_connection(host_and_port(two_of_three[0])) as peer, peer.makefile("rb") as answers:
         peer.sendall(b"FAIRLEAD" + sized(hello))
         theirs = answers.read(struct.unpack(">8xI", answers.read(12))[0])
         secret = stranger.section["secret_file"].read_bytes().strip()
         peer.sendall(sized(hmac.digest(secret, sized(b"dialler") + sized(hello) + sized(theirs), "sha256")))
-        assert b"another version" in answers.read()
-    two_of_three[0].logs("c3 is of another version", "98 to 99")
+        assert fault.encode() in answers.read()
+    two_of_three[0].logs("c3", fault)
 
 
 @pytest.mark.parametrize(

@@ -21,9 +21,9 @@ const STRACE: Need = Need {
     is_there: || works("strace", &["-D", "-f", "-e", "trace=fdatasync", "true"]),
 };
 const FAULTS: Need = Need {
-    name: "faketime, ip, nft, vde_switch and wirefilter",
-    packages: &["faketime", "iproute2", "nftables", "vde-switch", "vde-wirefilter"],
-    is_there: || works("which", &["faketime", "ip", "nft", "vde_switch", "wirefilter"]),
+    name: "ip, nft, vde_switch and wirefilter",
+    packages: &["iproute2", "nftables", "vde-switch", "vde-wirefilter"],
+    is_there: || works("which", &["ip", "nft", "vde_switch", "wirefilter"]),
 };
 const PYTHON_2: Need = Need {
     name: "Python 2.7 with pip, as python2.7, or by pyenv",

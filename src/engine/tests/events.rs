@@ -65,7 +65,7 @@ fn broker_by(hand: &ClockHand) -> Arc<Broker> {
     let authentication = Authentication { disabled: true, ..Authentication::default() };
     let settings = Settings { authentication, ..Settings::default() };
     let readers = HeadReaders { amqp_0_9_1: &Pairs, amqp_0_10: &Pairs };
-    let broker = Broker::empty(&settings, readers, Clock::simulated(hand, 1), None, Default::default());
+    let broker = Broker::empty(&settings, readers, Clock::simulated(hand, 1), None, Default::default(), None);
     broker.reload(settings).unwrap();
     broker
 }
