@@ -194,7 +194,7 @@ pub(crate) struct Consumers {
     /// The number of consumers with selectors, without browsers.
     pub(crate) selecting: u32,
     /// The number of consumers whose byte credit has a limit and is not used up.
-    pub(crate) limited: usize,
+    pub(crate) limited: u32,
     /// The number of consumers that are being flushed.
     pub(crate) flushing: u32,
     generation: u32,
@@ -279,7 +279,7 @@ impl Consumers {
         self.observers -= u32::from(consumer.observer);
         self.no_local -= u32::from(consumer.no_local);
         self.selecting -= u32::from(consumer.is_selecting());
-        self.limited -= usize::from(consumer.is_limited());
+        self.limited -= u32::from(consumer.is_limited());
         self.flushing -= u32::from(consumer.flushing);
         if consumer.queued {
             self.rings.iter_mut().for_each(|ring| ring.leave(slot.index));
@@ -416,20 +416,20 @@ impl Consumers {
         if consumer.byte_credit == u64::MAX {
             return;
         }
-        let before = usize::from(consumer.is_limited());
+        let before = u32::from(consumer.is_limited());
         consumer.byte_credit = consumer.byte_credit.saturating_sub(size());
         consumer.starved = consumer.byte_credit == 0;
-        let after = usize::from(consumer.is_limited());
+        let after = u32::from(consumer.is_limited());
         self.limited = self.limited + after - before;
     }
 
     /// Change a consumer's credit, in messages and bytes.
     pub(crate) fn change_credit(&mut self, slot: Slot, change: impl FnOnce(&mut u32, &mut u64)) {
         let Some(consumer) = self.get_mut(slot) else { return };
-        let before = usize::from(consumer.is_limited());
+        let before = u32::from(consumer.is_limited());
         change(&mut consumer.credit, &mut consumer.byte_credit);
         consumer.starved = consumer.byte_credit == 0;
-        let after = usize::from(consumer.is_limited());
+        let after = u32::from(consumer.is_limited());
         self.limited = self.limited + after - before;
     }
 
