@@ -83,18 +83,30 @@ impl Paging {
         name: impl Fn(&T) -> &str,
         write: impl Fn(&T, &mut Object<'_>),
     ) -> Answer {
+        self.list_by_index(objects.len(), &|index| name(&objects[index]), &|index, object| {
+            write(&objects[index], object)
+        })
+    }
+
+    /// This is not generic, so that the program has it once and not for each kind of object.
+    fn list_by_index<'a>(
+        &self,
+        total: usize,
+        name: &dyn Fn(usize) -> &'a str,
+        write: &dyn Fn(usize, &mut Object<'_>),
+    ) -> Answer {
         let (columns, ranges) = (self.columns()?, self.ranges()?);
-        let mut items = self.filtered(objects, name)?;
+        let mut items = self.filtered(total, name)?;
         let page = self.page(items.len())?;
         if let Some(column) = self.sort.as_deref().filter(|column| !column.is_empty()) {
-            items = sorted(items, column, ranges, &write)?;
+            items = sorted(items, column, ranges, write)?;
         }
         if flag("sort_reverse", &self.sort_reverse)? {
             items.reverse();
         }
         let mut output = Output::new(ranges);
         if let Some((page, size)) = page {
-            let (filtered, total) = (items.len(), objects.len());
+            let filtered = items.len();
             items = items.into_iter().skip((page - 1) * size).take(size).collect();
             let (count, pages) = (items.len(), filtered.div_ceil(size));
             let counts = format!(r#""filtered_count":{filtered},"item_count":{count},"total_count":{total}"#);
@@ -154,13 +166,13 @@ impl Paging {
         Ok(Some((page, size)))
     }
 
-    fn filtered<'a, T>(&self, objects: &'a [T], name: impl Fn(&T) -> &str) -> Result<Vec<&'a T>, Fault> {
+    fn filtered<'a>(&self, total: usize, name: &dyn Fn(usize) -> &'a str) -> Result<Vec<usize>, Fault> {
         let wanted = if self.page.is_some() { self.wanted()? } else { None };
-        let mut filtered: Vec<&T> = Vec::new();
-        for object in objects {
-            let fits = wanted.as_ref().map_or(Ok(true), |wanted| wanted.takes(name(object)));
-            if fits.map_err(|error| Fault::Paging(format!("{error} {:?}", name(object))))? {
-                filtered.push(object);
+        let mut filtered = Vec::new();
+        for index in 0..total {
+            let fits = wanted.as_ref().map_or(Ok(true), |wanted| wanted.takes(name(index)));
+            if fits.map_err(|error| Fault::Paging(format!("{error} {:?}", name(index))))? {
+                filtered.push(index);
             }
         }
         Ok(filtered)

@@ -143,6 +143,19 @@ impl<'a> Object<'a> {
         }
     }
 
+    /// Whether no column is left out.
+    pub(super) fn is_whole(&self) -> bool {
+        self.columns.0.is_empty()
+    }
+
+    /// Writes a number between two pieces of JSON, whatever columns are wanted.
+    pub(super) fn put_between(&mut self, [before, after]: [&str; 2], number: u64) {
+        self.output.separate();
+        self.output.bytes.extend_from_slice(before.as_bytes());
+        self.output.plain(number);
+        self.output.bytes.extend_from_slice(after.as_bytes());
+    }
+
     /// Writes a member that is an object.
     pub(crate) fn object(&mut self, name: &'static str, write: impl FnOnce(&mut Object<'_>)) {
         if let Some(columns) = self.begin(name) {

@@ -17,13 +17,13 @@ enum Key {
     Text(String),
 }
 
-/// Sorts items by a column. Equal ones keep their order.
-pub(crate) fn sorted<'a, T>(
-    items: Vec<&'a T>,
+/// Sorts the indexes of items by a column. Equal ones keep their order.
+pub(crate) fn sorted(
+    items: Vec<usize>,
     column: &str,
     ranges: Ranges,
-    write: impl Fn(&T, &mut Object<'_>),
-) -> Result<Vec<&'a T>, Fault> {
+    write: &dyn Fn(usize, &mut Object<'_>),
+) -> Result<Vec<usize>, Fault> {
     let (columns, mut output) = (Columns::parse(column)?, Output::new(ranges));
     let path: Vec<&str> = column.splitn(DEPTH, '.').collect();
     let mut keyed = Vec::with_capacity(items.len());

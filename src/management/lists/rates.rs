@@ -38,10 +38,22 @@ pub(crate) enum Kind {
 /// For each [`Kind`], how many seconds of samples are wanted, and how many seconds apart.
 pub(crate) type Ranges = [Option<(u64, u64)>; 4];
 
-/// The name of a figure, and that of its details.
+/// The names of a figure and its details.
+pub(crate) struct Names {
+    pub(crate) figure: &'static str,
+    pub(crate) details: &'static str,
+    /// The JSON before and after the figure, when its rate is 0.
+    pub(crate) at_rest: [&'static str; 2],
+}
+
+/// The [`Names`] of a figure.
 macro_rules! named {
     ($name:literal) => {
-        ($name, concat!($name, "_details"))
+        &$crate::lists::rates::Names {
+            figure: $name,
+            details: concat!($name, "_details"),
+            at_rest: [concat!('"', $name, "\":"), concat!(",\"", $name, r#"_details":{"rate":0.0}"#)],
+        }
     };
 }
 pub(crate) use named;
@@ -65,20 +77,19 @@ impl<'a, const N: usize> Figures<'a, N> {
     }
 
     /// Writes the sum of the figures at these places, and its details.
-    pub(crate) fn put(
-        &self,
-        object: &mut Object<'_>,
-        kind: Kind,
-        (name, details): (&'static str, &'static str),
-        places: &[usize],
-    ) {
+    pub(crate) fn put(&self, object: &mut Object<'_>, kind: Kind, names: &Names, places: &[usize]) {
         let sum = |values: &[u64; N]| places.iter().map(|place| values[*place]).sum::<u64>();
-        object.put(name, sum(&self.now));
-        object.object(details, |details| {
-            let rate: f64 = places.iter().map(|place| self.rates[*place]).sum();
+        let rate: f64 = places.iter().map(|place| self.rates[*place]).sum();
+        let range = object.output.ranges[kind as usize];
+        // Nearly half of a queue's members are figures and their details, and in a long list most of them rest.
+        if rate == 0.0 && range.is_none() && object.is_whole() {
+            return object.put_between(names.at_rest, sum(&self.now));
+        }
+        object.put(names.figure, sum(&self.now));
+        object.object(names.details, |details| {
             // A sum of fifths is not exact.
             details.put("rate", (rate * 1000.0).round() / 1000.0);
-            if let Some((age, step)) = details.output.ranges[kind as usize] {
+            if let Some((age, step)) = range {
                 let samples = self.history.samples(age, step).into_iter();
                 let samples = samples.map(|(timestamp, values)| Sample { sample: sum(&values), timestamp });
                 put_samples(details, &samples.collect::<Vec<_>>());
