@@ -170,8 +170,7 @@ pub(crate) fn channel(channel: &ChannelReport, node: &str) -> Json {
             "peer_port": channel.peer.port(),
         },
         "node": node,
-        // Connections do not report this, but clients cannot read a channel without it.
-        "messages_unconfirmed": 0,
+        "messages_unconfirmed": channel.unconfirmed,
         "vhost": channel.vhost,
         "user": channel.user,
         "state": "running",

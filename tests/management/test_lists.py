@@ -3,11 +3,14 @@
 import re
 import time
 from pathlib import Path
+from types import SimpleNamespace
 from urllib.error import HTTPError
 from urllib.parse import quote
 from urllib.request import urlopen
 
 import pytest
+from pika import spec
+from raw import Raw
 from steps import connection_refused
 from waiting import pump_until, until
 
@@ -170,6 +173,24 @@ def test_samples_and_rates_follow_what_clients_do(node, api):
     value, details = sampled(api, "vhosts/%2F", "message_stats.ack")
     assert (value, details["rate"], sampled(api, "vhosts/%2F", "messages")[1]["samples"][0]["sample"]) == (3, 0, 20)
     assert api.get("queues/%2F/b")["message_stats"]["publish_details"] == {"rate": 0}
+
+
+def test_a_channel_shows_its_unconfirmed_publishes_while_its_connection_is_busy(node, api):
+    with Raw.open(SimpleNamespace(host="127.0.0.1", port=node.port, user="guest", password="guest", vhost="/")) as raw:
+
+        def unconfirmed():
+            raw.publish(2, "", "nowhere")
+            return [channel["messages_unconfirmed"] for channel in api.get("channels?sort=number")]
+
+        raw.open_channel(1)
+        raw.open_channel(2)
+        raw.call(1, spec.Confirm.Select(), spec.Confirm.SelectOk)
+        # A publish without its content waits for as long as the test wants.
+        raw.method(1, spec.Basic.Publish(routing_key="nowhere"))
+        until(lambda: unconfirmed() == [1, 0], deadline=30)
+        raw.header(1, 0)
+        raw.expect(1, spec.Basic.Ack)
+        until(lambda: unconfirmed() == [0, 0], deadline=30)
 
 
 @pytest.mark.long

@@ -198,6 +198,7 @@ impl Amqp010 {
             number: session.channel,
             name: session.name.clone(),
             unsettled: session.unsettled as u64,
+            unconfirmed: 0,
             prefetch: 0,
             global_prefetch: 0,
             confirm: true,

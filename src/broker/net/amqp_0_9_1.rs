@@ -40,6 +40,9 @@ impl Amqp091 {
         let mut batch = Batch::default();
         batch.complete = publish_memory::borrow();
         let mut handled = 0;
+        if self.adapter.is_open() {
+            self.status.note_input(now);
+        }
         self.budget.begin_turn();
         while self.adapter.wants_input() && !self.adapter.is_closed() && !self.budget.is_spent() {
             let room = self.budget.remaining(batch.complete.len());
@@ -166,6 +169,7 @@ impl Amqp091 {
             number: channel.number,
             name: String::new(),
             unsettled: channel.unacknowledged as u64,
+            unconfirmed: channel.unconfirmed,
             prefetch: channel.prefetch.into(),
             global_prefetch: channel.global_prefetch.into(),
             confirm: channel.confirms,

@@ -8,12 +8,18 @@ use fairlead_engine::{Broker, Connection, Description, Entry};
 use fairlead_kernel::session::{CloseReason, Event, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{SessionId, Time};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a connection that never rests is described for operators.
+const REFRESH: Duration = Duration::from_secs(5);
 
 /// The status of a connection.
 pub struct ConnectionStatus {
     broker: Arc<Broker>,
     entry: Arc<Entry>,
     changed: bool,
+    /// From then on, input counts as a change.
+    refresh_at: Time,
     /// The reason that the adapter was last given for blocked publishers.
     held_back: Option<&'static str>,
     /// The first reason for the end of the connection.
@@ -23,7 +29,14 @@ pub struct ConnectionStatus {
 impl ConnectionStatus {
     /// The status of a new connection.
     pub fn new(broker: Arc<Broker>, entry: Arc<Entry>) -> ConnectionStatus {
-        ConnectionStatus { broker, entry, changed: false, held_back: None, end_reason: None }
+        ConnectionStatus {
+            broker,
+            entry,
+            changed: false,
+            refresh_at: Time(0),
+            held_back: None,
+            end_reason: None,
+        }
     }
 
     /// The connection's name for log lines.
@@ -44,6 +57,14 @@ impl ConnectionStatus {
     /// Records that something has changed that operators see.
     pub fn changed(&mut self) {
         self.changed = true;
+    }
+
+    /// Notes that bytes were read. Publishes and settlements change figures, but are too many to be noted singly.
+    pub fn note_input(&mut self, now: Time) {
+        if now >= self.refresh_at {
+            self.refresh_at = now.after(REFRESH);
+            self.changed();
+        }
     }
 
     /// Whether something has changed since the last call.

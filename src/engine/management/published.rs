@@ -240,6 +240,7 @@ impl Source for Broker {
                 consumers: it.consumers.iter().filter(|consumer| consumer.session == session.number).count()
                     as u64,
                 unacknowledged: session.unsettled,
+                unconfirmed: session.unconfirmed,
                 prefetch: session.prefetch,
                 global_prefetch: session.global_prefetch,
                 confirm: session.confirm,

@@ -276,6 +276,8 @@ pub struct ChannelReport {
     pub consumers: u64,
     /// Deliveries that wait to be settled.
     pub unacknowledged: u64,
+    /// Publishes that wait for their confirm. Only AMQP 0-9-1 counts them.
+    pub unconfirmed: u64,
     /// The window of new consumers; 0 is without bound.
     pub prefetch: u32,
     /// The window of the session; 0 is without bound.
