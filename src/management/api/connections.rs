@@ -7,8 +7,10 @@ use crate::api::pages::Paging;
 use crate::lists::object::Object;
 use crate::lists::rates::Figures;
 use crate::{AppState, to_json};
-use axum::extract::{Path, Query, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{FromRequestParts, Path, Query, State};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
 use axum::response::IntoResponse;
 use fairlead_engine::events::Actor;
 use fairlead_engine::report::{ChannelReport, ConnectionReport};
@@ -120,15 +122,21 @@ pub(crate) async fn consumers(
 
 /// The query parameters of a request that closes a connection.
 #[derive(Deserialize)]
-pub(crate) struct CloseQuery {
-    /// The reason that the client hears.
+struct CloseQuery {
     reason: Option<String>,
 }
 
-impl CloseQuery {
-    fn reason<'a>(&'a self, headers: &'a HeaderMap) -> &'a str {
-        let of_header = headers.get("x-reason").and_then(|reason| reason.to_str().ok());
-        self.reason.as_deref().or(of_header).unwrap_or(CLOSED_BY_OPERATOR)
+/// The reason that the client hears.
+pub(crate) struct Reason(String);
+
+impl<S: Sync> FromRequestParts<S> for Reason {
+    type Rejection = QueryRejection;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Reason, QueryRejection> {
+        let Query(CloseQuery { reason }) = Query::try_from_uri(&parts.uri)?;
+        let of_header = parts.headers.get("x-reason").and_then(|reason| reason.to_str().ok());
+        // The reason is copied for each connection, and no client is told more than this.
+        Ok(Reason(format!("{:.255}", reason.as_deref().or(of_header).unwrap_or(CLOSED_BY_OPERATOR))))
     }
 }
 
@@ -137,14 +145,12 @@ pub(crate) async fn close(
     State(state): State<AppState>,
     Operator(by): Operator,
     Path(name): Path<String>,
-    Query(query): Query<CloseQuery>,
-    headers: HeaderMap,
+    Reason(reason): Reason,
 ) -> Answer {
-    let reason = query.reason(&headers);
-    if !state.source.close_connection(&name, reason) {
+    if !state.source.close_connection(&name, &reason) {
         return Err(Fault::NoConnection(name));
     }
-    log_closed(&by, &name, reason);
+    log_closed(&by, &name, &reason);
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -153,14 +159,10 @@ pub(crate) async fn close_of_user(
     State(state): State<AppState>,
     Operator(by): Operator,
     Path(user): Path<String>,
-    Query(query): Query<CloseQuery>,
-    headers: HeaderMap,
+    Reason(reason): Reason,
 ) -> StatusCode {
-    let reason = query.reason(&headers);
-    // The reason is copied for each connection, and no client is told more than this.
-    let reason = &format!("{reason:.255}");
-    for name in state.source.close_connections_of(&user, reason) {
-        log_closed(&by, &name, reason);
+    for name in state.source.close_connections_of(&user, &reason) {
+        log_closed(&by, &name, &reason);
     }
     StatusCode::NO_CONTENT
 }
