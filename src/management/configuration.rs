@@ -1,8 +1,8 @@
 //! Shows which configuration is in force, and whether the newest one was accepted. This is for operators who
 //! have changed a file and want to know.
 //!
-//! The broker reports each reading here, and `/api/configuration` and `/metrics` show it. Only names of keys
-//! are kept, no values, so there are no secrets here.
+//! The broker reports each reading here, and `/api/configuration` and `/metrics` show it. They show names of
+//! keys, no values, so there are no secrets in them.
 
 use crate::AppState;
 use crate::metrics::journal::{counter, gauge};
@@ -54,6 +54,7 @@ struct Known {
     refused: Option<Refused>,
     reloads: u64,
     refusals: u64,
+    message_size: Option<u64>,
 }
 
 impl Configuration {
@@ -74,6 +75,15 @@ impl Configuration {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.refused = Some(refused);
         known.refusals += 1;
+    }
+
+    /// Sets the most bytes of a message's body, as `limits.message_size` has them.
+    pub fn set_message_size(&self, bytes: u64) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).message_size = Some(bytes);
+    }
+
+    pub(crate) fn message_size(&self) -> u64 {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).message_size.unwrap_or(u64::MAX)
     }
 
     fn known(&self) -> Known {

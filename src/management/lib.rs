@@ -23,7 +23,6 @@ mod api;
 mod cluster;
 pub mod configuration;
 mod definitions;
-mod document;
 mod health;
 mod life;
 mod lists;
@@ -41,7 +40,7 @@ mod to_json;
 
 pub use api::RABBITMQ_VERSION;
 pub use cluster::Cluster;
-pub use definitions::{DefinitionsError, Imported, check_definitions, import_at_start};
+pub use definitions::{DefinitionsError, Imported, check_definitions, definitions_text, import_at_start};
 pub use health::checks::Listeners;
 pub use life::Life;
 pub use metrics::MetricsError;
@@ -259,13 +258,16 @@ fn access_routes() -> Router<AppState> {
 /// Routes for messages. All are POST, so no link and no page of another site can set them off.
 fn message_routes() -> Router<AppState> {
     Router::new()
-        .route("/api/exchanges/{vhost}/{name}/publish", post(messages::publish::publish))
+        .route(
+            "/api/exchanges/{vhost}/{name}/publish",
+            post(messages::publish::publish).layer(axum::Extension(messages::Slots::for_large_publishes())),
+        )
         .route("/api/exchanges/{vhost}/{name}/route", post(messages::publish::route))
         .route("/api/queues/{vhost}/{name}/get", post(messages::read::get))
         .route("/api/queues/{vhost}/{name}/browse", post(messages::read::browse))
         .route("/api/queues/{vhost}/{name}/move", post(messages::transfer::move_to))
         .route("/api/queues/{vhost}/{name}/retry", post(messages::transfer::retry))
-        .layer(axum::Extension(messages::Slots::default()))
+        .layer(axum::Extension(messages::Slots::for_reading()))
 }
 
 /// Routes for operator policies, parameters and feature flags.

@@ -16,10 +16,10 @@ class Client:
         self.login = {"Authorization": "Basic " + base64.b64encode(login.encode()).decode()} if login else {}
 
     def request(self, method, path, body=None, headers=None):
-        """The status and the JSON of the answer."""
+        """The status and the JSON of the answer. A body of bytes is sent as it is."""
         headers = {"Content-Type": "application/json", **self.login, **(headers or {})}
         with closing(http.client.HTTPConnection(self.server.http.removeprefix("http://"), timeout=PATIENCE)) as connection:
-            connection.request(method, f"/api/{path}", None if body is None else json.dumps(body).encode(), headers)
+            connection.request(method, f"/api/{path}", body if body is None or isinstance(body, bytes) else json.dumps(body).encode(), headers)
             answer = connection.getresponse()
             return answer.status, json.loads(answer.read() or "null")
 

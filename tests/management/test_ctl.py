@@ -73,3 +73,30 @@ def test_an_alarm_fails_the_health_check_and_stops_publishing(node, api, ctl):
     assert alarms[0]["resource"] == "disk"
     assert ctl("health", code=3).splitlines()[1].split()[:2] == ["alarms", "failed"]
     assert "low on disk" in api.refused(503, "POST", "exchanges/%2F/amq.topic/publish", routing_key="", payload="")
+
+
+def test_definitions_go_through_files_and_standard_input(api, ctl, tmp_path):
+    file = tmp_path / "saved.json"
+    ctl("queues declare größe")
+    assert ctl(f"definitions export {file} --vhost /") == ""
+    assert (file.read_text(), file.stat().st_mode & 0o777) == (ctl("definitions export --vhost /"), 0o600)
+    ctl(f"definitions export {file} --vhost missing", code=1)
+    ctl("vhosts set copy")
+    ctl("definitions import - --vhost copy", given=file.read_text().encode("utf-16"))
+    assert [queue["name"] for queue in api.get("queues/copy")] == ["größe"]
+
+
+def test_the_largest_message_comes_back_whole(ctl):
+    ctl("queues declare q")
+    body = "x" * (8 << 20)
+    ctl("queues publish q", given=body.encode() + b"x", code=1)
+    ctl("queues publish q", given=body.encode())
+    assert [message["payload"] == body for message in ctl("queues get q --count 2 --json")] == [True]
+
+
+def test_a_password_in_the_address_logs_in_and_is_not_repeated(node, api):
+    api.add_user("ann")
+    for password, expected in [("secret", "user 'ann' has none of the tags"), ("mistaken", "--user")]:
+        url = node.http.replace("//", f"//ann:{password}@")
+        error = subprocess.run([binary(), "ctl", "--url", url, "users", "list"], capture_output=True, text=True, timeout=PATIENCE).stderr
+        assert expected in error and password not in error

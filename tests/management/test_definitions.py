@@ -11,7 +11,7 @@ from client import Client
 def test_a_start_makes_what_is_missing_and_changes_nothing(node, api, tmp_path):
     file = tmp_path / "definitions.json"
     policy = {"vhost": "/", "name": "short", "pattern": "", "definition": {"max-length": 5, "ha-mode": "all"}}
-    file.write_text(json.dumps({"queues": [{"vhost": "/", "name": "orders", "durable": True}], "policies": [policy]}))
+    file.write_text(json.dumps({"queues": [{"vhost": "/", "name": "orders", "durable": True}], "policies": [policy]}), "utf-16")
     node.configure(f"definitions: {file}\nusers: [{{name: guest, password: guest, tags: [administrator]}}]\n")
     node.restart(signal.SIGTERM)
     assert api.get("queues/%2F/orders")["policy"] == "short"
@@ -53,3 +53,29 @@ def test_parameters_and_our_own_limits_go_with_their_virtual_host(api):
     api.post("definitions/copy", **api.get("definitions/team0"))
     assert api.get("vhost-limits/copy")[0]["value"] == {"max-queues": 500, "max-bytes": 99}
     assert api.get("operator-policies/copy/cap")["definition"] == {"max-length": 100_000}
+
+
+def test_a_file_is_read_however_it_was_saved_or_sent(api):
+    def send(body):
+        return api.request("POST", "definitions?dry_run=true", body)[1]
+
+    def form(**fields):
+        part = b'--b\r\nContent-Disposition: form-data; name="%s"; filename="file"\r\n\r\n%s\r\n'
+        return b"".join(part % (name.encode(), content) for name, content in fields.items()) + b"--b--\r\n"
+
+    text = '{"vhosts":\r\n\r\n[{"name": "süd"}]}'
+    for encoding in ("utf-8", "utf-16-le", "utf-16-be"):
+        file = ("\ufeff" + text).encode(encoding)
+        assert send(file)["made"] == send(form(other=b"", file=file))["made"] == ["virtual host 'süd'"]
+    assert "saved as UTF-8" in send(text.encode("cp1252"))["reason"]
+    assert "the field 'file'" in send(form(other=text.encode()))["reason"]
+    assert "--vhost" in send({"queues": [{"name": "q"}]})["reason"]
+
+
+def test_settings_that_would_do_nothing_are_listed_and_fail_no_import(api):
+    length, alternate = {"max-length": 5}, {"alternate-exchange": "x"}
+    given = {"queues": length | alternate, "exchanges": length | alternate, "quorum_queues": alternate}
+    policies = [{"vhost": "v", "name": to, "pattern": "", "apply-to": to, "definition": keys} for to, keys in given.items()]
+    left_out = api.post("definitions", vhosts=[{"name": "v", "default_queue_type": "quorum"}], policies=policies)["left_out"]
+    assert [line.split(" of ")[0].split()[-1] for line in left_out] == ["default_queue_type", "exchanges", "queues", "exchanges"]
+    assert {policy["name"]: policy["definition"] for policy in api.get("policies")} == {"queues": length, "exchanges": alternate}

@@ -2,13 +2,15 @@
 
 import base64
 import signal
+import socket
 import threading
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from http.client import HTTPException
 
 import pika
 import pytest
 from client import Client
+from node import PATIENCE
 from waiting import until
 
 PUBLISH = "exchanges/%2F/amq.default/publish"
@@ -67,6 +69,31 @@ def test_bad_requests_are_refused_with_their_fault(node, api):
     assert "itself" in api.refused(400, "POST", "queues/%2F/q/move", destination="q")
     assert "queue 'x'" in api.refused(404, "POST", "queues/%2F/q/move", destination="x")
     assert numbers(api, "q") == [0]
+
+
+def test_a_publish_is_held_to_the_message_size_in_force(node, api):
+    def is_refused(size):
+        return "(limits.message_size)" in api.request("POST", PUBLISH, {"routing_key": "", "payload": "x" * size})[1].get("reason", "")
+
+    node.configure("limits: {message_size: 100}\n")
+    node.restart(signal.SIGTERM)
+    assert (is_refused(100), is_refused(101)) == (False, True)
+    node.configure("limits: {message_size: 2 MiB}\n")
+    until(lambda: not is_refused(101), "the reload")
+    assert api.post(PUBLISH, routing_key="", payload='"\\' * (1 << 20)) == {"routed": False}
+    assert is_refused((2 << 20) + 1)
+
+
+def test_large_publishes_have_bounds_that_small_ones_pass(node, api):
+    assert "beside the payload" in api.refused(400, "POST", PUBLISH, routing_key="\\", more=[0] * 400_000, payload="")
+    assert "more than 12582912 bytes" in api.request("POST", PUBLISH, b" " * ((12 << 20) + 1))[1]["reason"]
+    head = f"POST /api/{PUBLISH} HTTP/1.1\r\nHost: localhost\r\nAuthorization: {api.login['Authorization']}\r\n"
+    with ExitStack() as stack:
+        for status in (b"100", b"100", b"503"):
+            client = stack.enter_context(socket.create_connection(node.http.removeprefix("http://").split(":"), PATIENCE))
+            client.sendall(f"{head}Content-Length: 2000000\r\nExpect: 100-continue\r\n\r\n".encode())
+            assert client.recv(100).split()[1] == status
+        assert api.post(PUBLISH, routing_key="", payload="") == {"routed": False}
 
 
 def test_route_follows_exchanges_and_headers_and_publishes_nothing(node, api):

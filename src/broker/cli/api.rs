@@ -26,7 +26,7 @@ const PASSWORD: &str = "FAIRLEAD_PASSWORD";
 #[derive(Args, Clone, Debug)]
 pub struct Target {
     /// Where the broker listens for HTTP or HTTPS
-    #[arg(long, value_name = "URL", default_value = DEFAULT_URL, env = "FAIRLEAD_URL", global = true)]
+    #[arg(long, value_name = "URL", default_value = DEFAULT_URL, env = "FAIRLEAD_URL", hide_env_values = true, global = true)]
     pub url: String,
     /// Log in as this user; the password may stand in FAIRLEAD_PASSWORD instead
     #[arg(
@@ -127,9 +127,10 @@ impl Api {
     /// There is a user without a password, or the authorities cannot be used.
     pub fn new(target: &Target) -> Result<Api, CtlError> {
         let password = std::env::var(PASSWORD).ok();
-        let login = target.user.as_deref().filter(|user| !user.is_empty());
+        let mut base = base(&target.url);
+        let of_url = take_login(&mut base);
+        let login = target.user.as_deref().filter(|user| !user.is_empty()).or(of_url.as_deref());
         let login = login.map(|user| authorization(user, password)).transpose()?;
-        let base = base(&target.url);
         let cacert = target.cacert.as_ref().filter(|file| !file.is_empty()).map(Path::new);
         let authorities = if base.to_ascii_lowercase().starts_with("https://") {
             fairlead_tls::authorities(cacert)?
@@ -213,6 +214,15 @@ fn base(url: &str) -> String {
     format!("{url}/api/")
 }
 
+/// Takes `NAME:PASSWORD@` out of an address, because errors repeat the address.
+fn take_login(url: &mut String) -> Option<String> {
+    let (scheme, rest) = url.split_once("://")?;
+    let (login, _) = rest.split('/').next()?.rsplit_once('@')?;
+    let login = login.to_owned();
+    *url = format!("{scheme}://{}", &rest[login.len() + 1..]);
+    Some(login)
+}
+
 /// The header for the login `NAME[:PASSWORD]`. Spec: RFC 7617, clause 2.
 fn authorization(user: &str, password: Option<String>) -> Result<String, CtlError> {
     let login = match (user.contains(':'), password) {
@@ -248,7 +258,10 @@ fn accepted(url: &str, answer: Result<Response<Body>, ureq::Error>) -> Result<Re
     }
     let text = answer.body_mut().with_config().limit(64 * 1024).read_to_string().unwrap_or_default();
     let told = serde_json::from_str::<Value>(&text).ok();
-    let reason = told.and_then(|told| told["reason"].as_str().map(str::to_owned)).unwrap_or(text);
+    let mut reason = told.and_then(|told| told["reason"].as_str().map(str::to_owned)).unwrap_or(text);
+    if status == StatusCode::UNAUTHORIZED {
+        reason += "; the login is given by --user or FAIRLEAD_USER";
+    }
     Err(CtlError::Refused { url: url.to_owned(), status, reason })
 }
 

@@ -1,22 +1,32 @@
 //! `fairlead ctl definitions`: saves and loads definitions.
 
 use super::api::{Api, CtlError, segment};
+use super::objects::standard_input;
 use clap::Subcommand;
+use fairlead_management::definitions_text;
 use serde_json::Value;
 use std::fmt::Write;
-use std::path::PathBuf;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+/// The largest file that a broker takes, in bytes.
+const FILE_BYTES: u64 = 64 << 20;
 
 #[derive(Debug, Subcommand)]
 pub enum Definitions {
     /// Print users, virtual hosts, permissions, policies, exchanges, queues and bindings as JSON
     Export {
+        /// Write to this file; - is standard output
+        #[arg(default_value = "-")]
+        file: PathBuf,
         /// Only exchanges, queues, bindings and policies of this virtual host
         #[arg(long)]
         vhost: Option<String>,
     },
     /// Make what a file has, and overwrite users, permissions and policies by it: all of it, or nothing
     Import {
-        /// An export, of RabbitMQ or of Fairlead
+        /// An export, of RabbitMQ or of Fairlead; - is standard input
         file: PathBuf,
         /// Into this virtual host, from an export of one
         #[arg(long)]
@@ -35,25 +45,41 @@ fn path(vhost: Option<&str>) -> String {
 impl Definitions {
     pub fn run(&self, api: &Api, json: bool) -> Result<String, CtlError> {
         match self {
-            Definitions::Export { vhost } => {
+            Definitions::Export { file, vhost } => {
                 let all = api.get(&path(vhost.as_deref()))?;
                 for lacking in all["incomplete"].as_array().into_iter().flatten() {
                     eprintln!("warning: the export lacks {lacking}");
                 }
-                Ok(format!("{all:#}\n"))
+                let text = format!("{all:#}\n");
+                if file == Path::new("-") { Ok(text) } else { save(file, &text).map(|()| String::new()) }
             }
             Definitions::Import { file, vhost, dry_run } => {
-                let unreadable = |reason: String| CtlError::File { file: file.clone(), reason };
-                let text = std::fs::read_to_string(file).map_err(|error| unreadable(error.to_string()))?;
-                let text = text.trim_start_matches('\u{feff}');
-                let definitions =
-                    serde_json::from_str(text).map_err(|error| unreadable(error.to_string()))?;
                 let path = format!("{}?dry_run={dry_run}", path(vhost.as_deref()));
-                let imported = api.post(&path, &definitions)?;
+                let imported = api.post(&path, &load(file)?)?;
                 Ok(if json { format!("{imported:#}\n") } else { in_words(&imported, *dry_run) })
             }
         }
     }
+}
+
+fn unusable(file: &Path, reason: &dyn std::fmt::Display) -> CtlError {
+    CtlError::File { file: file.to_owned(), reason: reason.to_string() }
+}
+
+fn load(file: &Path) -> Result<Value, CtlError> {
+    let bytes = if file == Path::new("-") {
+        standard_input(FILE_BYTES)?
+    } else {
+        std::fs::read(file).map_err(|error| unusable(file, &error))?
+    };
+    let text = definitions_text(&bytes).map_err(|error| unusable(file, &error))?;
+    serde_json::from_str(&text).map_err(|error| unusable(file, &format!("this is no JSON: {error}")))
+}
+
+/// A new file is for its owner alone, because it has hashes of passwords.
+fn save(file: &Path, text: &str) -> Result<(), CtlError> {
+    let opened = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(file);
+    opened.and_then(|mut opened| opened.write_all(text.as_bytes())).map_err(|error| unusable(file, &error))
 }
 
 /// What was done, or would be, one thing a line.

@@ -58,6 +58,7 @@ impl<'a> CurrentConfig<'a> {
         levels: &'a Levels,
     ) -> CurrentConfig<'a> {
         let status = Arc::new(Configuration::new(loaded(&config, &config)));
+        status.set_message_size(config.limits.message_size);
         let (trust, _) = watch::channel(translate::trust(&config));
         let watch = FileWatch::new(config.files.clone());
         CurrentConfig {
@@ -137,6 +138,7 @@ impl<'a> CurrentConfig<'a> {
         service.amqp_0_9_1.store(Arc::new(translate::amqp_0_9_1(&new)));
         service.amqp_0_10.store(Arc::new(translate::amqp_0_10(&new)));
         service.sessions.set_detached_limits(translate::detached_limits(&new));
+        self.status.set_message_size(new.limits.message_size);
         self.trust.send_replace(translate::trust(&new));
         let lines = Config::difference(&self.config, &new);
         self.config = new;

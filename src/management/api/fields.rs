@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The largest body that is read, in bytes.
-const BODY_BYTES: usize = 1 << 20;
+pub(crate) const BODY_BYTES: usize = 1 << 20;
 /// How long a client may take to send a body.
 const BODY_TIME: Duration = Duration::from_secs(10);
 /// How deep objects and lists may be nested in arguments. The limit for AMQP clients is the same.
@@ -56,6 +56,11 @@ impl Fields {
     /// The value of a field. `None` if it is missing or null.
     fn get(&self, name: &str) -> Option<&Json> {
         self.0.get(name).filter(|value| !value.is_null())
+    }
+
+    /// A field that may be any JSON; null if it is missing.
+    pub(crate) fn json(&self, name: &str) -> &Json {
+        self.0.get(name).unwrap_or(&Json::Null)
     }
 
     /// The names of all fields.
@@ -158,7 +163,12 @@ impl Fields {
 
     /// Reads the arguments of a declaration, as an AMQP 0-9-1 client would send them.
     pub(crate) fn arguments(&self) -> Result<Vec<(String, Value)>, Fault> {
-        let fields = self.object("arguments")?;
+        self.table("arguments")
+    }
+
+    /// Reads a nested object as a field table of AMQP 0-9-1.
+    pub(crate) fn table(&self, name: &str) -> Result<Vec<(String, Value)>, Fault> {
+        let fields = self.object(name)?;
         fields.0.iter().map(|(name, value)| Ok((name.clone(), to_value(name, value, DEPTH)?))).collect()
     }
 }

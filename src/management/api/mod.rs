@@ -22,7 +22,7 @@ pub(crate) mod users;
 pub(crate) mod vhosts;
 
 pub(crate) use changes::{administer, subject};
-pub(crate) use fields::{Fields, read_body};
+pub(crate) use fields::{BODY_BYTES, Fields, read_body};
 
 use crate::AppState;
 use crate::access::Visible;

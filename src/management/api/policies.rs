@@ -81,8 +81,12 @@ pub(crate) async fn one(
     State(state): State<AppState>,
     Path((vhost, name)): Path<(String, String)>,
 ) -> Answer {
-    check_vhost(&state, &vhost)?;
-    let policies = state.administration.policies();
+    show(&state, &state.administration.policies(), vhost, name)
+}
+
+/// Answers with one of these policies.
+pub(crate) fn show(state: &AppState, policies: &[PolicyReport], vhost: String, name: String) -> Answer {
+    check_vhost(state, &vhost)?;
     let found = policies.iter().find(|one| *one.vhost == *vhost && one.definition.name == name);
     found.map(|found| Json(policy(found)).into_response()).ok_or(Fault::NoPolicy { vhost, name })
 }
@@ -115,7 +119,7 @@ pub(crate) fn read(kind: PolicyKind, name: String, fields: &Fields) -> Result<Po
             "definition has the unknown key {unknown:?}, expected some of {known}"
         )));
     }
-    read_known(kind, name, fields)
+    checked(read_known(kind, name, fields)?)
 }
 
 fn known_keys(kind: PolicyKind) -> impl Iterator<Item = &'static str> {
@@ -133,14 +137,18 @@ pub(crate) fn unknown_keys(kind: PolicyKind, fields: &Fields) -> Result<Vec<Stri
 /// Reads a policy by the keys that are known.
 pub(crate) fn read_known(kind: PolicyKind, name: String, fields: &Fields) -> Result<PolicyDefinition, Fault> {
     let given = fields.object("definition")?;
-    let policy = PolicyDefinition {
+    Ok(PolicyDefinition {
         name,
         pattern: fields.needed_text("pattern")?,
         applies_to: fields.choice("apply-to", &AppliesTo::NAMES)?.unwrap_or_default(),
         priority: fields.integer("priority", i32::MIN.into(), i32::MAX.into())?.unwrap_or(0) as i32,
         limits: limits(kind, &given)?,
         alternate: given.text(ALTERNATE)?.filter(|_| kind == PolicyKind::Regular),
-    };
+    })
+}
+
+/// Refuses a policy that has no keys, or some that could never apply.
+pub(crate) fn checked(policy: PolicyDefinition) -> Result<PolicyDefinition, Fault> {
     let for_queues = policy.limits != Limits::default();
     let contradiction = if !for_queues && policy.alternate.is_none() {
         "definition is empty, expected at least one key"

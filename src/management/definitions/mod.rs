@@ -1,11 +1,13 @@
 //! `/api/definitions`: everything that is declared and administered, in one file that RabbitMQ writes and reads.
 //!
+//! - `file`: its text.
 //! - `read`: turns the file into commands.
 //! - `existing`: what these would change.
 //! - `export`: writes the file.
 
 mod existing;
 mod export;
+mod file;
 mod read;
 
 use crate::AppState;
@@ -48,6 +50,14 @@ pub struct DefinitionsError(#[from] Fault);
 
 fn read_file(file: &std::path::Path) -> Result<Definitions, Fault> {
     Definitions::read(&std::fs::read(file).map_err(|error| Fault::Body(error.to_string()))?, None)
+}
+
+/// The text of a file of definitions, without a byte-order mark.
+///
+/// # Errors
+/// It is neither UTF-8 nor UTF-16.
+pub fn definitions_text(bytes: &[u8]) -> Result<std::borrow::Cow<'_, str>, DefinitionsError> {
+    Ok(file::text(bytes)?)
 }
 
 /// Checks the form of a file, without a broker.
@@ -149,10 +159,11 @@ pub(crate) async fn take(
     if let Some(Path(vhost)) = &vhost {
         check_vhost(&state, vhost)?;
     }
-    let file = read_body(request, MOST_BYTES).await?;
+    let body = read_body(request, MOST_BYTES).await?;
     let (source, administration) = (Arc::clone(&state.source), Arc::clone(&state.administration));
     let work = move || {
-        let definitions = Definitions::read(&file, vhost.as_ref().map(|Path(vhost)| vhost.as_str()))?;
+        let definitions =
+            Definitions::read(file::of_request(&body)?, vhost.as_ref().map(|Path(vhost)| vhost.as_str()))?;
         let (imported, commands) = plan(&*source, &*administration, definitions, true)?;
         let last = if dry_run { None } else { carry_out(&*administration, commands, Some(&by))? };
         Ok::<_, Fault>((imported, last))

@@ -2,14 +2,12 @@
 
 use crate::answers::Fault;
 use crate::api::{Fields, exchanges, policies, queues, restrictions, users};
-use crate::document::Document;
 use crate::parameters::{HOST_LIMITS, OPERATOR_POLICY, global};
 use fairlead_amqp_0_9_1::translate::{EXCHANGE_TYPES, declared_binding};
 use fairlead_engine::access::Holder;
 use fairlead_engine::administration::{Command, Permission, Thing};
-use fairlead_kernel::settings::Destination;
-use fairlead_kernel::topology::PolicyKind;
-use serde_json::Value;
+use fairlead_kernel::settings::{Destination, Limits};
+use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind};
 use std::collections::HashSet;
 
 /// The field for limits that RabbitMQ does not have.
@@ -48,6 +46,15 @@ fn is_internal(name: &str) -> bool {
     name.starts_with("amq.gen-") || name.starts_with("amq.rabbitmq.")
 }
 
+/// Removes keys that are for things which the policy does not apply to, and names these things. RabbitMQ takes such
+/// keys and ignores them, so they must not fail an import.
+fn remove_idle_keys(policy: &mut PolicyDefinition) -> Option<&'static str> {
+    if policy.applies_to == AppliesTo::Exchanges {
+        return (std::mem::take(&mut policy.limits) != Limits::default()).then_some("queues");
+    }
+    policy.alternate.take_if(|_| !policy.applies_to.has_exchanges()).map(|_| "exchanges")
+}
+
 /// What an object of a section becomes.
 type Read = fn(&mut Definitions, &Object<'_>) -> Result<(), Fault>;
 
@@ -69,7 +76,6 @@ const SECTIONS: [(&str, Read); 10] = [
 /// One object of a section.
 struct Object<'f> {
     fields: &'f Fields,
-    json: &'f Value,
     /// The virtual host of definitions that are for one only.
     only: Option<&'f str>,
 }
@@ -78,7 +84,10 @@ impl Object<'_> {
     fn vhost(&self) -> Result<String, Fault> {
         match self.only {
             Some(vhost) => Ok(vhost.to_owned()),
-            None => self.fields.needed_text("vhost"),
+            None => self.fields.text("vhost")?.ok_or_else(|| {
+                let hint = "the export of one virtual host needs --vhost, or /api/definitions/VHOST";
+                Fault::Body(format!("vhost is missing, expected a text; {hint}"))
+            }),
         }
     }
 }
@@ -89,7 +98,7 @@ impl Definitions {
     /// # Errors
     /// Something in it cannot be made. The error names its place.
     pub(super) fn read(file: &[u8], only: Option<&str>) -> Result<Definitions, Fault> {
-        let Document { fields: file, json } = Document::parse(file)?;
+        let file = Fields::parse(super::file::text(file)?.as_bytes())?;
         if !file.names().any(|name| SECTIONS.iter().any(|(section, _)| *section == name)) {
             let known = SECTIONS.map(|(section, _)| section).join(", ");
             return Err(Fault::Body(format!("these are no definitions, expected some of {known}")));
@@ -102,8 +111,7 @@ impl Definitions {
                     return Err(place
                         .fault(&"this is the export of a whole broker, expected that of one virtual host"));
                 }
-                read(&mut definitions, &Object { fields, json: &json[section][number], only })
-                    .map_err(|fault| place.fault(&fault))?;
+                read(&mut definitions, &Object { fields, only }).map_err(|fault| place.fault(&fault))?;
                 definitions.places.resize(definitions.commands.len(), place);
             }
         }
@@ -150,7 +158,7 @@ impl Definitions {
         let name = object.fields.needed_text("name")?;
         // This tells one RabbitMQ from another, and is no setting.
         if name != "internal_cluster_id" {
-            self.commands.push(global::command(name, &object.json["value"])?);
+            self.commands.push(global::command(name, object.fields.json("value"))?);
         }
         Ok(())
     }
@@ -170,10 +178,8 @@ impl Definitions {
         let metadata = fields.object("metadata")?;
         let description = fields.text("description")?.or(metadata.text("description")?);
         let tags = fields.words("tags")?.or(metadata.words("tags")?);
-        if metadata
-            .text("default_queue_type")?
-            .is_some_and(|kind| !["classic", "undefined"].contains(&&*kind))
-        {
+        let queue_type = metadata.text("default_queue_type")?.or(fields.text("default_queue_type")?);
+        if queue_type.is_some_and(|kind| !["classic", "undefined"].contains(&&*kind)) {
             self.left_out.push(format!("default_queue_type of virtual host '{name}'"));
         }
         self.commands.push(Command::PutVirtualHost { name, description, tags });
@@ -202,7 +208,7 @@ impl Definitions {
         if is_internal(&name) {
             return self.leave_out(format!("queue '{name}'"));
         }
-        if object.json["arguments"]["x-queue-type"] == "stream" {
+        if object.fields.json("arguments")["x-queue-type"] == "stream" {
             let vhost = object.vhost()?;
             self.left_out.push(format!("stream '{name}' in virtual host '{vhost}'"));
             self.missing.insert((vhost, Destination::Queue(name)));
@@ -254,7 +260,14 @@ impl Definitions {
         }
         self.left_out.extend(unknown.iter().map(|key| format!("{key} of {of}")));
         if unknown.len() < all || all == 0 {
-            let policy = policies::read_known(kind, name, fields)?;
+            let mut policy = policies::read_known(kind, name, fields)?;
+            if let Some(keys) = remove_idle_keys(&mut policy) {
+                self.left_out.push(format!("the keys for {keys} of {of}, which applies to no {keys}"));
+                if policy.alternate.is_none() && policy.limits == Limits::default() {
+                    return Ok(());
+                }
+            }
+            let policy = policies::checked(policy)?;
             self.commands.push(match kind {
                 PolicyKind::Regular => Command::PutPolicy { vhost, policy },
                 PolicyKind::Operator => Command::PutOperatorPolicy { vhost, policy },

@@ -12,11 +12,14 @@ pub(crate) mod read;
 mod session;
 pub(crate) mod transfer;
 
+use crate::AppState;
+use crate::access::Manager;
 use crate::answers::Fault;
 use crate::api::Fields;
-use axum::Json;
+use axum::extract::{FromRequest, Path, Request};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use fairlead_engine::administration::{self, Thing};
 use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Resource;
@@ -26,9 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// How many requests may read or move messages at a time. Each may hold megabytes.
-const AT_A_TIME: usize = 8;
-/// How long a further one waits.
+/// How long a request waits for one of the [`Slots`].
 const WAIT: Duration = Duration::from_secs(5);
 
 /// Why a request about messages failed.
@@ -68,22 +69,54 @@ impl IntoResponse for Failure {
     }
 }
 
-/// The places of requests that read or move messages.
+/// The places of requests that may hold megabytes each.
 #[derive(Clone)]
-pub(crate) struct Slots(Arc<Semaphore>);
-
-impl Default for Slots {
-    fn default() -> Slots {
-        Slots(Arc::new(Semaphore::new(AT_A_TIME)))
-    }
+pub(crate) struct Slots {
+    free: Arc<Semaphore>,
+    count: usize,
+    doing: &'static str,
 }
 
 impl Slots {
+    fn new(count: usize, doing: &'static str) -> Slots {
+        Slots { free: Arc::new(Semaphore::new(count)), count, doing }
+    }
+
+    pub(crate) fn for_reading() -> Slots {
+        Slots::new(8, "reading messages")
+    }
+
+    pub(crate) fn for_large_publishes() -> Slots {
+        Slots::new(2, "publishing large messages")
+    }
+
     async fn take(self) -> Result<OwnedSemaphorePermit, Failure> {
-        let slot = tokio::time::timeout(WAIT, self.0.acquire_owned()).await.ok().and_then(Result::ok);
-        slot.ok_or_else(|| {
-            Failure::Unavailable(format!("{AT_A_TIME} requests are reading messages already: ask again"))
-        })
+        let Slots { free, count, doing } = self;
+        let slot = tokio::time::timeout(WAIT, free.acquire_owned()).await.ok().and_then(Result::ok);
+        slot.ok_or_else(|| Failure::Unavailable(format!("{count} requests are {doing} already: ask again")))
+    }
+}
+
+/// A request to read or move the messages of a queue.
+pub(crate) struct QueueRequest {
+    state: AppState,
+    manager: Manager,
+    slots: Slots,
+    vhost: String,
+    queue: String,
+    fields: Fields,
+}
+
+impl FromRequest<AppState> for QueueRequest {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, state: &AppState) -> Result<QueueRequest, Response> {
+        let (manager, Extension(slots), Path((vhost, queue)), fields) =
+            <(Manager, Extension<Slots>, Path<(String, String)>, Fields) as FromRequest<_>>::from_request(
+                request, state,
+            )
+            .await?;
+        Ok(QueueRequest { state: state.clone(), manager, slots, vhost, queue, fields })
     }
 }
 

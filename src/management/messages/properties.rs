@@ -7,7 +7,7 @@ use fairlead_amqp_0_9_1::codec::TableWriter;
 use fairlead_amqp_0_9_1::spec::BasicProperties;
 use fairlead_amqp_0_9_1::translate::{HEAD_READER, put_value};
 use fairlead_kernel::HeadReader;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 /// Most bytes of all properties. They have to fit into one frame.
 const HEAD_BYTES: usize = 64 << 10;
@@ -44,17 +44,14 @@ fn check_header_names(value: &Value) -> Result<(), Fault> {
     value.as_array().into_iter().flatten().try_for_each(check_header_names)
 }
 
-/// Encodes properties, which are given both as `fields` and as `json`. Unknown ones are ignored, as by RabbitMQ.
-pub(super) fn encode(fields: &Fields, json: &Value) -> Result<Vec<u8>, Fault> {
-    fields.object("headers")?;
-    check_header_names(&json["headers"])?;
-    // Headers have the types of a declaration's arguments.
-    let headers =
-        Fields::parse(json!({ "arguments": json["headers"] }).to_string().as_bytes())?.arguments()?;
+/// Encodes properties. Unknown ones are ignored, as by RabbitMQ.
+pub(super) fn encode(fields: &Fields) -> Result<Vec<u8>, Fault> {
+    check_header_names(fields.json("headers"))?;
+    let headers = fields.table("headers")?;
     let mut table = TableWriter::new();
     headers.iter().for_each(|(name, value)| put_value(&mut table, name, value));
     let mut properties = BasicProperties {
-        headers: (!json["headers"].is_null()).then(|| table.as_table()),
+        headers: (!fields.json("headers").is_null()).then(|| table.as_table()),
         delivery_mode: fields.integer("delivery_mode", 1, 2)?.map(|mode| mode as u8),
         priority: fields.integer("priority", 0, 255)?.map(|priority| priority as u8),
         timestamp: fields.integer("timestamp", 0, i64::MAX)?.map(i64::unsigned_abs),
@@ -62,7 +59,7 @@ pub(super) fn encode(fields: &Fields, json: &Value) -> Result<Vec<u8>, Fault> {
     };
     for (name, property) in texts(&mut properties) {
         check_short(name, &fields.text(name)?.unwrap_or_default())?;
-        *property = json[name].as_str().map(str::as_bytes);
+        *property = fields.json(name).as_str().map(str::as_bytes);
     }
     let mut head = Vec::new();
     properties.encode(&mut head);

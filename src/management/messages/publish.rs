@@ -1,14 +1,15 @@
 //! Publishes one message, or lists the queues that it would reach.
 
 use super::session::{SESSION, Session};
-use super::{Failure, check_names, properties};
+use super::{Failure, Slots, check_names, properties};
 use crate::AppState;
 use crate::access::Manager;
 use crate::answers::Fault;
 use crate::api::exchanges::name_of;
-use crate::document::Document;
-use axum::Json;
-use axum::extract::{Path, State};
+use crate::api::{BODY_BYTES, Fields, read_body};
+use axum::body::HttpBody;
+use axum::extract::{Path, Request, State};
+use axum::{Extension, Json};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use fairlead_amqp_0_9_1::translate::checked_publish;
@@ -17,6 +18,46 @@ use fairlead_kernel::MessageView;
 use fairlead_kernel::message::Body;
 use fairlead_kernel::session::Publish;
 use serde_json::{Value, json};
+
+/// The largest request to publish, in bytes. It holds the largest payload that `get` shows, in base64.
+const REQUEST_BYTES: usize = 12 << 20;
+
+/// The bytes of JSON that are not in its longest text.
+fn bytes_beside_longest_text(json: &[u8]) -> usize {
+    let (mut bytes, mut opened, mut longest) = (json.iter().enumerate(), None, 0);
+    while let Some((index, byte)) = bytes.next() {
+        match (byte, opened) {
+            (b'\\', Some(_)) => _ = bytes.next(),
+            (b'"', Some(start)) => (opened, longest) = (None, longest.max(index - start)),
+            (b'"', None) => opened = Some(index),
+            _ => {}
+        }
+    }
+    json.len() - longest
+}
+
+/// Only one text of a request may be large: parsed lists and objects take many times their bytes.
+fn parse(json: &[u8]) -> Result<Fields, Fault> {
+    match bytes_beside_longest_text(json) {
+        ..=BODY_BYTES => Fields::parse(json),
+        rest => Err(Fault::Body(format!(
+            "the body has {rest} bytes beside the payload, expected {BODY_BYTES} at most"
+        ))),
+    }
+}
+
+fn payload(fields: &Fields, most: u64) -> Result<Vec<u8>, Fault> {
+    let mut body = fields.needed_text("payload")?.into_bytes();
+    if fields.choice("payload_encoding", &[("string", false), ("base64", true)])? == Some(true) {
+        body.retain(|byte| !byte.is_ascii_whitespace());
+        body = BASE64.decode(body).map_err(|error| Fault::Body(format!("payload is no base64: {error}")))?;
+    }
+    if body.len() as u64 > most {
+        let why = format!("payload has {} bytes, expected {most} at most (limits.message_size)", body.len());
+        return Err(Fault::Body(why));
+    }
+    Ok(body)
+}
 
 fn checked<'a>(
     exchange: &'a str,
@@ -34,17 +75,18 @@ pub(crate) async fn publish(
     State(state): State<AppState>,
     manager: Manager,
     Path((vhost, name)): Path<(String, String)>,
-    Document { fields, json }: Document,
+    Extension(slots): Extension<Slots>,
+    request: Request,
 ) -> Result<Json<Value>, Failure> {
+    let is_large = request.body().size_hint().lower() > BODY_BYTES as u64;
+    let (_slot, most) =
+        if is_large { (Some(slots.take().await?), REQUEST_BYTES) } else { (None, BODY_BYTES) };
+    let fields = parse(&read_body(request, most).await?)?;
     let (exchange, key) = (name_of(name), fields.needed_text("routing_key")?);
-    let head = properties::encode(&fields.object("properties")?, &json["properties"])?;
-    let mut body = fields.needed_text("payload")?.into_bytes();
-    if fields.choice("payload_encoding", &[("string", false), ("base64", true)])? == Some(true) {
-        body.retain(|byte| !byte.is_ascii_whitespace());
-        body = BASE64.decode(body).map_err(|error| Fault::Body(format!("payload is no base64: {error}")))?;
-    }
+    let head = properties::encode(&fields.object("properties")?)?;
+    let body = payload(&fields, state.options.configuration.message_size())?;
     // Parsed JSON can be much larger than its text, and the wait can be long.
-    drop((fields, json));
+    drop(fields);
     let publish = checked(&exchange, &key, &head, &body)?;
     let mut session = Session::open(&state, &manager, vhost.clone())?;
     session.connection.permit(&[Right::Write.topic(&exchange, &key)])?;
@@ -65,11 +107,11 @@ pub(crate) async fn route(
     State(state): State<AppState>,
     manager: Manager,
     Path((vhost, name)): Path<(String, String)>,
-    Document { fields, json }: Document,
+    fields: Fields,
 ) -> Result<Json<Value>, Failure> {
     check_names(&fields, &["routing_key", "headers"])?;
     let (exchange, key) = (name_of(name), fields.text("routing_key")?.unwrap_or_default());
-    let head = properties::encode(&fields, &json)?;
+    let head = properties::encode(&fields)?;
     let session = Session::open(&state, &manager, vhost)?;
     let queues = session.connection.queues_reached(&checked(&exchange, &key, &head, &[])?)?;
     Ok(Json(json!({ "queues": queues })))

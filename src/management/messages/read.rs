@@ -1,13 +1,9 @@
 //! Shows messages: `get` takes them as a consumer does, and `browse` only looks.
 
 use super::session::{Received, Session};
-use super::{Failure, Slots, check_names, properties, selector};
-use crate::AppState;
-use crate::access::Manager;
+use super::{Failure, QueueRequest, check_names, properties, selector};
 use crate::answers::Fault;
 use crate::api::Fields;
-use axum::Extension;
-use axum::extract::{Path, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
@@ -101,13 +97,8 @@ impl Listing {
 }
 
 /// Gets messages, and settles them when the answer is complete.
-pub(crate) async fn get(
-    State(state): State<AppState>,
-    manager: Manager,
-    Extension(slots): Extension<Slots>,
-    Path((vhost, queue)): Path<(String, String)>,
-    fields: Fields,
-) -> Result<Response, Failure> {
+pub(crate) async fn get(request: QueueRequest) -> Result<Response, Failure> {
+    let QueueRequest { state, manager, slots, vhost, queue, fields } = request;
     let mut listing = Listing::new(&fields)?;
     let outcome = fields.choice("ackmode", &ACK_MODES)?.ok_or_else(|| {
         Fault::Body(format!(
@@ -128,13 +119,8 @@ pub(crate) async fn get(
 }
 
 /// Shows ready messages. They stay ready, and are not marked as redelivered.
-pub(crate) async fn browse(
-    State(state): State<AppState>,
-    manager: Manager,
-    Extension(slots): Extension<Slots>,
-    Path((vhost, queue)): Path<(String, String)>,
-    fields: Fields,
-) -> Result<Response, Failure> {
+pub(crate) async fn browse(request: QueueRequest) -> Result<Response, Failure> {
+    let QueueRequest { state, manager, slots, vhost, queue, fields } = request;
     check_names(&fields, &["count", "selector", "encoding", "truncate"])?;
     let (mut listing, selector) = (Listing::new(&fields)?, selector(&fields)?);
     let _slot = slots.take().await?;

@@ -4,13 +4,9 @@
 //! after a crash a message may be in both queues, but never in neither.
 
 use super::session::{Received, SESSION, Session};
-use super::{Failure, Slots, check_names, selector};
-use crate::AppState;
-use crate::access::Manager;
+use super::{Failure, QueueRequest, check_names, selector};
 use crate::answers::Fault;
-use crate::api::Fields;
-use axum::extract::{Path, State};
-use axum::{Extension, Json};
+use axum::Json;
 use fairlead_engine::auth::needs::Right;
 use fairlead_kernel::MessageView;
 use fairlead_kernel::message::Message;
@@ -46,42 +42,26 @@ struct Transfer {
 }
 
 /// Moves ready messages to the queue `destination`.
-pub(crate) async fn move_to(
-    State(state): State<AppState>,
-    manager: Manager,
-    Extension(slots): Extension<Slots>,
-    Path((vhost, source)): Path<(String, String)>,
-    fields: Fields,
-) -> Result<Json<Report>, Failure> {
-    check_names(&fields, &["destination", "count", "selector"])?;
-    let destination = fields.needed_text("destination")?;
-    if destination == source {
+pub(crate) async fn move_to(request: QueueRequest) -> Result<Json<Report>, Failure> {
+    check_names(&request.fields, &["destination", "count", "selector"])?;
+    let destination = request.fields.needed_text("destination")?;
+    if destination == request.queue {
         return Err(Fault::Body("destination is the queue itself, expected another one".to_owned()).into());
     }
-    run(Session::open(&state, &manager, vhost)?, slots, source, Some(destination), &fields).await
+    run(request, Some(destination)).await
 }
 
 /// Moves dead letters to the queues where they last died.
-pub(crate) async fn retry(
-    State(state): State<AppState>,
-    manager: Manager,
-    Extension(slots): Extension<Slots>,
-    Path((vhost, source)): Path<(String, String)>,
-    fields: Fields,
-) -> Result<Json<Report>, Failure> {
-    check_names(&fields, &["count", "selector"])?;
-    run(Session::open(&state, &manager, vhost)?, slots, source, None, &fields).await
+pub(crate) async fn retry(request: QueueRequest) -> Result<Json<Report>, Failure> {
+    check_names(&request.fields, &["count", "selector"])?;
+    run(request, None).await
 }
 
-async fn run(
-    mut session: Session,
-    slots: Slots,
-    source: String,
-    destination: Option<String>,
-    fields: &Fields,
-) -> Result<Json<Report>, Failure> {
+async fn run(request: QueueRequest, destination: Option<String>) -> Result<Json<Report>, Failure> {
+    let QueueRequest { state, manager, slots, vhost, queue: source, fields } = request;
+    let mut session = Session::open(&state, &manager, vhost)?;
     let (count, selector) =
-        (fields.integer("count", 1, i64::MAX)?.map_or(u64::MAX, i64::unsigned_abs), selector(fields)?);
+        (fields.integer("count", 1, i64::MAX)?.map_or(u64::MAX, i64::unsigned_abs), selector(&fields)?);
     session.connection.permit(&[Right::Write.exchange("")])?;
     if let Some(destination) = &destination {
         room(&session, destination)?;

@@ -5,7 +5,6 @@ use crate::AppState;
 use crate::access::{Administrator, PolicyAdministrator};
 use crate::answers::{Answer, Fault};
 use crate::api::{Fields, changes};
-use crate::document::Document;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -72,9 +71,9 @@ pub(crate) async fn put(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path(name): Path<String>,
-    body: Document,
+    fields: Fields,
 ) -> Answer {
-    changes::put(&state, command(name, &body.json["value"])?, by).await
+    changes::put(&state, command(name, fields.json("value"))?, by).await
 }
 
 /// Deletes a global parameter.

@@ -2,12 +2,10 @@
 
 use crate::AppState;
 use crate::access::{Administrator, Visible};
-use crate::answers::{Answer, Fault};
+use crate::answers::Answer;
 use crate::api::pages::Paging;
-use crate::api::{Fields, changes, check_vhost, policies};
-use axum::Json;
+use crate::api::{Fields, changes, policies};
 use axum::extract::{Path, Query, State};
-use axum::response::IntoResponse;
 use fairlead_engine::administration::Command;
 use fairlead_kernel::topology::PolicyKind;
 
@@ -26,10 +24,7 @@ pub(crate) async fn one(
     State(state): State<AppState>,
     Path((vhost, name)): Path<(String, String)>,
 ) -> Answer {
-    check_vhost(&state, &vhost)?;
-    let all = state.administration.operator_policies();
-    let found = all.iter().find(|one| *one.vhost == *vhost && one.definition.name == name);
-    found.map(|found| Json(policies::policy(found)).into_response()).ok_or(Fault::NoPolicy { vhost, name })
+    policies::show(&state, &state.administration.operator_policies(), vhost, name)
 }
 
 /// Creates or replaces an operator policy.

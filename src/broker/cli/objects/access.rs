@@ -52,7 +52,7 @@ impl Users {
 }
 
 fn read_password() -> Result<String, CtlError> {
-    let text = String::from_utf8(standard_input()?)
+    let text = String::from_utf8(standard_input(1 << 20)?)
         .map_err(|error| CtlError::File { file: "standard input".into(), reason: error.to_string() })?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }

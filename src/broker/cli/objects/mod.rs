@@ -97,13 +97,12 @@ fn object(text: &str) -> Result<Value, String> {
         .map_err(|error| format!("{error}; expected a JSON object"))
 }
 
-fn standard_input() -> Result<Vec<u8>, CtlError> {
-    /// More than the broker takes in a request.
-    const MOST: u64 = 1 << 20;
+/// Reads standard input, which has at most this many bytes.
+pub(super) fn standard_input(most: u64) -> Result<Vec<u8>, CtlError> {
     let mut bytes = Vec::new();
-    let reason = match std::io::stdin().take(MOST).read_to_end(&mut bytes) {
-        Ok(length) if length < MOST as usize => return Ok(bytes),
-        Ok(_) => format!("too long, expected less than {MOST} bytes"),
+    let reason = match std::io::stdin().take(most + 1).read_to_end(&mut bytes) {
+        Ok(length) if length as u64 <= most => return Ok(bytes),
+        Ok(_) => format!("too long, expected {most} bytes at most"),
         Err(error) => error.to_string(),
     };
     Err(CtlError::File { file: "standard input".into(), reason })

@@ -8,6 +8,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+/// The largest body that fits into a request to publish.
+const PAYLOAD_BYTES: u64 = 8 << 20;
 const MESSAGE_COLUMNS: [&str; 6] =
     ["exchange", "routing_key", "redelivered", "properties", "payload_encoding", "payload"];
 
@@ -119,7 +121,7 @@ impl Message {
     pub(super) fn publish(&self, call: &Call<'_>, exchange: &Named, key: &str) -> Result<String, CtlError> {
         let payload = match &self.payload {
             Some(text) => BASE64.encode(text),
-            None => BASE64.encode(standard_input()?),
+            None => BASE64.encode(standard_input(PAYLOAD_BYTES)?),
         };
         let mut properties = self.properties.clone();
         if properties["delivery_mode"].is_null() {

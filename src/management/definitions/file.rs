@@ -1,0 +1,52 @@
+//! The text of a file of definitions, however it was saved or sent.
+
+use crate::answers::Fault;
+use std::borrow::Cow;
+
+/// The longest line between the parts of a form. Spec: RFC 2046, clause 5.1.1.
+const DELIMITER_BYTES: usize = 72;
+
+/// Decodes UTF-8, or UTF-16 with a byte-order mark, which `>` writes in Windows PowerShell.
+pub(super) fn text(file: &[u8]) -> Result<Cow<'_, str>, Fault> {
+    let utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
+        String::from_utf16(&units).map(Cow::Owned).map_err(|error| error.to_string())
+    };
+    let text = match file {
+        [0xff, 0xfe, rest @ ..] => utf_16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf_16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
+            str::from_utf8(rest).map(Cow::Borrowed).map_err(|error| error.to_string())
+        }
+    };
+    text.map_err(|error| Fault::Body(format!("{error}, expected a file that is saved as UTF-8")))
+}
+
+/// The file in a request's body. RabbitMQ also takes it as the field `file` of a form, as `curl -F` sends it.
+pub(super) fn of_request(body: &[u8]) -> Result<&[u8], Fault> {
+    // No JSON begins so.
+    if !body.starts_with(b"--") {
+        return Ok(body);
+    }
+    let wrong = || Fault::Body("the body is no JSON, and no form with the field 'file'".to_owned());
+    of_form(body).ok_or_else(wrong)
+}
+
+fn of_form(body: &[u8]) -> Option<&[u8]> {
+    let (line, mut rest) = split(body, b"\r\n").filter(|(line, _)| line.len() <= DELIMITER_BYTES)?;
+    let delimiter = [b"\r\n", line].concat();
+    loop {
+        let (part, further) = split(rest, &delimiter)?;
+        let (head, content) = split(part, b"\r\n\r\n")?;
+        let mut parameters = head.split(|byte| b";\r".contains(byte)).map(<[u8]>::trim_ascii);
+        if parameters.any(|parameter| matches!(parameter, b"name=\"file\"" | b"name=file")) {
+            return Some(content);
+        }
+        rest = further;
+    }
+}
+
+fn split<'a>(bytes: &'a [u8], mark: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
+    let at = bytes.windows(mark.len()).position(|window| window == mark)?;
+    Some((&bytes[..at], &bytes[at + mark.len()..]))
+}
