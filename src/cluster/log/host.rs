@@ -112,6 +112,7 @@ impl Host for LogHost {
             self.run_ends(member.run);
         }
         application.restore(&bytes).map_err(|error| error.0)?;
+        tracing::info!(index, "This node goes on from a snapshot of the cluster's log");
         for (node, member) in
             roster.members.iter().filter(|(_, member)| member.running && member.run > before.last_run)
         {
