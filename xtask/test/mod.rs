@@ -85,7 +85,7 @@ pub fn run(arguments: &Arguments) -> Result<(), TestError> {
     let mut total = Outcome::default();
     let is_wanted = |suite: &&Suite| match &arguments.suite {
         Some(only) => only == suite.name,
-        None => arguments.long || suite.name != suites::LONG,
+        None => arguments.long || !suites::LONG.contains(&suite.name),
     };
     for suite in suites.iter().filter(is_wanted) {
         println!("{}: set up ...", suite.name);

@@ -74,6 +74,7 @@ const GO: Suite = Suite {
     runner: Runner::Program(go_test, reports::go),
     broker: Wanted::Usual,
 };
+const JMS: &str = "tests/conformance/amqp_0_10/jms";
 const QPID_CONFIGURATION: &str = "tests/conformance/amqp_0_10/broker.yaml";
 /// The suites of Apache Qpid's Python client, over AMQP 0-10.
 const QPID_PYTHON: Suite = Suite {
@@ -83,12 +84,12 @@ const QPID_PYTHON: Suite = Suite {
     broker: Wanted::Configured(QPID_CONFIGURATION),
 };
 
-/// The suite that runs only with `--long`, or by its name.
-pub const LONG: &str = "qpid_python_two_nodes";
+/// The suites that run only with `--long`, or by their names.
+pub const LONG: [&str; 2] = ["jms_two_nodes", "qpid_python_two_nodes"];
 
 /// All, in the order in which they run. `rust` is the whole workspace; its cases start their own brokers, and so do
 /// those about what is on disk.
-pub static ALL: [Suite; 24] = [
+pub static ALL: [Suite; 26] = [
     Suite {
         name: "rust",
         set_up: set_up::nothing,
@@ -102,9 +103,25 @@ pub static ALL: [Suite; 24] = [
     Suite { name: "python_two_nodes", broker: Wanted::TwoNodes(None), ..PYTHON },
     Suite { name: "javascript_two_nodes", broker: Wanted::TwoNodes(None), ..JAVASCRIPT },
     Suite { name: "go_two_nodes", broker: Wanted::TwoNodes(None), ..GO },
-    Suite { name: LONG, broker: Wanted::TwoNodes(Some(QPID_CONFIGURATION)), ..QPID_PYTHON },
+    Suite {
+        name: "lapin_two_nodes",
+        set_up: set_up::nothing,
+        runner: Runner::Program(lapin_cases, reports::cargo),
+        broker: Wanted::TwoNodes(None),
+    },
+    Suite {
+        name: "jms_two_nodes",
+        set_up: set_up::qpid_clients,
+        runner: Runner::Program(jms_cases, reports::pytest),
+        broker: Wanted::TwoNodes(Some(QPID_CONFIGURATION)),
+    },
+    Suite {
+        name: "qpid_python_two_nodes",
+        broker: Wanted::TwoNodes(Some(QPID_CONFIGURATION)),
+        ..QPID_PYTHON
+    },
     // JMS over AMQP 0-10, by Apache Qpid's client.
-    pytest("jms", "tests/conformance/amqp_0_10/jms", set_up::qpid_clients),
+    pytest("jms", JMS, set_up::qpid_clients),
     // Messages that come by one protocol and go by another.
     pytest("crossing", "tests/conformance/crossing", set_up::qpid_clients),
     // Apache Qpid's own tools, on a broker of ours.
@@ -226,6 +243,20 @@ fn lapin_test(root: &Path) -> Command {
         .args(["test", "--locked", "--package", "fairlead-tests", "--test", "amqp_0_9_1"])
         .current_dir(root);
     command.args(["--", "--skip", "operation::"]);
+    command
+}
+
+/// The cases that need nothing but a broker's address. They are built as for the suite `rust`, and so only once.
+fn lapin_cases(root: &Path) -> Command {
+    let mut command = cargo_test(root);
+    command.args(["--test", "amqp_0_9_1", "--", "--skip", "operation::", "--skip", "stock_lines_run::"]);
+    command
+}
+
+/// Without the cases that start a broker of their own.
+fn jms_cases(root: &Path) -> Command {
+    let mut command = pytest_in(root, JMS);
+    command.arg("test_jms.py::test_case");
     command
 }
 

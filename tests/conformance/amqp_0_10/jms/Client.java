@@ -57,7 +57,8 @@ final class Client implements AutoCloseable {
     }
 
     static String name() {
-        return "case-" + NAMES.incrementAndGet();
+        // Several runs may share a broker.
+        return "case-" + ProcessHandle.current().pid() + "-" + NAMES.incrementAndGet();
     }
 
     /** A queue that is made when it is used first. */

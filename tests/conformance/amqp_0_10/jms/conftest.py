@@ -1,6 +1,8 @@
 """Fixtures: brokers, and the programs over JMS."""
 
+import os
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import java
 import pytest
@@ -20,10 +22,13 @@ def class_path(client, tmp_path_factory):
 
 
 @pytest.fixture(scope="session")
-def node(client, tmp_path_factory):
-    """A broker that lets everybody in, for each version of the client."""
+def port(client, tmp_path_factory):
+    """The port of a broker that lets everybody in: the one at AMQP_URL, or a new one for each version of the client."""
+    if "AMQP_URL" in os.environ:
+        yield urlsplit(os.environ["AMQP_URL"]).port
+        return
     with Node(tmp_path_factory.mktemp("node"), OPEN) as node:
-        yield node
+        yield node.port
 
 
 @pytest.fixture

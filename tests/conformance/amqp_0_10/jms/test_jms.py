@@ -16,9 +16,9 @@ CASES = [
 
 
 @pytest.fixture(scope="session")
-def outcomes(class_path, node):
+def outcomes(class_path, port):
     """What became of each case."""
-    lines = java.run(class_path, node.port, "Cases", patience=180)
+    lines = java.run(class_path, port, "Cases", patience=180)
     words = [re.fullmatch(r"(PASS|FAIL) ([^:]+)(?:: (.*))?", line) for line in lines]
     return {word[2]: word[3] if word[1] == "FAIL" else None for word in words}
 

@@ -30,7 +30,7 @@ async fn wrong_password_is_refused() {
 #[tokio::test]
 async fn unknown_vhost_is_refused() {
     let client = Client::start().await;
-    let elsewhere = client.url.replace("%2f", "nowhere");
+    let elsewhere = client.url.replace("%2F", "%2f").replace("%2f", "nowhere");
     let refused = soon("a refusal", Connection::connect(&elsewhere, ConnectionProperties::default())).await;
     assert_refused(refused, 530, "NOT_ALLOWED - vhost nowhere not found");
 }
