@@ -5,7 +5,7 @@
 //! other messages back, so they are dropped if they cannot be sent soon.
 
 use super::Cluster;
-use super::link::wire::time_left;
+use super::link::wire::{Record, time_left};
 use super::link::{Fate, Peer, Unconfirmed};
 use crate::Broker;
 use crate::queue::cell::QueueCell;
@@ -55,19 +55,26 @@ impl Departure {
     /// Returns itself if the link is closed.
     fn send(self, peer: &Peer, now: Time) -> Option<Unconfirmed> {
         let message = Arc::clone(&self.message);
-        let publish = Publish {
-            session: SessionId(0),
-            message: Message::view(&message),
-            time_to_live: time_left(self.expires, now),
-            priority: self.priority,
-            mandatory: self.is_moved(),
-            transacted: false,
-            extra_keys: false,
-            user_id: None,
-            confirm: None,
-        };
-        let targets = self.targets.iter().map(|cell| (cell.id(), std::iter::once(0..1).collect())).collect();
-        peer.publish([(publish, Some(Unconfirmed::Departure(Box::new(self))))].into_iter(), targets).pop()
+        let entry =
+            NewEntry { message: Message::view(&message), expires: self.expires, priority: self.priority };
+        let publish = Publish { mandatory: self.is_moved(), ..as_publish(&entry, now) };
+        let record = Record::publish_one(&self.targets);
+        peer.publish([(publish, Some(Unconfirmed::Departure(Box::new(self))))].into_iter(), record).pop()
+    }
+}
+
+/// An entry in the form in which a link takes it.
+pub(super) fn as_publish<'m>(entry: &NewEntry<'m>, now: Time) -> Publish<'m> {
+    Publish {
+        session: SessionId(0),
+        message: entry.message,
+        time_to_live: time_left(entry.expires, now),
+        priority: entry.priority,
+        mandatory: false,
+        transacted: false,
+        extra_keys: false,
+        user_id: None,
+        confirm: None,
     }
 }
 

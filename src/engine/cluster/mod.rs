@@ -7,11 +7,13 @@
 //! - `link`: what two nodes tell each other, and the guests that work for another node's clients
 //! - `client`: requests, publishes and transactions of this node's clients
 //! - `departures`: messages that the broker itself sends to other nodes, such as dead letters
+//! - `exchange_home`: the node that routes for exchanges that number or keep messages
 //!
 //! Nothing here has a task or a socket: the cluster layer drives it through [`fairlead_kernel::cluster`].
 
 pub(crate) mod client;
 pub(crate) mod departures;
+mod exchange_home;
 pub(crate) mod link;
 pub(crate) mod map;
 
@@ -85,6 +87,8 @@ pub(crate) struct Nodes {
     run: Option<(RunId, Arc<dyn AgreedLog>)>,
     /// The node of every run that there ever was.
     runs: RedBlackTreeMapSync<RunId, NodeId>,
+    /// The oldest run that has not ended.
+    oldest_run: Option<RunId>,
     names: BTreeMap<NodeId, Arc<str>>,
     peers: BTreeMap<NodeId, Arc<Peer>>,
     /// The last run of each node that is known to have ended, even if the map does not say so yet.
@@ -102,7 +106,11 @@ pub(crate) struct Home {
 impl Nodes {
     /// The other node on which a queue lives or has lived. That is the one that has numbered it.
     pub(crate) fn home_of(&self, queue: QueueId) -> Option<NodeId> {
-        self.runs.get(&RunId::of_number(queue.0)).copied().filter(|node| Some(*node) != self.own)
+        self.other_node_of(RunId::of_number(queue.0))
+    }
+
+    fn other_node_of(&self, run: RunId) -> Option<NodeId> {
+        self.runs.get(&run).copied().filter(|node| Some(*node) != self.own)
     }
 
     fn peer(&self, node: NodeId) -> Result<Arc<Peer>, Refusal> {

@@ -40,7 +40,7 @@ pub(crate) struct FoundQueues {
     /// Tells how long the answer may be cached.
     memo: Option<RouteMemo>,
     /// Whether the exchange remembers its messages.
-    remembers: bool,
+    pub(crate) remembers: bool,
 }
 
 impl Connection {
@@ -61,7 +61,7 @@ impl Connection {
             let published = self.place_batch(&mut batch, scratch);
             self.count_rate(batch.not_refused() as u64, now);
             self.count_published(batch.publishes.iter().filter(|publish| !publish.transacted), published);
-            self.enqueue_and_confirm(&mut batch, scratch)
+            self.enqueue_and_confirm(&mut batch, scratch, false)
         })
     }
 
@@ -87,16 +87,28 @@ impl Connection {
                 let group = scratch.batch.group(&cell);
                 ranges.iter().cloned().flatten().for_each(|index| scratch.batch.place(group, index as usize));
             }
-            self.enqueue_and_confirm(&mut batch, scratch);
+            self.enqueue_and_confirm(&mut batch, scratch, true);
         });
     }
 
+    /// Publish messages that another node relays to the home of their exchanges.
+    pub(crate) fn publish_relayed(&mut self, publishes: &[Publish<'_>], now: Time, events: &mut Vec<Event>) {
+        let Some(mut batch) = Batch::new(self, publishes, now, events) else { return };
+        batch.postponed.extend(0..publishes.len() as u32);
+        Scratch::with(|scratch| self.enqueue_and_confirm(&mut batch, scratch, false));
+    }
+
     /// Give a placed batch to its queues. Returns how many entries they got.
-    fn enqueue_and_confirm(&mut self, batch: &mut Batch<'_, '_>, scratch: &mut Scratch) -> usize {
+    fn enqueue_and_confirm(
+        &mut self,
+        batch: &mut Batch<'_, '_>,
+        scratch: &mut Scratch,
+        routed_by_peer: bool,
+    ) -> usize {
         let ((), recorded) = with_recorded_position(|| {
             self.enqueue_in_order(batch, scratch, |this, batch, scratch| {
                 this.enqueue_groups(batch, scratch);
-                if this.is_guest() {
+                if routed_by_peer {
                     // A queue that has gone counts as deleted after it got its messages, unless they had to arrive.
                     let BatchScratch { missed, refused, .. } = &mut scratch.batch;
                     refused.extend(missed.iter().filter(|index| batch.publishes[**index as usize].mandatory));
@@ -263,7 +275,11 @@ impl Connection {
     }
 
     /// Count one message at its exchange.
-    fn count_message(&self, message: &MessageView<'_>, reached: bool) -> Option<Arc<ExchangeCounters>> {
+    pub(crate) fn count_message(
+        &self,
+        message: &MessageView<'_>,
+        reached: bool,
+    ) -> Option<Arc<ExchangeCounters>> {
         let figures = self.host.as_ref()?.exchange_counters(message.exchange);
         let bytes = size_of(&self.broker.readers, message);
         figures.count(Volume { messages: 1, bytes }, reached);
@@ -347,10 +363,11 @@ impl Connection {
         }
     }
 
-    /// Route publishes again whose queues were all deleted between routing and entering.
+    /// Route publishes again whose queues were all deleted between routing and entering. For relayed ones,
+    /// such a queue counts as deleted afterwards: a refusal could not reach their sessions.
     #[inline]
     pub(crate) fn publish_missed(&mut self, batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
-        if !scratch.batch.missed.is_empty() {
+        if !scratch.batch.missed.is_empty() && !self.is_guest() {
             self.route_missed(batch, scratch);
         }
     }

@@ -6,7 +6,8 @@
 //! also takes the lock, and gives its queues the last message, unless that was routed with the binding in
 //! place. Batches without such publishes pay for one look at an empty list.
 //!
-//! A history ends with its exchange and with the process. After a restart, numbers begin at 1 again.
+//! A history ends with its exchange and with the process. After a restart, numbers begin at 1 again. In a cluster,
+//! one node has all histories (`cluster::exchange_home`).
 
 use crate::Broker;
 use crate::connection::Connection;
@@ -15,11 +16,11 @@ use crate::queue::cell::QueueCell;
 use crate::runtime::scratch::Scratch;
 use crate::topology::virtual_host::VirtualHost;
 use crate::transaction::OVERHEAD;
-use fairlead_kernel::Time;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::{HeaderValue, Message};
 use fairlead_kernel::settings::ExchangeSettings;
 use fairlead_kernel::topology::{ExchangeRecord, Topology};
+use fairlead_kernel::{Refusal, Time};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -111,12 +112,27 @@ impl Connection {
     ) {
         batch.topology = arc_swap::Guard::into_inner(host.topology());
         batch.queues = arc_swap::Guard::into_inner(self.broker.queues.load());
-        for index in std::mem::take(&mut batch.postponed) {
+        let postponed = std::mem::take(&mut batch.postponed);
+        // A commit's batch has only transacted publishes, and others put none of these off.
+        let commits = batch.publishes[postponed[0] as usize].transacted;
+        if let (Some(home), Some(client)) = (self.broker.exchange_home(), self.client.clone()) {
+            return match commits {
+                true => batch.refuse_all(&Refusal::SeveralNodes),
+                false => client.relay_publishes(self, (home, host), &postponed, batch, scratch),
+            };
+        }
+        let relayed = self.is_guest() && !commits;
+        for index in postponed {
             let publish = batch.publishes[index as usize];
-            let found = match self.find_queues(&publish, batch, scratch) {
-                Ok(found) => found,
-                Err(refusal) => {
+            let cells = match self.find_living_queues(&publish, batch, scratch) {
+                Ok(found) if !(relayed && publish.mandatory && found.cells.is_empty()) => found.cells,
+                Err(refusal) if !relayed => {
                     batch.refuse(index as usize, refusal);
+                    continue;
+                }
+                // The map has changed on the message's way here. Only a confirm can tell its publisher.
+                Ok(_) | Err(_) => {
+                    scratch.batch.refused.push(index);
                     continue;
                 }
             };
@@ -132,7 +148,15 @@ impl Connection {
                 self.broker.memory_changed(history.bytes() - before);
                 batch.replace_message(index, message);
             }
-            self.place_in_queues(index as usize, &found.cells, batch, scratch);
+            if relayed {
+                // Its publisher's node has counted it.
+                for cell in &cells {
+                    let group = scratch.batch.group(cell);
+                    scratch.batch.place(group, index as usize);
+                }
+            } else {
+                self.place_in_queues(index as usize, &cells, batch, scratch);
+            }
         }
         // Each queue is to get them in the order in which they came.
         scratch.batch.placements.sort_by_key(|placement| placement.publish);
@@ -159,12 +183,13 @@ impl Broker {
                 && last.version < after.version()
             {
                 let LastMessage { ref message, expires, priority, .. } = *last;
-                for cell in self.newly_reached(source, message, (before, after), scratch) {
-                    let mut entries = [NewEntry { message: Message::view(message), expires, priority }];
-                    self.depart(std::slice::from_ref(&cell), &entries[0], None, now);
+                let entry = || NewEntry { message: Message::view(message), expires, priority };
+                let cells = self.newly_reached(source, message, (before, after), scratch);
+                self.forward_last_message(&cells, &entry(), now);
+                for cell in cells {
                     cell.enter(self, scratch, now, |q| {
                         // A queue that has gone again needs nothing.
-                        let _ = q.queue.publish(&mut entries, &mut q.turn);
+                        let _ = q.queue.publish(&mut [entry()], &mut q.turn);
                     });
                 }
             }
@@ -187,6 +212,14 @@ impl Broker {
         let (known, mut now) = (reached(before), reached(after));
         now.retain(|cell| !known.iter().any(|other| Arc::ptr_eq(other, cell)));
         now
+    }
+
+    /// Forget all histories, as the end of the process would.
+    pub(crate) fn clear_histories(&self) {
+        for host in self.hosts.load().values() {
+            let histories = std::mem::take(&mut *host.histories.0.lock());
+            self.memory_changed(-histories.values().map(ExchangeHistory::bytes).sum::<i64>());
+        }
     }
 
     /// Forget the histories of exchanges that have gone. No lock may be held.

@@ -28,7 +28,7 @@ impl Connection {
         Ok(change)
     }
 
-    /// Tell of a new binding. In a cluster, each node sends its last message when it hears of the binding.
+    /// Tell of a new binding. In a cluster, the exchange's home sends the last message when it hears of it.
     fn note_bound(&self, host: &VirtualHost, binding: &Binding, (before, after): &TopologyPair) {
         self.emit_bound(host, binding);
         if self.client.is_none() {

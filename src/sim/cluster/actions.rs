@@ -2,7 +2,7 @@
 
 use super::Bug;
 use super::client::{Ask, Client, Context};
-use super::model::{Bound, CopyId, EXCHANGE, Existence, Published, Queue, queue_name, queue_named};
+use super::model::{Bound, CopyId, Existence, Published, Queue, queue_name, queue_named};
 use super::world::{World, pick};
 use crate::client::{SESSION, send_batch};
 use crate::message::Message;
@@ -176,7 +176,7 @@ impl Client {
     fn change_binding(&mut self, queue: usize, context: &mut Context<'_>) -> Checked {
         let key = format!("k{}", context.random.below(KEYS));
         let binding = Binding {
-            source: EXCHANGE.to_owned(),
+            source: context.plan.exchange.to_owned(),
             destination: Destination::Queue(queue_name(queue)),
             key: key.clone(),
             match_mode: MatchMode::All,
@@ -246,7 +246,7 @@ impl Client {
             let message = Message {
                 id,
                 producer: self.number,
-                exchange: if queue_named(key).is_some() { "" } else { EXCHANGE }.to_owned(),
+                exchange: if queue_named(key).is_some() { "" } else { context.plan.exchange }.to_owned(),
                 key: key.clone(),
                 persistent: !context.random.one_in(3),
                 time_to_live: None,

@@ -1,7 +1,7 @@
 //! A client of one node, and what it is told. Like an adapter, it does nothing while it waits for a reply.
 
 use super::Bug;
-use super::model::{Bound, CopyId, Existence, Model, queue_named};
+use super::model::{Bound, CopyId, Existence, Model, NUMBERING, queue_named};
 use super::watch::Witness;
 use super::world::Plan;
 use crate::client::SESSION;
@@ -10,7 +10,7 @@ use crate::oracle::cluster::{holders, once, order, quorum, visible};
 use crate::oracle::{Checked, violated};
 use fairlead_engine::Connection;
 use fairlead_journal::backend::simulated::Random;
-use fairlead_kernel::message::Message;
+use fairlead_kernel::message::{HeaderValue, Message};
 use fairlead_kernel::refusal::Refusal;
 use fairlead_kernel::session::{Event, Reply, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{ConsumerId, Time};
@@ -74,6 +74,8 @@ struct Received {
     unsettled: Unsettled,
     message: Checked<u64>,
     died_in: Option<usize>,
+    /// The number that its exchange has given it.
+    number: Option<u64>,
     acknowledge: bool,
     redelivered: bool,
 }
@@ -164,6 +166,10 @@ impl Client {
                     },
                     message: once::identify(context.model, &delivery.message),
                     died_in: death.and_then(|death| queue_named(&death.queue)),
+                    number: match delivery.message.overlay.and_then(|overlay| overlay.headers.first()) {
+                        Some((_, HeaderValue::Number(number))) => Some(*number),
+                        _ => None,
+                    },
                     acknowledge: delivery.acknowledge,
                     redelivered: delivery.redelivered,
                 });
@@ -186,7 +192,7 @@ impl Client {
     }
 
     fn on_delivery(&mut self, received: Received, context: &mut Context<'_>) -> Checked {
-        let Received { unsettled, message, died_in, acknowledge, mut redelivered } = received;
+        let Received { unsettled, message, died_in, number, acknowledge, mut redelivered } = received;
         let asked = match unsettled.consumer {
             Some(consumer) => self.consumers.get(&consumer).map(|queue| (*queue, consumer.0.into())),
             None => match self.pending.take() {
@@ -211,7 +217,7 @@ impl Client {
         once::delivered(model, id, sequence)?;
         holders::delivered(model, id, redelivered, request)?;
         if !redelivered {
-            self.order.delivered(model, id, unsettled.consumer)?;
+            self.order.delivered(model, id, unsettled.consumer, number)?;
         }
         if model.at_peace {
             // A transaction is there as a whole, also if its commit was never answered.
@@ -325,12 +331,16 @@ impl Client {
         witness.note(if accepted { "confirmed" } else { "nacked" }, format_args!("message {message}"));
         let sent = &model.published(message).message;
         let may_be_full = queue_named(&sent.key).is_some_and(|queue| model.queues[queue].limited);
+        // The home of an exchange cannot return a message whose last queue has gone meanwhile.
+        let may_find_none = sent.exchange == NUMBERING && model.lasting_targets(message).is_empty();
+        // A home that is cut off nacks what is on its way to it, also if no link is lost.
+        let may_be_cut_off = sent.exchange == NUMBERING && !context.plan.mild;
         if accepted || (witness.bug == Bug::LossConfirmed && !may_be_full && !sent.persistent) {
             model.confirm(message);
             quorum::confirmed(model, &witness.queue_disks, message)
-        } else if model.has_losses() && !model.at_peace {
+        } else if (model.has_losses() || may_be_cut_off) && !model.at_peace {
             Ok(())
-        } else if may_be_full {
+        } else if may_be_full || may_find_none {
             once::refused(model, message)
         } else {
             self.unexpected(("nack", message))

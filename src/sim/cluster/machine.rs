@@ -1,6 +1,7 @@
 //! The machine of one node: two disks, and the process that runs on them until it ends.
 
 use super::Bug;
+use super::model::NUMBERING;
 use super::network::{Interface, Network};
 use super::runtime::Executor;
 use super::watch::{WatchedEngine, Witness};
@@ -11,11 +12,13 @@ use crate::oracle::{Checked, violated};
 use fairlead_cluster::{Node, Options, Parts, Runtime};
 use fairlead_engine::auth::Authentication;
 use fairlead_engine::cluster::NodeSettings;
-use fairlead_engine::{Broker, Clock, ClockHand, Settings, Storage};
+use fairlead_engine::{Broker, Clock, ClockHand, DeclaredHost, Settings, Storage};
 use fairlead_journal::backend::simulated::{Disk, Faults, Random};
 use fairlead_journal::{Keeper, Step, Writer};
 use fairlead_kernel::Time;
+use fairlead_kernel::extensions::ExchangeExtensions;
 use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::settings::{ExchangeKind, ExchangeSettings};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,6 +83,24 @@ fn journal_options() -> fairlead_journal::Options {
     }
 }
 
+fn host_with_numbering() -> DeclaredHost {
+    let settings = ExchangeSettings {
+        kind: ExchangeKind::Direct,
+        durable: true,
+        auto_delete: false,
+        internal: false,
+        alternate: None,
+        hash_header: None,
+        extensions: ExchangeExtensions { sequence_header: Some("n".to_owned()), keeps_last: false },
+        arguments: Vec::new(),
+    };
+    DeclaredHost {
+        name: "/".to_owned(),
+        exchanges: vec![(NUMBERING.to_owned(), settings)],
+        ..DeclaredHost::default()
+    }
+}
+
 impl Machine {
     pub fn new(number: usize, witness: &Arc<Witness>, random: &mut Random) -> Machine {
         let disks = [QUEUES, LOG].map(|_| Disk::new(random.below(u64::MAX), 1 << 30));
@@ -117,7 +138,8 @@ impl Machine {
         };
         let authentication = Authentication { disabled: true, ..Authentication::default() };
         let queue_memory = if random.one_in(3) { 512 } else { 16 << 20 };
-        let settings = Settings { authentication, queue_memory, ..Settings::default() };
+        let virtual_hosts = Vec::from_iter((plan.exchange == NUMBERING).then(host_with_numbering));
+        let settings = Settings { authentication, queue_memory, virtual_hosts, ..Settings::default() };
         let readers = HeadReaders { amqp_0_9_1: &Heads, amqp_0_10: &Heads };
         let node = NodeSettings { place: plan.place.map(|node| node.to_string()) };
         let opened =
@@ -273,5 +295,6 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.executor.kill();
         self.engine.logs.lock().clear();
+        self.broker.end_run();
     }
 }

@@ -7,8 +7,8 @@ use crate::message::Message;
 use fairlead_kernel::Sequence;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The exchange that queues are bound to.
-pub(crate) const EXCHANGE: &str = "amq.direct";
+/// An exchange that numbers its messages, so that one node routes for it.
+pub(crate) const NUMBERING: &str = "numbering";
 
 pub(crate) fn queue_name(queue: usize) -> String {
     format!("q{queue}")
@@ -167,6 +167,11 @@ impl Model {
 
     pub fn has_losses(&self) -> bool {
         !self.losses.is_empty()
+    }
+
+    /// Whether a run has ended since a message was published.
+    pub fn run_ended_since(&self, message: u64) -> bool {
+        self.losses.iter().any(|(_, loss, next)| *loss == Loss::Run && message < *next)
     }
 
     /// What the node of a queue has lost since a message was published.

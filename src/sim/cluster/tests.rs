@@ -6,7 +6,7 @@ use fairlead_journal::backend::simulated::Random;
 /// Seeds with three nodes and all kinds of faults. They show the most, and a seed takes seconds in a debug build.
 fn harsh_seeds() -> impl Iterator<Item = u64> {
     (0..100).filter(|seed| {
-        let plan = world::Plan::of(&mut Random::new(*seed));
+        let plan = world::Plan::of(*seed, &mut Random::new(*seed));
         plan.nodes == 3 && !plan.mild
     })
 }

@@ -27,6 +27,8 @@ pub(crate) struct Plan {
     pub mild: bool,
     /// The node for all shared queues.
     pub place: Option<usize>,
+    /// The exchange that queues are bound to.
+    pub exchange: &'static str,
     pub node_timeout: u64,
     pub link_window: usize,
     pub snapshot_every: u64,
@@ -41,13 +43,14 @@ pub(crate) fn pick<T>(random: &mut Random, items: impl IntoIterator<Item = T>) -
 }
 
 impl Plan {
-    pub fn of(random: &mut Random) -> Plan {
+    pub fn of(seed: u64, random: &mut Random) -> Plan {
         let nodes = [2, 2, 2, 3, 3, 3, 3, 3, 3, 5][random.below(10) as usize];
         let mild = random.one_in(5);
         Plan {
             nodes,
             mild,
             place: random.one_in(8).then_some(0),
+            exchange: if seed % 4 == 3 { super::model::NUMBERING } else { "amq.direct" },
             node_timeout: if mild || random.one_in(6) { 15_000 } else { 4_000 },
             link_window: if random.one_in(3) { 2 << 10 } else { 8 << 20 },
             snapshot_every: [4, 16, 4096][random.below(3) as usize],
@@ -74,7 +77,7 @@ pub(crate) struct World {
 impl World {
     pub fn new(seed: u64, bug: Bug, trace: Trace) -> World {
         let mut random = Random::new(seed);
-        let plan = Plan::of(&mut random);
+        let plan = Plan::of(seed, &mut random);
         trace.note(format_args!("{plan:?}"));
         let witness = Arc::new(Witness::new(plan.nodes, bug, trace.clone()));
         let network = Network::new(witness.time.clone(), Random::new(random.below(u64::MAX)), trace);

@@ -38,6 +38,14 @@ fn needs_no_majority(request: &Request) -> bool {
     )
 }
 
+/// Whether a request binds to an exchange that keeps its last message.
+fn brings_last_message(request: &Request, topology: &Topology) -> bool {
+    let (Request::Bind(binding) | Request::BindKey(binding) | Request::BindAlone(binding)) = request else {
+        return false;
+    };
+    topology.exchange(&binding.source).is_some_and(|it| it.settings().extensions.keeps_last)
+}
+
 /// The reply to a request that is done, if it need not wait for the disk. `known` says that all nodes know of it.
 pub(super) fn reply(connection: &Connection, asked: &Asked, answer: Answer, known: bool) -> Option<Event> {
     let known = known || needs_no_majority(&asked.request);
@@ -121,6 +129,7 @@ impl Client {
         if stale && deletes {
             return self.wait_for_map(asked);
         }
+        let brings_last = made.as_ref().is_some_and(|(_, after)| brings_last_message(&asked.request, after));
         self.state.lock().decision = made.map_or(Decision::None, Decision::Made);
         let answer = connection.answer(asked.session, asked.request.clone(), now);
         let (decision, waiter) =
@@ -139,6 +148,7 @@ impl Client {
             }
             Decision::Overtaken => self.wait_for_map(asked),
             Decision::None if stale && answer.is_ok() => self.wait_for_map(asked),
+            _ if brings_last && self.ping_exchange_home() => self.wait(asked, Wait::Known(answer)),
             Decision::None | Decision::Made(_) => {
                 // Somebody else may have brought this about a moment ago, and not every node may know it yet.
                 if answer.is_ok() && !is_made && proposals.wait_until_known(deletes, waiter) {

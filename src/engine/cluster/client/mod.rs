@@ -49,6 +49,8 @@ struct State {
     visits: BTreeMap<NodeId, Visit>,
     /// Peers that the connection has published to since they last had room.
     published_to: BTreeMap<NodeId, Arc<Peer>>,
+    /// Whether the home of exchanges may not have routed all publishes of the connection yet.
+    has_relayed: bool,
     /// The sessions that work on a branch on another node.
     branches: BTreeMap<SessionId, (NodeId, Xid)>,
     /// For a guest: whether its request may create a queue.
@@ -71,7 +73,9 @@ enum Wait {
     Proposal,
     /// Another change of the map. Then it begins again.
     Map,
-    /// That every node knows what this answer says.
+    /// That the home of exchanges has routed the publishes before it. Then it begins.
+    Relayed,
+    /// That every node knows what this answer says, or that a new binding has brought its exchange's last message.
     Known(Answer),
     /// The answer of that node, which goes straight to the client.
     Node(NodeId),
@@ -115,7 +119,24 @@ impl Client {
             self.state.lock().behind.push_back((session, request));
             return None;
         }
-        self.dispatch(connection, Asked { session, request, until: now.after(PATIENCE) }, now)
+        let asked = Asked { session, request, until: now.after(PATIENCE) };
+        if requests::follows_publishes(&asked.request)
+            && std::mem::take(&mut self.state.lock().has_relayed)
+            && self.ping_exchange_home()
+        {
+            return self.wait(asked, Wait::Relayed);
+        }
+        self.dispatch(connection, asked, now)
+    }
+
+    /// Have the mailbox told when the home of exchanges has caught up with this node, and what it has sent has come.
+    /// Returns false if there is nobody to wait for.
+    fn ping_exchange_home(&self) -> bool {
+        let nodes = self.cluster.nodes.load();
+        nodes
+            .exchange_home()
+            .and_then(|home| nodes.peers.get(&home))
+            .is_some_and(|peer| peer.ping(&self.mailbox))
     }
 
     /// Go on after a wait, and with the requests behind it.
@@ -142,6 +163,7 @@ impl Client {
             (Wait::Round(nodes, so_far), outcome) => {
                 self.go_on_in_round(connection, asked, nodes, so_far, outcome)
             }
+            (Wait::Relayed, _) => self.execute(connection, asked.session, asked.request, now),
             (Wait::Known(answer), outcome) => {
                 changes::reply(connection, &asked, answer, !matches!(outcome, Outcome::NoMajority))
             }

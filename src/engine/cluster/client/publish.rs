@@ -5,18 +5,19 @@
 use super::Client;
 use crate::Broker;
 use crate::cluster::Nodes;
-use crate::cluster::link::wire::Targets;
+use crate::cluster::link::wire::{Record, Targets};
 use crate::cluster::link::{Fate, Unconfirmed};
 use crate::connection::Connection;
 use crate::connection::registry::Entry;
 use crate::management::counters::Counter;
 use crate::publish::batch::Batch;
-use crate::runtime::scratch::BatchScratch;
+use crate::runtime::scratch::{BatchScratch, Scratch};
 use crate::store::recorded_so_far;
+use crate::topology::virtual_host::VirtualHost;
 use fairlead_journal::Position;
 use fairlead_kernel::cluster::{LinkEnd, NodeId};
 use fairlead_kernel::session::{Event, Publish};
-use fairlead_kernel::{QueueId, SessionId};
+use fairlead_kernel::{QueueId, SessionId, Time};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -39,6 +40,8 @@ struct Publisher {
     ended: Arc<AtomicBool>,
     /// The position in this node's journal that has to be on disk first.
     position: Option<Position>,
+    /// Whether another node has relayed the publishes, and counts their confirms.
+    relayed: bool,
 }
 
 impl Confirm {
@@ -65,9 +68,9 @@ pub(crate) fn tell_confirms(broker: &Broker, confirms: impl Iterator<Item = Conf
         while confirms.next_if(|next| alike(next) && next.number == to + 1).is_some() {
             to += 1;
         }
-        let Publisher { ref entry, session, ref ended, position } = *first.publisher;
+        let Publisher { ref entry, session, ref ended, position, relayed } = *first.publisher;
         if !ended.load(Ordering::Acquire) {
-            broker.counters.add(Counter::Confirmed, if accepted { to - from + 1 } else { 0 });
+            broker.counters.add(Counter::Confirmed, if accepted && !relayed { to - from + 1 } else { 0 });
             broker.tell_when_durable(entry, position, Event::Confirmed { session, from, to, accepted });
         }
     }
@@ -138,7 +141,7 @@ impl Client {
         if shares.is_empty() {
             return;
         }
-        let forwarded: Vec<bool> =
+        let mut forwarded: Vec<bool> =
             (0..count).map(|index| shares.values().any(|it| it.durable[index].is_some())).collect();
         let confirms = confirms(connection, batch.publishes, &forwarded);
         let refused = lists.refused.iter().filter_map(|index| confirms[*index as usize].as_ref());
@@ -153,20 +156,77 @@ impl Client {
                 let publish = Publish { message, mandatory, ..batch.publishes[index] };
                 Some((publish, confirms[index].clone().map(|confirm| Unconfirmed::Publish(confirm, durable))))
             });
-            let unsent = if let Some(peer) = nodes.peers.get(&node) {
-                self.state.lock().published_to.insert(node, Arc::clone(peer));
-                peer.publish(publishes, share.targets())
-            } else {
-                connection
-                    .broker
-                    .counters
-                    .add(Counter::Refused, share.durable.iter().flatten().count() as u64);
-                publishes.filter_map(|(_, waiting)| waiting).collect()
-            };
-            self.cluster.conclude(&connection.broker, unsent, Fate::Unknown(LinkEnd::Lost), batch.now);
+            self.send_publishes(
+                &connection.broker,
+                node,
+                publishes,
+                Record::Publish(share.targets()),
+                batch.now,
+            );
         }
         tell_confirms(&connection.broker, confirms.into_iter().flatten().filter_map(Arc::into_inner));
+        forwarded.iter_mut().zip(&lists.forwarded).for_each(|(forwarded, relayed)| *forwarded |= relayed);
         lists.forwarded = forwarded;
+    }
+
+    /// Send the publishes with these indexes to the home of their exchanges. They are checked, counted and returned
+    /// here. The home gets even those that reach no queue, to number and keep them.
+    pub(crate) fn relay_publishes(
+        &self,
+        connection: &mut Connection,
+        (home, host): (NodeId, &VirtualHost),
+        indexes: &[u32],
+        batch: &mut Batch<'_, '_>,
+        scratch: &mut Scratch,
+    ) {
+        let (mut forwarded, mut relayed) = (vec![false; batch.publishes.len()], Vec::new());
+        for index in indexes.iter().map(|index| *index as usize) {
+            let mut publish = batch.publishes[index];
+            match connection.find_living_queues(&publish, batch, scratch) {
+                Ok(found) => {
+                    connection.count_message(&publish.message, !found.cells.is_empty());
+                    if found.cells.is_empty() {
+                        batch.unroutable(index, connection);
+                        publish.mandatory = false;
+                    }
+                    forwarded[index] = true;
+                    relayed.push((index, publish));
+                }
+                Err(refusal) => batch.refuse(index, refusal),
+            }
+        }
+        let mut confirms = confirms(connection, batch.publishes, &forwarded);
+        let publishes = relayed.into_iter().map(|(index, publish)| {
+            (publish, confirms[index].take().map(|confirm| Unconfirmed::Publish(confirm, true)))
+        });
+        self.send_publishes(
+            &connection.broker,
+            home,
+            publishes,
+            Record::Relay(Arc::clone(host.name())),
+            batch.now,
+        );
+        self.state.lock().has_relayed = true;
+        scratch.batch.forwarded = forwarded;
+    }
+
+    /// Send a record with publishes, or refuse them if the node is away.
+    fn send_publishes<'m>(
+        &self,
+        broker: &Broker,
+        node: NodeId,
+        publishes: impl Iterator<Item = (Publish<'m>, Option<Unconfirmed>)>,
+        record: Record,
+        now: Time,
+    ) {
+        let unsent = if let Some(peer) = self.cluster.nodes.load().peers.get(&node) {
+            self.state.lock().published_to.insert(node, Arc::clone(peer));
+            peer.publish(publishes, record)
+        } else {
+            let refused = publishes.inspect(|_| broker.counters.add(Counter::Refused, 1));
+            refused.filter_map(|(_, waiting)| waiting).collect()
+        };
+        self.cluster.conclude(broker, unsent, Fate::Unknown(LinkEnd::Lost), now);
     }
 }
 
@@ -187,6 +247,7 @@ fn confirms(
                 session,
                 ended,
                 position: recorded_so_far(),
+                relayed: connection.is_guest(),
             })
         });
         Some(Arc::new(Confirm { publisher: Arc::clone(publisher), number, refused: AtomicBool::new(false) }))

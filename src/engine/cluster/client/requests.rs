@@ -39,6 +39,15 @@ fn queue_of(request: &Request) -> Option<&str> {
     }
 }
 
+/// Whether a request must not overtake earlier publishes: it changes where they go, or looks at a queue.
+pub(super) fn follows_publishes(request: &Request) -> bool {
+    queue_of(request).is_some()
+        || matches!(
+            request,
+            Request::Bind(_) | Request::Unbind(_) | Request::DeleteExchange { .. } | Request::Commit { .. }
+        )
+}
+
 /// Whether a declaration is of an exclusive queue; `None` for requests that create no queue.
 pub(super) fn declares_exclusive(request: &Request) -> Option<bool> {
     match request {

@@ -29,20 +29,18 @@ fn is_elsewhere(answer: &Answer) -> bool {
 }
 
 impl Client {
-    /// The nodes whose queues these publishes reach.
+    /// The nodes whose queues these publishes reach, or that route for their exchanges.
     fn reached_by(&self, connection: &Connection, publishes: &[Publish<'_>]) -> Result<Touched, Refusal> {
         let (mut events, mut touched, nodes) = (Vec::new(), Touched::new(), self.cluster.nodes.load());
         if let Some(mut batch) = Batch::new(connection, publishes, connection.broker.clock.now(), &mut events)
         {
             for publish in publishes {
-                let found = Scratch::with(|scratch| connection.find_queues(publish, &mut batch, scratch))?;
-                touched.extend(
-                    found
-                        .cells
-                        .iter()
-                        .filter(|cell| !nodes.has_gone(cell))
-                        .map(|cell| cell.home.map(|home| home.node)),
-                );
+                let found =
+                    Scratch::with(|scratch| connection.find_living_queues(publish, &mut batch, scratch))?;
+                touched.extend(found.cells.iter().map(|cell| cell.home.map(|home| home.node)));
+                if found.remembers {
+                    touched.insert(nodes.exchange_home());
+                }
             }
         }
         Ok(touched)

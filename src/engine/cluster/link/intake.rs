@@ -1,4 +1,4 @@
-//! Publishes that another node has routed to queues of this one.
+//! Publishes that another node has routed to queues of this one, or relays to it as the home of their exchanges.
 //!
 //! One internal connection takes them all, so their confirms wait for the disk and for flow thresholds as a client's
 //! do. The other node gets credit back only while this one would read its own publishers.
@@ -10,10 +10,19 @@ use crate::Broker;
 use crate::connection::Connection;
 use crate::reload::DEFAULT_HOST;
 use fairlead_kernel::cluster::Unreadable;
-use fairlead_kernel::session::Event;
+use fairlead_kernel::session::{Event, Publish};
 use fairlead_kernel::{SessionId, Time};
 use std::sync::Arc;
 use std::task::Context;
+
+/// How the publishes of a record find their queues.
+#[derive(Clone, Copy)]
+pub(super) enum Routing<'a> {
+    /// The other node has found these.
+    Done(&'a Targets),
+    /// This node routes them in that virtual host.
+    In(&'a str),
+}
 
 pub(super) struct Intake {
     connection: Connection,
@@ -23,7 +32,7 @@ pub(super) struct Intake {
 
 impl Intake {
     pub(super) fn new(broker: &Arc<Broker>) -> Intake {
-        // Nothing is routed, so any virtual host will do.
+        // For publishes that are routed already, any virtual host will do.
         let mut connection = Connection::acting_for(broker, broker.host(DEFAULT_HOST), None, None);
         connection.become_guest(false);
         Intake { connection, taken: 0 }
@@ -33,17 +42,25 @@ impl Intake {
         &mut self,
         peer: &Peer,
         messages: Reader<'_>,
-        targets: &Targets,
+        routing: Routing<'_>,
         now: Time,
     ) -> Result<(), Unreadable> {
         self.taken += messages.rest.len() as u64;
         let mut events = Vec::new();
         messages.publishes(SessionId(1), false, |publishes| {
-            if targets.iter().flat_map(|(_, ranges)| ranges).any(|range| range.end as usize > publishes.len())
-            {
-                return Err(unreadable("a queue is to get a message that is not there"));
+            match routing {
+                Routing::Done(targets) => {
+                    if targets
+                        .iter()
+                        .flat_map(|(_, ranges)| ranges)
+                        .any(|range| range.end as usize > publishes.len())
+                    {
+                        return Err(unreadable("a queue is to get a message that is not there"));
+                    }
+                    self.connection.publish_routed(publishes, targets, now, &mut events);
+                }
+                Routing::In(host) => self.route(host, publishes, now, &mut events),
             }
-            self.connection.publish_routed(publishes, targets, now, &mut events);
             Ok(())
         })??;
         self.connection.tell_confirms(&mut events);
@@ -52,6 +69,23 @@ impl Intake {
             peer.wake_with(|_| ());
         }
         Ok(())
+    }
+
+    fn route(&mut self, host: &str, publishes: &[Publish<'_>], now: Time, events: &mut Vec<Event>) {
+        let Some(host) = self.connection.broker.host(host) else {
+            for number in publishes.iter().filter_map(|publish| publish.confirm) {
+                events.push(Event::Confirmed {
+                    session: SessionId(1),
+                    from: number,
+                    to: number,
+                    accepted: false,
+                });
+            }
+            return;
+        };
+        let before = self.connection.host.replace(host);
+        self.connection.publish_relayed(publishes, now, events);
+        self.connection.host = before;
     }
 
     fn owes_room(&self) -> bool {

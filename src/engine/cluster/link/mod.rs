@@ -3,7 +3,7 @@
 //! - `wire`, `frames`: records, and the frames that carry them
 //! - `peer`: the sending end, which all tasks use
 //! - `guest`: connections that work here for the other node's clients
-//! - `intake`: publishes that the other node has routed
+//! - `intake`: publishes that the other node has routed, or relays
 //! - `calls`: operators' requests, and the figures of queues
 //!
 //! This file has the receiving end, which the cluster layer drives.
@@ -29,7 +29,7 @@ use fairlead_kernel::effect::{DeliveryBatch, Run};
 use fairlead_kernel::session::{Event, SessionEnd};
 use fairlead_kernel::{ConnectionId, Time};
 use guest::Guest;
-use intake::Intake;
+use intake::{Intake, Routing};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -95,7 +95,14 @@ impl OpenLink {
     ) -> Result<(), Unreadable> {
         let OpenLink { broker, cluster, peer, .. } = self;
         match record {
-            Record::Publish(targets) => serving.intake.publish(peer, messages, &targets, now)?,
+            Record::Publish(targets) => {
+                serving.intake.publish(peer, messages, Routing::Done(&targets), now)?
+            }
+            Record::Relay(host) => serving.intake.publish(peer, messages, Routing::In(&host), now)?,
+            Record::Ping => drop(peer.send(Record::Pong)),
+            Record::Pong => {
+                peer.with(|state| state.pings.pop_front()).flatten().inspect(|it| it.put(Outcome::Again));
+            }
             Record::Confirmed { from, to, accepted } => {
                 let range = from..=to.max(from);
                 let confirmed = peer
@@ -233,6 +240,7 @@ impl Link for OpenLink {
         serving.guests.values_mut().for_each(|guest| guest.end(SessionEnd::Broken, now));
         cluster.conclude(broker, state.unconfirmed.into_values().collect(), Fate::Unknown(end), now);
         state.clients.values().for_each(|mailbox| mailbox.lose(peer.node, &peer.away()));
+        state.pings.iter().for_each(|mailbox| mailbox.put(Outcome::Lost));
         state.paused.into_values().for_each(Waker::wake);
     }
 }

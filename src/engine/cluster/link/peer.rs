@@ -2,7 +2,7 @@
 
 use super::calls::{Call, Returned, SentFigures};
 use super::frames::Frames;
-use super::wire::{Record, Targets, Writer};
+use super::wire::{Record, Writer};
 use crate::cluster::client::mailbox::Mailbox;
 use crate::cluster::client::publish::Confirm;
 use crate::cluster::departures::Departure;
@@ -12,7 +12,7 @@ use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::{ConnectionId, Refusal};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
@@ -28,7 +28,7 @@ const UNSENT: usize = 16 << 20;
 /// What waits for the confirm of one message.
 #[derive(Debug)]
 pub(crate) enum Unconfirmed {
-    /// A client's publish, and whether one of its queues there is durable.
+    /// A client's publish, and whether one of its queues may outlive the peer's run.
     Publish(Arc<Confirm>, bool),
     Departure(Box<Departure>),
 }
@@ -60,7 +60,9 @@ pub(super) struct PeerState {
     /// Connections that are not read until there is room.
     pub(super) paused: BTreeMap<ConnectionId, Waker>,
     /// Guests of the peer's clients that have something to send.
-    pub(super) ready: std::collections::VecDeque<ConnectionId>,
+    pub(super) ready: VecDeque<ConnectionId>,
+    /// Who waits for each ping that is not answered.
+    pub(super) pings: VecDeque<Arc<Mailbox>>,
 }
 
 impl Peer {
@@ -109,11 +111,11 @@ impl Peer {
         self.wake_with(|state| state.frames.write(write)).is_some()
     }
 
-    /// Send publishes to their queues, each with what waits for it. Returns those if the link is closed.
+    /// Send a record with publishes, each with what waits for it. Returns those if the link is closed.
     pub(crate) fn publish<'m>(
         &self,
         mut publishes: impl Iterator<Item = (Publish<'m>, Option<Unconfirmed>)>,
-        targets: Targets,
+        record: Record,
     ) -> Vec<Unconfirmed> {
         self.wake_with(|PeerState { frames, number, unconfirmed, .. }| {
             let bytes = frames.write(|writer| {
@@ -125,11 +127,20 @@ impl Peer {
                     });
                     writer.publish(&Publish { confirm, ..publish });
                 }
-                Record::Publish(targets)
+                record
             });
             self.owed.fetch_add(bytes, Ordering::Relaxed);
         });
         publishes.filter_map(|(_, waiting)| waiting).collect()
+    }
+
+    /// Send a ping. The mailbox hears of its answer, or of the link's end. Returns false if the link is closed.
+    pub(crate) fn ping(&self, mailbox: &Arc<Mailbox>) -> bool {
+        self.wake_with(|state| {
+            state.pings.push_back(Arc::clone(mailbox));
+            state.frames.write(|_| Record::Ping)
+        })
+        .is_some()
     }
 
     /// Send a call now. The future has its result.

@@ -8,6 +8,7 @@ use super::calls::{Call, Returned};
 use crate::connection::requests::Answer;
 use crate::management::events::Actor;
 use crate::management::traffic::TotalTraffic;
+use crate::queue::cell::QueueCell;
 use bytes::{BufMut, BytesMut};
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::cluster::Unreadable;
@@ -51,6 +52,18 @@ pub(crate) enum Record {
     /// An operator's request, with its number.
     Call(u64, Call),
     Return(u64, Result<Returned, Refusal>),
+    /// Route the record's publishes in that virtual host. The receiver is the home of their exchanges.
+    Relay(Arc<str>),
+    /// Answer with a `Pong`, behind all that earlier records and changes of the map have made the receiver send.
+    Ping,
+    Pong,
+}
+
+impl Record {
+    /// The record of one message for these queues.
+    pub(crate) fn publish_one(cells: &[Arc<QueueCell>]) -> Record {
+        Record::Publish(cells.iter().map(|cell| (cell.id(), std::iter::once(0..1).collect())).collect())
+    }
 }
 
 /// What a client's node tells its guest.

@@ -15,11 +15,19 @@ struct Node {
 }
 
 impl Broker {
-    /// The broker for its cluster layer; `None` if it is no node. Call this once: the node's run ends when the result
-    /// is dropped.
+    /// The broker for its cluster layer; `None` if it is no node.
     #[must_use]
     pub fn application(self: &Arc<Self>) -> Option<Arc<dyn Application>> {
         Some(Arc::new(Node { broker: Arc::clone(self), cluster: self.cluster.clone()? }))
+    }
+
+    /// End a node's run, after its cluster layer has stopped. Requests that wait for the cluster are refused. Their
+    /// connections hold the broker, which would else never be dropped.
+    pub fn end_run(&self) {
+        if let Some(cluster) = &self.cluster {
+            cluster.proposals.set_log(None);
+            cluster.end_connections(self.clock.now());
+        }
     }
 
     /// The index of the last entry that a node has applied, and a hash of its map.
@@ -30,22 +38,19 @@ impl Broker {
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        // These connections hold the broker that holds them.
-        self.cluster.proposals.set_log(None);
-        self.cluster.end_connections(self.broker.clock.now());
-    }
-}
-
 impl Node {
     /// Publish the map's runs and names. If this process's run has ended, its clients have lost their queues.
     fn follow_runs(&self, map: &Map) {
+        let oldest_run = map.head.living.keys().next().copied();
         self.cluster.change_nodes(|nodes| {
             let known = nodes.runs.last().map_or(RunId(0), |(run, _)| *run);
             map.head.runs.range(known..).for_each(|(run, node)| nodes.runs.insert_mut(*run, *node));
             nodes.names.clone_from(&map.head.names);
+            nodes.oldest_run = oldest_run;
         });
+        if self.own_run() != oldest_run {
+            self.broker.clear_histories();
+        }
         if self.own_run().is_some_and(|run| !map.head.living.contains_key(&run)) {
             self.cluster.change_nodes(|nodes| nodes.run = None);
             self.cluster.joined.send_replace(false);

@@ -149,13 +149,10 @@ impl Cluster {
             let host = ensure_host(broker, name);
             let names =
                 host.topology().queues().chain(agreed.queues()).map(|it| Arc::clone(it.name())).collect();
-            self.publish(broker, &host, names, false, |before| {
-                let (version, policies) = (before.version() + 1, before.snapshot().policies);
-                Topology::restore(
-                    broker.settings().topology,
-                    TopologySnapshot { version, policies, ..agreed.snapshot() },
-                )
-            });
+            let (before, after) =
+                self.publish(broker, &host, names, false, |before| aligned(broker, before, agreed));
+            broker.forget_histories(&host);
+            after.exchanges().for_each(|it| broker.send_last_message(&host, it.name(), &before, &after));
             broker.renew_policies(name);
         }
         for token in broker.replies.tokens().iter().chain(map.replies.keys()) {
@@ -193,6 +190,19 @@ impl Cluster {
             }
         }
     }
+}
+
+/// The agreed topology as the successor of the broker's, with its policies.
+fn aligned(broker: &Broker, before: &Topology, agreed: &Topology) -> Topology {
+    let (version, policies) = (before.version() + 1, before.snapshot().policies);
+    let mut snapshot = TopologySnapshot { version, policies, ..agreed.snapshot() };
+    for (name, settings) in &mut snapshot.exchanges {
+        // A history knows its exchange by the address of the settings.
+        if let Some(known) = before.exchange(name).filter(|known| known.settings() == settings) {
+            *settings = Arc::clone(known.settings());
+        }
+    }
+    Topology::restore(broker.settings().topology, snapshot)
 }
 
 fn follow_administered(broker: &Broker, record: &AdministeredChange) {

@@ -1,21 +1,41 @@
-//! A consumer gets the messages of each publisher in their order, except for flagged ones and dead letters.
+//! A consumer gets the messages of each publisher in their order, except for flagged ones and dead letters. Those of
+//! an exchange that numbers them have an order of their own. Their numbers rise, unless the exchange's home changes.
 
 use super::{Checked, demand};
-use crate::cluster::model::{CopyId, Model};
+use crate::cluster::model::{CopyId, Model, NUMBERING};
 use fairlead_kernel::ConsumerId;
 use std::collections::BTreeMap;
 
-/// The last message that a client has had, by queue, consumer and publisher.
+/// A queue, and its consumer unless the client gets from it.
+type Source = (usize, Option<ConsumerId>);
+
+/// What a client has had last.
 #[derive(Default)]
-pub(crate) struct Order(BTreeMap<(usize, Option<ConsumerId>, u64), u64>);
+pub(crate) struct Order {
+    /// The message, by publisher and whether it is numbered.
+    messages: BTreeMap<(Source, u64, bool), u64>,
+    /// The exchange's number, with its message.
+    numbers: BTreeMap<Source, (Option<u64>, u64)>,
+}
 
 impl Order {
-    pub fn delivered(&mut self, model: &Model, id: CopyId, consumer: Option<ConsumerId>) -> Checked {
+    pub fn delivered(
+        &mut self,
+        model: &Model,
+        id: CopyId,
+        consumer: Option<ConsumerId>,
+        number: Option<u64>,
+    ) -> Checked {
         if id.died_in.is_some() {
             return Ok(());
         }
-        let publisher = model.published(id.message).message.producer;
-        let last = self.0.insert((id.queue, consumer, publisher), id.message);
+        let (source, sent) = ((id.queue, consumer), &model.published(id.message).message);
+        let numbered = sent.exchange == NUMBERING;
+        if numbered && let Some((last, message)) = self.numbers.insert(source, (number, id.message)) {
+            let rises = last < number || model.run_ended_since(message);
+            demand("order", rises, format_args!("{id:?} has number {number:?} after {last:?}"))?;
+        }
+        let last = self.messages.insert((source, sent.producer, numbered), id.message);
         demand("order", last < Some(id.message), format_args!("{id:?} comes after message {last:?}"))
     }
 }
