@@ -114,6 +114,11 @@ def test_a_node_joins_and_is_forgotten(members):
     with channel_refused(404):
         depth(c2.channel(), "kept")
     assert queues(c2) == []
+    c3.spawn()
+    assert c3.ended() == 1
+    assert "the cluster has forgotten node c3" in c3.log()
+    # `members` fails a test in whose logs a node ends by itself.
+    c3.log_path.unlink()
 
 
 def test_the_last_of_two_goes_on_when_told_that_the_other_is_lost(members):

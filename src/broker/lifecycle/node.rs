@@ -16,6 +16,7 @@ use tokio::task::block_in_place;
 /// A node that was started, and the threads of its log.
 pub struct RunningNode {
     node: Node,
+    broker: Arc<Broker>,
     threads: [JoinHandle<()>; 2],
 }
 
@@ -59,7 +60,9 @@ pub fn start(
         application,
         fatal: Arc::new(|reason: &str| {
             tracing::error!(reason, "this node cannot go on: ending at once");
-            logging::abort();
+            // No orderly stop: that needs the cluster, and all that was confirmed is on disk.
+            logging::finish();
+            std::process::exit(1);
         }),
     };
     let options = Options {
@@ -72,7 +75,7 @@ pub fn start(
         storage::spawn("cluster-writer", move || writer.run())?,
         storage::spawn("cluster-keeper", move || keeper.run())?,
     ];
-    Ok(Some(RunningNode { node, threads }))
+    Ok(Some(RunningNode { node, broker: Arc::clone(broker), threads }))
 }
 
 impl RunningNode {
@@ -91,6 +94,7 @@ impl RunningNode {
     /// Says goodbye to the others, and closes the log.
     pub async fn stop(self) {
         self.node.stop().await;
+        self.broker.end_run();
         for thread in self.threads {
             // A thread that fails ends the process, so there is no error to handle.
             let _ = block_in_place(|| thread.join());
