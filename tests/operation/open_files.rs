@@ -3,7 +3,8 @@
 use crate::socket::Socket;
 use fairlead_tests::Broker;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
-use std::net::TcpStream;
+use std::io::Read;
+use std::net::{Shutdown, TcpStream};
 
 #[test]
 fn it_does_not_take_those_of_the_journal_and_of_probes() {
@@ -18,7 +19,11 @@ fn it_does_not_take_those_of_the_journal_and_of_probes() {
     publisher.publish_many_for_good("q", &[7; 64 << 10], 3000);
     let health = ureq::get(format!("{}/health/ready", broker.http_url().unwrap())).call().unwrap();
     assert_eq!(health.status(), 200);
-    drop(idle);
+    for mut socket in idle {
+        // The broker has the file back when it has closed its end. Those that it turned away are closed already.
+        let _ = socket.shutdown(Shutdown::Write);
+        let _ = socket.read_to_end(&mut Vec::new());
+    }
     broker
         .await_log(|log| log.contains("connection turned away: the process may not open more files"))
         .unwrap();
