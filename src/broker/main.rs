@@ -17,8 +17,19 @@ mod net;
 use clap::Parser;
 use std::process::ExitCode;
 
+/// The arguments that start the broker. They are tried first, so that a broker does not pay for the
+/// definitions of all commands with time and memory.
+#[derive(Parser)]
+struct Start {
+    #[command(flatten)]
+    overrides: config::Overrides,
+}
+
 fn main() -> ExitCode {
-    let cli::Arguments { overrides, command } = cli::Arguments::parse();
+    let cli::Arguments { overrides, command } = match Start::try_parse() {
+        Ok(Start { overrides }) => cli::Arguments { overrides, command: None },
+        Err(_) => cli::Arguments::parse(),
+    };
     if let Some(command) = command {
         return command.run(overrides);
     }
