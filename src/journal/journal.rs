@@ -309,22 +309,32 @@ impl Journal {
         positions: impl IntoIterator<Item = Position>,
         mut each: impl FnMut(Position, Result<Bytes, ReadError>),
     ) {
+        self.visit_each(positions, |position, payload| each(position, payload.map(Bytes::copy_from_slice)));
+    }
+
+    /// The same as [`Journal::read_each`], but the payloads are only lent, which saves an allocation for each.
+    pub fn visit_each(
+        &self,
+        positions: impl IntoIterator<Item = Position>,
+        mut each: impl FnMut(Position, Result<&[u8], ReadError>),
+    ) {
         let mut reader: Option<Reader> = None;
         for position in positions {
             let at = position.0;
-            let payload = if at < self.shared.durable.load(Ordering::Acquire) {
+            if at < self.shared.durable.load(Ordering::Acquire) {
                 if !reader.as_ref().is_some_and(|reader| reader.covers(at)) {
                     reader = self.reader_of(at);
                 }
-                reader.as_mut().and_then(|reader| match reader.record(at) {
-                    Ok(Ok((_, payload))) => Some(Bytes::copy_from_slice(payload)),
-                    // The record may have been written after its surroundings were read.
-                    Ok(Err(_)) | Err(_) => None,
-                })
-            } else {
-                None
-            };
-            each(position, payload.map_or_else(|| self.read(position), Ok));
+                if let Some(Ok(Ok((_, payload)))) = reader.as_mut().map(|reader| reader.record(at)) {
+                    each(position, Ok(payload));
+                    continue;
+                }
+            }
+            // The record is not on disk, or may have been written after its surroundings were read.
+            match self.read(position) {
+                Ok(payload) => each(position, Ok(&payload)),
+                Err(error) => each(position, Err(error)),
+            }
         }
     }
 

@@ -18,11 +18,15 @@ use fairlead_kernel::{MessageView, Sequence, Time};
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::fmt::Display;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How often a read is tried when the disk refuses it, before its messages count as lost.
 const TRIES: usize = 3;
+/// A queue gets its messages whenever this many bytes are read. So they are still in the processor's cache, and
+/// consumers work while the rest is read.
+const GROUP_BYTES: usize = 64 << 10;
 
 /// Requests of queues for messages on disk.
 #[derive(Debug, Default)]
@@ -218,15 +222,15 @@ impl Broker {
         })
     }
 
-    /// Read messages and pass them to `take`. Returns those that cannot be read.
+    /// Read messages and pass them to `take`, a group at a time. Returns those that cannot be read.
     fn read_messages(
         &self,
         store: &Store,
         cell: &Arc<QueueCell>,
         fetches: &[Fetch],
-        take: impl FnOnce(&[(Sequence, MessageView<'_>)]),
+        mut take: impl FnMut(&[(Sequence, MessageView<'_>)]),
     ) -> Vec<Fetch> {
-        let (mut read, mut lost) = (Vec::with_capacity(fetches.len()), Vec::new());
+        let (mut group, mut lost) = (Group::default(), Vec::new());
         let mut lose = |fetch: &Fetch, error: &dyn Display| {
             let (queue, vhost, sequence) = (&*cell.name, &**cell.host.name(), fetch.sequence.0);
             // If the message has moved or gone meanwhile, the queue knows it.
@@ -235,32 +239,61 @@ impl Broker {
         };
         let mut remaining = fetches.iter();
         let positions = fetches.iter().map(|fetch| Position(fetch.position));
-        store.journal.read_each(positions, |position, payload| {
+        store.journal.visit_each(positions, |position, payload| {
             let Some(fetch) = remaining.next() else { return };
-            let payload = match payload {
-                Err(ReadError::Io { .. }) => store.read_with_retries(position),
-                payload => payload,
+            let added = match payload {
+                Err(ReadError::Io { .. }) => {
+                    store.read_with_retries(position).map(|it| group.add(fetch, &it))
+                }
+                payload => payload.map(|it| group.add(fetch, it)),
             };
-            match payload {
-                Ok(payload) => read.push((fetch, payload)),
-                Err(error) => lose(fetch, &error),
+            if let Err(error) = added {
+                lose(fetch, &error);
+            }
+            if group.bytes.len() >= GROUP_BYTES || remaining.len() == 0 {
+                group.pass_on(store, &mut take, &mut lose);
             }
         });
-        let mut decoded = Vec::with_capacity(read.len());
-        for (fetch, payload) in &read {
-            let Some(message) = StoredMessage::decode(payload) else {
-                lose(fetch, &format_args!("expected a message at position {}", fetch.position));
+        lost
+    }
+}
+
+/// Records of messages that were read and not decoded yet.
+#[derive(Default)]
+struct Group {
+    bytes: Vec<u8>,
+    records: Vec<(Fetch, Range<usize>)>,
+}
+
+impl Group {
+    fn add(&mut self, fetch: &Fetch, payload: &[u8]) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(payload);
+        self.records.push((*fetch, start..self.bytes.len()));
+    }
+
+    /// Empty the group. Its messages go to `take`, and those that cannot be read to `lose`.
+    fn pass_on(
+        &mut self,
+        store: &Store,
+        take: impl FnOnce(&[(Sequence, MessageView<'_>)]),
+        mut lose: impl FnMut(&Fetch, &dyn Display),
+    ) {
+        let mut decoded = Vec::with_capacity(self.records.len());
+        for (fetch, range) in self.records.drain(..) {
+            let Some(message) = StoredMessage::decode(&self.bytes[range]) else {
+                lose(&fetch, &format_args!("expected a message at position {}", fetch.position));
                 continue;
             };
             match message.read_body(|position| store.read_with_retries(position)) {
                 Ok(parts) => decoded.push((fetch.sequence, message, parts)),
-                Err(error) => lose(fetch, &error),
+                Err(error) => lose(&fetch, &error),
             }
         }
         let messages: Vec<(Sequence, MessageView<'_>)> =
             decoded.iter().map(|(sequence, it, parts)| (*sequence, it.entry(parts).message)).collect();
         take(&messages);
-        lost
+        self.bytes.clear();
     }
 }
 

@@ -153,6 +153,9 @@ impl<'a> StoredMessage<'a> {
         &self,
         read: impl Fn(Position) -> Result<Bytes, ReadError>,
     ) -> Result<Vec<Bytes>, ReadError> {
+        if self.parts.is_empty() {
+            return Ok(Vec::new());
+        }
         let mut records =
             self.parts.iter().map(|part| read(Position(*part))).collect::<Result<Vec<_>, _>>()?;
         if let (Some(length), [record]) = (self.shared, &mut records[..])
