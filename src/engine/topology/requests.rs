@@ -66,16 +66,19 @@ impl Connection {
         Ok(Reply::Done)
     }
 
-    /// The virtual host, if this session may create that binding by the present topology.
+    /// The virtual host, if this session may use the queue of that binding.
     pub(crate) fn host_for_binding(
         &self,
         session: SessionId,
         binding: &Binding,
     ) -> Result<&Arc<VirtualHost>, Refusal> {
         let host = self.opened_host()?;
-        host.topology().decide_bind(binding, self.id)?;
-        if let Destination::Queue(name) = &binding.destination {
-            self.queue_for_session(session, name)?;
+        if let Destination::Queue(name) = &binding.destination
+            && let Err(refusal) = self.queue_for_session(session, name)
+        {
+            // A fault of the binding itself is told first.
+            host.topology().decide_bind(binding, self.id)?;
+            return Err(refusal);
         }
         Ok(host)
     }
