@@ -101,7 +101,8 @@ impl Input {
     }
 
     fn adapt(&mut self, count: usize, asked: usize) {
-        if count == asked {
+        // TLS never fills a buffer to its end.
+        if count > asked / 4 * 3 {
             self.read_size = (self.read_size.max(READ_SIZE) * 2).min(READ_SIZE_MAX);
         } else if count < self.read_size / 4 {
             self.read_size = READ_SIZE;
