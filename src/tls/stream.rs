@@ -163,6 +163,8 @@ impl AsyncWrite for Stream {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         match &mut self.0 {
+            // `send` takes a shorter way through the system than `writev`.
+            Kind::Plain(socket) if slices.len() == 1 => Pin::new(socket).poll_write(context, &slices[0]),
             Kind::Plain(socket) => Pin::new(socket).poll_write_vectored(context, slices),
             Kind::Tls(tls) => to_poll(tls.write(Some(context), slices)),
         }

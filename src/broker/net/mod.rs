@@ -9,6 +9,7 @@
 //! - `status`: what operators see of a connection, and why it ends.
 //! - `publish_budget`: how much may be published in one turn.
 //! - `input`, `publish_memory`: memory that connections share.
+//! - `polling`: when a connection polls for its client's next bytes before it sleeps.
 //! - `timer`: the one timer of a connection.
 
 pub mod accept;
@@ -16,6 +17,7 @@ mod amqp_0_10;
 mod amqp_0_9_1;
 mod attachments;
 mod input;
+mod polling;
 mod protocol;
 mod publish_budget;
 mod publish_memory;

@@ -10,6 +10,7 @@
 //! outbox or the timer.
 
 use crate::net::input::Input;
+use crate::net::polling;
 use crate::net::protocol::Protocol;
 use crate::net::timer::Timer;
 use fairlead_engine::counters::Counter;
@@ -86,6 +87,8 @@ pub struct Pump {
     /// Bytes read and written in this turn.
     turn_bytes: usize,
     rested: bool,
+    /// Whether something was written since the last read or wait.
+    expects_answer: bool,
     /// When the connection is to be described for operators next.
     describe_at: Option<Time>,
 }
@@ -96,6 +99,8 @@ enum Turn {
     Moved,
     /// The turn moved so little that there may be nothing left.
     MovedLittle,
+    /// The turn moved nothing, but the client is likely to send something in a moment.
+    Expecting,
     /// The connection is at its end.
     End(TurnEnd),
 }
@@ -142,6 +147,7 @@ impl Pump {
             grace_until: None,
             turn_bytes: 0,
             rested: false,
+            expects_answer: false,
             describe_at: None,
         }
     }
@@ -162,6 +168,10 @@ impl Pump {
                         // Consumers get a second turn for each turn of their publisher.
                         tokio::task::yield_now().await;
                     }
+                }
+                Ok(Turn::Expecting) => {
+                    at_once = false;
+                    polling::poll(&mut self.stream, &mut self.engine, self.broker.clock()).await;
                 }
                 Ok(Turn::End(end)) => break Ok(end),
                 Err(error) => break Err(error),
@@ -246,6 +256,12 @@ impl Pump {
             return Poll::Ready(Ok(Turn::Moved));
         }
         let due = self.timer.poll_at(context, self.next_deadline(), self.broker.clock());
+        if std::mem::take(&mut self.expects_answer)
+            && due.is_pending()
+            && polling::is_worth_it(self.engine.id())
+        {
+            return Poll::Ready(Ok(Turn::Expecting));
+        }
         due.map(|()| Ok(Turn::Moved))
     }
 
@@ -285,6 +301,7 @@ impl Pump {
         }
         // Spec: 0-9-1, clause 4.2.7: any octet is as good as a heartbeat, also one of an unfinished frame.
         self.protocol.heard(now);
+        self.expects_answer = false;
         self.turn_bytes += count;
         self.engine.entry().read(count as u64);
         self.broker.counters().add(Counter::BytesIn, count as u64);
@@ -369,6 +386,7 @@ impl Pump {
         self.output.advance(count, OUTPUT_KEEP);
         if self.output.pending() == 0 {
             self.answers = 0;
+            self.expects_answer = true;
         }
         self.turn_bytes += count;
         self.engine.entry().written(count as u64);
