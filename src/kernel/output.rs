@@ -9,6 +9,8 @@ use std::io::IoSlice;
 /// Pieces of this length or more are shared instead of copied. Copying a shorter one costs less than an I/O
 /// vector.
 pub const SHARE_FROM: usize = 4096;
+/// From this many written bytes on, they are dropped though others wait behind them.
+const DROP_FROM: usize = 256 * 1024;
 
 /// A queue of bytes. The caller limits it by [`Output::pending`].
 #[derive(Debug, Default)]
@@ -109,7 +111,25 @@ impl Output {
             self.written_prefix = WrittenPrefix::default();
         } else {
             self.advance_prefix();
+            // An output that is filled as fast as it is written never becomes empty.
+            if self.written >= self.pending().max(DROP_FROM) {
+                self.drop_written();
+            }
         }
+    }
+
+    /// Remove what is written, except the beginning of a shared piece.
+    #[cold]
+    fn drop_written(&mut self) {
+        let prefix = std::mem::take(&mut self.written_prefix);
+        self.shared.drain(..prefix.shared);
+        let next_shared = self.shared.first().map_or(self.inline.len(), |(at, _)| *at);
+        let behind_prefix = (self.written - prefix.total).min(next_shared - prefix.inline);
+        let inline = prefix.inline + behind_prefix;
+        self.inline.drain(..inline);
+        self.shared.iter_mut().for_each(|(at, _)| *at -= inline);
+        self.total -= prefix.total + behind_prefix;
+        self.written -= prefix.total + behind_prefix;
     }
 
     /// Move the prefix behind the shared pieces that are written whole.
@@ -164,6 +184,31 @@ mod tests {
         assert_eq!((&slices[0][..], slices[1].len()), (&b"ad"[..], SHARE_FROM));
         output.advance(output.pending(), 1024);
         assert_eq!((output.pending(), output.written_prefix.shared), (0, 0));
+    }
+
+    #[test]
+    fn an_output_that_never_becomes_empty_does_not_keep_what_is_written() {
+        for body in [1000, SHARE_FROM + 1, 2 * DROP_FROM] {
+            let (mut output, mut sent, mut received) = (Output::default(), Vec::new(), Vec::new());
+            while sent.len() < 20 * DROP_FROM {
+                while output.pending() < 10_000 {
+                    let head = sent.len().to_be_bytes();
+                    let bytes = Bytes::from_iter((sent.len()..).take(body).map(|at| (at % 251) as u8));
+                    output.inline(|v| v.extend_from_slice(&head));
+                    output.share(&bytes);
+                    sent.extend(head.iter().chain(&bytes));
+                }
+                let mut slices = [IoSlice::new(&[])];
+                output.slices(&mut slices);
+                let count = slices[0].len().min(3001);
+                received.extend_from_slice(&slices[0][..count]);
+                output.advance(count, 1024);
+                let shared: usize = output.shared.iter().map(|(_, bytes)| bytes.len()).sum();
+                assert!(output.inline.len() + shared < 2 * (DROP_FROM + body), "bodies of {body}");
+            }
+            received.extend(drain(&mut output, 3001));
+            assert!(received == sent, "bodies of {body}");
+        }
     }
 
     #[test]
