@@ -1,7 +1,7 @@
 //! Bytes between a socket and rustls.
 //!
 //! ```text
-//! socket -> one large read into the thread's buffer -> allowance -> rustls -> the reader's buffer
+//! socket -> one large read -> allowance -> rustls -> the reader's buffer
 //! the writer's slices -> rustls -> one vectored write -> socket
 //! ```
 //!
@@ -24,6 +24,11 @@ const READ_MAX: usize = 256 * 1024;
 const WRITE_MAX: usize = 320 * 1024;
 /// Type, version and length. Spec: RFC 8446, clause 5.1.
 const RECORD_HEADER: usize = 5;
+/// The longest record. Spec: RFC 5246, clause 6.2.3.
+const RECORD_MAX: usize = RECORD_HEADER + 18 * 1024;
+/// Bytes are copied in pieces of this size. For longer ones the C library takes `rep movsb`, which some processors
+/// of AMD run slowly at the odd addresses that records have.
+const PIECE: usize = 2048;
 
 thread_local! {
     static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_MAX]);
@@ -149,6 +154,30 @@ impl Encrypted {
         Ok(room - out.remaining_mut())
     }
 
+    /// The same as [`Encrypted::read`], but a large `out` takes the encrypted bytes too. The plain text replaces
+    /// them while they are in the processor's cache.
+    pub fn read_in_place(&mut self, context: &mut Context<'_>, out: &mut ReadBuf<'_>) -> io::Result<()> {
+        let before = out.filled().len();
+        let buffer = &mut out.initialized_mut()[before..];
+        if buffer.len() >= 2 * RECORD_MAX && self.allowance.is_none() && !self.holds_input() {
+            // The room in front is for the unfinished record that rustls may hold.
+            let (mut filled, mut next) = (0, RECORD_MAX);
+            let end = next + Socket(&mut self.socket, Some(context)).read(&mut buffer[next..])?;
+            while next < end && self.end.is_none() {
+                next += self.feed(&buffer[next..end]);
+                let mut room = &mut buffer[filled..next];
+                self.take_plain_text(&mut room);
+                filled = next - room.len();
+            }
+            out.advance(filled);
+            self.decrypt(&[], out);
+        }
+        if out.filled().len() == before {
+            self.read(Some(context), out)?;
+        }
+        Ok(())
+    }
+
     fn check(&self) -> io::Result<()> {
         match &self.end {
             Some(End::Fault(fault)) => Err(io::Error::new(ErrorKind::InvalidData, fault.clone())),
@@ -188,13 +217,8 @@ impl Encrypted {
                 break true;
             }
             match self.feed(raw) {
-                Ok(0) => break true,
-                Ok(count) => raw = &raw[count..],
-                Err(fault) => {
-                    self.end = Some(End::Fault(fault));
-                    // The alert tells the peer why, if its socket takes it.
-                    let _ = self.flush(None);
-                }
+                0 if self.end.is_none() => break true,
+                count => raw = &raw[count..],
             }
         };
         // rustls shrinks its empty buffer only when it is about to read.
@@ -202,15 +226,24 @@ impl Encrypted {
         self.ahead = raw.to_vec();
     }
 
-    /// Gives rustls about one record. Returns the number of bytes that it took.
-    fn feed(&mut self, mut raw: &[u8]) -> Result<usize, String> {
+    /// Gives rustls about one record. Returns the number of bytes that it took. A fault ends the input.
+    fn feed(&mut self, raw: &[u8]) -> usize {
+        self.try_feed(raw).unwrap_or_else(|fault| {
+            self.end = Some(End::Fault(fault));
+            // The alert tells the peer why, if its socket takes it.
+            let _ = self.flush(None);
+            0
+        })
+    }
+
+    fn try_feed(&mut self, mut raw: &[u8]) -> Result<usize, String> {
         if let Some(allowance) = &mut self.allowance {
             let Some(record) = allowance.admit(raw)? else { return Ok(0) };
             raw = record;
         }
         let offered = raw.len();
         loop {
-            let count = self.session.read_tls(&mut raw).map_err(|error| error.to_string())?;
+            let count = self.session.read_tls(&mut InPieces(&mut raw)).map_err(|error| error.to_string())?;
             if count == 0 || raw.is_empty() || self.allowance.is_none() {
                 break;
             }
@@ -232,7 +265,7 @@ impl Encrypted {
             && let Ok(text @ [_, ..]) = reader.fill_buf()
         {
             let count = text.len().min(out.remaining_mut());
-            out.put_slice(&text[..count]);
+            text[..count].chunks(PIECE).for_each(|piece| out.put_slice(piece));
             reader.consume(count);
         }
     }
@@ -244,7 +277,9 @@ impl Encrypted {
         slices: &[IoSlice<'_>],
     ) -> io::Result<usize> {
         self.flush(context.as_deref_mut())?;
-        let count = self.session.writer().write_vectored(slices)?;
+        let pieces = slices.iter().flat_map(|slice| slice.chunks(PIECE)).map(IoSlice::new);
+        let pieces: Vec<_> = pieces.take(slices.len() + WRITE_MAX / PIECE).collect();
+        let count = self.session.writer().write_vectored(&pieces)?;
         match self.flush(context) {
             Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
             _ => Ok(count),
@@ -266,6 +301,15 @@ impl Encrypted {
         self.session.send_close_notify();
         self.flush(Some(context))?;
         from_poll(Pin::new(&mut self.socket).poll_shutdown(context))
+    }
+}
+
+/// A source that copies its bytes [`PIECE`] by piece.
+struct InPieces<'a, 'b>(&'a mut &'b [u8]);
+
+impl Read for InPieces<'_, '_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        buffer.chunks_mut(PIECE).map(|piece| self.0.read(piece)).sum()
     }
 }
 

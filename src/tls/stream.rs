@@ -138,7 +138,7 @@ impl AsyncRead for Stream {
     ) -> Poll<io::Result<()>> {
         match &mut self.0 {
             Kind::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
-            Kind::Tls(tls) => to_poll(tls.read(Some(context), buffer).map(drop)),
+            Kind::Tls(tls) => to_poll(tls.read_in_place(context, buffer)),
         }
     }
 }

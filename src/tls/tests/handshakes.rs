@@ -136,6 +136,25 @@ async fn bytes_pass_in_pieces_of_any_size_and_end_with_or_without_close_notify()
 }
 
 #[tokio::test]
+async fn a_forged_record_ends_the_stream_behind_the_good_ones() {
+    let authority = Authority::new("forged");
+    let acceptor = Acceptor::new(authority.settings()).unwrap();
+    // Reads of 37,000 bytes are nearly the smallest that decrypt in place.
+    for piece in [100, 37_000] {
+        let (mut server, mut client) = meet(&acceptor, &authority.client(None), "broker").await.unwrap();
+        server.logged_in();
+        pass(&mut client, &mut server, 1 << 20, piece).await.unwrap();
+        client.write_all(b"good").await.unwrap();
+        client.flush().await.unwrap();
+        client.socket().try_write(&[&[23, 3, 3, 0, 32][..], &[7; 32]].concat()).unwrap();
+        let mut buffer = vec![0; piece];
+        let count = server.read(&mut buffer).await.unwrap();
+        assert_eq!(&buffer[..count], b"good");
+        assert_fault(server.read(&mut buffer).await, "decrypt");
+    }
+}
+
+#[tokio::test]
 async fn the_user_is_the_configured_name() {
     let authority = Authority::new("names");
     let ann = authority.sign("ann", |params| {
