@@ -60,7 +60,8 @@ impl Connection {
             session.completed.complete_range(from, to);
             return;
         }
-        let fault = Fault::new(ErrorCode::RESOURCE_LIMIT_EXCEEDED, "a queue has no room for the message");
+        let reason = "a queue has no room for the message, or a cluster cannot confirm it";
+        let fault = Fault::new(ErrorCode::RESOURCE_LIMIT_EXCEEDED, reason);
         let error = ProtocolError::session(channel, fault, Some(from as u32), TRANSFER);
         self.handle_error(error, now);
     }
