@@ -7,7 +7,7 @@ use fairlead_amqp_0_9_1::spec::{Method, basic, channel, connection};
 use fairlead_tls::Stream;
 use std::io;
 use std::net::IpAddr;
-use tokio::io::Interest;
+use tokio::io::{AsyncReadExt, Interest};
 
 /// How a connection is opened.
 #[derive(Clone, Debug)]
@@ -70,28 +70,26 @@ impl Connection {
 
     /// Waits until the broker has sent something and reads it; gives the number of bytes.
     pub async fn read(&mut self) -> Result<usize, Error> {
-        loop {
-            self.stream
-                .ready(Interest::READABLE)
-                .await
-                .map_err(|source| Error::Io { action: "read", source })?;
-            if let Some(count) = self.try_read()? {
-                return Ok(count);
-            }
-        }
+        // After a short read, this knows that the socket is empty. `try_read` would ask the system once more.
+        let read = self.stream.read(self.inbox.room()?).await;
+        self.take_read(read)
     }
 
     /// Reads what has come, without waiting; `None` if nothing has.
     pub fn try_read(&mut self) -> Result<Option<usize>, Error> {
-        let mut room = self.inbox.room()?;
-        match self.stream.try_read_buf(&mut room) {
-            Ok(0) => Err(Error::EndOfStream("while more was expected")),
-            Ok(count) => {
-                self.inbox.filled(count);
-                Ok(Some(count))
-            }
+        match self.stream.try_read_buf(&mut self.inbox.room()?) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
-            Err(source) => Err(Error::Io { action: "read", source }),
+            read => self.take_read(read).map(Some),
+        }
+    }
+
+    fn take_read(&mut self, read: io::Result<usize>) -> Result<usize, Error> {
+        match read.map_err(|source| Error::Io { action: "read", source })? {
+            0 => Err(Error::EndOfStream("while more was expected")),
+            count => {
+                self.inbox.filled(count);
+                Ok(count)
+            }
         }
     }
 

@@ -30,9 +30,10 @@ impl Inbox {
     }
 
     /// Room for the next read, never empty. The pending bytes move to the front; the buffer doubles up to its busy
-    /// size when the last read filled it, and beyond when one frame is longer or a reply is awaited.
+    /// size when the last read nearly filled it, and beyond when one frame is longer or a reply is awaited.
     pub fn room(&mut self) -> Result<&mut [u8], Error> {
-        let filled = self.end == self.buffer.len();
+        // TLS never fills a large buffer to its end.
+        let filled = self.end > self.buffer.len() / 3 * 2;
         self.buffer.copy_within(self.start..self.end, 0);
         self.end -= self.start;
         self.start = 0;

@@ -1,12 +1,12 @@
 //! The listener's side: files become configurations of rustls, again when they change, and sockets become streams.
 
-use crate::encrypted::{Allowance, Encrypted};
+use crate::handshake::Handshake;
 use crate::pem::PemFile;
 use crate::verifier::Verifier;
 use crate::{Stream, TlsError, UserFrom, names, provider};
 use parking_lot::Mutex;
-use rustls::server::NoServerSessionStorage;
-use rustls::{ServerConfig, ServerConnection};
+use rustls::ServerConfig;
+use rustls::server::{NoServerSessionStorage, UnbufferedServerConnection};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fmt, io};
@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 /// four certificates with RSA of 4096 bits take about 8 KiB.
 pub const HANDSHAKE_BYTES: usize = 10 * 1024;
 /// The bytes that a client may send between handshake and login, with the 22 to 29 that TLS adds to each
-/// record. With more, rustls would double its buffer to 32 KiB.
+/// record.
 pub const LOGIN_BYTES: usize = 12 * 1024;
 
 /// How a listener speaks TLS. All files are in PEM.
@@ -86,10 +86,9 @@ impl Acceptor {
     /// `InvalidData` for a fault of TLS or more than [`HANDSHAKE_BYTES`], `UnexpectedEof` if the client left,
     /// or the socket's error.
     pub async fn accept(&self, socket: TcpStream) -> io::Result<Stream> {
-        let mut encrypted = begin(socket, self.configs.lock().amqp.clone())?;
-        encrypted.handshake().await?;
-        encrypted.user =
-            encrypted.peer_certificate().and_then(|own| names::user(own, self.settings.user_from));
+        let handshake = begin(self.configs.lock().amqp.clone())?;
+        let encrypted =
+            Box::pin(handshake.run(socket, |own| names::user(own, self.settings.user_from))).await?;
         let mut stream = Stream::encrypted(encrypted);
         stream.allow_before_login(0);
         Ok(stream)
@@ -100,10 +99,8 @@ impl Acceptor {
     /// # Errors
     /// Those of [`Acceptor::accept`].
     pub async fn accept_http(&self, socket: TcpStream) -> io::Result<Stream> {
-        let mut encrypted = begin(socket, self.configs.lock().http.clone())?;
-        encrypted.handshake().await?;
-        encrypted.allow(None);
-        Ok(Stream::encrypted(encrypted))
+        let handshake = begin(self.configs.lock().http.clone())?;
+        Box::pin(handshake.run(socket, |_| None)).await.map(Stream::encrypted)
     }
 }
 
@@ -113,11 +110,8 @@ impl fmt::Debug for Acceptor {
     }
 }
 
-fn begin(socket: TcpStream, config: Arc<ServerConfig>) -> io::Result<Box<Encrypted>> {
-    let session = ServerConnection::new(config).map_err(io::Error::other)?;
-    let mut encrypted = Encrypted::new(socket, session.into());
-    encrypted.allow(Some(Allowance::new(HANDSHAKE_BYTES, "in its TLS handshake")));
-    Ok(encrypted)
+fn begin(config: Arc<ServerConfig>) -> io::Result<Box<Handshake<UnbufferedServerConnection>>> {
+    Ok(Handshake::new(UnbufferedServerConnection::new(config).map_err(io::Error::other)?, HANDSHAKE_BYTES))
 }
 
 #[derive(PartialEq, Eq)]
@@ -156,6 +150,7 @@ impl Configs {
             .map_err(TlsError::setup)?;
         let mut http = builder.clone().with_no_client_auth().with_cert_resolver(pair.clone());
         http.ignore_client_order = true;
+        http.enable_secret_extraction = true;
         let http = Arc::new(http);
         let Some(authorities) = &files.authorities else {
             return Ok(Configs { amqp: http.clone(), http, expiry });
@@ -163,6 +158,7 @@ impl Configs {
         let verifier = Verifier::new(authorities.authorities()?, settings.require_client_certificate)?;
         let mut amqp = builder.with_client_cert_verifier(Arc::new(verifier)).with_cert_resolver(pair);
         amqp.ignore_client_order = true;
+        amqp.enable_secret_extraction = true;
         // A resumed session's certificate is not checked again, so it could outlive its expiry.
         amqp.session_storage = Arc::new(NoServerSessionStorage {});
         amqp.send_tls13_tickets = 0;

@@ -1,15 +1,18 @@
 //! The client's side: whom it trusts, who it is, and its handshake.
 
-use crate::encrypted::Encrypted;
+use crate::handshake::Handshake;
 use crate::pem::PemFile;
 use crate::{Stream, TlsError, provider};
-use rustls::client::Resumption;
+use rustls::client::{Resumption, UnbufferedClientConnection};
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use rustls::{ClientConfig, RootCertStore};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::net::TcpStream;
+
+/// The bytes that a server may send in its handshake.
+const SERVER_HANDSHAKE_BYTES: usize = 256 * 1024;
 
 /// How a client speaks TLS. All files are in PEM.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,6 +55,7 @@ impl Connector {
             None => builder.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();
+        config.enable_secret_extraction = true;
         Ok(Connector(Arc::new(config)))
     }
 
@@ -61,17 +65,16 @@ impl Connector {
     /// # Errors
     /// `InvalidData` for a fault of TLS, `InvalidInput` for a `host` that is none, or the socket's error.
     pub async fn connect(&self, host: &str, socket: TcpStream) -> io::Result<Stream> {
-        let mut encrypted = Encrypted::new(socket, self.session(host)?.into());
-        encrypted.handshake().await?;
-        Ok(Stream::encrypted(encrypted))
+        let handshake = Handshake::new(self.session(host)?, SERVER_HANDSHAKE_BYTES);
+        handshake.run(socket, |_| None).await.map(Stream::encrypted)
     }
 
-    fn session(&self, host: &str) -> io::Result<ClientConnection> {
+    fn session(&self, host: &str) -> io::Result<UnbufferedClientConnection> {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             let text = format!("no certificate can be for `{host}`: expected a DNS name or an IP address");
             io::Error::new(io::ErrorKind::InvalidInput, text)
         })?;
-        ClientConnection::new(self.0.clone(), name).map_err(io::Error::other)
+        UnbufferedClientConnection::new(self.0.clone(), name).map_err(io::Error::other)
     }
 }
 

@@ -10,9 +10,11 @@ mod acceptor;
 mod connector;
 mod encrypted;
 mod error;
+mod handshake;
 mod mutual;
 mod names;
 mod pem;
+mod records;
 mod stream;
 mod verifier;
 

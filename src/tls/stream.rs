@@ -1,7 +1,8 @@
 //! A connection's bytes, plain or by TLS, behind one type.
 
 use crate::LOGIN_BYTES;
-use crate::encrypted::{Allowance, Encrypted, to_poll};
+use crate::encrypted::{Encrypted, to_poll};
+use crate::records::framing::Allowance;
 use bytes::BufMut;
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -62,7 +63,7 @@ impl Stream {
     pub fn allow_before_login(&mut self, bytes: usize) {
         if let Kind::Tls(tls) = &mut self.0 {
             let raw = bytes.saturating_add(LOGIN_OVERHEAD).max(LOGIN_BYTES);
-            tls.allow(Some(Allowance::new(raw, "before its login")));
+            tls.allowance = Allowance::new(raw, "before its login");
         }
     }
 
@@ -70,7 +71,7 @@ impl Stream {
     #[inline]
     pub fn logged_in(&mut self) {
         if let Kind::Tls(tls) = &mut self.0 {
-            tls.allow(None);
+            tls.allowance = Allowance::UNLIMITED;
         }
     }
 
@@ -98,7 +99,7 @@ impl Stream {
     pub fn try_read_buf(&mut self, buffer: &mut impl BufMut) -> io::Result<usize> {
         match &mut self.0 {
             Kind::Plain(socket) => socket.try_read_buf(buffer),
-            Kind::Tls(tls) => tls.read(None, buffer),
+            Kind::Tls(tls) => tls.read_buf(None, buffer),
         }
     }
 
@@ -138,7 +139,12 @@ impl AsyncRead for Stream {
     ) -> Poll<io::Result<()>> {
         match &mut self.0 {
             Kind::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
-            Kind::Tls(tls) => to_poll(tls.read_in_place(context, buffer)),
+            Kind::Tls(tls) if buffer.initialized().len() < buffer.capacity() => {
+                to_poll(tls.read_buf(Some(context), buffer).map(drop))
+            }
+            Kind::Tls(tls) => to_poll(
+                tls.read(Some(context), buffer.initialize_unfilled()).map(|count| buffer.advance(count)),
+            ),
         }
     }
 }

@@ -102,7 +102,7 @@ impl Input {
 
     fn adapt(&mut self, count: usize, asked: usize) {
         // TLS never fills a buffer to its end.
-        if count > asked / 4 * 3 {
+        if count > asked / 3 * 2 {
             self.read_size = (self.read_size.max(READ_SIZE) * 2).min(READ_SIZE_MAX);
         } else if count < self.read_size / 4 {
             self.read_size = READ_SIZE;

@@ -139,8 +139,8 @@ async fn bytes_pass_in_pieces_of_any_size_and_end_with_or_without_close_notify()
 async fn a_forged_record_ends_the_stream_behind_the_good_ones() {
     let authority = Authority::new("forged");
     let acceptor = Acceptor::new(authority.settings()).unwrap();
-    // Reads of 37,000 bytes are nearly the smallest that decrypt in place.
-    for piece in [100, 37_000] {
+    // Reads of 56,000 bytes are nearly the smallest that decrypt in place.
+    for piece in [100, 56_000] {
         let (mut server, mut client) = meet(&acceptor, &authority.client(None), "broker").await.unwrap();
         server.logged_in();
         pass(&mut client, &mut server, 1 << 20, piece).await.unwrap();
