@@ -116,7 +116,7 @@ impl Connection {
                         .await
                         .map_err(|source| Error::Io { action: "write", source })?;
                 }
-                Err(source) => return Err(self.why_broken(source)),
+                Err(source) => return Err(self.why_broken(source).await),
             }
         }
     }
@@ -185,8 +185,9 @@ impl Connection {
     }
 
     /// A failed write often means that the broker closed the connection: its reason may wait to be read.
-    fn why_broken(&mut self, source: io::Error) -> Error {
-        while let Ok(Some(_)) = self.try_read() {}
+    async fn why_broken(&mut self, source: io::Error) -> Error {
+        // This does not wait for the broker: a broken stream ends behind what has come.
+        while self.read().await.is_ok() {}
         loop {
             match self.next_frame() {
                 Ok(Some(_)) => {}

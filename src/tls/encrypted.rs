@@ -170,9 +170,12 @@ impl Encrypted {
         let count =
             self.records.seal(slices, WRITE_MAX, &mut self.outgoing).inspect_err(|fault| self.fail(fault))?;
         match self.flush(context) {
-            Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
-            _ => Ok(count),
+            Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
+            // A peer that does not read must not keep a large buffer for a few bytes.
+            Err(_) if self.outgoing.len() - self.sent < self.outgoing.capacity() / 2 => self.return_buffer(),
+            _ => {}
         }
+        Ok(count)
     }
 
     pub fn flush(&mut self, mut context: Option<&mut Context<'_>>) -> io::Result<()> {
@@ -187,11 +190,19 @@ impl Encrypted {
             self.sent += count;
         }
         if self.outgoing.capacity() > 0 {
-            self.sent = 0;
-            self.outgoing.clear();
-            WRITE_BUFFER.set(std::mem::take(&mut self.outgoing));
+            self.return_buffer();
         }
         Ok(())
+    }
+
+    /// Keeps only the unsent bytes. The thread gets the buffer, unless it has a larger one.
+    fn return_buffer(&mut self) {
+        let unsent = self.outgoing[std::mem::take(&mut self.sent)..].to_vec();
+        let mut buffer = std::mem::replace(&mut self.outgoing, unsent);
+        if WRITE_BUFFER.with_borrow(Vec::capacity) < buffer.capacity() {
+            buffer.clear();
+            WRITE_BUFFER.set(buffer);
+        }
     }
 
     pub fn shutdown(&mut self, context: &mut Context<'_>) -> io::Result<()> {

@@ -89,6 +89,7 @@ impl<S: Side> Handshake<S> {
             self.read(&socket)?;
         }
         let user = self.side.state().peer_certificates().and_then(|chain| user_of(chain.first()?));
+        debug_assert_eq!(self.admitted, 0, "rustls lets nothing follow the last message in its record");
         let ahead = self.incoming.to_vec();
         Ok(Encrypted::new(socket, self.into_records()?, ahead, user))
     }

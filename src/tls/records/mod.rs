@@ -166,6 +166,10 @@ impl Records {
                     self.update_requested |= requested == 1;
                     rest = &[];
                 }
+                (KEY_UPDATE, 1, [_]) => {
+                    let text = "a TLS key update is malformed: expected a request of 0 or 1";
+                    return Err(Fault::new(AlertDescription::IllegalParameter, text));
+                }
                 _ => {
                     return Err(Fault::unexpected(
                         "a TLS handshake message is out of place: expected a key update",

@@ -186,7 +186,8 @@ fn odd_records_are_taken_or_named() {
     check(true, &[(Unknown(0), &[0; 9])], "only padding");
     check(true, &[(Handshake, &[24, 0]), (Data, b"a")], "interrupted");
     check(true, &[(Handshake, &[24, 0, 0, 1]), (Handshake, &[0]), (Data, b"old key")], "decrypt");
-    for message in [&[24, 0, 0, 1, 2][..], &[24, 0, 0, 1, 0, 24], &[24, 9, 9, 9], &[4, 0, 0, 0]] {
+    check(true, &[(Handshake, &[24, 0, 0, 1, 2])], "0 or 1");
+    for message in [&[24, 0, 0, 1, 0, 24][..], &[24, 9, 9, 9], &[4, 0, 0, 0]] {
         check(true, &[(Handshake, message)], "out of place");
     }
     check(true, &[(Alert, &[1, 40])], "HandshakeFailure");

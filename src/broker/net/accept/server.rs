@@ -212,6 +212,8 @@ impl Service {
         let client = if self.proxy_protocol { proxy_protocol::read(&mut stream).await? } else { None };
         let loopback = client.is_none() && !self.proxy_protocol && peer.ip().is_loopback();
         let mut stream = tls.begin(stream).await?;
+        let before_login = self.amqp_0_9_1.load().initial_frame_max as usize;
+        stream.allow_before_login(before_login);
         let transport = Transport {
             loopback,
             encrypted: stream.is_encrypted(),
@@ -257,8 +259,6 @@ impl Service {
         if !transport.takes_secrets(config.allow_plain) {
             self.log_mechanisms(&name, &sniffed, &config.mechanisms);
         }
-        let before_login = config.initial_frame_max as usize;
-        stream.allow_before_login(before_login);
         let protocol = self.protocol(&sniffed, &transport, &engine)?;
         let pump = Pump::new(stream, Arc::clone(&self.broker), protocol, engine, before_login);
         // Without the box, the task would keep room for each place that the pump was moved through.
