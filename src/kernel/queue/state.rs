@@ -141,7 +141,7 @@ impl State {
                 let held = self.parts.iter().flat_map(|(_, part)| &part.positions).copied();
                 released.extend(stored.chain(held).filter(|position| *position != 0));
                 let mut released_pages = self.contents.released_pages.take();
-                for stored_page in self.contents.stored_pages.drain(..) {
+                for stored_page in self.contents.stored_pages.remove(0..self.contents.stored_pages.len()) {
                     let pages = released_pages.get_or_insert_default();
                     pages.pages.push(stored_page.page);
                     pages.messages.extend(stored_page.stored);
@@ -191,9 +191,9 @@ impl State {
     fn suspect(&mut self, below: Sequence) {
         let ids = [SequenceRange { first: Sequence(0), last: Sequence(below.0.saturating_sub(1)) }];
         self.for_each(&ids, |contents, entry_index| contents.at_mut(entry_index).flags |= REDELIVERED);
-        for stored_page in &mut self.contents.stored_pages {
+        self.contents.stored_pages.edit(0..self.contents.stored_pages.len(), |stored_page| {
             stored_page.redelivered |= stored_page.last < below;
-        }
+        });
     }
 
     fn remove(&mut self, ids: &[SequenceRange]) {

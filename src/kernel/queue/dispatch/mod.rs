@@ -8,6 +8,7 @@
 //! - `credit.rs`: clients give credit and take it away.
 //! - `browse.rs`: consumers that look at messages without taking them.
 //! - `fairshare.rs`: priority levels that take turns.
+//! - `read_ahead.rs`: asks the store for messages before they are needed.
 //! - `delivery_batch.rs`: deliveries on their way to a connection.
 
 pub(crate) mod browse;
@@ -15,27 +16,23 @@ pub(crate) mod consumers;
 pub(crate) mod credit;
 pub(crate) mod delivery_batch;
 pub(crate) mod fairshare;
+mod read_ahead;
 pub(crate) mod selective;
 
 use super::{Queue, STEP_LIMIT, SharedWindows, StepSettings, Turn};
 use crate::command::{Command, CommandLog, NewEntry, Settled, push_sequence};
-use crate::effect::{Effects, Fetch};
+use crate::effect::Effects;
 use crate::ids::{QueueId, Sequence, SessionId};
 use crate::message::Message;
 use crate::queue::dispatch::consumers::Consumers;
 use crate::queue::dispatch::delivery_batch::{DeliveryBatch, DeliveryProperties, Run};
 use crate::queue::entries::chunk::Chunks;
 use crate::queue::entries::contents::{EntryIndex, StopReason};
-use crate::queue::entries::entry::{Entry, FETCHING, MessageLocation, REDELIVERED};
+use crate::queue::entries::entry::{Entry, MessageLocation, REDELIVERED};
 use crate::queue::entries::labels::same_label;
 use crate::queue::entries::message_memory::shared_size;
 use crate::queue::entries::packed;
 use std::sync::Arc;
-
-/// Bytes to ask the store for at a time: enough for one read, and little beside a queue's memory budget.
-const READ_AHEAD: usize = 1 << 20;
-/// Bytes that a stored message has besides its body, roughly.
-const FETCH_COST: usize = 256;
 
 impl Queue {
     /// Deliver ready entries until there are no more, or no consumer has credit.
@@ -59,6 +56,9 @@ impl Queue {
             self.dispatch_selective(turn);
         } else {
             self.dispatch_plain(turn);
+            if self.state.contents.read_ahead.is_some() {
+                self.read_ahead(turn.effects);
+            }
         }
         self.flush_accepted(turn);
     }
@@ -87,7 +87,7 @@ impl Queue {
                 StopReason::Refused => {}
                 StopReason::Stored(sequence) => {
                     if let Some(entry_index) = self.state.contents.find(sequence) {
-                        self.fetch_message(entry_index, turn.effects);
+                        self.fetch_for_dispatch(entry_index, turn.effects);
                     }
                     return;
                 }
@@ -278,28 +278,6 @@ impl Queue {
         let Some(consumer) = self.consumers.at_mut(index) else { return false };
         consumer.charge(cost);
         consumer.acknowledge
-    }
-
-    /// Ask the store for a message, and for some of those behind it, which will be needed next. Each is asked
-    /// for once.
-    pub(super) fn fetch_message(&mut self, entry_index: EntryIndex, effects: &mut Effects) {
-        let mut bytes = 0;
-        let mut next = Some(entry_index.place);
-        while let Some(place) = next
-            && bytes < READ_AHEAD
-        {
-            let entry_index = EntryIndex { place, ..entry_index };
-            let entry = self.state.contents.at_mut(entry_index);
-            if !matches!(entry.location, MessageLocation::Stored) || entry.has(FETCHING) || !entry.is_ready()
-            {
-                return;
-            }
-            entry.flags |= FETCHING;
-            let Entry { sequence, position, size: length, .. } = *entry;
-            effects.fetches.push(Fetch { sequence, position, length });
-            bytes += length as usize + FETCH_COST;
-            next = self.state.contents.levels[entry_index.level_index].next_live(place);
-        }
     }
 }
 

@@ -6,14 +6,14 @@ use super::chunk::Chunks;
 use super::entry::{ACQUIRED, Entry, ExpiryCheck, FETCHING, LEAVING, MessageLocation, REDELIVERED};
 use super::labels;
 use super::message_memory::{keep_message, shared_size, to_u32, view};
+use super::page_list::PageList;
 use super::priority_level::{Place, PriorityLevel};
 use super::volume::Volume;
 use crate::command::{NewEntry, SequenceRange};
 use crate::ids::Sequence;
 use crate::message::{HeadReaders, MessageView};
-use crate::queue::entries::stored_pages::{ReleasedPages, StoredPage};
+use crate::queue::entries::stored_pages::ReleasedPages;
 use crate::queue::snapshot::{SavedEntry, SavedMessage};
-use std::collections::VecDeque;
 use std::num::NonZeroUsize;
 
 /// Where an entry is: its level, and its place there. It is valid until the next entry is pushed or removed.
@@ -62,13 +62,15 @@ pub(crate) struct Contents {
     /// Store positions of removed messages, since this was last asked for.
     pub(crate) released: Vec<u64>,
     /// Pages between the two parts of a split queue.
-    pub(crate) stored_pages: VecDeque<StoredPage>,
+    pub(crate) stored_pages: PageList,
     /// The queue has one level in two parts: the first of `levels` is its front, the last is its tail.
     pub(crate) split: bool,
     /// The length that the tail must have before the next page is tried.
     pub(crate) page_from: u32,
     /// The store was asked for the first page.
     pub(crate) page_wanted: bool,
+    /// The second half of the messages that dispatch has last asked the store for.
+    pub(crate) read_ahead: Option<Box<SequenceRange>>,
     pub(crate) released_pages: Option<Box<ReleasedPages>>,
     /// When messages in memory take this many bytes, new ones are left to the store if it has them. `None` is
     /// no limit.
@@ -419,7 +421,7 @@ impl Contents {
             + self.levels.iter().map(PriorityLevel::memory).sum::<usize>()
             + self.chunks.memory()
             + self.released.capacity() * size_of::<u64>()
-            + self.stored_pages.iter().map(StoredPage::memory).sum::<usize>()
+            + self.stored_pages.memory()
             + self.shared_bytes
     }
 

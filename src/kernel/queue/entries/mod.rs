@@ -6,6 +6,7 @@
 //! - `chunk.rs`, `packed.rs`, `labels.rs`: memory for small messages, their layout, and what many have in
 //!   common.
 //! - `stored_pages.rs`: the middle of a long queue, which leaves memory page by page.
+//! - `page_list.rs`: the list of those pages.
 //! - `volume.rs`: a number of messages and their bytes.
 
 pub(crate) mod block;
@@ -15,6 +16,7 @@ pub(crate) mod entry;
 pub(crate) mod labels;
 pub(crate) mod message_memory;
 pub(crate) mod packed;
+mod page_list;
 pub(crate) mod priority_level;
 pub(crate) mod stored_pages;
 pub(crate) mod volume;

@@ -108,20 +108,23 @@ impl Contents {
     /// Remove the stored pages that lie wholly in one of these ranges. Returns how many messages they had.
     pub(crate) fn remove_stored_pages(&mut self, ids: &[SequenceRange]) -> u64 {
         let mut removed = 0;
-        let Contents { stored_pages, ready, released_pages, .. } = self;
-        let released_pages = released_pages.get_or_insert_default();
-        stored_pages.retain(|stored_page| {
-            let goes =
-                ids.iter().any(|range| range.first <= stored_page.first && stored_page.last <= range.last);
-            if goes {
+        for range in ids {
+            // Each settlement comes here, so the time must not grow with the length of the queue.
+            let from = self.stored_pages.partition_point(|stored_page| stored_page.first < range.first);
+            let count = self
+                .stored_pages
+                .range(from..)
+                .take_while(|stored_page| stored_page.last <= range.last)
+                .count();
+            for stored_page in self.stored_pages.remove(from..from + count) {
                 removed += stored_page.messages;
-                *ready -= stored_page.volume();
+                self.ready -= stored_page.volume();
+                let released_pages = self.released_pages.get_or_insert_default();
                 released_pages.pages.push(stored_page.page);
                 released_pages.messages.extend_from_slice(&stored_page.stored);
                 released_pages.total += stored_page.messages;
             }
-            !goes
-        });
+        }
         removed
     }
 
@@ -291,12 +294,13 @@ impl Queue {
     #[must_use]
     pub fn page_touched(&self, ids: &[SequenceRange], removes: bool) -> Option<u64> {
         let stored_pages = &self.state.contents.stored_pages;
-        let touched = stored_pages.iter().any(|stored_page| {
-            let touches =
-                |range: &&SequenceRange| range.first <= stored_page.last && stored_page.first <= range.last;
-            let whole =
-                |range: &SequenceRange| range.first <= stored_page.first && stored_page.last <= range.last;
-            ids.iter().filter(touches).any(|range| !(removes && whole(range)))
+        let touched = ids.iter().any(|range| {
+            let from = stored_pages.partition_point(|stored_page| stored_page.last < range.first);
+            let mut touched =
+                stored_pages.range(from..).take_while(|stored_page| stored_page.first <= range.last);
+            touched.any(|stored_page| {
+                !removes || stored_page.first < range.first || range.last < stored_page.last
+            })
         });
         if touched { self.next_page() } else { None }
     }
@@ -352,11 +356,10 @@ impl Queue {
     /// page.
     pub fn page_moved(&mut self, from: u64, to: u64, stored: Vec<(u64, u64)>) -> bool {
         let contents = &mut self.state.contents;
-        let Some(stored_page) = contents.stored_pages.iter_mut().find(|stored_page| stored_page.page == from)
-        else {
+        let Some(at) = contents.stored_pages.iter().position(|stored_page| stored_page.page == from) else {
             return false;
         };
-        (stored_page.page, stored_page.stored) = (to, stored);
+        contents.stored_pages.edit(at..at + 1, |it| (it.page, it.stored) = (to, stored.clone()));
         // A read that is under way gives the old page.
         contents.page_wanted = false;
         true

@@ -141,3 +141,22 @@ fn expired_stored_messages_are_read_only_to_be_dead_lettered() {
         }
     }
 }
+
+#[test]
+fn more_is_asked_for_when_half_is_delivered_and_memory_allows() {
+    for (budget, ahead) in [(usize::MAX, &[5, 6, 7, 8][..]), (1, &[])] {
+        let mut bench = Bench::plain();
+        let bodies: Vec<String> = (1..=9).map(|number| number.to_string().repeat(256 << 10)).collect();
+        let bodies: Vec<&str> = bodies.iter().map(String::as_str).collect();
+        bench.publish_bodies(&bodies);
+        page_out(&mut bench.queue, &Vec::from_iter((1..=9).map(|number| (Sequence(number), number))));
+        bench.queue.set_memory_budget(budget);
+        let asked = |bench: &mut Bench| Vec::from_iter(bench.effects.fetches.drain(..).map(|it| it.position));
+        bench.attach(1, &acking(1)).expect("nobody is there");
+        assert_eq!(asked(&mut bench), [1, 2, 3, 4]);
+        load(&mut bench, &Vec::from_iter((1..=4).zip(bodies)));
+        assert_eq!(asked(&mut bench), []);
+        bench.attach(2, &acking(1)).expect("it is not exclusive");
+        assert_eq!(asked(&mut bench), ahead);
+    }
+}

@@ -172,6 +172,25 @@ fn long(messages: u64) -> (Bench, Store) {
 }
 
 #[test]
+fn a_range_removes_whole_pages_and_needs_those_that_it_cuts() {
+    let pages: Vec<_> = long(130).0.queue.stored_pages().map(|page| (page.first.0, page.last.0)).collect();
+    let edges = || pages.iter().flat_map(|&(first, last)| [first - 1, first, first + 1, last, last + 1]);
+    for (from, to) in edges().flat_map(|from| edges().filter(move |to| from <= *to).map(move |to| (from, to)))
+    {
+        let mut queue = long(130).0.queue;
+        let ids = [crate::command::SequenceRange { first: Sequence(from), last: Sequence(to) }];
+        let touched = pages.iter().filter(|(first, last)| from <= *last && *first <= to).count();
+        let whole = pages.iter().filter(|(first, last)| from <= *first && *last <= to).count();
+        assert_eq!(queue.page_touched(&ids, false).is_some(), touched > 0);
+        assert_eq!(queue.page_touched(&ids, true).is_some(), touched > whole);
+        queue.state.contents.remove_stored_pages(&ids);
+        assert_eq!(queue.stored_pages().count(), pages.len() - whole);
+        let memory: usize = queue.stored_pages().map(|page| page.memory()).sum();
+        assert_eq!(queue.state.contents.stored_pages.memory(), memory);
+    }
+}
+
+#[test]
 fn dead_letters_of_a_long_queue_leave_in_order() {
     let (mut bench, mut store) = long(200);
     bench.reconfigure(&mortal(true));

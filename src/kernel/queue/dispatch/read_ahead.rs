@@ -1,0 +1,63 @@
+//! Asks the store for messages before they are needed.
+//!
+//! Each request is for many messages. When consumers have taken half of them, the next request goes out. So the
+//! disk reads while consumers work.
+
+use crate::command::SequenceRange;
+use crate::effect::{Effects, Fetch};
+use crate::ids::Sequence;
+use crate::queue::Queue;
+use crate::queue::entries::contents::EntryIndex;
+use crate::queue::entries::entry::{Entry, FETCHING, MessageLocation};
+
+/// Bytes to ask the store for at a time: enough for one read, and little beside a queue's memory budget.
+const READ_AHEAD: usize = 1 << 20;
+/// Bytes that a stored message has besides its body, roughly.
+const FETCH_COST: usize = 256;
+
+impl Queue {
+    /// Ask the store for a message, and for some of those behind it, which will be needed next. Each is asked
+    /// for once.
+    pub(crate) fn fetch_message(&mut self, entry_index: EntryIndex, effects: &mut Effects) {
+        let mut bytes = 0;
+        let mut next = Some(entry_index.place);
+        while let Some(place) = next
+            && bytes < READ_AHEAD
+        {
+            let entry_index = EntryIndex { place, ..entry_index };
+            let entry = self.state.contents.at_mut(entry_index);
+            if !matches!(entry.location, MessageLocation::Stored) || entry.has(FETCHING) || !entry.is_ready()
+            {
+                return;
+            }
+            entry.flags |= FETCHING;
+            let Entry { sequence, position, size: length, .. } = *entry;
+            effects.fetches.push(Fetch { sequence, position, length });
+            bytes += length as usize + FETCH_COST;
+            next = self.state.contents.levels[entry_index.level_index].next_live(place);
+        }
+    }
+
+    /// The same as [`Queue::fetch_message`], and note when to ask for more. Large messages are read only on demand.
+    pub(super) fn fetch_for_dispatch(&mut self, entry_index: EntryIndex, effects: &mut Effects) {
+        let before = effects.fetches.len();
+        self.fetch_message(entry_index, effects);
+        if let asked @ [_, .., last] = &effects.fetches[before..] {
+            let half = SequenceRange { first: asked[asked.len() / 2].sequence, last: last.sequence };
+            self.state.contents.read_ahead = Some(Box::new(half));
+        }
+    }
+
+    /// Ask for more messages if half of the last ones are taken, and the queue has memory for them.
+    pub(super) fn read_ahead(&mut self, effects: &mut Effects) {
+        let contents = &mut self.state.contents;
+        let Some(next) = contents.next_ready() else { return };
+        let reached = contents.at(next).sequence;
+        if let Some(half) = contents.read_ahead.take_if(|half| half.first <= reached)
+            && !contents.is_over_budget()
+            && let Some(place) = contents.levels[next.level_index].find_from(Sequence(half.last.0 + 1))
+        {
+            self.fetch_for_dispatch(EntryIndex { place, ..next }, effects);
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The stored pages of a queue, in order, and the memory that they take.
+//!
+//! Each step of a queue asks for that memory, so it is counted as pages come and go. Most queues never have a
+//! page, and pay one pointer.
+
+use super::stored_pages::StoredPage;
+use std::collections::VecDeque;
+use std::ops::{Deref, Range};
+
+#[derive(Debug, Default)]
+pub(crate) struct PageList(Option<Box<Pages>>);
+
+#[derive(Debug, Default)]
+struct Pages {
+    list: VecDeque<StoredPage>,
+    bytes: usize,
+}
+
+impl Deref for PageList {
+    type Target = VecDeque<StoredPage>;
+
+    #[inline]
+    fn deref(&self) -> &VecDeque<StoredPage> {
+        static EMPTY: VecDeque<StoredPage> = VecDeque::new();
+        self.0.as_ref().map_or(&EMPTY, |pages| &pages.list)
+    }
+}
+
+impl PageList {
+    pub(crate) fn memory(&self) -> usize {
+        self.0.as_ref().map_or(0, |pages| pages.bytes)
+    }
+
+    pub(crate) fn push_back(&mut self, page: StoredPage) {
+        let pages = self.0.get_or_insert_default();
+        pages.bytes += page.memory();
+        pages.list.push_back(page);
+    }
+
+    pub(crate) fn pop_front(&mut self) -> Option<StoredPage> {
+        self.remove(0..self.len().min(1)).pop()
+    }
+
+    pub(crate) fn remove(&mut self, indexes: Range<usize>) -> Vec<StoredPage> {
+        let Some(Pages { list, bytes }) = self.0.as_deref_mut() else { return Vec::new() };
+        list.drain(indexes).inspect(|page| *bytes -= page.memory()).collect()
+    }
+
+    pub(crate) fn edit(&mut self, indexes: Range<usize>, mut edit: impl FnMut(&mut StoredPage)) {
+        let Some(Pages { list, bytes }) = self.0.as_deref_mut() else { return };
+        for page in list.range_mut(indexes) {
+            *bytes -= page.memory();
+            edit(page);
+            *bytes += page.memory();
+        }
+    }
+}
