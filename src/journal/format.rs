@@ -97,7 +97,11 @@ pub fn space(payload: usize) -> u64 {
 }
 
 fn checksum(payload_checksum: u32, header: &[u8; RECORD_HEADER]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c_append(payload_checksum, &header[0..4]), &header[8..])
+    // For so few bytes, a second call costs more than a copy.
+    let mut covered = [0; RECORD_HEADER - 4];
+    covered[..4].copy_from_slice(&header[..4]);
+    covered[4..].copy_from_slice(&header[8..]);
+    crc32c::crc32c_append(payload_checksum, &covered)
 }
 
 /// Why bytes are not the expected record.

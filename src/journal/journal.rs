@@ -387,6 +387,19 @@ impl Journal {
         before.is_ok()
     }
 
+    /// The same as [`Journal::release`] for one record at each position. Neighbours in a segment are released at once.
+    pub fn release_each(&self, positions: impl IntoIterator<Item = Position>) -> bool {
+        let mut positions = positions.into_iter().peekable();
+        let mut counted = true;
+        while let Some(first) = positions.next() {
+            let segment =
+                self.shared.table.read().find(first.0).map_or(0..0, |it| it.first..it.first + it.size);
+            let others = std::iter::from_fn(|| positions.next_if(|next| segment.contains(&next.0))).count();
+            counted &= self.release(first, 1 + others as u64);
+        }
+        counted
+    }
+
     /// Empty counts, for a stream's part in a checkpoint.
     #[must_use]
     pub fn live_counts(&self) -> LiveCounts {

@@ -279,19 +279,23 @@ impl Group {
         take: impl FnOnce(&[(Sequence, MessageView<'_>)]),
         mut lose: impl FnMut(&Fetch, &dyn Display),
     ) {
-        let mut decoded = Vec::with_capacity(self.records.len());
+        let (mut messages, mut others) = (Vec::with_capacity(self.records.len()), Vec::new());
         for (fetch, range) in self.records.drain(..) {
             let Some(message) = StoredMessage::decode(&self.bytes[range]) else {
                 lose(&fetch, &format_args!("expected a message at position {}", fetch.position));
                 continue;
             };
+            if message.overlay.is_none() && message.parts.is_empty() {
+                messages.push((fetch.sequence, message.bare_view()));
+                continue;
+            }
             match message.read_body(|position| store.read_with_retries(position)) {
-                Ok(parts) => decoded.push((fetch.sequence, message, parts)),
+                Ok(parts) => others.push((fetch.sequence, message, parts)),
                 Err(error) => lose(&fetch, &error),
             }
         }
-        let messages: Vec<(Sequence, MessageView<'_>)> =
-            decoded.iter().map(|(sequence, it, parts)| (*sequence, it.entry(parts).message)).collect();
+        messages.extend(others.iter().map(|(sequence, it, parts)| (*sequence, it.entry(parts).message)));
+        messages.sort_by_key(|(sequence, _)| *sequence);
         take(&messages);
         self.bytes.clear();
     }

@@ -8,7 +8,7 @@ use super::{Store, kind};
 use crate::pressure::memory::Memory;
 use crate::store::records::message::{self, BodyAt, WHOLE_BODY};
 use bytes::Bytes;
-use fairlead_journal::{Kind, Part, StreamId};
+use fairlead_journal::{Kind, Part, Position, StreamId};
 use fairlead_kernel::command::{Apply, Attempt, Command, CommandLog, NewEntry, SequenceRange};
 use fairlead_kernel::message::Body;
 use fairlead_kernel::queue::Queue;
@@ -335,9 +335,10 @@ impl QueueLog {
             let JournaledRecords { old_pages, old_messages, .. } = &mut self.journaled;
             self.store.release_after_checkpoint(old_pages.drain(..), old_messages.drain(..));
         }
-        for position in queue.take_released() {
-            self.journaled.changed = true;
-            self.journaled.remove(position).for_each(|record| self.store.release(record));
-        }
+        let released = queue.take_released();
+        self.journaled.changed |= released.len() > 0;
+        let records = released.flat_map(|position| self.journaled.remove(position));
+        let counted = self.store.journal.release_each(records.map(Position));
+        debug_assert!(counted, "a record was released before");
     }
 }

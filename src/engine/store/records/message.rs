@@ -88,7 +88,7 @@ pub(crate) struct StoredMessage<'a> {
     pub(crate) transaction: u64,
     pub(crate) expires: Time,
     pub(crate) priority: u8,
-    pub(crate) overlay: Option<Overlay>,
+    pub(crate) overlay: Option<Box<Overlay>>,
     /// Positions of the body's parts, if it has some.
     pub(crate) parts: Vec<u64>,
     /// The length of a body that was recorded with another queue's copy. `parts` says where it is.
@@ -103,6 +103,7 @@ pub(crate) struct StoredMessage<'a> {
 
 impl<'a> StoredMessage<'a> {
     /// Decode a record with its body. Returns `None` if it is not a message.
+    #[inline]
     pub(crate) fn decode(payload: &'a [u8]) -> Option<StoredMessage<'a>> {
         let mut fields = Fields(payload);
         let [sequence, transaction, expires, publisher] =
@@ -196,20 +197,23 @@ impl<'a> StoredMessage<'a> {
     /// The message in the form in which a queue takes it. `segments` has the body if that is in parts.
     pub(crate) fn entry<'m>(&'m self, segments: &'m [bytes::Bytes]) -> NewEntry<'m> {
         let body = if self.parts.is_empty() { Body::Slice(self.body) } else { Body::Segments(segments) };
-        NewEntry {
-            message: MessageView {
-                origin: self.origin,
-                persistent: true,
-                publisher: self.publisher,
-                exchange: self.exchange,
-                routing_key: self.routing_key,
-                head: self.head,
-                body,
-                overlay: self.overlay.as_ref(),
-                shared: None,
-            },
-            expires: self.expires,
-            priority: self.priority,
+        let message = MessageView { body, overlay: self.overlay.as_deref(), ..self.bare_view() };
+        NewEntry { message, expires: self.expires, priority: self.priority }
+    }
+
+    /// The message without its overlay and the parts of its body. It borrows only from the record.
+    #[inline]
+    pub(crate) fn bare_view(&self) -> MessageView<'a> {
+        MessageView {
+            origin: self.origin,
+            persistent: true,
+            publisher: self.publisher,
+            exchange: self.exchange,
+            routing_key: self.routing_key,
+            head: self.head,
+            body: Body::Slice(self.body),
+            overlay: None,
+            shared: None,
         }
     }
 }
