@@ -86,6 +86,15 @@ impl Broker {
         }
     }
 
+    /// Whether one of these exchanges has a binding or an alternate.
+    #[must_use]
+    pub fn lead_anywhere(&self, vhost: &str, exchanges: &[&str]) -> bool {
+        let Some(host) = self.host(vhost) else { return false };
+        let topology = host.topology();
+        let mut exchanges = exchanges.iter().filter_map(|name| topology.exchange(name));
+        exchanges.any(|exchange| exchange.binding_count() > 0 || exchange.alternate().is_some())
+    }
+
     /// Whether a message that the broker itself publishes would reach any queue.
     #[must_use]
     pub fn would_reach(&self, vhost: &str, exchange: &str, key: &str) -> bool {

@@ -98,6 +98,10 @@ impl EventSink for EventPublisher {
             self.new_subscribers.store(true, Ordering::Release);
         }
         let Some(broker) = self.broker.upgrade() else { return };
+        // Most brokers have no console, and need not build routing keys.
+        if !broker.lead_anywhere(&self.vhost, &[TOPIC_EXCHANGE, QMF1_EXCHANGE]) {
+            return;
+        }
         for name in names_of(event) {
             if let Some(class) = SCHEMA.event(name) {
                 self.publish_event(&broker, class, event);
