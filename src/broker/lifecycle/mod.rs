@@ -14,6 +14,7 @@
 //! - `service_manager`: tells systemd about the broker's state.
 //! - `signals`: waits for signals.
 //! - `storage`: opens the journal and runs its threads.
+//! - `time_slice`: lets the journal's writer run as soon as it wakes.
 //! - `translate`: turns the configuration into the settings of other crates.
 
 mod definitions;
@@ -26,6 +27,7 @@ mod reload;
 mod service_manager;
 mod signals;
 mod storage;
+mod time_slice;
 mod translate;
 
 use crate::cluster::{Credentials, SetupError};

@@ -4,7 +4,7 @@
 //! If a write fails, the process ends at once: confirmed messages might be lost, so nothing more may be
 //! confirmed. It also ends if one of these threads panics, since clients would wait for that thread for ever.
 
-use super::{StartError, translate};
+use super::{StartError, time_slice, translate};
 use crate::config::Config;
 use crate::logging;
 use fairlead_engine::cluster::NodeSettings;
@@ -68,7 +68,12 @@ pub fn open(
     );
     let (upkeep, reader) = (Arc::clone(&broker), Arc::clone(&broker));
     let threads = vec![
-        spawn("journal-writer", move || writer.run())?,
+        spawn("journal-writer", move || {
+            if let Err(error) = time_slice::shorten() {
+                tracing::debug!(%error, "the journal's writer keeps the usual time slice");
+            }
+            writer.run();
+        })?,
         spawn("journal-keeper", move || keeper.run())?,
         spawn("journal-upkeep", move || upkeep.serve_upkeep())?,
         spawn("journal-reader", move || reader.serve_fetches())?,
