@@ -7,11 +7,14 @@
 //! connections hold no buffers.
 
 use fairlead_tls::Stream;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use socket2::SockRef;
 use std::cell::RefCell;
-use std::io;
+use std::io::{self, Read};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, ReadBuf};
+use tokio::net::TcpStream;
 
 /// The smallest and usual size of a read buffer, in bytes.
 const READ_SIZE: usize = 64 * 1024;
@@ -25,6 +28,9 @@ const SPARE_SIZE_MAX: usize = 2 * READ_SIZE_MAX;
 /// With an unfinished frame of at least this many bytes, a connection keeps its buffer, since copying the
 /// frame would cost more.
 const KEEP_FROM: usize = 16 * 1024;
+
+/// How often a busy read asks the system. That takes about 10 us, for which other tasks of the thread wait.
+const BUSY_TRIES: usize = 16;
 
 thread_local! {
     static SPARE: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
@@ -86,15 +92,40 @@ impl Input {
     ) -> Poll<io::Result<usize>> {
         // No buffer is borrowed while the socket has nothing.
         ready!(stream.poll_read_ready(context))?;
+        self.fill(frame_max, |room| {
+            let mut room = ReadBuf::new(room);
+            Pin::new(stream).poll_read(context, &mut room).map_ok(|()| room.filled().len())
+        })
+    }
+
+    /// The same for a socket without TLS whose bytes are expected any moment. It asks the system itself, which
+    /// is quicker than to hear of them from the runtime. The task is not woken.
+    pub fn read_busily(&mut self, socket: &TcpStream, frame_max: usize) -> Poll<io::Result<usize>> {
+        self.fill(frame_max, |room| {
+            // Unlike a read, `poll` takes no lock that the arriving bytes need.
+            let mut sockets = [PollFd::new(socket, PollFlags::IN)];
+            if !(0..BUSY_TRIES).any(|_| poll(&mut sockets, Some(&Timespec::default())) == Ok(1)) {
+                return Poll::Pending;
+            }
+            match (&*SockRef::from(socket)).read(room) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => Poll::Pending,
+                read => Poll::Ready(read),
+            }
+        })
+    }
+
+    fn fill(
+        &mut self,
+        frame_max: usize,
+        read: impl FnOnce(&mut [u8]) -> Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
         let size = self.filled + self.read_size.max(READ_SIZE).max(frame_max);
         if self.buffer.len() < size {
             let mut larger = borrow_buffer(size);
             larger[..self.filled].copy_from_slice(&self.buffer[..self.filled]);
             put_back(std::mem::replace(&mut self.buffer, larger));
         }
-        let mut space = ReadBuf::new(&mut self.buffer[self.filled..size]);
-        ready!(Pin::new(stream).poll_read(context, &mut space))?;
-        let count = space.filled().len();
+        let count = ready!(read(&mut self.buffer[self.filled..size]))?;
         self.adapt(count, size - self.filled);
         self.filled += count;
         Poll::Ready(Ok(count))
@@ -156,6 +187,20 @@ mod tests {
             assert!(SPARE.with_borrow(|spare| spare.iter().all(|buffer| buffer.len() >= READ_SIZE)));
         }
         assert!(places.iter().all(|place| *place == places[0]));
+    }
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn busy_reads_and_usual_ones_miss_nothing_of_each_other() {
+        let (mut peer, mut stream) = connected().await;
+        let mut input = Input::default();
+        for _ in 0..2 {
+            assert!(input.read_busily(stream.socket(), 4096).is_pending());
+            peer.write_all(b"a").await.unwrap();
+            while input.read_busily(stream.socket(), 4096).is_pending() {}
+            peer.write_all(b"b").await.unwrap();
+            poll_fn(|context| input.poll_read(context, &mut stream, 4096)).await.unwrap();
+        }
+        assert_eq!(input.bytes(), b"abab");
     }
 
     #[tokio::test(flavor = "current_thread")]

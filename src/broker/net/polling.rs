@@ -4,12 +4,8 @@
 //! its thread to itself polls for a moment after it has written. Polls in vain make the next ones rarer, so
 //! slow and distant clients cost almost nothing. docs/decisions/0016-polling.md has the figures.
 
-use fairlead_engine::{Clock, Connection};
-use fairlead_kernel::ConnectionId;
-use fairlead_tls::Stream;
+use fairlead_kernel::{ConnectionId, Time};
 use std::cell::RefCell;
-use std::future::poll_fn;
-use std::task::Poll;
 use std::time::Duration;
 
 /// The longest time that a connection polls.
@@ -22,26 +18,51 @@ thread_local! {
     static POLLING: RefCell<Polling> = RefCell::default();
 }
 
-/// Whether a connection that has written, and has nothing more to do, should poll.
-pub fn is_worth_it(connection: ConnectionId) -> bool {
-    POLLING.with_borrow_mut(|polling| polling.is_worth_it(connection))
+/// Whether a connection polls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Poller {
+    /// It sleeps when it has nothing to do.
+    #[default]
+    Off,
+    /// It has written since its last read or wait.
+    Written,
+    /// It polls until this time.
+    Until(Time),
 }
 
-/// Stays awake until the connection has something to do, or for [`LIMIT`]. Other tasks run meanwhile.
-pub async fn poll(stream: &mut Stream, engine: &mut Connection, clock: &Clock) {
-    let end = clock.now().after(LIMIT);
-    let answered = loop {
-        // The runtime looks at all sockets before it comes back.
-        tokio::task::yield_now().await;
-        if clock.now() >= end {
-            break false;
+impl Poller {
+    pub fn is_polling(self) -> bool {
+        matches!(self, Poller::Until(_))
+    }
+
+    /// Notes that the client has sent something.
+    pub fn read(&mut self, now: Time) {
+        self.change(Poller::Off, |end| now < end);
+    }
+
+    /// Notes that all output is written.
+    pub fn written(&mut self) {
+        self.change(Poller::Written, |_| false);
+    }
+
+    /// Whether a connection that has nothing to do should take another turn instead of sleeping.
+    pub fn stays_awake(&mut self, connection: ConnectionId, now: Time) -> bool {
+        match *self {
+            Poller::Written if POLLING.with_borrow_mut(|polling| polling.is_worth_it(connection)) => {
+                *self = Poller::Until(now.after(LIMIT))
+            }
+            Poller::Until(end) if now < end => {}
+            Poller::Off | Poller::Written | Poller::Until(_) => self.change(Poller::Off, |_| false),
         }
-        let readable = poll_fn(|context| Poll::Ready(stream.poll_read_ready(context).is_ready())).await;
-        if readable || engine.is_filled() {
-            break readable;
+        self.is_polling()
+    }
+
+    /// Changes the state. If that ends a poll, the thread learns whether it was answered before its end.
+    fn change(&mut self, next: Poller, was_answered: impl FnOnce(Time) -> bool) {
+        if let Poller::Until(end) = std::mem::replace(self, next) {
+            POLLING.with_borrow_mut(|polling| polling.learn(was_answered(end)));
         }
-    };
-    POLLING.with_borrow_mut(|polling| polling.learn(answered));
+    }
 }
 
 /// What a thread has learned from its last polls.
@@ -97,6 +118,22 @@ mod tests {
         assert!(polls(&mut polling, 1, |_| false) < 110);
         assert!(polls(&mut polling, 1, |poll| poll % 2 == 0) < 500);
         assert!(polls(&mut polling, 1, |poll| poll % 100 != 0) > 98_000);
+    }
+
+    #[test]
+    fn a_poll_follows_a_write_and_ends_with_the_answer_or_the_limit() {
+        let (mut poller, id, start) = (Poller::default(), ConnectionId(1), Time(1));
+        POLLING.with_borrow_mut(|polling| polling.last_writer = Some(id));
+        for is_answered in [true, false] {
+            assert!(!poller.stays_awake(id, start));
+            poller.written();
+            assert!(poller.stays_awake(id, start) && poller.stays_awake(id, start.after(LIMIT / 2)));
+            if is_answered {
+                poller.read(start.after(LIMIT / 2));
+            }
+            assert!(!poller.stays_awake(id, start.after(LIMIT)));
+            assert_eq!(POLLING.with_borrow(|polling| polling.backoff == 0), is_answered);
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@
 //! outbox or the timer.
 
 use crate::net::input::Input;
-use crate::net::polling;
+use crate::net::polling::Poller;
 use crate::net::protocol::Protocol;
 use crate::net::timer::Timer;
 use fairlead_engine::counters::Counter;
@@ -73,7 +73,7 @@ pub struct Pump {
     engine: Connection,
     input: Input,
     output: Output,
-    /// Bytes of `output` that answer requests, counted since it was last empty.
+    /// At most so many bytes of `output` answer requests.
     answers: usize,
     /// The number of bytes that the peer may still send before it logs in.
     unknown_allowance: usize,
@@ -87,8 +87,7 @@ pub struct Pump {
     /// Bytes read and written in this turn.
     turn_bytes: usize,
     rested: bool,
-    /// Whether something was written since the last read or wait.
-    expects_answer: bool,
+    poller: Poller,
     /// When the connection is to be described for operators next.
     describe_at: Option<Time>,
 }
@@ -147,7 +146,7 @@ impl Pump {
             grace_until: None,
             turn_bytes: 0,
             rested: false,
-            expects_answer: false,
+            poller: Poller::Off,
             describe_at: None,
         }
     }
@@ -171,7 +170,8 @@ impl Pump {
                 }
                 Ok(Turn::Expecting) => {
                     at_once = false;
-                    polling::poll(&mut self.stream, &mut self.engine, self.broker.clock()).await;
+                    // Other tasks run, and the runtime looks at all sockets.
+                    tokio::task::yield_now().await;
                 }
                 Ok(Turn::End(end)) => break Ok(end),
                 Err(error) => break Err(error),
@@ -256,10 +256,7 @@ impl Pump {
             return Poll::Ready(Ok(Turn::Moved));
         }
         let due = self.timer.poll_at(context, self.next_deadline(), self.broker.clock());
-        if std::mem::take(&mut self.expects_answer)
-            && due.is_pending()
-            && polling::is_worth_it(self.engine.id())
-        {
+        if due.is_pending() && self.poller.stays_awake(self.engine.id(), now) {
             return Poll::Ready(Ok(Turn::Expecting));
         }
         due.map(|()| Ok(Turn::Moved))
@@ -292,7 +289,11 @@ impl Pump {
             // The buffer holds a whole frame, or one that is too large. That comes first.
             return Ok(Poll::Pending);
         }
-        let Poll::Ready(read) = self.input.poll_read(context, &mut self.stream, frame_max) else {
+        let mut read = self.input.poll_read(context, &mut self.stream, frame_max);
+        if read.is_pending() && self.poller.is_polling() && !self.stream.is_encrypted() {
+            read = self.input.read_busily(self.stream.socket(), frame_max);
+        }
+        let Poll::Ready(read) = read else {
             return Ok(Poll::Pending);
         };
         let count = read?;
@@ -301,7 +302,7 @@ impl Pump {
         }
         // Spec: 0-9-1, clause 4.2.7: any octet is as good as a heartbeat, also one of an unfinished frame.
         self.protocol.heard(now);
-        self.expects_answer = false;
+        self.poller.read(now);
         self.turn_bytes += count;
         self.engine.entry().read(count as u64);
         self.broker.counters().add(Counter::BytesIn, count as u64);
@@ -384,9 +385,10 @@ impl Pump {
         self.last_written = now;
         self.unread_since = None;
         self.output.advance(count, OUTPUT_KEEP);
+        // Deliveries may keep the output from ever becoming empty.
+        self.answers = self.answers.min(self.output.pending());
         if self.output.pending() == 0 {
-            self.answers = 0;
-            self.expects_answer = true;
+            self.poller.written();
         }
         self.turn_bytes += count;
         self.engine.entry().written(count as u64);
