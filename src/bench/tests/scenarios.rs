@@ -60,6 +60,19 @@ fn calls_are_counted() {
 }
 
 #[test]
+fn the_relay_answers_calls_too() {
+    for scenario in ["open-close", "bind-durable"] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead-bench"));
+        command.args(["limit", "--no-pin", "--warm-up", "0.1", "--duration", "0.1", "--rounds", "1"]);
+        let output = command.args(["--scenario", scenario]).output().unwrap();
+        assert!(
+            output.status.success() && String::from_utf8_lossy(&output.stdout).contains("/s"),
+            "{output:?}"
+        );
+    }
+}
+
+#[test]
 fn messages_go_by_amqp_0_10_too() {
     let rate = ["messages_per_second", "broker_cpu_seconds_per_million"];
     check("1x1-16b", &["--protocol", "0-10"], &rate);

@@ -4,8 +4,15 @@
 //! broker. Once a connection publishes, each read is written to the consumers of the queue that the first publish
 //! names (to all consumers, if it names an exchange) just as it came. Nothing is queued, numbered, counted or
 //! settled: what a broker does beyond this is its own.
+//!
+//! For single calls it does the least that any broker must: `polling` keeps it awake, and `disk` syncs once for each
+//! binding of a durable queue.
+
+mod disk;
+mod polling;
 
 use crate::error::Error;
+use disk::Disk;
 use fairlead_amqp_0_9_1::codec::frame::{self, HEAD_SIZE};
 use fairlead_amqp_0_9_1::codec::protocol_header::PROTOCOL_HEADER;
 use fairlead_amqp_0_9_1::codec::{EncodeMethod, FrameError, Payload, TableWriter};
@@ -18,6 +25,9 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// As much as one read takes, in bytes: the size that brokers were found to gain most from.
 const BUFFER: usize = 256 * 1024;
+
+/// As much as a read takes before the first publish, in bytes: more than any method of the generator.
+const FIRST_BUFFER: usize = 4096;
 
 /// The largest frame, in bytes.
 const FRAME_MAX: u32 = 131_072;
@@ -70,7 +80,8 @@ enum Next {
 
 async fn serve(stream: &Rc<TcpStream>, consumers: &Consumers) -> Result<(), Fault> {
     stream.set_nodelay(true)?;
-    let mut buffer = vec![0; BUFFER];
+    let mut buffer = vec![0; FIRST_BUFFER];
+    let mut disk = None;
     let mut filled = 0;
     while filled < PROTOCOL_HEADER.len() {
         filled += read(stream, &mut buffer[filled..]).await?;
@@ -89,7 +100,15 @@ async fn serve(stream: &Rc<TcpStream>, consumers: &Consumers) -> Result<(), Faul
     loop {
         while let Some((frame, used)) = frame::decode(&buffer[start..filled], FRAME_MAX)? {
             if let Payload::Method(payload) = frame.payload {
-                match answer(stream, consumers, frame.channel, &Method::decode(payload)?).await? {
+                let method = Method::decode(payload)?;
+                match (&method, &mut disk) {
+                    (Method::QueueDeclare(queue::Declare { durable: true, .. }), None) => {
+                        disk = Some(Disk::new()?)
+                    }
+                    (Method::QueueBind(_), Some(disk)) => disk.sync()?,
+                    _ => {}
+                }
+                match answer(stream, consumers, frame.channel, &method).await? {
                     Next::Continue => {}
                     Next::Copy(receivers) => return copy(stream, buffer, start..filled, &receivers).await,
                     Next::End => return Ok(()),
@@ -118,6 +137,7 @@ async fn answer(
         Method::ConnectionTuneOk(_) | Method::BasicAck(_) => {}
         Method::ConnectionOpen(_) => send(stream, channel, &connection::OpenOk).await?,
         Method::ChannelOpen(_) => send(stream, channel, &channel::OpenOk).await?,
+        Method::ChannelClose(_) => send(stream, channel, &channel::CloseOk).await?,
         Method::QueueDeclare(queue::Declare { no_wait: true, .. })
         | Method::QueueDelete(queue::Delete { no_wait: true, .. }) => {}
         Method::QueueDeclare(declare) => {
@@ -155,6 +175,7 @@ async fn copy(
     mut held: std::ops::Range<usize>,
     consumers: &[Rc<TcpStream>],
 ) -> Result<(), Fault> {
+    buffer.resize(BUFFER, 0);
     let mut heads = FrameHeads::default();
     loop {
         heads.walk(&buffer[held.clone()])?;
@@ -215,6 +236,7 @@ fn payload_size(head: &[u8; HEAD_SIZE]) -> Result<usize, FrameError> {
 async fn send(stream: &TcpStream, channel: u16, method: &impl EncodeMethod) -> Result<(), Fault> {
     let mut out = Vec::new();
     frame::encode_method(&mut out, channel, method);
+    polling::stay_awake();
     write(stream, &out).await
 }
 
