@@ -187,7 +187,8 @@ impl Connection {
     /// A failed write often means that the broker closed the connection: its reason may wait to be read.
     async fn why_broken(&mut self, source: io::Error) -> Error {
         // This does not wait for the broker: a broken stream ends behind what has come.
-        while self.read().await.is_ok() {}
+        let is_broken = matches!(source.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset);
+        while is_broken && self.read().await.is_ok() {}
         loop {
             match self.next_frame() {
                 Ok(Some(_)) => {}

@@ -88,7 +88,7 @@ impl Broker {
 
     /// Whether one of these exchanges has a binding or an alternate.
     #[must_use]
-    pub fn lead_anywhere(&self, vhost: &str, exchanges: &[&str]) -> bool {
+    pub fn any_has_routes(&self, vhost: &str, exchanges: &[&str]) -> bool {
         let Some(host) = self.host(vhost) else { return false };
         let topology = host.topology();
         let mut exchanges = exchanges.iter().filter_map(|name| topology.exchange(name));

@@ -99,7 +99,7 @@ impl EventSink for EventPublisher {
         }
         let Some(broker) = self.broker.upgrade() else { return };
         // Most brokers have no console, and need not build routing keys.
-        if !broker.lead_anywhere(&self.vhost, &[TOPIC_EXCHANGE, QMF1_EXCHANGE]) {
+        if !broker.any_has_routes(&self.vhost, &[TOPIC_EXCHANGE, QMF1_EXCHANGE]) {
             return;
         }
         for name in names_of(event) {

@@ -55,8 +55,10 @@ impl Queue {
         if self.is_selective() {
             self.dispatch_selective(turn);
         } else {
+            // Messages that expire or are dropped while nobody takes any need not be read.
+            let is_taken = self.consumers.front().is_some();
             self.dispatch_plain(turn);
-            if self.state.contents.read_ahead.is_some() {
+            if is_taken && self.state.contents.fetch_more_at.is_some() {
                 self.read_ahead(turn.effects);
             }
         }
@@ -87,7 +89,7 @@ impl Queue {
                 StopReason::Refused => {}
                 StopReason::Stored(sequence) => {
                     if let Some(entry_index) = self.state.contents.find(sequence) {
-                        self.fetch_for_dispatch(entry_index, turn.effects);
+                        self.fetch_for_dispatch(entry_index, usize::MAX, turn.effects);
                     }
                     return;
                 }

@@ -19,6 +19,11 @@ impl Queue {
     /// Ask the store for a message, and for some of those behind it, which will be needed next. Each is asked
     /// for once.
     pub(crate) fn fetch_message(&mut self, entry_index: EntryIndex, effects: &mut Effects) {
+        self.fetch_from(entry_index, usize::MAX, effects);
+    }
+
+    /// The same, up to the first message that has more than `size_max` bytes.
+    fn fetch_from(&mut self, entry_index: EntryIndex, size_max: usize, effects: &mut Effects) {
         let mut bytes = 0;
         let mut next = Some(entry_index.place);
         while let Some(place) = next
@@ -26,7 +31,10 @@ impl Queue {
         {
             let entry_index = EntryIndex { place, ..entry_index };
             let entry = self.state.contents.at_mut(entry_index);
-            if !matches!(entry.location, MessageLocation::Stored) || entry.has(FETCHING) || !entry.is_ready()
+            if !matches!(entry.location, MessageLocation::Stored)
+                || entry.has(FETCHING)
+                || !entry.is_ready()
+                || entry.size as usize > size_max
             {
                 return;
             }
@@ -38,26 +46,32 @@ impl Queue {
         }
     }
 
-    /// The same as [`Queue::fetch_message`], and note when to ask for more. Large messages are read only on demand.
-    pub(super) fn fetch_for_dispatch(&mut self, entry_index: EntryIndex, effects: &mut Effects) {
+    /// The same, and note when to ask for more.
+    pub(super) fn fetch_for_dispatch(
+        &mut self,
+        entry_index: EntryIndex,
+        size_max: usize,
+        effects: &mut Effects,
+    ) {
         let before = effects.fetches.len();
-        self.fetch_message(entry_index, effects);
+        self.fetch_from(entry_index, size_max, effects);
         if let asked @ [_, .., last] = &effects.fetches[before..] {
             let half = SequenceRange { first: asked[asked.len() / 2].sequence, last: last.sequence };
-            self.state.contents.read_ahead = Some(Box::new(half));
+            self.state.contents.fetch_more_at = Some(Box::new(half));
         }
     }
 
-    /// Ask for more messages if half of the last ones are taken, and the queue has memory for them.
+    /// Ask for more messages if half of the last ones are taken, and the queue has memory for them. Large messages
+    /// are read only on demand.
     pub(super) fn read_ahead(&mut self, effects: &mut Effects) {
         let contents = &mut self.state.contents;
         let Some(next) = contents.next_ready() else { return };
         let reached = contents.at(next).sequence;
-        if let Some(half) = contents.read_ahead.take_if(|half| half.first <= reached)
+        if let Some(half) = contents.fetch_more_at.take_if(|half| half.first <= reached)
             && !contents.is_over_budget()
             && let Some(place) = contents.levels[next.level_index].find_from(Sequence(half.last.0 + 1))
         {
-            self.fetch_for_dispatch(EntryIndex { place, ..next }, effects);
+            self.fetch_for_dispatch(EntryIndex { place, ..next }, READ_AHEAD, effects);
         }
     }
 }

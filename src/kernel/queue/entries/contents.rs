@@ -70,7 +70,7 @@ pub(crate) struct Contents {
     /// The store was asked for the first page.
     pub(crate) page_wanted: bool,
     /// The second half of the messages that dispatch has last asked the store for.
-    pub(crate) read_ahead: Option<Box<SequenceRange>>,
+    pub(crate) fetch_more_at: Option<Box<SequenceRange>>,
     pub(crate) released_pages: Option<Box<ReleasedPages>>,
     /// When messages in memory take this many bytes, new ones are left to the store if it has them. `None` is
     /// no limit.
@@ -411,6 +411,7 @@ impl Contents {
             self.chunks.trim();
             self.levels = Vec::new();
             self.split = false;
+            self.fetch_more_at = None;
             self.released.shrink_to(0);
         }
     }

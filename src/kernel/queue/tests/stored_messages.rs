@@ -144,9 +144,11 @@ fn expired_stored_messages_are_read_only_to_be_dead_lettered() {
 
 #[test]
 fn more_is_asked_for_when_half_is_delivered_and_memory_allows() {
-    for (budget, ahead) in [(usize::MAX, &[5, 6, 7, 8][..]), (1, &[])] {
+    for (budget, large, ahead) in [(usize::MAX, 0, &[5, 6, 7, 8][..]), (usize::MAX, 6, &[5]), (1, 0, &[])] {
         let mut bench = Bench::plain();
-        let bodies: Vec<String> = (1..=9).map(|number| number.to_string().repeat(256 << 10)).collect();
+        let bodies: Vec<String> = (1..=9)
+            .map(|number| number.to_string().repeat(if number == large { 2 << 20 } else { 256 << 10 }))
+            .collect();
         let bodies: Vec<&str> = bodies.iter().map(String::as_str).collect();
         bench.publish_bodies(&bodies);
         page_out(&mut bench.queue, &Vec::from_iter((1..=9).map(|number| (Sequence(number), number))));
