@@ -3,8 +3,8 @@
 //! A client that has not logged in can hold only a few bytes for a few seconds. One deadline covers the
 //! proxy's header, TLS and the protocol's header, and the adapter has its own for the rest of the handshake.
 
-use crate::net::accept::proxy_protocol;
 use crate::net::accept::sniff::{self, Sniffed};
+use crate::net::accept::{handshakes, proxy_protocol};
 use crate::net::amqp_0_9_1::Amqp091;
 use crate::net::amqp_0_10::Amqp010;
 use crate::net::protocol::Protocol;
@@ -50,7 +50,7 @@ impl Tls {
         let mut first = [0];
         let is_closed = stream.peek(&mut first).await? == 0;
         if first == [TLS_HANDSHAKE] {
-            Box::pin(acceptor.accept(stream)).await
+            Box::pin(handshakes::accept(Arc::clone(acceptor), stream)).await
         } else if is_closed || matches!(self, Tls::Optional(_)) {
             Ok(stream.into())
         } else {
