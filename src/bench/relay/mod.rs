@@ -6,8 +6,9 @@
 //! settled: what a broker does beyond this is its own.
 //!
 //! For single calls it does the least that any broker must: `polling` keeps it awake, and `disk` syncs once for each
-//! binding of a durable queue.
+//! binding of a durable queue. If a queue has several consumers, `crowd` gives them its messages in turn.
 
+mod crowd;
 mod disk;
 mod polling;
 
@@ -16,11 +17,12 @@ use disk::Disk;
 use fairlead_amqp_0_9_1::codec::frame::{self, HEAD_SIZE};
 use fairlead_amqp_0_9_1::codec::protocol_header::PROTOCOL_HEADER;
 use fairlead_amqp_0_9_1::codec::{EncodeMethod, FrameError, Payload, TableWriter};
-use fairlead_amqp_0_9_1::spec::{Method, basic, channel, connection, exchange, queue};
+use fairlead_amqp_0_9_1::spec::{Method, basic, channel, confirm, connection, exchange, queue};
 use std::cell::RefCell;
 use std::io;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
+use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 
 /// As much as one read takes, in bytes: the size that brokers were found to gain most from.
@@ -74,6 +76,8 @@ enum Next {
     Continue,
     /// It publishes to these: copy from this frame on.
     Copy(Vec<Rc<TcpStream>>),
+    /// It publishes to a queue that these share.
+    Share(Vec<Rc<TcpStream>>),
     /// It said goodbye.
     End,
 }
@@ -81,7 +85,7 @@ enum Next {
 async fn serve(stream: &Rc<TcpStream>, consumers: &Consumers) -> Result<(), Fault> {
     stream.set_nodelay(true)?;
     let mut buffer = vec![0; FIRST_BUFFER];
-    let mut disk = None;
+    let (mut disk, mut confirms, mut publisher) = (None, false, None::<crowd::Publisher>);
     let mut filled = 0;
     while filled < PROTOCOL_HEADER.len() {
         filled += read(stream, &mut buffer[filled..]).await?;
@@ -99,18 +103,22 @@ async fn serve(stream: &Rc<TcpStream>, consumers: &Consumers) -> Result<(), Faul
     send(stream, 0, &first).await?;
     loop {
         while let Some((frame, used)) = frame::decode(&buffer[start..filled], FRAME_MAX)? {
-            if let Payload::Method(payload) = frame.payload {
+            if let Some(publisher) = &mut publisher {
+                publisher.take(stream, &frame, &buffer[start..start + used]).await?;
+            } else if let Payload::Method(payload) = frame.payload {
                 let method = Method::decode(payload)?;
                 match (&method, &mut disk) {
                     (Method::QueueDeclare(queue::Declare { durable: true, .. }), None) => {
                         disk = Some(Disk::new()?)
                     }
-                    (Method::QueueBind(_), Some(disk)) => disk.sync()?,
+                    (Method::QueueBind(_), Some(disk)) => disk.sync().await?,
+                    (Method::ConfirmSelect(_), _) => confirms = true,
                     _ => {}
                 }
                 match answer(stream, consumers, frame.channel, &method).await? {
                     Next::Continue => {}
                     Next::Copy(receivers) => return copy(stream, buffer, start..filled, &receivers).await,
+                    Next::Share(receivers) => publisher = Some(crowd::Publisher::new(receivers, confirms)),
                     Next::End => return Ok(()),
                 }
             }
@@ -149,6 +157,7 @@ async fn answer(
         Method::ExchangeDeclare(_) => send(stream, channel, &exchange::DeclareOk).await?,
         Method::ExchangeDelete(_) => send(stream, channel, &exchange::DeleteOk).await?,
         Method::BasicQos(_) => send(stream, channel, &basic::QosOk).await?,
+        Method::ConfirmSelect(_) => send(stream, channel, &confirm::SelectOk).await?,
         Method::BasicConsume(consume) => {
             send(stream, channel, &basic::ConsumeOk { consumer_tag: consume.consumer_tag }).await?;
             consumers.borrow_mut().push((consume.queue.to_owned(), Rc::clone(stream)));
@@ -157,7 +166,9 @@ async fn answer(
             let all = consumers.borrow();
             let wanted =
                 all.iter().filter(|(queue, _)| !publish.exchange.is_empty() || queue == publish.routing_key);
-            return Ok(Next::Copy(wanted.map(|(_, consumer)| Rc::clone(consumer)).collect()));
+            let wanted: Vec<_> = wanted.map(|(_, consumer)| Rc::clone(consumer)).collect();
+            let is_shared = publish.exchange.is_empty() && wanted.len() > 1;
+            return Ok(if is_shared { Next::Share(wanted) } else { Next::Copy(wanted) });
         }
         Method::ConnectionClose(_) => {
             send(stream, channel, &connection::CloseOk).await?;
@@ -252,15 +263,21 @@ async fn write(stream: &TcpStream, mut bytes: &[u8]) -> Result<(), Fault> {
 }
 
 async fn read(stream: &TcpStream, room: &mut [u8]) -> Result<usize, Fault> {
-    loop {
+    let mut count = 0;
+    while count == 0 {
         stream.readable().await?;
-        match stream.try_read(room) {
-            Ok(0) => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-            Ok(count) => return Ok(count),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            Err(error) => return Err(error.into()),
-        }
+        let read = stream.try_io(Interest::READABLE, || {
+            count = rustix::io::read(stream, &mut *room)?;
+            match count {
+                0 => Err(io::ErrorKind::UnexpectedEof.into()),
+                // This tells the runtime that the socket is empty, which saves a read that finds nothing.
+                _ if count < room.len() => Err(io::ErrorKind::WouldBlock.into()),
+                _ => Ok(()),
+            }
+        });
+        read.or_else(|error| if error.kind() == io::ErrorKind::WouldBlock { Ok(()) } else { Err(error) })?;
     }
+    Ok(count)
 }
 
 #[cfg(test)]

@@ -177,7 +177,8 @@ impl Scenario {
         match self.work {
             Work::Flow(shape) => shape.relayed() || !matches!(place, Place::Relay),
             Work::Latency => true,
-            Work::Calls(calls::What::Connections | calls::What::Bindings { .. }) => usual,
+            Work::Calls(calls::What::Connections | calls::What::Bindings { .. })
+            | Work::Crowd(crowd::Shape::Shared | crowd::Shape::Durable) => usual,
             Work::Start | Work::Restart(_) => usual && matches!(place, Place::Binary(_)),
             Work::Persistent(_) | Work::Logins => !matches!(place, Place::Relay),
             Work::Queue(_)

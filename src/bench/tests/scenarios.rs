@@ -60,8 +60,8 @@ fn calls_are_counted() {
 }
 
 #[test]
-fn the_relay_answers_calls_too() {
-    for scenario in ["open-close", "bind-durable"] {
+fn the_relay_serves_calls_and_crowds_too() {
+    for scenario in ["open-close", "bind-durable", "crowd", "crowd-durable"] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead-bench"));
         command.args(["limit", "--no-pin", "--warm-up", "0.1", "--duration", "0.1", "--rounds", "1"]);
         let output = command.args(["--scenario", scenario]).output().unwrap();
