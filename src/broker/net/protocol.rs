@@ -44,6 +44,11 @@ impl Protocol {
         each!(self, protocol => protocol.adapter.user_name().is_some())
     }
 
+    /// Whether the handshake is over, and the connection is not closing.
+    pub fn is_open(&self) -> bool {
+        each!(self, protocol => protocol.adapter.is_open())
+    }
+
     /// Whether the connection is closed in both directions.
     pub fn is_closed(&self) -> bool {
         each!(self, protocol => protocol.adapter.is_closed())

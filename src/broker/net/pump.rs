@@ -10,7 +10,7 @@
 //! outbox or the timer.
 
 use crate::net::input::Input;
-use crate::net::polling::Poller;
+use crate::net::polling::{self, Awaited, Poller};
 use crate::net::protocol::Protocol;
 use crate::net::timer::Timer;
 use fairlead_engine::counters::Counter;
@@ -98,7 +98,7 @@ enum Turn {
     Moved,
     /// The turn moved so little that there may be nothing left.
     MovedLittle,
-    /// The turn moved nothing, but the client is likely to send something in a moment.
+    /// The turn moved nothing, but something is likely to come in a moment.
     Expecting,
     /// The connection is at its end.
     End(TurnEnd),
@@ -184,6 +184,9 @@ impl Pump {
             Ok(TurnEnd::TimedOut) => !self.broker.is_draining(),
             Ok(TurnEnd::Unread | TurnEnd::Lost | TurnEnd::TooManyBytes) | Err(_) => false,
         };
+        if matches!(end, Ok(TurnEnd::Closed)) {
+            polling::await_next_client(self.engine.id());
+        }
         if lingers {
             // The exclusive queues are gone by now, so the peer may read its close-ok.
             let patience = if self.broker.is_draining() { LINGER_AT_STOP } else { LINGER };
@@ -256,10 +259,19 @@ impl Pump {
             return Poll::Ready(Ok(Turn::Moved));
         }
         let due = self.timer.poll_at(context, self.next_deadline(), self.broker.clock());
-        if due.is_pending() && self.poller.stays_awake(self.engine.id(), now) {
+        if due.is_pending() && self.stays_awake(now) {
             return Poll::Ready(Ok(Turn::Expecting));
         }
         due.map(|()| Ok(Turn::Moved))
+    }
+
+    /// Whether to poll instead of sleeping.
+    fn stays_awake(&mut self, now: Time) -> bool {
+        self.poller.stays_awake(self.engine.id(), now, || {
+            // In the handshake, a client sends connection.open right behind tune-ok.
+            let awaited = if self.protocol.is_open() { None } else { Some(Awaited::Answer) };
+            if self.engine.awaits_disk() { Some(Awaited::Disk) } else { awaited }
+        })
     }
 
     /// Reads once, unless the peer has too many answers to read, a request waits for its result, or too much
@@ -290,7 +302,7 @@ impl Pump {
             return Ok(Poll::Pending);
         }
         let mut read = self.input.poll_read(context, &mut self.stream, frame_max);
-        if read.is_pending() && self.poller.is_polling() && !self.stream.is_encrypted() {
+        if read.is_pending() && self.poller.awaits_answer() && !self.stream.is_encrypted() {
             read = self.input.read_busily(self.stream.socket(), frame_max);
         }
         let Poll::Ready(read) = read else {
@@ -388,7 +400,7 @@ impl Pump {
         // Deliveries may keep the output from ever becoming empty.
         self.answers = self.answers.min(self.output.pending());
         if self.output.pending() == 0 {
-            self.poller.written();
+            self.poller.written(now);
         }
         self.turn_bytes += count;
         self.engine.entry().written(count as u64);
