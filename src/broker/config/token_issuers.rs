@@ -1,7 +1,7 @@
 //! The configuration of the issuers whose tokens are taken.
 
 use crate::config::yaml::section::Section;
-use crate::config::yaml::values::{choice, name, text};
+use crate::config::yaml::values::{choice, name, secret, text};
 use fairlead_tokens::{ALGORITHMS, DEFAULT_ALGORITHMS, Issuer, KeySource, Kind};
 
 const KINDS: [(&str, Kind); 2] = [("oauth2", Kind::OAuth2), ("kubernetes", Kind::Kubernetes)];
@@ -25,7 +25,10 @@ pub(super) fn read(item: &Section) -> Issuer {
 }
 
 fn read_keys(item: &Section) -> KeySource {
-    match ["jwks", "jwks_file", "jwks_url", "authorities"].map(|key| item.optional(key, text)) {
+    let [keys, file, authorities] = ["jwks", "jwks_file", "authorities"].map(|key| item.optional(key, text));
+    // A URL may have a password or a key in it.
+    let url = item.has("jwks_url").then(|| item.required_secret("jwks_url", secret).reveal().to_owned());
+    match [keys, file, url, authorities] {
         [Some(keys), None, None, None] => KeySource::Text(keys),
         [None, Some(file), None, None] => KeySource::File(file.into()),
         [None, None, Some(url), authorities] => {

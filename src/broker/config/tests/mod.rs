@@ -188,6 +188,13 @@ fn passwords_are_not_shown() {
         "users: ['ann:s3cret']",
         &["broker.yaml:1:9: users[0]: a text, expected a mapping of keys to values"],
     );
+    for typed in ["password:s3cret", "password: a,s3cret", "password=s3cret", "password s3cret: x"] {
+        let error = read(&format!("users: [{{name: ann, {typed}}}]")).unwrap_err().to_string();
+        assert!(error.contains("users[0]: unknown key") && !error.contains("s3cret"), "{error}");
+    }
+    let issuer = read("token_issuers: [{issuer: x, jwks_url: 'https://u:s3cret@keys.test/'}]").unwrap();
+    let lines = Config::difference(&read("{}").unwrap(), &issuer);
+    assert_eq!(lines.last().unwrap(), "token_issuers[x].jwks_url: added");
     let config = read("users: [{name: ann, password: s3cret}]").unwrap();
     assert_eq!(password(&config.users[0]), "s3cret");
     assert!(!format!("{config:?}").contains("s3cret"));

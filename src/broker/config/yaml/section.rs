@@ -317,7 +317,11 @@ impl Section<'_> {
                 }
                 None => format!("unknown key, expected {}", any_of(&asked)),
             };
-            self.reading.problem(&entry.place, &join(&self.path, &entry.key), message);
+            // Without a space after its colon, or with a comma and no quotes, a password becomes part of a key.
+            let may_be_secret = self.path.starts_with("users")
+                && (entry.node.value == Value::Null || entry.key.contains([':', '=', ' ']));
+            let path = if may_be_secret { self.path.clone() } else { join(&self.path, &entry.key) };
+            self.reading.problem(&entry.place, &path, message);
         }
         for (key, message) in self.missing.take() {
             if !meant.contains(&key) {
