@@ -47,6 +47,14 @@ impl Pattern {
     /// # Errors
     /// What is wrong with the pattern, as text for people.
     pub fn new(text: &str, size: usize, ignore_case: bool) -> Result<Pattern, String> {
+        // For all of Unicode, each `\w` takes some 45 KB. In RabbitMQ it stands for ASCII only.
+        Pattern::compile(text, size, ignore_case).or_else(|reason| match with_ascii_classes(text) {
+            ascii if ascii == text => Err(reason),
+            ascii => Pattern::compile(&ascii, size, ignore_case).map_err(|_| reason),
+        })
+    }
+
+    fn compile(text: &str, size: usize, ignore_case: bool) -> Result<Pattern, String> {
         let linear = regex::RegexBuilder::new(text).case_insensitive(ignore_case).size_limit(size).build();
         let error = match linear {
             Ok(pattern) => return Ok(Pattern(Kind::Linear(pattern))),
@@ -97,6 +105,15 @@ impl Pattern {
     }
 }
 
+/// The pattern with `\w`, `\d` and their opposites narrowed to ASCII.
+fn with_ascii_classes(text: &str) -> String {
+    let classes =
+        [(r"\w", "[[:word:]]"), (r"\W", "[[:^word:]]"), (r"\d", "[[:digit:]]"), (r"\D", "[[:^digit:]]")];
+    let narrow = |part: &str| classes.iter().fold(part.to_owned(), |part, (from, to)| part.replace(from, to));
+    // An escaped backslash begins no class.
+    text.split(r"\\").map(narrow).collect::<Vec<_>>().join(r"\\")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -124,6 +141,19 @@ mod tests {
         let name = "a".repeat(255);
         assert_eq!(found(r"^(?!.*\.dead$)(?!amq\.)\w+$", &name), Ok(true));
         assert_eq!(found("(?=b)", &name), Ok(false));
+    }
+
+    #[test]
+    fn classes_that_are_too_large_for_unicode_stand_for_ascii() {
+        for (text, name, other) in [
+            (r"^\w+$", "größe", "a-b"),
+            (r"^\w{1,255}$", "size_2", "größe"),
+            (r"^[\w-.]+$", "a-b.c", "a,b"),
+            (r"^(?!amq)\w{8}\W\d{1,200}\D$", "abcdefgh-12x", "amqdefgh-12x"),
+            (r"^\\w\\\w{8}$", r"\w\abcdefgh", r"\a\abcdefgh"),
+        ] {
+            assert_eq!((found(text, name), found(text, other)), (Ok(true), Ok(false)), "{text}");
+        }
     }
 
     #[test]
