@@ -31,6 +31,8 @@ thread_local! {
 pub struct Encrypted {
     pub socket: TcpStream,
     pub allowance: Allowance,
+    /// Whether the peer has shown a certificate, and the user that it names.
+    pub has_certificate: bool,
     pub user: Option<String>,
     records: Records,
     /// Bytes that were read and not decrypted, in memory of exactly their size. Fewer than [`RECORD_MAX`].
@@ -46,11 +48,12 @@ pub struct Encrypted {
 
 impl Encrypted {
     /// `ahead` is what was read behind the handshake: fewer than [`RECORD_MAX`] bytes.
-    pub fn new(socket: TcpStream, records: Records, ahead: Vec<u8>, user: Option<String>) -> Box<Encrypted> {
+    pub fn new(socket: TcpStream, records: Records, ahead: Vec<u8>) -> Box<Encrypted> {
         Box::new(Encrypted {
             socket,
             allowance: Allowance::UNLIMITED,
-            user,
+            has_certificate: false,
+            user: None,
             records,
             ahead,
             text: Bytes::new(),
@@ -172,10 +175,14 @@ impl Encrypted {
         match self.flush(context) {
             Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
             // A peer that does not read must not keep a large buffer for a few bytes.
-            Err(_) if self.outgoing.len() - self.sent < self.outgoing.capacity() / 2 => self.return_buffer(),
+            Err(_) if self.unsent() < self.outgoing.capacity() / 2 => self.return_buffer(),
             _ => {}
         }
         Ok(count)
+    }
+
+    pub fn unsent(&self) -> usize {
+        self.outgoing.len() - self.sent
     }
 
     pub fn flush(&mut self, mut context: Option<&mut Context<'_>>) -> io::Result<()> {

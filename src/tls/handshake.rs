@@ -79,7 +79,7 @@ impl<S: Side> Handshake<S> {
         user_of: impl FnOnce(&[u8]) -> Option<String>,
     ) -> io::Result<Box<Encrypted>> {
         loop {
-            // After a fault, the alert tells the peer why, if its socket takes it.
+            // If rustls has found a fault, its alert tells the peer why, if the socket takes it.
             let is_complete = self.advance().inspect_err(|_| drop(socket.try_write(&self.outgoing)))?;
             socket.write_all(&std::mem::take(&mut self.outgoing)).await?;
             if is_complete {
@@ -88,10 +88,13 @@ impl<S: Side> Handshake<S> {
             socket.readable().await?;
             self.read(&socket)?;
         }
-        let user = self.side.state().peer_certificates().and_then(|chain| user_of(chain.first()?));
+        let certificate = self.side.state().peer_certificates().and_then(<[_]>::first);
+        let named = (certificate.is_some(), certificate.and_then(|own| user_of(own)));
         debug_assert_eq!(self.admitted, 0, "rustls lets nothing follow the last message in its record");
         let ahead = self.incoming.to_vec();
-        Ok(Encrypted::new(socket, self.into_records()?, ahead, user))
+        let mut encrypted = Encrypted::new(socket, self.into_records()?, ahead);
+        (encrypted.has_certificate, encrypted.user) = named;
+        Ok(encrypted)
     }
 
     /// Takes the keys of a complete handshake.

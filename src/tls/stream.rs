@@ -51,6 +51,20 @@ impl Stream {
         matches!(self.0, Kind::Tls(_))
     }
 
+    /// Whether the peer has shown a certificate, which was verified.
+    pub fn has_certificate(&self) -> bool {
+        matches!(&self.0, Kind::Tls(tls) if tls.has_certificate)
+    }
+
+    /// The bytes that writes have taken and the socket has not. They may become fewer in a write that is pending.
+    #[inline]
+    pub fn unsent(&self) -> usize {
+        match &self.0 {
+            Kind::Plain(_) => 0,
+            Kind::Tls(tls) => tls.unsent(),
+        }
+    }
+
     /// The user of the client's verified certificate, if it showed one with a name of the configured kind.
     pub fn certificate_user(&self) -> Option<&str> {
         match &self.0 {

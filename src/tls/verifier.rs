@@ -15,6 +15,12 @@ const CHAIN_MAX: usize = 8;
 /// that is told none may send any certificate.
 const HINT_BYTES: usize = 2048;
 
+/// Faults of home-made certificates that rustls tells only by a name, and what they mean.
+const USUAL_FAULTS: [(&str, &str); 2] = [
+    ("UnsupportedCertVersion", "is of X.509 version 1: expected version 3, which any extension makes it"),
+    ("CaUsedAsEndEntity", "is an authority's: expected one with CA:FALSE"),
+];
+
 #[derive(Debug)]
 pub struct Verifier(Arc<dyn ClientCertVerifier>);
 
@@ -45,7 +51,11 @@ impl ClientCertVerifier for Verifier {
                 "a chain of {count} certificates: expected at most {CHAIN_MAX}"
             )));
         }
-        self.0.verify_client_cert(own, intermediates, now)
+        self.0.verify_client_cert(own, intermediates, now).map_err(|error| {
+            let text = error.to_string();
+            let known = USUAL_FAULTS.iter().find(|(name, _)| text.contains(name));
+            known.map_or(error, |(_, words)| Error::General(format!("the client's certificate {words}")))
+        })
     }
 
     fn client_auth_mandatory(&self) -> bool {

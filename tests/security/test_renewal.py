@@ -98,6 +98,18 @@ def test_files_that_cannot_be_used_leave_the_old_pair(start, authority, tmp_path
     await_certificate(broker, new)
 
 
+def test_an_expired_certificate_is_warned_of(start, authority, tmp_path):
+    secret = Secret(tmp_path / "secret", authority.server(days=(-3, -2)))
+    broker = start(tls=secret.files)
+    broker.logged("has expired", level="WARN")
+    good = authority.server()
+    secret.swap(good)
+    broker.logged("certificates reloaded")
+    assert (shown(broker), len(broker.lines("has expired"))) == (good.serial, 1)
+    secret.swap(authority.server(days=(-2, -1)))
+    until(lambda: len(broker.lines("has expired")) == 2, "a warning for the new certificate")
+
+
 def test_an_authority_that_is_replaced_lets_nobody_in_not_even_by_a_resumed_session(start, authority, tmp_path):
     old, new = Authority(tmp_path, "old"), Authority(tmp_path, "new")
     broker = start(tls={"client_authorities": old.file, "require_client_certificate": True})

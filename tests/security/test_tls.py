@@ -150,6 +150,13 @@ def test_a_certificate_of_another_name_is_nobody(broker, connect, authority, sub
         assert_no_login(raw)
 
 
+def test_the_log_explains_a_certificate_without_a_name(start, authority):
+    broker = start(tls={"client_authorities": authority.file})
+    with broker.greeted(authority.context(authority.issue("O=billing"))) as raw:
+        assert "EXTERNAL" not in raw.offered
+    broker.logged("tls.user_from finds no name")
+
+
 def test_a_passwordless_user_has_no_empty_password(broker, connect):
     assert outcome(connect, Amqp091, broker, "billing", "") == Amqp091.NO_LOGIN
     assert outcome(connect, Amqp010, broker, "billing", "", mechanism="SCRAM-SHA-256") == Amqp010.NO_LOGIN

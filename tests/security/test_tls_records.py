@@ -125,3 +125,12 @@ def test_a_renegotiation_is_refused_and_disturbs_nobody_else(broker, authority):
         raw.expect_end()
         assert "no renegotiation" in process.stderr.read()
         assert_comes_back(other, queue)
+
+
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3], ids=["1.2", "1.3"])
+def test_the_close_notify_of_a_client_is_answered(broker, authority, version):
+    with Raw(broker.socket(authority.context(version=version)), PATIENCE) as raw:
+        log_in(raw)
+        raw.call(0, spec.Connection.Close(200, "done", 0, 0), spec.Connection.CloseOk)
+        # This fails if the socket ends without close_notify.
+        assert raw.sock.unwrap().recv(1) == b""

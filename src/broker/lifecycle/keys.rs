@@ -45,8 +45,7 @@ impl Keys {
     /// Fetches the keys of issuers that are due.
     pub(super) async fn refresh_issuers(&self) {
         let Some(verifier) = self.tokens.load_full() else { return };
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        for error in spawn_blocking(move || verifier.refresh(now)).await.unwrap_or_default() {
+        for error in spawn_blocking(move || verifier.refresh(unix_seconds())).await.unwrap_or_default() {
             tracing::error!("keys of a token issuer not read, the ones before stay: {error}");
         }
     }
@@ -61,10 +60,30 @@ impl Keys {
         };
         let certificates = async {
             if let Some(tls) = self.tls.clone() {
-                follow_certificates(move || tls.reload_if_changed()).await;
+                let expiry = warn_of_expiry(Arc::clone(&tls));
+                tokio::join!(expiry, follow_certificates(move || tls.reload_if_changed()));
             }
         };
         tokio::join!(issuers, certificates);
+    }
+}
+
+fn unix_seconds() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
+}
+
+/// Logs once for each certificate in use that has expired. It is still used, since it may be one of the chain that
+/// clients do not need.
+async fn warn_of_expiry(tls: Arc<Acceptor>) {
+    let mut known = None;
+    loop {
+        let expired = tls.expiry().filter(|expiry| *expiry < unix_seconds().cast_signed());
+        if std::mem::replace(&mut known, expired) != expired && expired.is_some() {
+            tracing::warn!(
+                "a certificate in tls.certificate has expired: clients that check it cannot connect"
+            );
+        }
+        tokio::time::sleep(CHECK_EVERY).await;
     }
 }
 

@@ -388,8 +388,13 @@ impl Pump {
         }
         let mut slices = [IoSlice::new(&[]); SLICES];
         let filled = self.output.slices(&mut slices);
+        let unsent = self.stream.unsent();
         let stream = Pin::new(&mut self.stream);
         let Poll::Ready(written) = stream.poll_write_vectored(context, &slices[..filled]) else {
+            if self.stream.unsent() < unsent {
+                // The peer has read a part of what TLS holds of the last write.
+                (self.last_written, self.unread_since) = (now, None);
+            }
             self.unread_since.get_or_insert(now);
             return Ok(false);
         };
@@ -469,11 +474,16 @@ impl Pump {
         }
         self.stream.flush().await?;
         // If the stream ended together with the close-ok, some clients would take that for a lost connection.
-        if !self.protocol.should_peer_close_first() {
+        let peer_closes_first = self.protocol.should_peer_close_first();
+        if !peer_closes_first {
             self.stream.shutdown().await?;
         }
         let mut unread = [0; 1024];
         while self.stream.read(&mut unread).await? > 0 {}
+        if peer_closes_first && self.stream.is_encrypted() {
+            // Spec: RFC 8446, clause 6.1: each side sends close_notify. Some clients wait for ours.
+            self.stream.shutdown().await?;
+        }
         Ok(())
     }
 }

@@ -43,6 +43,10 @@ impl Allowance {
             let text = format!("the peer sends too much {}: expected at most {} bytes", self.when, self.all);
             return Err(Fault::new(AlertDescription::AccessDenied, text));
         }
+        if length == HEADER {
+            // rustls would pass over any number of them as early data, and look at all of them for each one.
+            return Err(Fault::unexpected("a TLS record is empty: expected at least one byte"));
+        }
         if length > RECORD_MAX {
             return Err(Fault::too_long());
         }

@@ -16,7 +16,7 @@ use rustls::server::ServerConnectionData;
 use rustls::{AlertDescription, ContentType, Error, ExtractedSecrets, ProtocolVersion};
 use std::io::{self, IoSlice};
 
-/// The most records in a row that carry no data.
+/// How many more records without data than with it may come. Key updates cost far more than their bytes.
 const WITHOUT_DATA_MAX: u8 = 64;
 /// The longest session ticket that a client passes over, in bytes.
 const TICKET_MAX: usize = 64 * 1024;
@@ -112,7 +112,7 @@ impl Records {
             }
             (ContentType::ApplicationData, []) => {}
             (ContentType::ApplicationData, text) => {
-                self.without_data = 0;
+                self.without_data = self.without_data.saturating_sub(1);
                 return Ok(Some(text.len()));
             }
             (ContentType::Alert, &[level @ (WARNING | FATAL), alert]) => {
@@ -134,8 +134,9 @@ impl Records {
         }
         self.without_data += 1;
         if self.without_data > WITHOUT_DATA_MAX {
-            let text =
-                format!("too many TLS records without data: expected at most {WITHOUT_DATA_MAX} in a row");
+            let text = format!(
+                "too many TLS records without data: expected at most {WITHOUT_DATA_MAX} more than with it"
+            );
             return Err(Fault::unexpected(text));
         }
         Ok(Some(0))

@@ -198,6 +198,9 @@ fn odd_records_are_taken_or_named() {
         check(is_tls13, &[(Alert, &[2, 45])], "CertificateExpired");
         check(is_tls13, &[(Data, &[7; TEXT_MAX + 1])], "too long");
         check(is_tls13, &[(Data, &b""[..]); 65], "without data");
+        let (empty, one) = ((Data, &b""[..]), (Data, &b"a"[..]));
+        check(is_tls13, &[empty, empty, one].repeat(64), "without data");
+        check(is_tls13, &[empty, one].repeat(100), "aaa>");
         for record in [(Alert, &[1][..]), (Alert, &[3, 0]), (Handshake, &[]), (ChangeCipherSpec, &[1])] {
             check(is_tls13, &[record], "malformed");
         }

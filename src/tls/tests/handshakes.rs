@@ -14,7 +14,7 @@ use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// An authority with a folder for what it signs.
 struct Authority {
@@ -136,6 +136,29 @@ async fn bytes_pass_in_pieces_of_any_size_and_end_with_or_without_close_notify()
 }
 
 #[tokio::test]
+async fn a_pending_write_shows_that_a_slow_peer_reads() {
+    let authority = Authority::new("slow");
+    let acceptor = Acceptor::new(authority.settings()).unwrap();
+    // Buffers that are far smaller than a write.
+    let (listener, client) = (TcpSocket::new_v4().unwrap(), TcpSocket::new_v4().unwrap());
+    listener.set_send_buffer_size(4096).and(client.set_recv_buffer_size(4096)).unwrap();
+    listener.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let listener = listener.listen(1).unwrap();
+    let client = client.connect(listener.local_addr().unwrap()).await.unwrap();
+    let (server, connector) = (listener.accept().await.unwrap().0, authority.client(None));
+    let (mut server, mut client) =
+        tokio::try_join!(acceptor.accept(server), connector.connect("broker.test", client)).unwrap();
+    server.write_all(&vec![0; 300_000]).await.unwrap();
+    let before = server.unsent();
+    let mut some = vec![0; 50_000];
+    tokio::select! {
+        _ = server.write(b"more") => panic!("the write before it is still unsent"),
+        read = client.read_exact(&mut some) => drop(read.unwrap()),
+    }
+    assert!((1..before).contains(&server.unsent()));
+}
+
+#[tokio::test]
 async fn a_forged_record_ends_the_stream_behind_the_good_ones() {
     let authority = Authority::new("forged");
     let acceptor = Acceptor::new(authority.settings()).unwrap();
@@ -194,6 +217,10 @@ async fn bad_certificates_are_refused_and_http_asks_for_none() {
         (authority.sign("old", |params| params.not_after = date_time_ymd(2001, 1, 1)), "expired"),
         (authority.sign("web", |params| params.extended_key_usages = for_servers), "client authentication"),
         (stranger.sign("ann", |_| {}), "UnknownIssuer"),
+        (
+            authority.sign("boss", |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)),
+            "CA:FALSE",
+        ),
         (authority.sign("huge", padded(HANDSHAKE_BYTES)), "too much in its TLS handshake"),
         (long, "a chain of 9"),
     ] {
@@ -228,6 +255,7 @@ async fn what_comes_before_the_login_is_bounded() {
         (&endless_hello[..], "too much"),
         (&[22, 3, 1, 64, 0], "too much"),
         (&[22, 3, 1, 0, 4, 1, 255, 255, 255], "TooLarge"),
+        (&[23, 3, 3, 0, 0], "record is empty"),
         (b"AMQP\0\0\x09\x01", "does not speak TLS"),
     ] {
         let (server, mut client) = sockets().await;

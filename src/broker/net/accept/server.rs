@@ -219,6 +219,12 @@ impl Service {
             encrypted: stream.is_encrypted(),
             certificate_user: stream.certificate_user().map(Arc::from),
         };
+        if stream.has_certificate()
+            && transport.certificate_user.is_none()
+            && let Some(withheld) = self.may_log()
+        {
+            tracing::info!(%peer, withheld, "EXTERNAL is not offered: tls.user_from finds no name in the client's certificate");
+        }
         let sniffed = sniff::sniff(&mut stream).await?;
         match &sniffed {
             Sniffed::Amqp091 | Sniffed::Amqp010 => {}
@@ -325,6 +331,8 @@ fn log_end(connection: &str, end: io::Result<End>, authenticated: bool, withheld
         Ok(End::TooManyBytes) => {
             let key = "limits.pre_authentication_bytes";
             tracing::warn!(
+                target: "audit",
+                audit = "refusal",
                 connection,
                 key,
                 withheld,
