@@ -178,6 +178,7 @@ impl Subject {
             // The engine has written these to the audit trail.
             return tracing::info!(%peer, user, vhost, name, destination, messages, "{thing} {done} over HTTP");
         }
+        let thing = if *thing == Thing::Limit { "limit".to_owned() } else { thing.to_string() };
         tracing::info!(
             target: "audit", audit = "change", %peer, user, vhost, name, destination, messages, to,
             "{thing} {done} over HTTP"
