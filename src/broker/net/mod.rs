@@ -9,7 +9,7 @@
 //! - `status`: what operators see of a connection, and why it ends.
 //! - `publish_budget`: how much may be published in one turn.
 //! - `input`, `publish_memory`: memory that connections share.
-//! - `polling`: when a connection polls for its client's next bytes before it sleeps.
+//! - `polling`: when a thread polls before it sleeps.
 //! - `timer`: the one timer of a connection.
 
 pub mod accept;

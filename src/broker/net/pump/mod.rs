@@ -8,11 +8,18 @@
 //! would starve the others (measured: 30 to 1). It yields twice if its publishes were faster than their
 //! consumers. After a turn that moved nothing it returns its read buffer, and waits for the socket, the
 //! outbox or the timer.
+//!
+//! - `ending`: what follows the last turn.
+
+mod ending;
+
+pub use ending::End;
 
 use crate::net::input::Input;
-use crate::net::polling::{self, Awaited, Poller};
+use crate::net::polling::{Awaited, Poller};
 use crate::net::protocol::Protocol;
 use crate::net::timer::Timer;
+use ending::TurnEnd;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection};
 use fairlead_kernel::Time;
@@ -25,8 +32,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::time::timeout;
+use tokio::io::AsyncWrite;
 
 /// While this many bytes of output are unwritten, deliveries wait in the outbox.
 const OUTPUT_BOUND: usize = 256 * 1024;
@@ -39,9 +45,6 @@ const OUTPUT_KEEP: usize = OUTPUT_BOUND + 64 * 1024;
 const SLICES: usize = 64;
 /// After this time without any traffic, a connection frees the memory that only a busy one needs.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
-/// How long a closed connection waits for its client to read the last bytes and close the socket.
-const LINGER: Duration = Duration::from_secs(3);
-const LINGER_AT_STOP: Duration = Duration::from_secs(1);
 
 /// If a timeout is noticed this late, the process or the machine was suspended. Then whatever clients have
 /// sent meanwhile is read first, for the same time, before any timeout applies to them.
@@ -51,19 +54,6 @@ const STALL: Duration = Duration::from_millis(500);
 /// and waits. To yield first would cost two more system calls before others get the processor, for example
 /// the journal's writer, whom this turn has woken.
 const SMALL_TURN: usize = 4 * 1024;
-
-/// How a connection ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum End {
-    /// The client closed the connection in the way of its protocol.
-    ByClient,
-    /// The broker closed the connection for this reason.
-    ByBroker(String),
-    /// The peer closed the socket without closing the connection first.
-    Lost,
-    /// The client sent too many bytes before it logged in.
-    TooManyBytes,
-}
 
 /// The state of a connection's task.
 pub struct Pump {
@@ -102,21 +92,6 @@ enum Turn {
     Expecting,
     /// The connection is at its end.
     End(TurnEnd),
-}
-
-/// Why there are no more turns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum TurnEnd {
-    /// The connection was closed by the protocol's rules.
-    Closed,
-    /// The peer did not do something in time.
-    TimedOut,
-    /// The peer did not read for too long.
-    Unread,
-    /// The peer closed its socket.
-    Lost,
-    /// The peer sent too many bytes before it logged in.
-    TooManyBytes,
 }
 
 impl Pump {
@@ -177,35 +152,7 @@ impl Pump {
                 Err(error) => break Err(error),
             }
         };
-        self.protocol.end(&mut self.engine, self.broker.clock().now());
-        // A stopping broker does not wait a second time for a client that does not answer.
-        let lingers = match end {
-            Ok(TurnEnd::Closed) => true,
-            Ok(TurnEnd::TimedOut) => !self.broker.is_draining(),
-            Ok(TurnEnd::Unread | TurnEnd::Lost | TurnEnd::TooManyBytes) | Err(_) => false,
-        };
-        if matches!(end, Ok(TurnEnd::Closed)) {
-            polling::await_next_client(self.engine.id());
-        }
-        if lingers {
-            // The exclusive queues are gone by now, so the peer may read its close-ok.
-            let patience = if self.broker.is_draining() { LINGER_AT_STOP } else { LINGER };
-            let _ = timeout(patience, Box::pin(self.linger())).await;
-        }
-        (self.how_ended(end), self.protocol.is_authenticated())
-    }
-
-    /// Says who ended the connection, and why. If the broker asked for the end, it counts as the broker's,
-    /// even if the client closed the socket.
-    fn how_ended(&self, end: io::Result<TurnEnd>) -> io::Result<End> {
-        let why = self.protocol.end_reason().map(str::to_owned);
-        match (end, why) {
-            (Ok(TurnEnd::TooManyBytes), _) => Ok(End::TooManyBytes),
-            (Ok(_) | Err(_), Some(why)) => Ok(End::ByBroker(why)),
-            (Ok(TurnEnd::Closed | TurnEnd::TimedOut | TurnEnd::Unread), None) => Ok(End::ByClient),
-            (Ok(TurnEnd::Lost), None) => Ok(End::Lost),
-            (Err(error), None) => Err(error),
-        }
+        self.finish(end).await
     }
 
     fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Turn>> {
@@ -459,31 +406,5 @@ impl Pump {
             None => {}
         }
         true
-    }
-
-    /// Writes what is left, and lets the peer close the socket first. If we closed it with unread bytes, the
-    /// peer could lose our last ones.
-    async fn linger(&mut self) -> io::Result<()> {
-        self.input.rest();
-        self.broker.deletions_known().await;
-        while self.output.pending() > 0 {
-            let mut slices = [IoSlice::new(&[]); SLICES];
-            let filled = self.output.slices(&mut slices);
-            let count = self.stream.write_vectored(&slices[..filled]).await?;
-            self.output.advance(count, 0);
-        }
-        self.stream.flush().await?;
-        // If the stream ended together with the close-ok, some clients would take that for a lost connection.
-        let peer_closes_first = self.protocol.should_peer_close_first();
-        if !peer_closes_first {
-            self.stream.shutdown().await?;
-        }
-        let mut unread = [0; 1024];
-        while self.stream.read(&mut unread).await? > 0 {}
-        if peer_closes_first && self.stream.is_encrypted() {
-            // Spec: RFC 8446, clause 6.1: each side sends close_notify. Some clients wait for ours.
-            self.stream.shutdown().await?;
-        }
-        Ok(())
     }
 }
