@@ -147,7 +147,7 @@ def test_the_next_node_begins_anew_when_the_home_is_given_up(members):
     channel = third.channel()
     queue = bound(channel, declare(heir, "news"), durable=True)
     channel.basic_publish("news", "k", "before", PERSISTENT)
-    home.process.send_signal(signal.SIGSTOP)
+    home.pause()
     with pytest.raises(pika.exceptions.NackError):
         channel.basic_publish("news", "k", "under way")
     until(lambda: third.states()[home.name] == "down", "it is given up")
@@ -178,7 +178,7 @@ def test_a_home_that_catches_up_by_a_snapshot_keeps_its_histories(members):
     channel = other.channel()
     channel.basic_publish(declare(other, "news"), "k", "before")
     channel.queue_declare("late")
-    home.process.send_signal(signal.SIGSTOP)
+    home.pause()
     until(lambda: other.status()["leader"] not in (None, home.name) and other.states()[home.name] == "silent", "it is missed")
     with ThreadPoolExecutor() as threads:
         try:

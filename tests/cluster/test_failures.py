@@ -75,7 +75,7 @@ def test_a_node_that_is_cut_off_stops_publishers_and_is_not_ready(members):
     consumer.queue_declare("local")
     consumer.basic_publish("", "local", "before")
     for node in others:
-        node.process.send_signal(signal.SIGSTOP)
+        node.pause()
     until(lambda: not c1.is_ready(), "it is not ready")
     assert "cut_off" in c1.reasons() and c1.metrics()["fairlead_cluster_cut_off"] == 1
     publisher.basic_publish("", "local", "during")
@@ -91,7 +91,7 @@ def test_a_node_that_hangs_is_given_up_and_begins_anew(members):
     c1, c2, c3 = members.started(3, node_timeout="3 s")
     owner = c3.channel()
     owner.queue_declare("own", exclusive=True)
-    c3.process.send_signal(signal.SIGSTOP)
+    c3.pause()
     until(lambda: queues(c1) == [], "its queue is gone")
     check_flow(c1, c2)
     c3.process.send_signal(signal.SIGCONT)

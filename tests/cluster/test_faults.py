@@ -24,7 +24,7 @@ def killed(victim, others):
 
 
 def hangs(victim, others):
-    victim.process.send_signal(signal.SIGSTOP)
+    victim.pause()
     missed(victim, others, ["down"])
     victim.process.send_signal(signal.SIGCONT)
 

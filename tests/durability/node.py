@@ -143,6 +143,11 @@ class Node:
         """A queue, as the HTTP API shows it."""
         return self.ask(f"/api/queues/%2F/{quote(name, safe='')}")
 
+    def pause(self):
+        """Stops the process until SIGCONT. The signal alone would leave its other threads running for a moment."""
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED)
+
     def kill(self):
         """Ends the process at once."""
         self.process.kill()
