@@ -36,9 +36,11 @@ impl Start {
     }
 }
 
-/// What stands behind these words in the log.
+/// What stands behind these words in the log. The lines up to there are shown if the test fails.
 fn find(log: &mut Lines<BufReader<ChildStderr>>, words: &str) -> Option<String> {
-    log.map(Result::unwrap).find_map(|line| line.split_once(words).map(|(_, rest)| rest.to_owned()))
+    log.map(Result::unwrap)
+        .inspect(|line| eprintln!("{line}"))
+        .find_map(|line| line.split_once(words).map(|(_, rest)| rest.to_owned()))
 }
 
 /// What a start gives that still reads its journal when it is asked: on a busy machine the first ones may be done by then.
@@ -61,8 +63,8 @@ fn http_answers_while_the_journal_is_read() {
     let mut before = Broker::start_on(&folder.0).expect("a broker");
     let mut socket = Socket::open(&before, 0);
     socket.declare("q");
-    // Many records, which take a while to read.
-    socket.publish_many_for_good("q", b"a message", 30_000);
+    // To read so many records takes far longer than a few time slices, for which a busy machine may hold up the test.
+    socket.publish_many_for_good("q", b"a message", 200_000);
     before.signal(Signal::KILL).unwrap();
     before.wait().unwrap();
 
@@ -84,5 +86,5 @@ fn http_answers_while_the_journal_is_read() {
     // Whoever has asked before is answered by the broker now.
     let (ready, queues) = (start.ask("/health/ready"), start.ask("/api/queues"));
     assert_eq!(ready.status, 200, "{ready:?}");
-    assert!(queues.body.contains("\"messages_ready\":30000"), "{queues:?}");
+    assert!(queues.body.contains("\"messages_ready\":200000"), "{queues:?}");
 }

@@ -22,7 +22,7 @@ fn keys_of_the_configuration_stay() {
 fn collect(file: &Path, yaml: &str, path: &str, found: &mut BTreeSet<String>) {
     for (start, end, items) in [("{", "}", ""), ("[{", "}]", "[]")] {
         let within = yaml.replace('%', &format!("{start}%{end}"));
-        for key in known_keys(file, &within.replace('%', &format!("{UNKNOWN}: "))) {
+        for key in known_keys(file, &within.replace('%', &format!("{UNKNOWN}: 0"))) {
             let dot = if path.is_empty() { "" } else { "." };
             let name = format!("{path}{items}{dot}{key}");
             collect(file, &within.replace('%', &format!("{key}: %")), &name, found);
