@@ -31,8 +31,9 @@ thread_local! {
 pub struct Encrypted {
     pub socket: TcpStream,
     pub allowance: Allowance,
-    /// Whether the peer has shown a certificate, and the user that it names.
+    /// Whether the peer has shown a certificate.
     pub has_certificate: bool,
+    /// The user that the certificate names.
     pub user: Option<String>,
     records: Records,
     /// Bytes that were read and not decrypted, in memory of exactly their size. Fewer than [`RECORD_MAX`].

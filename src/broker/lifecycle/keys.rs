@@ -72,8 +72,8 @@ fn unix_seconds() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
 }
 
-/// Logs once for each certificate in use that has expired. It is still used, since it may be one of the chain that
-/// clients do not need.
+/// Warns once when a certificate in use has expired. The broker keeps using the chain, since clients may not need
+/// that certificate of it.
 async fn warn_of_expiry(tls: Arc<Acceptor>) {
     let mut known = None;
     loop {

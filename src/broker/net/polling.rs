@@ -72,9 +72,10 @@ impl Poller {
         self.change(Poller::Written, is_synced);
     }
 
-    /// Whether a connection that has nothing to do should take another turn instead of sleeping. `next` says what
-    /// follows the bytes of a quick client that have got no reply. So only those who wait for the disk with their
-    /// next request in hand make a thread poll for it.
+    /// Whether a connection that has nothing to do should take another turn instead of sleeping.
+    ///
+    /// `next` says what to poll for if the client has answered during a poll, and nothing was written since. So a
+    /// slow client never makes a thread poll for the disk.
     pub fn stays_awake(
         &mut self,
         connection: ConnectionId,
