@@ -50,3 +50,15 @@ pub enum Error {
     #[error("{0}")]
     TimedOut(String),
 }
+
+/// The entry point of the fuzz target: decodes bytes as a handshake and as a control message.
+/// Returns the control message, encoded again, if the bytes are one.
+#[cfg(feature = "fuzzing")]
+#[must_use]
+pub fn decode_control(bytes: &[u8]) -> Option<bytes::Bytes> {
+    use fairlead_consensus::codec::Codec;
+
+    let bytes = bytes::Bytes::copy_from_slice(bytes);
+    let _ = net::handshake::Hello::decode(bytes.clone());
+    net::messages::Message::decode(bytes).ok().map(|message| message.encode())
+}

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fairlead_journal::backend::simulated::Disk;
 use futures::FutureExt;
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 
 use crate::codec::Codec;
 use crate::raft::network::Request;
-use crate::raft::types::{Data, Entry, Membership, Payload, SnapshotMeta, StoredMembership, Vote, log_id};
+use crate::raft::types::{
+    Data, Entry, Membership, Payload, SnapshotMeta, StoredMembership, Types, Vote, log_id,
+};
 use crate::store::Update;
 use crate::{Members, Opened, Scope, Store, TokioRuntime, journal_options};
 
@@ -66,6 +68,41 @@ fn stored_bytes_never_change() {
         assert!((0..bytes.len()).all(|length| Update::decode(bytes.slice(..length)).is_err()));
     }
     assert!(Update::decode(Bytes::from_static(&[7])).err().unwrap().to_string().contains("unknown tag 7"));
+}
+
+#[test]
+fn raft_messages_keep_their_bytes() {
+    fn check<T: Codec>(value: T, golden: &str) {
+        assert_eq!(format!("{:x}", value.encode()), golden.replace(' ', ""));
+        assert_eq!(T::decode(value.encode()).unwrap().encode(), value.encode());
+    }
+    let id = |index: u64| format!("0000000000000002 {index:016x}");
+    let (vote, voted) = (Vote::new_committed(2, 9), format!("{} 01", id(9)));
+    let (prev_log_id, leader_commit) = (Some(log_id(2, 4)), Some(log_id(2, 3)));
+    check(
+        Request::Append(AppendEntriesRequest {
+            vote,
+            prev_log_id,
+            leader_commit,
+            entries: vec![entry(5, 1)],
+        }),
+        &format!("00 {voted} 01 {} 01 {} 00000001 {} 01 00000001 07", id(4), id(3), id(5)),
+    );
+    let ask = || VoteRequest { vote, last_log_id: prev_log_id, leadership_transfer: false };
+    check(Request::Vote(ask()), &format!("01 {voted} 01 {} 00", id(4)));
+    check(Request::PreVote(ask()), &format!("02 {voted} 01 {} 00", id(4)));
+    check(
+        Request::Snapshot(vote, meta(3), "a".into()),
+        &format!("03 {voted} {:x} 00000001 61", meta(3).encode()),
+    );
+    check(
+        VoteResponse::<Types> { vote, vote_granted: false, last_log_id: prev_log_id },
+        &format!("{voted} 00 01 {}", id(4)),
+    );
+    check(AppendEntriesResponse::<Types>::Success, "00");
+    check(AppendEntriesResponse::<Types>::PartialSuccess(prev_log_id), &format!("01 01 {}", id(4)));
+    check(AppendEntriesResponse::<Types>::Conflict, "02");
+    check(AppendEntriesResponse::<Types>::HigherVote(vote), &format!("03 {voted}"));
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@
 //! links between two runs are numbered: an end that loses its link takes the next number, and the other end follows.
 
 mod pump;
-mod window;
+pub mod window;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -33,11 +33,11 @@ pub struct Traffic {
 }
 
 /// The first message of each side.
-struct Resume {
-    from: u32,
-    to: u32,
-    generation: u64,
-    received: u64,
+pub struct Resume {
+    pub from: u32,
+    pub to: u32,
+    pub generation: u64,
+    pub received: u64,
 }
 
 codec!(struct Resume { from, to, generation, received });

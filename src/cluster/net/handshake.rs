@@ -38,19 +38,19 @@ pub enum Purpose {
 #[derive(Clone)]
 pub struct Hello {
     /// The oldest and the newest.
-    formats: (u32, u32),
-    challenge: (u64, u64),
+    pub formats: (u32, u32),
+    pub challenge: (u64, u64),
     pub contact: Contact,
     pub id: u64,
     pub process: u64,
     pub cluster: Option<u64>,
     /// In seconds.
-    wall_clock: u64,
+    pub wall_clock: u64,
     pub purpose: Purpose,
 }
 
 #[derive(Clone)]
-enum Verdict {
+pub enum Verdict {
     Accepted,
     Refused(String),
     /// The acceptor has yet to join the cluster.

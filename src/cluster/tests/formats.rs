@@ -1,11 +1,16 @@
-//! What is stored has to be read by every later version.
+//! Golden bytes: every later release must read what is stored, and must talk to nodes of this one.
 
 use std::fmt::Debug;
 
 use fairlead_consensus::codec::Codec;
 
 use crate::founding::{Charter, Identity};
+use crate::lease::Grant;
+use crate::link::Resume;
+use crate::link::window::{ASK, DATA, Header};
 use crate::log::roster::{Command, Contact, Member, Roster, Snapshot};
+use crate::net::handshake::{Hello, Purpose, Verdict};
+use crate::net::messages::{Heartbeat, Message, Reply, Request};
 
 const ONE: &str = "0000000000000001";
 const TWO: &str = "0000000000000002";
@@ -44,4 +49,84 @@ fn stored_bytes_never_change() {
         Snapshot::First { roster, application: "c".into() },
         format!("00 00000001 {ONE} {CONTACT} 00000003 01 {TWO} {ONE} 00000001 {TWO} 00000004 00000001 63"),
     );
+}
+
+/// For types that cannot be compared: what is read is written again.
+fn check_sent<T: Codec>(value: T, golden: &str) {
+    assert_eq!(format!("{:x}", value.encode()), golden.replace(' ', ""));
+    assert_eq!(T::decode(value.encode()).unwrap().encode(), value.encode());
+}
+
+/// These numbers, with 64 bits each.
+fn numbers(numbers: impl IntoIterator<Item = u64>) -> String {
+    numbers.into_iter().map(|number| format!("{number:016x}")).collect()
+}
+
+#[test]
+fn the_handshake_keeps_its_bytes() {
+    let purposes = [Purpose::Introduction, Purpose::Control, Purpose::Bulk, Purpose::Link];
+    for (tag, purpose) in purposes.into_iter().enumerate() {
+        let hello = Hello {
+            formats: (1, 2),
+            challenge: (3, 4),
+            contact: Contact { name: "a".into(), address: "b".into() },
+            id: 5,
+            process: 6,
+            cluster: Some(7),
+            wall_clock: 8,
+            purpose,
+        };
+        let [challenge, ids, rest] = [3..=4, 5..=6, 7..=8].map(numbers);
+        check_sent(hello, &format!("00000001 00000002 {challenge} {CONTACT} {ids} 01 {rest} {tag:02x}"));
+    }
+    let verdicts = vec![Verdict::Accepted, Verdict::Refused("a".into()), Verdict::NotYet, Verdict::Forgotten];
+    check_sent(verdicts, "00000004 00 01 00000001 61 02 03");
+}
+
+#[test]
+fn control_messages_keep_their_bytes() {
+    check_sent(Message::Alive, "00");
+    let heartbeat = Heartbeat {
+        sent: 1,
+        applied: 2,
+        cleared: 3,
+        known: 4,
+        grant: Some(Grant { from: 5, index: 6 }),
+        term: 7,
+        first_term: 8,
+        last_entry: (9, 10),
+        leaderless: true,
+    };
+    check_sent(Message::Heartbeat(heartbeat), &format!("01 {} 01 {} 01", numbers(1..=4), numbers(5..=10)));
+    for (request, golden) in [
+        (Request::Introduce(["a".into()].into()), "00 00000001 00000001 61"),
+        (Request::Raft("a".into()), "01 00000001 61"),
+        (Request::Propose("a".into()), "02 00000001 61"),
+        (Request::Goodbye, "03"),
+    ] {
+        check_sent(Message::Request(1, request), &format!("02 {ONE} {golden}"));
+    }
+    for (reply, golden) in [
+        (Reply::Failed, "00"),
+        (Reply::Done, "01"),
+        (Reply::Raft("a".into()), "02 00000001 61"),
+        (Reply::Applied(2), &format!("03 {TWO}")),
+        (Reply::Welcome(Charter { cluster: 2, founders: [].into() }), &format!("04 {TWO} 00000000")),
+        (Reply::NoCluster { without: ["a".into()].into() }, "05 00000001 00000001 61"),
+        (Reply::NotYet("a".into()), "06 00000001 61"),
+        (Reply::Refused("a".into()), "07 00000001 61"),
+    ] {
+        check_sent(Message::Reply(1, reply), &format!("03 {ONE} {golden}"));
+    }
+}
+
+#[test]
+fn the_framing_of_a_link_keeps_its_bytes() {
+    check_sent(
+        Resume { from: 3, to: 4, generation: 1, received: 2 },
+        &format!("00000003 00000004 {ONE} {TWO}"),
+    );
+    let Header { flags, index, received } =
+        Header::of(&[&[0, 0, 0, 0, 3][..], &1u64.to_be_bytes(), &2u64.to_be_bytes()].concat());
+    assert_eq!((flags, index, received, DATA, ASK), (3, 1, 2, 1, 2));
 }

@@ -17,6 +17,9 @@ mod exchange_home;
 pub(crate) mod link;
 pub(crate) mod map;
 
+#[cfg(feature = "fuzzing")]
+pub use link::fuzzing::decode_frame;
+
 use crate::Broker;
 use crate::queue::cell::QueueCell;
 use crate::store::RecoveredQueues;

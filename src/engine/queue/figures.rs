@@ -196,3 +196,29 @@ impl Figures {
         served == ALL_SERVED || served == slot.index() as u64
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `Record::Figures` sends the statistics as a bare list, so their order is part of the cluster format.
+    #[test]
+    fn statistics_keep_their_positions_on_a_link() {
+        let all = Figures::default();
+        all.set_values(&Vec::from_iter(1..100));
+        let (left, rare) = (&all.unconsumed, &all.rare);
+        let format_1 = [
+            &[&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers][..],
+            &[&all.published, &all.delivered, &all.to_acknowledge, &all.accepted, &all.redelivered],
+            &[&all.memory, &all.returned, &all.entered_bytes, &left.exhausted, &left.dead_lettered],
+            &[&left.rejected, &left.purged, &left.refused, &left.expired, &left.displaced],
+            &[&all.depth.messages, &all.depth.bytes, &all.recovered.messages, &all.recovered.bytes],
+            &[&rare.transacted_in.messages, &rare.transacted_in.bytes],
+            &[&rare.transacted_out.messages, &rare.transacted_out.bytes],
+            &[&rare.replaced, &rare.moved, &rare.browsed, &rare.acquired, &all.served],
+        ];
+        let found: Vec<u64> = format_1.concat().iter().map(|value| value.load(Ordering::Relaxed)).collect();
+        assert_eq!(found, Vec::from_iter(1..=33));
+        assert_eq!(all.values()[..33], found);
+    }
+}

@@ -7,6 +7,7 @@ mod dead_letters;
 mod declaring;
 mod describing;
 mod events;
+pub(crate) mod formats;
 mod leaving;
 mod memory;
 mod publishing;

@@ -10,6 +10,10 @@
 
 pub(crate) mod calls;
 mod frames;
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
+#[cfg(test)]
+mod golden;
 mod guest;
 mod intake;
 mod peer;

@@ -75,6 +75,11 @@ impl Proposal {
         Proposal { basis, reads, writes, change }
     }
 
+    /// The bytes of the proposal in the Raft log.
+    fn encode(&self) -> Vec<u8> {
+        rmp_serde::to_vec_named(self).unwrap_or_default()
+    }
+
     /// A change that has happened on its node already, so that nothing can be against it.
     pub(crate) fn of_fact(change: Change) -> Proposal {
         Proposal { reads: BTreeSet::new(), ..Proposal::new(0, change) }
@@ -125,7 +130,7 @@ pub(crate) struct Map {
 }
 
 /// What a snapshot holds besides the changes that make its map.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 struct Head {
     /// The index of the last entry. Several changes may share one.
     index: u64,

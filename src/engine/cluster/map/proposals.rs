@@ -73,7 +73,7 @@ impl Proposals {
     /// Propose a change. The waiter hears of it when every node knows it, or when it was skipped.
     pub(crate) fn propose(&self, proposal: &Proposal, waiter: Option<Waiter>) {
         // This cannot fail: it is plain data of known types.
-        let bytes = rmp_serde::to_vec_named(proposal).unwrap_or_default();
+        let bytes = proposal.encode();
         let mut state = self.0.lock();
         let Some(log) = state.log.clone() else {
             drop(state);

@@ -1,6 +1,7 @@
 //! The map by itself: stale proposals, ends of runs, snapshots, and the stored form.
 
 use super::*;
+use crate::tests::formats::{check, samples};
 use fairlead_kernel::settings::QueueSettings;
 
 fn two_runs() -> Map {
@@ -19,8 +20,7 @@ fn declare(map: &mut Map, run: u32, basis: u64, name: &str, durable: bool) -> bo
         name: name.into(),
         settings,
     };
-    let bytes =
-        rmp_serde::to_vec_named(&Proposal::new(basis, Change::Topology("/".into(), vec![command]))).unwrap();
+    let bytes = Proposal::new(basis, Change::Topology("/".into(), vec![command])).encode();
     !map.apply(index, Agreed::Change(run, index, &bytes)).unwrap().is_empty()
 }
 
@@ -64,4 +64,17 @@ fn stored_snapshots_and_changes_are_read_and_unknown_ones_are_refused() {
     assert_eq!(map.apply(3, Agreed::Change(RunId(1), 1, change)).unwrap().len(), 1);
     let unknown = b"\x84\xa5basis\x01\xa5reads\x90\xa6writes\x90\xa6change\x81\xa5Later\x90";
     assert!(map.apply(4, Agreed::Change(RunId(1), 2, unknown)).unwrap_err().0.contains("Later"));
+}
+
+/// The parts that a change reads and writes are pinned too: all nodes must hash a name alike to notice a conflict.
+#[test]
+fn every_proposal_keeps_its_bytes() {
+    let proposals: Vec<_> = samples().into_iter().map(|change| Proposal::new(7, change)).collect();
+    check("proposals.txt", &proposals, Proposal::encode, |bytes| rmp_serde::from_slice(bytes).unwrap());
+}
+
+#[test]
+fn the_head_of_a_snapshot_keeps_its_bytes() {
+    let write = |head: &Head| Map { head: head.clone(), ..Map::default() }.snapshot();
+    check("snapshots.txt", &samples(), write, |bytes| Map::restore(bytes).unwrap().head);
 }
