@@ -1,9 +1,10 @@
-//! Tests of access that need a chosen time or order. tests/security has the table of permissions.
+//! Tests of access that need a chosen time or order. tests/operations/security has the table of permissions.
 
 use super::administration::permission;
 use super::*;
 use crate::administration::{Administration, Command, Permission};
 use fairlead_auth::needs::Right;
+use fairlead_auth::token::{Token, TokenVerifier};
 use fairlead_kernel::session::CloseReason;
 use std::time::Duration;
 
@@ -38,6 +39,75 @@ fn after_five_wrong_passwords_each_answer_waits_for_its_turn() {
     assert_eq!(right.next_event(), None);
     broker.run_due(now.after(Duration::from_secs(1)));
     assert!(matches!(right.next_event(), Some(Event::Reply { result: Ok(_), .. })));
+}
+
+/// A connection from `peer` that has sent a login, and the answer if it came at once.
+fn log_in(
+    broker: &Arc<Broker>,
+    peer: &str,
+    (user, secret): (&str, &str),
+    now: Time,
+) -> (Connection, Option<Event>) {
+    let mut connection =
+        broker.connect(Endpoints { peer: peer.parse().unwrap(), ..endpoints() }, now).unwrap();
+    let login =
+        Request::Authenticate { mechanism: Mechanism::Plain, user: user.into(), secret: secret.into() };
+    let answer = connection.execute(ONE, login, now);
+    (connection, answer)
+}
+
+fn is_accepted(answer: &Option<Event>) -> bool {
+    matches!(answer, Some(Event::Reply { result: Ok(_), .. }))
+}
+
+#[test]
+fn others_log_in_at_once_while_guesses_wait() {
+    let users = ["ann", "admin"].map(|name| (name.to_owned(), with_password("right"))).into();
+    let authentication = Authentication { users, ..Authentication::default() };
+    let broker = broker_with(Settings { authentication, ..Settings::default() });
+    let now = broker.clock().now();
+    let mut guesses: Vec<_> =
+        (0..18).map(|_| log_in(&broker, "127.0.0.1:1", ("ann", "wrong"), now)).collect();
+    assert!(is_accepted(&log_in(&broker, "127.0.0.1:1", ("admin", "right"), now).1));
+    assert!(is_accepted(&log_in(&broker, "127.0.0.2:1", ("ann", "right"), now).1));
+    guesses.retain_mut(|(connection, answer)| answer.is_none() && connection.next_event().is_none());
+    assert_eq!(guesses.len(), 5, "five are free, five wait, and the rest is refused unchecked");
+}
+
+/// Accepts any number as a token of `app` that expires at that time.
+struct Expiries;
+
+impl TokenVerifier for Expiries {
+    fn verify(&self, secret: &[u8], _: Time) -> Option<Result<Token, &'static str>> {
+        let expires = Time(str::from_utf8(secret).ok()?.parse().ok()?);
+        Some(Ok(Token { user: "app".into(), expires, scopes: Some(vec!["read:*/*".into()]) }))
+    }
+}
+
+#[test]
+fn a_connection_ends_with_its_token_unless_it_is_renewed() {
+    let broker = with_guest();
+    broker.set_token_verifier(Arc::new(Expiries));
+    let now = broker.clock().now();
+    let [soon, late] = [5, 3600].map(|seconds| now.after(Duration::from_secs(seconds)));
+    for (first, second) in [(soon, None), (soon, Some(late)), (late, Some(soon))] {
+        let (mut connection, answer) = log_in(&broker, "127.0.0.1:1", ("", &first.0.to_string()), now);
+        assert!(is_accepted(&answer));
+        assert!(is_accepted(&connection.execute(ONE, Request::OpenVirtualHost { name: "/".into() }, now)));
+        if let Some(second) = second {
+            let secret = second.0.to_string().into_bytes();
+            assert!(is_accepted(&connection.execute(ONE, Request::UpdateSecret { secret }, now)));
+        }
+        let end = second.unwrap_or(first);
+        assert_eq!(connection.access_ends(), Some(end));
+        connection.check_access(Time(end.0 - 1));
+        assert_eq!(connection.next_urgent(), None);
+        connection.check_access(end);
+        assert!(matches!(
+            connection.next_urgent(),
+            Some(Event::Close { reason: CloseReason::NotAllowed(_) })
+        ));
+    }
 }
 
 #[test]

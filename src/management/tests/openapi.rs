@@ -1,4 +1,4 @@
-//! The OpenAPI document against the router. tests/management holds it against the answers.
+//! The OpenAPI document against the router. tests/operations/management holds it against the answers.
 
 use super::*;
 use std::collections::BTreeSet;

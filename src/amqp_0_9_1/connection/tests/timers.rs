@@ -288,3 +288,25 @@ fn a_refusal_is_not_sent_when_the_connection_is_ending() {
     client.event(Event::Unblocked);
     assert_eq!(client.received(), [""; 0]);
 }
+
+/// Waits for eight heartbeats of the broker, which takes twice as long as a client may be silent, and answers each.
+fn stays_by_answering_with(answer: impl Fn(&mut TestClient)) {
+    let mut client = client_with_heartbeat();
+    for _ in 0..8 {
+        client.wait(5_000);
+        assert_eq!(client.received(), ["0 heartbeat"]);
+        answer(&mut client);
+    }
+    client.send(2, &channel::Open);
+    assert_eq!(client.received(), ["2 channel.open-ok"]);
+}
+
+#[test]
+fn a_client_that_heartbeats_stays() {
+    stays_by_answering_with(heartbeat);
+}
+
+#[test]
+fn traffic_counts_as_a_heartbeat() {
+    stays_by_answering_with(|client| client.publish("", "q", &Default::default(), b"alive"));
+}

@@ -48,6 +48,48 @@ fn an_unused_queue_expires_and_a_used_one_does_not() {
     assert!(exists(&mut client, "used"));
 }
 
+/// A client of a new broker, and a function that lets milliseconds pass.
+fn with_clock() -> (Client, impl Fn(&mut Client, u64)) {
+    let broker = broker();
+    (Client::new(&broker), move |client: &mut Client, milliseconds| {
+        client.now = client.now.after_milliseconds(milliseconds);
+        broker.run_due(client.now);
+    })
+}
+
+fn expiring(milliseconds: u64) -> QueueSettings {
+    QueueSettings {
+        limits: Limits { expires: Some(milliseconds), ..Limits::default() },
+        ..QueueSettings::default()
+    }
+}
+
+#[test]
+fn a_queue_does_not_expire_while_it_is_consumed() {
+    let (mut client, wait) = with_clock();
+    client.declare("q", expiring(150)).unwrap();
+    client.consume("q", settled());
+    client.declare("control", expiring(400)).unwrap();
+    wait(&mut client, 400);
+    assert!(!exists(&mut client, "control"));
+    client.publish(&[publish("", "q", "still here")]);
+    assert_eq!(client.bodies(), ["still here"]);
+}
+
+#[test]
+fn a_queue_that_is_declared_again_before_its_expiry_lives_on() {
+    let (mut client, wait) = with_clock();
+    client.declare("control", expiring(900)).unwrap();
+    client.declare("q", expiring(600)).unwrap();
+    // The message shows that the declaration found the queue, and did not create another one.
+    client.publish(&[publish("", "q", "kept")]);
+    wait(&mut client, 599);
+    client.declare("q", expiring(600)).unwrap();
+    wait(&mut client, 599);
+    assert!(!exists(&mut client, "control"));
+    assert_eq!(client.counts("q"), (1, 0));
+}
+
 #[test]
 fn a_queue_is_deleted_only_on_its_conditions() {
     let broker = broker();

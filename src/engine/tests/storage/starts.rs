@@ -68,6 +68,36 @@ fn what_has_expired_before_a_start_goes_where_dead_letters_go() {
 }
 
 #[test]
+fn after_a_restart_an_unused_queue_expires_and_a_used_one_does_not() {
+    let (disk, hand) = (Disk::new(53, 1 << 30), ClockHand::at(Time(1_700_000_000_000_000_000)));
+    let open =
+        |disk: &Disk| open_at(disk, declaring(DeclaredHost::default()), Clock::simulated(&hand, 1)).unwrap();
+    let names = |opened: &Opened| {
+        let queues = crate::management::report::Source::queues(&*opened.broker);
+        queues.iter().map(|queue| queue.name.to_string()).collect::<Vec<_>>()
+    };
+    let mut opened = open(&disk);
+    let mut client = Client::new(&opened.broker);
+    for name in ["unused", "used"] {
+        let settings =
+            QueueSettings { limits: Limits { expires: Some(1000), ..Limits::default() }, ..durable() };
+        let request = Request::DeclareQueue { name: name.to_owned(), settings: Some(Box::new(settings)) };
+        ask(&mut opened, &mut client, request);
+    }
+    let disk = disk.crash(1);
+    let mut opened = open(&disk);
+    hand.advance(999);
+    opened.broker.run_due(hand.now());
+    let mut client = Client::new(&opened.broker);
+    client.consume("used", crate::tests::settled());
+    hand.advance(1001);
+    opened.broker.run_due(hand.now());
+    assert_eq!(names(&opened), ["used"]);
+    sync(&mut opened);
+    assert_eq!(names(&open(&disk.crash(2))), ["used"]);
+}
+
+#[test]
 fn a_client_that_declares_a_configured_queue_otherwise_does_not_keep_the_broker_from_starting() {
     let with = |exchange: ExchangeKind| {
         declaring(DeclaredHost {
