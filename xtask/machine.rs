@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Mutex;
 
 /// What can go wrong.
 #[derive(Debug, thiserror::Error)]
@@ -28,12 +29,12 @@ pub enum MachineError {
     #[error("{0} failed")]
     Program(String),
     /// The machine has not what a tool needs.
-    #[error("{name} is missing (Debian packages: {packages})")]
+    #[error("{name} is missing{hint}")]
     Missing {
         /// What.
         name: &'static str,
-        /// What brings it.
-        packages: String,
+        /// The Debian packages that bring it, if there are any.
+        hint: String,
     },
 }
 
@@ -105,15 +106,46 @@ pub fn need(need: &Need, logs: &Path) -> Result<(), MachineError> {
     if (need.is_there)() {
         return Ok(());
     }
-    let missing = || MachineError::Missing { name: need.name, packages: need.packages.join(" ") };
-    if !is_root() || !works("apt-get", &["--version"]) {
-        return Err(missing());
+    if need.packages.is_empty() {
+        return Err(MachineError::Missing { name: need.name, hint: String::new() });
     }
-    step(logs, "apt-update", apt().arg("update"))?;
-    // What this release of Debian has not, Python 2.7 for one, apt refuses; its words are in the log.
-    let installed =
-        step(logs, "apt-install", apt().args(["install", "--no-install-recommends"]).args(need.packages));
-    if installed.is_ok() && (need.is_there)() { Ok(()) } else { Err(missing()) }
+    let install = || {
+        step(logs, "apt-update", apt().arg("update"))?;
+        // apt refuses what this release of Debian lacks, such as Python 2.7. Its message is in the log.
+        step(logs, "apt-install", apt().args(["install", "--no-install-recommends"]).args(need.packages))
+    };
+    if is_root() && with_apt(install).is_ok() && (need.is_there)() {
+        return Ok(());
+    }
+    Err(MachineError::Missing {
+        name: need.name,
+        hint: format!(" (Debian packages: {})", need.packages.join(" ")),
+    })
+}
+
+/// Serialises the threads that use apt, which fails if another instance is running.
+pub fn with_apt<T>(work: impl FnOnce() -> T) -> T {
+    static APT: Mutex<()> = Mutex::new(());
+    let _guard = APT.lock();
+    work()
+}
+
+/// Cargo, in the project's directory.
+///
+/// `cargo xtask` sets variables that describe this package. Some build scripts watch them, so inheriting them would
+/// recompile those dependencies whenever a build from the shell alternates with one from here.
+pub fn cargo(root: &Path) -> Command {
+    let mut cargo = Command::new("cargo");
+    for (name, _) in std::env::vars_os() {
+        if name
+            .to_str()
+            .is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
+        {
+            cargo.env_remove(name);
+        }
+    }
+    cargo.current_dir(root);
+    cargo
 }
 
 fn apt() -> Command {
@@ -145,7 +177,8 @@ pub fn says(program: &str, arguments: &[&str]) -> Option<String> {
     String::from_utf8(output.stdout).ok()
 }
 
-fn is_root() -> bool {
+/// Whether this process runs as root.
+pub fn is_root() -> bool {
     says("id", &["-u"]).is_some_and(|id| id.trim() == "0")
 }
 

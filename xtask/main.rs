@@ -39,7 +39,7 @@ enum Command {
     Instructions(instructions::Arguments),
     /// Run seeds of the simulation.
     Sim(sim::Arguments),
-    /// Set up what the tests need, and run them all.
+    /// Run the core tests, or a higher tier with --all or --long.
     Test(test::Arguments),
     /// Check the house rules that neither the compiler nor clippy knows.
     Tidy,

@@ -1,7 +1,6 @@
 //! The 0-10 decoder, connection and session machine under any bytes behind a handshake, any answers, deliveries, time, and
 //! connections that are cut and followed by others which resume their sessions: nothing panics, everything it writes are
 //! frames that decode, and what it holds of unfinished commands is gone with the connection's end.
-#![no_main]
 
 use fairlead_amqp_0_10::codec::frame;
 use fairlead_amqp_0_10::connection::{
@@ -15,7 +14,6 @@ use fairlead_kernel::output::Output;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::session::{Delivery, Event, Reply, Request};
 use fairlead_kernel::{ConsumerId, QueueId, Refusal, Sequence, SessionId, Time};
-use libfuzzer_sys::fuzz_target;
 use std::io::IoSlice;
 use std::sync::Arc;
 
@@ -33,6 +31,7 @@ struct World {
     now: Time,
     delivered: u64,
     /// Sessions without a connection.
+    #[allow(clippy::vec_box, reason = "the adapter hands sessions over in boxes")]
     kept: Vec<Box<DetachedSession>>,
 }
 
@@ -198,7 +197,7 @@ fn connection() -> Connection {
     Connection::new(Arc::new(ConnectionConfig::default()), readers, peer, Time(0))
 }
 
-fuzz_target!(|data: &[u8]| {
+pub fn run(data: &[u8]) {
     let (connection, output) = (connection(), Output::default());
     let mut world = World { connection, output, now: Time(1), delivered: 0, kept: Vec::new() };
     world.shake_hands();
@@ -236,4 +235,4 @@ fuzz_target!(|data: &[u8]| {
     world.connection.detach_all();
     let closed = world.connection.take_unsettled();
     assert!(closed.len() <= 2048);
-});
+}

@@ -1,6 +1,5 @@
 //! The 0-9-1 connection machine under any sequence of frames, answers, deliveries and time: nothing panics,
 //! everything it writes are frames that decode, and once it is closed it asks for nothing more.
-#![no_main]
 
 use fairlead_amqp_0_9_1::codec::{Payload, frame};
 use fairlead_amqp_0_9_1::connection::{Batch, Connection, ConnectionConfig, Peer};
@@ -12,7 +11,6 @@ use fairlead_kernel::output::Output;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::session::{Delivery, Event, Reply, Request};
 use fairlead_kernel::{ConsumerId, QueueId, Refusal, Sequence, SessionId, Time};
-use libfuzzer_sys::fuzz_target;
 use std::io::IoSlice;
 use std::sync::Arc;
 
@@ -171,7 +169,7 @@ impl World {
     }
 }
 
-fuzz_target!(|data: &[u8]| {
+pub fn run(data: &[u8]) {
     let config = Arc::new(ConnectionConfig::default());
     let peer = Peer { connection: ConnectionId(1), loopback: true, encrypted: false };
     let mut world = World {
@@ -233,4 +231,4 @@ fuzz_target!(|data: &[u8]| {
     }
     world.connection.take_unsettled();
     world.check_output();
-});
+}

@@ -1,14 +1,12 @@
 //! Any bytes through the 0-9-1 decoders: frames, methods, properties and tables. What decodes is encoded
 //! again and must decode to the same; nothing may panic, and a frame never claims more than is there.
-#![no_main]
 
 use fairlead_amqp_0_9_1::codec::{EncodeMethod, Payload, Value, frame, properties};
 use fairlead_amqp_0_9_1::spec::{BasicProperties, Method};
-use libfuzzer_sys::fuzz_target;
 
 const FRAME_MAX: u32 = 131_072;
 
-fuzz_target!(|data: &[u8]| {
+pub fn run(data: &[u8]) {
     let mut rest = data;
     while let Ok(Some((decoded, length))) = frame::decode(rest, FRAME_MAX) {
         assert!(length > 0 && length <= rest.len());
@@ -22,7 +20,7 @@ fuzz_target!(|data: &[u8]| {
     }
     method(data);
     head(data);
-});
+}
 
 fn method(bytes: &[u8]) {
     let Ok(method) = Method::decode(bytes) else { return };

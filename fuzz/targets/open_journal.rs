@@ -1,6 +1,5 @@
 //! Any records, with right checksums, and then any bytes as the data folder of a journal: it opens or says why not,
 //! nothing panics, and a journal that opened takes a record and gives it back when it is opened again.
-#![no_main]
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -14,7 +13,6 @@ use fairlead_journal::{
     Backend, Error, Events, Journal, Kind, LiveCounts, Need, Options, Part, Position, Record, Rejected,
     Replay, Step, Stopped, Stored, StreamId,
 };
-use libfuzzer_sys::fuzz_target;
 
 const SIZE: u64 = 16 << 10;
 const LAST: &[u8] = b"the last record";
@@ -100,7 +98,7 @@ fn segment(mut data: &[u8]) -> Vec<u8> {
     bytes
 }
 
-fuzz_target!(|data: &[u8]| {
+pub fn run(data: &[u8]) {
     for position in [0, 64] {
         if let Ok((header, payload)) = decode_record(data, position) {
             assert_eq!(payload.len(), header.length as usize);
@@ -121,4 +119,4 @@ fuzz_target!(|data: &[u8]| {
     let mut last = Last::default();
     open(&disk, &mut last).expect("what opened once opens again");
     assert_eq!(last.0, LAST);
-});
+}

@@ -88,4 +88,16 @@ mod tests {
             }
         }
     }
+
+    #[test]
+    fn the_files_in_config_are_current() {
+        let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../config/crds");
+        assert_eq!(directory.read_dir().unwrap().count(), definitions().len());
+        for definition in definitions() {
+            let path = directory.join(format!("{}.yaml", definition.spec.names.plural));
+            let generated = crate::resources::config_map::yaml(&definition).unwrap();
+            let stored = std::fs::read_to_string(&path).unwrap_or_default();
+            assert!(stored.trim_end() == generated.trim_end(), "{}: run `cargo xtask crds`", path.display());
+        }
+    }
 }

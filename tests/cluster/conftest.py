@@ -1,7 +1,8 @@
 """Fixtures: nodes that a test has for itself, and two that the tests of a file share."""
 
 import pytest
-from members import Members
+
+from cluster.members import Members
 
 
 @pytest.fixture

@@ -3,10 +3,13 @@
 import itertools
 import threading
 from collections import Counter
+from contextlib import nullcontext
 
 import pika
-from members import PERSISTENT
-from network import inside
+
+from cluster.members import PERSISTENT
+from cluster.network import inside
+from support.waiting import until
 
 # A publisher sends up to BURST messages each TICK seconds, and has at most WINDOW without an answer.
 BURST, TICK, WINDOW = 5, 0.05, 200
@@ -19,7 +22,7 @@ class Client(threading.Thread):
         self.start()
 
     def run(self):
-        with inside(self.host.namespace):
+        with inside(self.host.namespace) if hasattr(self.host, "namespace") else nullcontext():
             while not self.stopped.wait(0.2):
                 self.live_once()
 
@@ -94,3 +97,13 @@ class Consumer(Client):
         if self.held:
             channel.basic_ack(self.held, multiple=True)
             self.held = None
+
+
+def flows_again(publishers, consumers, after):
+    """Every publisher gets confirms again, and all that was confirmed so far arrives."""
+    goals = [len(publisher.confirmed) + 50 for publisher in publishers]
+    until(lambda: all(len(it.confirmed) >= goal for it, goal in zip(publishers, goals)), f"confirms after {after}", pause=0.1)
+    confirmed = [(body, consumers[it.queue].seen) for it in publishers for body in list(it.confirmed)]
+    until(lambda: all(body in seen for body, seen in confirmed), f"nothing confirmed is lost after {after}", pause=0.1)
+    assert [body for it in consumers.values() for body in it.doubled_unflagged] == [], after
+    return len(confirmed)

@@ -9,9 +9,10 @@ import urllib.error
 import urllib.request
 
 import pika
-from client import Client
-from node import PATIENCE, Node, binary
-from waiting import until
+
+from support.client import Client
+from support.node import Node, Nodes, binary
+from support.waiting import TIMEOUT, until
 
 PERSISTENT = pika.BasicProperties(delivery_mode=2)
 # Below the ports that the system gives out, so that nobody gets the port of a node while it is away.
@@ -48,7 +49,7 @@ class Member(Node):
     def fetch(self, path):
         """The status and the text of an answer."""
         try:
-            answer = urllib.request.urlopen(self.http + path, timeout=PATIENCE)
+            answer = urllib.request.urlopen(self.http + path, timeout=TIMEOUT)
         except urllib.error.HTTPError as error:
             answer = error
         with answer:
@@ -72,21 +73,23 @@ class Member(Node):
 
     def logs(self, *words):
         """Waits for a line with all of these words."""
-        until(lambda: any(all(word in line for word in words) for line in self.log().splitlines()), f"a line with {words}", PATIENCE, 0.05)
+        until(lambda: any(all(word in line for word in words) for line in self.log().splitlines()), f"a line with {words}", pause=0.05)
 
     def ctl(self, *arguments, code=0):
         """What `fairlead ctl cluster` prints."""
         command = [binary(), "ctl", "--url", self.http, "--user", "guest:guest", "cluster", *arguments]
-        ended = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE)
+        ended = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
         assert ended.returncode == code, ended.stderr
         return ended.stdout + ended.stderr
 
 
-class Members:
-    """Makes nodes, and ends all of them at the end of a `with` statement. pytest shows their logs if a test has failed."""
+class Members(Nodes):
+    """Creates the nodes of a cluster, which share a secret."""
+
+    FATAL = (*Nodes.FATAL, "ending at once")
 
     def __init__(self, folder):
-        self.folder, self.all = folder, []
+        super().__init__(folder)
         self.secret = folder / "secret"
         self.secret.write_text(os.urandom(16).hex() + "\n")
 
@@ -103,17 +106,6 @@ class Members:
 
     def started(self, count, **keys):
         return together(*start(*self.planned(count, **keys)))
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        logs = {path: path.read_text() for path in sorted(self.folder.glob("*/log.*"))}
-        for member in self.all:
-            member.close()
-        for path, log in logs.items():
-            print(f"--- {path.parent.name}/{path.name}", *log.splitlines()[-25:], sep="\n")
-        assert not [path for path, log in logs.items() if "panicked" in log or "ending at once" in log]
 
 
 def start(*nodes):
@@ -133,7 +125,7 @@ def together(*nodes):
         linked = [{it["run"] for it in status["nodes"] if it["linked"] and it["state"] == "up"} | {status["run"]} for status in statuses]
         return all(runs <= seen for seen in linked) and all(node.is_ready() for node in nodes)
 
-    until(are_linked, "the nodes are together", 2 * PATIENCE, 0.05)
+    until(are_linked, "the nodes are together", pause=0.05)
     return nodes
 
 

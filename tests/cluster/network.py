@@ -9,8 +9,8 @@ import os
 import subprocess
 from contextlib import ExitStack, contextmanager
 
-from members import Member
-from waiting import until
+from cluster.members import Member
+from support.waiting import until
 
 LIBC = ctypes.CDLL(None, use_errno=True)
 CLONE_NEWNET = 0x40000000

@@ -1,14 +1,15 @@
 """Nodes and strangers that do not belong: each is refused or waited for, the log names it, and the others go on."""
 
 import hmac
-import os
+import random
 import shutil
 import socket
 import struct
 import time
 
 import pytest
-from members import Members, check_flow, free_address, start, together
+
+from cluster.members import Members, check_flow, free_address, start, together
 
 
 def host_and_port(node):
@@ -69,7 +70,7 @@ def sized(data):
 @pytest.mark.parametrize(("formats", "ahead", "fault"), [((98, 99), 0, "another version"), ((1, 1), 3 * 3600 + 20, "180 minutes apart")])
 def test_another_version_or_a_clock_that_is_hours_away(two_of_three, stranger, formats, ahead, fault):
     """There is only one version so far, and a static binary takes no false clock. So the test greets as such a node would."""
-    hello = struct.pack(">II16s", *formats, os.urandom(16)) + sized(b"c3") + sized(stranger.section["listen"].encode())
+    hello = struct.pack(">II16s", *formats, random.randbytes(16)) + sized(b"c3") + sized(stranger.section["listen"].encode())
     hello += struct.pack(">QQBQB", 1, 1, 0, int(time.time()) + ahead, 0)
     with socket.create_connection(host_and_port(two_of_three[0])) as peer, peer.makefile("rb") as answers:
         peer.sendall(b"FAIRLEAD" + sized(hello))

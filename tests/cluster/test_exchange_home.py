@@ -6,10 +6,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
-from members import PERSISTENT, Members, start, together
-from node import PATIENCE, binary
-from steps import Inbox, depth, get_one, is_empty
-from waiting import until
+
+from cluster.members import PERSISTENT, Members, start, together
+from support.node import binary
+from support.steps import Inbox, depth, get_one, is_empty
+from support.waiting import TIMEOUT, until
 
 
 def home_first(nodes):
@@ -19,7 +20,7 @@ def home_first(nodes):
 def declare(node, exchange):
     """Only AMQP 0-10 has these settings."""
     command = [binary(), "config", "-b", f"guest/guest@127.0.0.1:{node.port}", "add", "exchange", "topic", exchange, "--sequence", "--ive"]
-    subprocess.run(command, check=True, timeout=PATIENCE)
+    subprocess.run(command, check=True, timeout=TIMEOUT)
     return exchange
 
 
@@ -142,6 +143,8 @@ def test_a_node_without_memory_slows_publishers_down_through_the_home(members):
     assert max(left) < 32
 
 
+# On a busy machine, the short timeout also hits healthy nodes. The cluster simulation has this on a simulated clock.
+@pytest.mark.long
 def test_the_next_node_begins_anew_when_the_home_is_given_up(members):
     home, heir, third = home_first(members.started(3, node_timeout="3 s"))
     channel = third.channel()

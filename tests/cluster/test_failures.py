@@ -4,9 +4,10 @@ import signal
 
 import pika
 import pytest
-from members import PERSISTENT, check_flow, free_address, start, together
-from steps import Inbox, channel_refused, depth, get_bodies, get_one, is_empty
-from waiting import pump_until, until
+
+from cluster.members import PERSISTENT, check_flow, free_address, start, together
+from support.steps import Inbox, channel_refused, depth, get_bodies, get_one, is_empty
+from support.waiting import pump_until, until
 
 
 def queues(node):
@@ -87,6 +88,8 @@ def test_a_node_that_is_cut_off_stops_publishers_and_is_not_ready(members):
     assert get_one(consumer, "local").body == b"during"
 
 
+# On a busy machine, the short timeout also hits healthy nodes. The cluster simulation has this on a simulated clock.
+@pytest.mark.long
 def test_a_node_that_hangs_is_given_up_and_begins_anew(members):
     c1, c2, c3 = members.started(3, node_timeout="3 s")
     owner = c3.channel()

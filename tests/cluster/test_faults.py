@@ -3,14 +3,15 @@
 import signal
 
 import pytest
-from counting import Consumer, Publisher
-from members import start, together
-from network import Network
-from waiting import until
+
+from cluster.counting import Consumer, Publisher, flows_again
+from cluster.members import start, together
+from cluster.network import Network
+from support.waiting import until
 
 
 def wait(condition, what):
-    until(condition, what, 60, 0.1)
+    until(condition, what, pause=0.1)
 
 
 def missed(victim, others, states):
@@ -51,16 +52,6 @@ def all_killed(victim, others):
     for node in (victim, *others):
         node.kill()
     start(victim, *others)
-
-
-def flows_again(publishers, consumers, after):
-    """Every publisher gets confirms again, and all that was confirmed so far arrives."""
-    goals = [len(publisher.confirmed) + 50 for publisher in publishers]
-    wait(lambda: all(len(it.confirmed) >= goal for it, goal in zip(publishers, goals)), f"confirms after {after}")
-    confirmed = [(body, consumers[it.queue].seen) for it in publishers for body in list(it.confirmed)]
-    wait(lambda: all(body in seen for body, seen in confirmed), f"nothing confirmed is lost after {after}")
-    assert [body for it in consumers.values() for body in it.doubled_unflagged] == [], after
-    return len(confirmed)
 
 
 @pytest.mark.long

@@ -6,7 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from waiting import until
+
+from support.waiting import until
 
 QUEUES, CLIENTS, SECONDS = 10_000, 12, 20
 

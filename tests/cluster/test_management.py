@@ -4,10 +4,11 @@ import json
 
 import pika
 import pytest
-from client import Client
-from members import check_flow, start, together
-from steps import channel_refused, depth, get_bodies
-from waiting import until
+
+from cluster.members import check_flow, start, together
+from support.client import Client
+from support.steps import channel_refused, depth, get_bodies
+from support.waiting import until
 
 
 def test_users_permissions_and_virtual_hosts_hold_at_once(pair):

@@ -1,12 +1,13 @@
 """Clients on one node, their queues on the other."""
 
-import os
+import random
 
 import pika
 import pytest
-from members import PERSISTENT
-from steps import Inbox, channel_refused, depth, get_bodies, get_one, is_empty, wait_depth
-from waiting import pump_until
+
+from cluster.members import PERSISTENT
+from support.steps import Inbox, channel_refused, depth, get_bodies, get_one, is_empty, wait_depth
+from support.waiting import pump_until
 
 
 @pytest.fixture
@@ -139,7 +140,7 @@ def test_a_transaction_over_two_nodes_is_refused_as_a_whole(pair, home, away, na
 
 def test_a_message_longer_than_any_window_goes_there_and_back(home, away, name):
     home.queue_declare(name, durable=True)
-    bodies = [os.urandom(20 << 20), b"behind it"]
+    bodies = [random.randbytes(20 << 20), b"behind it"]
     for body in bodies:
         away.basic_publish("", name, body, PERSISTENT)
     unchanged = Inbox(away, name, auto_ack=True).wait(2) == bodies

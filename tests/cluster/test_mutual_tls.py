@@ -1,15 +1,16 @@
 """Links by mutual TLS, without a secret."""
 
-import os
+import random
 import shutil
 import socket
 import ssl
 
 import pytest
-from certificates import CLIENT, SERVER, THIS_MACHINE, Authority, files
 from cryptography import x509
-from members import check_flow, start, together
-from steps import get_one
+
+from cluster.members import check_flow, start, together
+from support.certificates import CLIENT, SERVER, THIS_MACHINE, Authority, files
+from support.steps import get_one
 
 
 @pytest.fixture
@@ -35,7 +36,7 @@ def test_messages_cross_and_a_caller_without_a_certificate_is_refused(nodes, aut
     with pytest.raises(ssl.SSLError, match="CERTIFICATE_REQUIRED"):
         authority.context().wrap_socket(socket.create_connection((host, port)), server_hostname=host).recv(1)
     c1.channel().queue_declare("long")
-    channel, body = c2.channel(), os.urandom(10 << 20)
+    channel, body = c2.channel(), random.randbytes(10 << 20)
     channel.basic_publish("", "long", body)
     unchanged = get_one(channel, "long").body == body
     assert unchanged

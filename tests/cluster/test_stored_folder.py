@@ -9,8 +9,9 @@ import tarfile
 from pathlib import Path
 
 import pika
-from members import free_address, together
-from steps import get_bodies, is_empty
+
+from cluster.members import free_address, together
+from support.steps import get_bodies, is_empty
 
 
 def test_a_folder_of_format_1_opens_whole(members):

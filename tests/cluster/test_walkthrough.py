@@ -5,11 +5,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
-import qpid_clients
-from members import Member, Members, check_flow, is_free, together
-from node import PATIENCE, binary
-from steps import Inbox
-from stocks import LINES
+
+from clients.walkthroughs.stocks import LINES
+from cluster.members import Member, Members, check_flow, is_free, together
+from support import ROOT, qpid_clients
+from support.node import binary
+from support.steps import Inbox
+from support.waiting import TIMEOUT
 
 HERE = Path(__file__).parent
 
@@ -19,7 +21,7 @@ class Example(Member):
 
     def spawn(self):
         self.lives += 1
-        command = [binary(), "--config", HERE.parents[1] / f"config/cluster/{self.name}.yaml"]
+        command = [binary(), "--config", ROOT / f"config/cluster/{self.name}.yaml"]
         with open(self.log_path, "wb") as log:
             self.process = subprocess.Popen(command, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
@@ -38,6 +40,7 @@ def run(program):
     return qpid_clients.start_as(qpid_clients.command(HERE / "walkthrough" / program), variables)
 
 
+@pytest.mark.extended
 def test_ten_lines_arrive_by_amqp_0_10(brokers):
     assert [broker.port for broker in brokers] == [5670, 5671]
     assert all("SASL disabled: No Authentication Performed" in broker.log() for broker in brokers)
@@ -45,11 +48,11 @@ def test_ten_lines_arrive_by_amqp_0_10(brokers):
     try:
         assert subscriber.stdout.readline() == "To end program, press Ctrl-c\n"
         for _ in range(2):
-            sent, _ = run("PublisherCluster.py").communicate(timeout=PATIENCE)
+            sent, _ = run("PublisherCluster.py").communicate(timeout=TIMEOUT)
             assert sent.splitlines() == [f"Sending message: {line}" for line in LINES]
             assert [subscriber.stdout.readline().rstrip("\n") for _ in LINES] == LINES
         subscriber.send_signal(signal.SIGINT)
-        assert (subscriber.communicate(timeout=PATIENCE)[0], subscriber.returncode) == ("", 0)
+        assert (subscriber.communicate(timeout=TIMEOUT)[0], subscriber.returncode) == ("", 0)
     finally:
         subscriber.kill()
         subscriber.wait()

@@ -5,11 +5,9 @@ import re
 
 import pytest
 
-pytest.register_assert_rewrite("broker", "installation", "kube", "waiting")
-
-from broker import Broker  # noqa: E402 - after the rewrite is registered
-from installation import Installation  # noqa: E402
-from kube import Namespace  # noqa: E402
+from kubernetes.broker import Broker
+from kubernetes.installation import Installation
+from kubernetes.kube import Namespace
 
 FIGURES = []
 
@@ -21,18 +19,29 @@ def measured():
 
 
 @pytest.fixture(scope="session")
-def installation(measured):
+def timed(measured):
+    """Reports how long something took. The limit applies only with `--long`, which needs a machine that is not busy."""
+
+    def report(what, seconds, limit):
+        measured(what, f"{seconds:.1f} s")
+        if os.environ.get("FAIRLEAD_LONG"):
+            assert seconds < limit, what
+
+    return report
+
+
+@pytest.fixture(scope="session")
+def installation():
     """The charts, installed as a new user does it, up to the first message."""
     installation = Installation(os.environ["FAIRLEAD_IMAGES"])
     installation.begin()
-    measured("from helm install to the first message", f"{installation.seconds:.1f} s")
     return installation
 
 
 @pytest.fixture(scope="module")
 def namespace(installation, request):
     """A namespace for the tests of a file; when one of them has failed, the end shows what is in it."""
-    name = re.sub("[^a-z]+", "-", request.module.__name__.removeprefix("test_"))
+    name = re.sub("[^a-z]+", "-", request.path.stem.removeprefix("test_"))
     namespace = Namespace(name).make()
     failures = request.session.testsfailed
     yield namespace

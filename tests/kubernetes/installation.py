@@ -3,11 +3,11 @@
 import pathlib
 import time
 
-from broker import Broker
-from kube import Namespace, Refused, run
-from waiting import until
+from kubernetes.broker import Broker
+from kubernetes.kube import Namespace, Refused, run
+from support import ROOT
+from support.waiting import until
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 CHART = ROOT / "charts/fairlead"
 # What a new user reads first.
 LINES = ["1 GOOG 616.47", "2 RHT 42.46", "3 VMW 78.25", "4 CSCO 23.29", "5 IBM 141.43"]

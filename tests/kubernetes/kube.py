@@ -4,7 +4,7 @@ import base64
 import json
 import subprocess
 
-from waiting import until
+from support.waiting import until
 
 
 class Refused(Exception):

@@ -1,9 +1,10 @@
 """What cannot be is said on the object that wants it, and stops no other; what was there before stays."""
 
 import pytest
-from broker import declared
-from kube import Refused
-from waiting import until
+
+from kubernetes.broker import declared
+from kubernetes.kube import Refused
+from support.waiting import until
 
 
 def degraded(namespace, kind, name):

@@ -4,15 +4,16 @@ import json
 import tarfile
 
 import pytest
-from installation import LINES
-from kube import run
+
+from kubernetes.installation import LINES
+from kubernetes.kube import run
 
 MEGABYTE = 1_000_000
 
 
-def test_a_foreign_client_passes_five_stock_lines_within_half_a_minute(installation):
+def test_a_foreign_client_passes_five_stock_lines_within_half_a_minute(installation, timed):
     assert installation.printed.splitlines() == LINES
-    assert installation.seconds < 30
+    timed("from helm install to the first message", installation.seconds, 30)
 
 
 def test_every_pod_is_held_to_the_strictest_rules(installation, broker):

@@ -10,9 +10,10 @@ import urllib.parse
 import urllib.request
 
 import pytest
-from kube import run
-from publisher import Publisher
-from waiting import until
+
+from kubernetes.kube import run
+from kubernetes.publisher import Publisher
+from support.waiting import TIMEOUT, until
 
 ADDRESS = "127.0.0.1:9090"
 # What Grafana puts in the place of its variables.
@@ -23,7 +24,7 @@ def ask(path, **parameters):
     """Asks Prometheus; None while it does not answer."""
     try:
         query = urllib.parse.urlencode(parameters)
-        with urllib.request.urlopen(f"http://{ADDRESS}/api/v1/{path}?{query}", timeout=10) as answer:
+        with urllib.request.urlopen(f"http://{ADDRESS}/api/v1/{path}?{query}", timeout=TIMEOUT) as answer:
             return json.load(answer)["data"]
     except OSError:
         return None
@@ -126,7 +127,7 @@ def until_all_have_data(queries):
         return not left
 
     try:
-        until(none_is_left, "data for all panels", deadline=60, pause=0.5)
+        until(none_is_left, "data for all panels", pause=0.5)
     except AssertionError:
         return left
     return []

@@ -3,8 +3,8 @@
 import base64
 import json
 
-from kube import Namespace, run
-from waiting import until
+from kubernetes.kube import Namespace, run
+from support.waiting import until
 
 SECRETS = 200
 # A Secret can have 1 MiB, its keys included.

@@ -2,9 +2,9 @@
 
 import time
 
-from broker import declared
-from publisher import Publisher
-from waiting import seconds_until, until
+from kubernetes.broker import declared
+from kubernetes.publisher import Publisher
+from support.waiting import seconds_until, until
 
 
 def received(broker, queue):
@@ -19,7 +19,7 @@ def received(broker, queue):
             numbers.add(int(body))
 
 
-def test_a_deleted_broker_is_ready_again_within_10_seconds_and_loses_nothing(broker, namespace, measured):
+def test_a_deleted_broker_is_ready_again_within_10_seconds_and_loses_nothing(broker, namespace, measured, timed):
     broker.declare("Queue", "numbers", bindings=[{"source": "stocks", "routingKey": "numbers"}])
     publisher = Publisher(broker, "stocks", "numbers")
     publisher.start()
@@ -39,16 +39,15 @@ def test_a_deleted_broker_is_ready_again_within_10_seconds_and_loses_nothing(bro
         until(lambda: publisher.confirmed > at_ready + 100, "a hundred more confirms")
     finally:
         confirmed = publisher.stop()
-    measured("a deleted broker is ready again after", f"{seconds:.1f} s")
     lost = set(range(confirmed)) - received(broker, "numbers")
     measured("messages confirmed around the restart, and lost", f"{confirmed}, {len(lost)}")
     assert not lost
     assert publisher.reconnects > 0
-    assert seconds < 10
+    timed("a deleted broker is ready again after", seconds, 10)
 
 
 def test_another_operator_takes_over_within_20_seconds_and_the_broker_does_not_notice(
-    installation, broker, namespace, measured
+    installation, broker, namespace, timed
 ):
     until(lambda: all_ready(installation), "two operators that are ready")
     leader = until(installation.leader, "an operator that leads")
@@ -62,8 +61,7 @@ def test_another_operator_takes_over_within_20_seconds_and_the_broker_does_not_n
         seconds = time.monotonic() - begun
         connection.process_data_events()
         assert connection.is_open
-    measured("another operator has taken over after", f"{seconds:.1f} s")
-    assert seconds < 20
+    timed("another operator has taken over after", seconds, 20)
     assert broker.starts() == before
 
 

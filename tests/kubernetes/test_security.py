@@ -5,10 +5,11 @@ import urllib.request
 
 import pika
 import pytest
-from broker import Broker
-from installation import CHART, IMAGES, LINES, client, finished
-from kube import run
-from waiting import seconds_until, until
+
+from kubernetes.broker import Broker
+from kubernetes.installation import CHART, IMAGES, LINES, client, finished
+from kubernetes.kube import run
+from support.waiting import TIMEOUT, seconds_until, until
 
 NEW_PAIR = ("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes")
 REFUSED = (pika.exceptions.ProbableAuthenticationError, pika.exceptions.AuthenticationError)
@@ -104,7 +105,7 @@ def test_the_plain_ports_take_no_password_and_still_have_metrics(broker, namespa
     with pytest.raises(REFUSED):
         broker.connect("app", port="5672")
     assert broker.http("GET", "users")[0] in (401, 403)
-    with urllib.request.urlopen(f"http://{namespace.address('broker')}:15672/metrics", timeout=10) as answer:
+    with urllib.request.urlopen(f"http://{namespace.address('broker')}:15672/metrics", timeout=TIMEOUT) as answer:
         assert b"fairlead_" in answer.read()
 
 

@@ -2,7 +2,8 @@
 
 import pika
 import pytest
-from waiting import seconds_until, until
+
+from support.waiting import seconds_until, until
 
 
 def declare_queue(broker, name, **spec):
@@ -25,7 +26,7 @@ def ready_messages(broker, queue):
         return connection.channel().queue_declare(queue, passive=True).method.message_count
 
 
-def test_a_queue_that_was_deleted_by_hand_comes_back_with_its_bindings(broker, measured):
+def test_a_queue_that_was_deleted_by_hand_comes_back_with_its_bindings(broker, timed):
     declare_queue(broker, "deleted")
     assert broker.http("DELETE", "queues", "/", "deleted")[0] == 204
 
@@ -34,8 +35,7 @@ def test_a_queue_that_was_deleted_by_hand_comes_back_with_its_bindings(broker, m
         return status == 200 and any(each["source"] == "stocks" for each in bindings)
 
     seconds = seconds_until(is_back, "the queue with its binding")
-    measured("a queue deleted by hand is back with its bindings after", f"{seconds:.1f} s")
-    assert seconds < 30
+    timed("a queue deleted by hand is back with its bindings after", seconds, 30)
     publish(broker, "deleted")
     assert ready_messages(broker, "deleted") == 1
 
@@ -54,7 +54,7 @@ def test_a_queue_with_messages_is_not_deleted_until_it_is_empty(broker, namespac
     assert broker.http("GET", "queues", "/", "full")[0] == 404
 
 
-def test_a_password_changed_in_its_secret_is_in_force_within_10_seconds(broker, namespace, measured):
+def test_a_password_changed_in_its_secret_is_in_force_within_10_seconds(broker, namespace, timed):
     before = broker.starts()
     old = namespace.secret("app-binding")["password"]
     namespace.patch("secret", "app-binding", {"stringData": {"password": "new one"}})
@@ -67,15 +67,14 @@ def test_a_password_changed_in_its_secret_is_in_force_within_10_seconds(broker, 
         return True
 
     seconds = seconds_until(new_one_works, "a login with the new password")
-    measured("a password changed in its Secret is in force after", f"{seconds:.1f} s")
-    assert seconds < 10
+    timed("a password changed in its Secret is in force after", seconds, 10)
     credentials = pika.PlainCredentials("app", old)
     with pytest.raises(pika.exceptions.AMQPConnectionError):
         pika.BlockingConnection(pika.ConnectionParameters(namespace.address("broker"), credentials=credentials))
     assert broker.starts() == before
 
 
-def test_a_policy_changed_in_yaml_is_in_force_within_10_seconds(broker, namespace, measured):
+def test_a_policy_changed_in_yaml_is_in_force_within_10_seconds(broker, namespace, timed):
     before = broker.starts()
     declare_queue(broker, "short")
     broker.declare("Policy", "short", pattern="^short$", applyTo="queues", definition={"max-length": 5})
@@ -83,12 +82,11 @@ def test_a_policy_changed_in_yaml_is_in_force_within_10_seconds(broker, namespac
     assert ready_messages(broker, "short") == 5
     namespace.patch("policy.fairlead.dev", "short", {"spec": {"definition": {"max-length": 2}}})
     seconds = seconds_until(lambda: ready_messages(broker, "short") == 2, "a queue of two messages")
-    measured("a policy changed in YAML is in force after", f"{seconds:.1f} s")
-    assert seconds < 10
+    timed("a policy changed in YAML is in force after", seconds, 10)
     assert broker.starts() == before
 
 
-def test_a_changed_configuration_is_in_force_within_10_seconds(broker, namespace, measured):
+def test_a_changed_configuration_is_in_force_within_10_seconds(broker, namespace, timed):
     before = broker.starts()
 
     login = namespace.secret("app-binding")
@@ -107,6 +105,5 @@ def test_a_changed_configuration_is_in_force_within_10_seconds(broker, namespace
     assert heartbeat() == 60
     namespace.patch("brokercluster", "broker", {"spec": {"config": {"timeouts": {"heartbeat": "17 s"}}}})
     seconds = seconds_until(lambda: heartbeat() == 17, "the new heartbeat")
-    measured("a changed configuration is in force after", f"{seconds:.1f} s")
-    assert seconds < 10
+    timed("a changed configuration is in force after", seconds, 10)
     assert broker.starts() == before

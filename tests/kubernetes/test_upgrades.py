@@ -1,9 +1,11 @@
 """The charts by helm: checked, upgraded, rolled back and removed, with brokers that go on."""
 
 import pytest
-from installation import CHART, IMAGES, LINES, ROOT, client, finished
-from kube import Refused, run
-from waiting import seconds_until, until
+
+from kubernetes.installation import CHART, IMAGES, LINES, client, finished
+from kubernetes.kube import Refused, run
+from support import ROOT
+from support.waiting import seconds_until, until
 
 
 @pytest.mark.parametrize("chart", [CHART, ROOT / "charts/fairlead-crds"], ids=["fairlead", "fairlead-crds"])
@@ -40,7 +42,7 @@ def until_looked_at(installation, drain):
     quickstart.until_condition("brokercluster", "broker", "Ready")
 
 
-def test_uninstall_leaves_brokers_and_data_and_a_namespace_can_be_deleted(installation, measured):
+def test_uninstall_leaves_brokers_and_data_and_a_namespace_can_be_deleted(installation, timed):
     quickstart, broker = installation.quickstart, installation.broker()
     before = broker.starts()
     installation.helm("uninstall", "fairlead", "--wait", "--timeout=60s")
@@ -53,6 +55,5 @@ def test_uninstall_leaves_brokers_and_data_and_a_namespace_can_be_deleted(instal
         seconds = seconds_until(lambda: not quickstart.get("namespace", quickstart.name), "its end", 120)
     finally:
         installation.install()
-    measured("a namespace is gone after its deletion without an operator", f"{seconds:.1f} s")
-    assert seconds < 60
+    timed("a namespace is gone after its deletion without an operator", seconds, 60)
     until(lambda: "quickstart/" not in run("kubectl", "get", "persistentvolumes"), "the end of its volumes")

@@ -119,6 +119,16 @@ mod tests {
         assert!(definitions("").is_err() && definitions("kind: A\n").is_err());
     }
 
+    /// A test of the operator checks that the plain files are current.
+    #[test]
+    fn the_chart_has_the_plain_definitions() {
+        let root = crate::machine::root();
+        for plain in root.join(PLAIN).read_dir().unwrap().map(Result::unwrap) {
+            let chart = fs::read_to_string(root.join(CHART).join(plain.file_name())).unwrap();
+            assert!(chart == kept(&fs::read_to_string(plain.path()).unwrap()), "run `cargo xtask crds`");
+        }
+    }
+
     #[test]
     fn helm_keeps_them_and_sees_no_template_in_them() {
         assert_eq!(

@@ -1,13 +1,13 @@
-//! `cargo xtask fuzz`: builds every fuzz target with libFuzzer's coverage flags on the stable compiler and
-//! runs each for a time, from the committed corpus. New finds go to a folder under target/, not to git; a
-//! crash prints its input's path and fails.
+//! `cargo xtask fuzz`: builds the fuzz targets with libFuzzer's coverage flags on the stable compiler, and runs each
+//! for a time from the committed corpus. New inputs go to `target/fuzz`; `--minimize` merges them into the corpus.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use clap::Args;
+
+use crate::machine;
 
 /// What `cargo fuzz` would give a nightly compiler, without the sanitizers: there is no unsafe code in what
 /// is fuzzed, so a panic is what a fault looks like.
@@ -16,6 +16,8 @@ const COVERAGE_FLAGS: &str = "--cfg fuzzing -Cpasses=sancov-module \
      -Cllvm-args=-sanitizer-coverage-pc-table -Cllvm-args=-sanitizer-coverage-trace-compares";
 /// An explicit target keeps the flags off build scripts.
 const PLATFORM: &str = "x86_64-unknown-linux-gnu";
+/// The directory of the build, and of the logs, new inputs and failing inputs of each target.
+const OUTPUT: &str = "target/fuzz";
 
 /// What can go wrong.
 #[derive(Debug, thiserror::Error)]
@@ -48,11 +50,14 @@ pub enum FuzzError {
 #[derive(Args)]
 pub struct Arguments {
     /// Seconds for each target.
-    #[arg(long, default_value_t = 60)]
+    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// Only this target.
     #[arg(long)]
     target: Option<String>,
+    /// Afterwards, replace the committed corpus by a smallest set of old and new inputs with the same coverage.
+    #[arg(long)]
+    minimize: bool,
 }
 
 /// Build and run.
@@ -60,18 +65,22 @@ pub struct Arguments {
 /// # Errors
 /// The first target that fails, by name.
 pub fn run(arguments: &Arguments) -> Result<(), FuzzError> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let folder = root.join("fuzz");
-    let mut targets = targets(&folder.join("targets"))?;
+    let root = machine::root();
+    let mut targets = targets(&root.join("fuzz/targets"))?;
     if let Some(only) = &arguments.target {
         targets.retain(|target| target == only);
         if targets.is_empty() {
             return Err(FuzzError::NoTarget(only.clone()));
         }
     }
-    let built = build(&folder)?;
+    if !build(&root).status().map_err(|source| io(Path::new("cargo"), source))?.success() {
+        return Err(FuzzError::Build);
+    }
     for target in &targets {
-        run_target(&folder, &built, target, Duration::from_secs(arguments.seconds))?;
+        fuzz(&root, target, arguments.seconds)?;
+        if arguments.minimize {
+            minimize(&root, target)?;
+        }
     }
     Ok(())
 }
@@ -85,46 +94,59 @@ fn targets(folder: &Path) -> Result<Vec<String>, FuzzError> {
     Ok(names)
 }
 
-fn build(folder: &Path) -> Result<PathBuf, FuzzError> {
-    let output = folder.join("target");
-    let status = Command::new("cargo")
-        .args(["build", "--release", "--quiet", "--target", PLATFORM])
-        .current_dir(folder)
-        .env("RUSTFLAGS", COVERAGE_FLAGS)
-        .env("CARGO_TARGET_DIR", &output)
-        .status()
-        .map_err(|source| io(Path::new("cargo"), source))?;
-    if status.success() { Ok(output.join(PLATFORM).join("release")) } else { Err(FuzzError::Build) }
+/// The command that builds the instrumented binary.
+pub fn build(root: &Path) -> Command {
+    let mut cargo = machine::cargo(root);
+    cargo.args(["build", "--locked", "--quiet", "--profile", "sim", "--target", PLATFORM]);
+    cargo.args(["--package", "fairlead-fuzz", "--features", "libfuzzer"]);
+    cargo.env("RUSTFLAGS", COVERAGE_FLAGS).env("CARGO_TARGET_DIR", root.join(OUTPUT));
+    cargo
 }
 
-fn run_target(folder: &Path, built: &Path, target: &str, time: Duration) -> Result<(), FuzzError> {
-    let finds = folder.join("target/corpus").join(target);
-    fs::create_dir_all(&finds).map_err(|source| io(&finds, source))?;
-    let log = folder.join("target").join(format!("{target}.log"));
-    let log_file = fs::File::create(&log).map_err(|source| io(&log, source))?;
-    println!("fuzz {target}: {} s ...", time.as_secs());
-    let mut command = Command::new(built.join(target));
-    let dictionary = folder.join("dictionaries").join(target);
-    if dictionary.exists() {
-        command.arg(format!("-dict={}", dictionary.display()));
+fn fuzz(root: &Path, target: &str, seconds: u64) -> Result<(), FuzzError> {
+    println!("fuzz {target}: {seconds} s ...");
+    let seed = std::env::var("FAIRLEAD_SEED").unwrap_or_else(|_| "1".to_owned());
+    let mut flags = vec![format!("-max_total_time={seconds}"), format!("-seed={seed}")];
+    let dictionary = root.join("fuzz/dictionaries").join(target);
+    flags.extend(dictionary.exists().then(|| format!("-dict={}", dictionary.display())));
+    let output = libfuzzer(root, target, &flags, &["found"])?;
+    println!(
+        "fuzz {target}: {}",
+        output.lines().find(|line| line.starts_with("Done ")).unwrap_or("no closing line")
+    );
+    Ok(())
+}
+
+fn minimize(root: &Path, target: &str) -> Result<(), FuzzError> {
+    // Only new edges count. With their hit counts too, the corpus would be several times as large.
+    libfuzzer(root, target, &["-merge=1".to_owned(), "-use_counters=0".to_owned()], &["minimal", "found"])?;
+    let corpus = root.join("fuzz/corpus").join(target);
+    fs::remove_dir_all(&corpus).map_err(|source| io(&corpus, source))?;
+    fs::rename(root.join(OUTPUT).join(target).join("minimal"), &corpus).map_err(|source| io(&corpus, source))
+}
+
+/// Runs libFuzzer on these working directories and the committed corpus; it writes to the first. Returns its output.
+fn libfuzzer(root: &Path, target: &str, flags: &[String], directories: &[&str]) -> Result<String, FuzzError> {
+    let (binary, work) =
+        (root.join(OUTPUT).join(PLATFORM).join("sim/fairlead-fuzz"), root.join(OUTPUT).join(target));
+    for directory in directories {
+        fs::create_dir_all(work.join(directory)).map_err(|source| io(&work, source))?;
     }
-    let status = command
-        .arg(format!("-max_total_time={}", time.as_secs()))
-        .arg(format!("-artifact_prefix={}/", finds.display()))
+    let log = work.join("log");
+    let status = Command::new(&binary)
+        .args(flags)
         .args(["-max_len=8192", "-timeout=10", "-print_final_stats=1"])
-        .arg(&finds)
-        .arg(folder.join("corpus").join(target))
-        .stderr(log_file)
+        .args(directories)
+        .arg(root.join("fuzz/corpus").join(target))
+        .env("FAIRLEAD_FUZZ_TARGET", target)
+        .current_dir(&work)
+        .stderr(fs::File::create(&log).map_err(|source| io(&log, source))?)
         .status()
-        .map_err(|source| io(&built.join(target), source))?;
-    let words = fs::read_to_string(&log).map_err(|source| io(&log, source))?;
-    let runs = words.lines().find(|line| line.starts_with("Done ")).unwrap_or("no closing line");
-    println!("fuzz {target}: {runs}");
-    if status.success() {
-        Ok(())
-    } else {
-        Err(FuzzError::Fault { target: target.to_owned(), log: log.display().to_string() })
+        .map_err(|source| io(&binary, source))?;
+    if !status.success() {
+        return Err(FuzzError::Fault { target: target.to_owned(), log: log.display().to_string() });
     }
+    Ok(String::from_utf8_lossy(&fs::read(&log).map_err(|source| io(&log, source))?).into_owned())
 }
 
 fn io(what: &Path, source: std::io::Error) -> FuzzError {

@@ -103,7 +103,7 @@ impl Program {
     /// a usual build.
     #[must_use]
     pub fn cargo(&self, root: &Path, profile: &str) -> Command {
-        let mut cargo = Command::new("cargo");
+        let mut cargo = machine::cargo(root);
         cargo.args([
             "rustc",
             "--locked",
@@ -114,7 +114,7 @@ impl Program {
             "--bin",
             self.name,
         ]);
-        cargo.args(["--", "-C", "target-feature=+crt-static"]).current_dir(root);
+        cargo.args(["--", "-C", "target-feature=+crt-static"]);
         cargo
     }
 

@@ -1,9 +1,8 @@
 //! `cargo xtask sim`: builds the simulation in its own profile, fast and with every assertion in, and runs it.
 
-use std::path::Path;
-use std::process::Command;
-
 use clap::Args;
+
+use crate::machine;
 
 /// What can go wrong.
 #[derive(Debug, thiserror::Error)]
@@ -29,10 +28,9 @@ pub struct Arguments {
 /// # Errors
 /// See [`SimError`].
 pub fn run(arguments: &Arguments) -> Result<(), SimError> {
-    let status = Command::new("cargo")
+    let status = machine::cargo(&machine::root())
         .args(["run", "--quiet", "--locked", "--profile", "sim", "--package", "fairlead-sim", "--"])
         .args(&arguments.arguments)
-        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
         .status()?;
     if status.success() { Ok(()) } else { Err(SimError::Failed) }
 }

@@ -1,21 +1,25 @@
-//! A broker for a suite: the release binary on free ports of the loopback, with a data folder of its own.
+//! A broker for a suite: the real binary on free loopback ports, with an empty data directory.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
-use std::net::TcpListener;
-use std::path::Path;
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use super::{TestError, io};
 use crate::machine::logged;
 
-/// How long a start, or a stop, may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// How long a start may take.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// How often the log is checked meanwhile.
+const POLL: Duration = Duration::from_millis(10);
 
 /// A running broker; it ends when this is dropped.
 pub struct Broker {
     child: Child,
+    data: PathBuf,
     /// For clients.
     pub amqp_url: String,
     /// For health, metrics and the API.
@@ -34,6 +38,8 @@ impl Broker {
         configuration: Option<&Path>,
     ) -> Result<Broker, TestError> {
         let data = logs.join(format!("{name}-data"));
+        // An interrupted run may have left one.
+        let _removed = fs::remove_dir_all(&data);
         fs::create_dir_all(&data).map_err(|source| io(&data, source))?;
         let log = logs.join(format!("{name}-broker.log"));
         let child = logged(&log)?
@@ -48,8 +54,8 @@ impl Broker {
             .args(configuration.into_iter().flat_map(|file| [Path::new("--config"), file]))
             .spawn()
             .map_err(|source| io(binary, source))?;
-        let mut broker = Broker { child, amqp_url: String::new(), http_url: String::new() };
-        let end = Instant::now() + PATIENCE;
+        let mut broker = Broker { child, data, amqp_url: String::new(), http_url: String::new() };
+        let end = Instant::now() + TIMEOUT;
         while Instant::now() < end {
             let lines = lines(&log)?;
             if lines.iter().any(|line| line.contains("Broker running")) {
@@ -61,7 +67,7 @@ impl Broker {
             if !matches!(broker.child.try_wait(), Ok(None)) {
                 break;
             }
-            std::thread::yield_now();
+            std::thread::sleep(POLL);
         }
         Err(TestError::Broker(lines(&log)?.pop().unwrap_or_default()))
     }
@@ -79,14 +85,17 @@ pub fn two_nodes(
 ) -> Result<Vec<Broker>, TestError> {
     let common =
         configuration.map(|file| fs::read_to_string(file).map_err(|source| io(file, source))).transpose()?;
-    // Nothing else uses these addresses, so the ports stay free until the nodes take them.
-    let free =
-        |host| TcpListener::bind((host, 0)).and_then(|it| it.local_addr()).map_err(|source| io(logs, source));
-    let (first, second) = (free("127.0.16.1")?, free("127.0.16.2")?);
+    // Each cluster gets loopback addresses of its own, so its ports stay free until the nodes take them.
+    static CLUSTERS: AtomicU8 = AtomicU8::new(16);
+    let network = CLUSTERS.fetch_add(1, Ordering::Relaxed);
+    let free = |host| {
+        TcpListener::bind((Ipv4Addr::new(127, 0, network, host), 0))
+            .and_then(|it| it.local_addr())
+            .map_err(|source| io(logs, source))
+    };
+    let (first, second) = (free(1)?, free(2)?);
     let start = |(node, address)| {
         let name = format!("{suite}-{node}");
-        // The folder of an earlier run has other addresses. Mostly there is none.
-        let _removed = fs::remove_dir_all(logs.join(format!("{name}-data")));
         let (file, common) = (logs.join(format!("{name}.yaml")), common.as_deref().unwrap_or_default());
         let peers = format!("{{c1: '{first}', c2: '{second}'}}");
         let text =
@@ -95,14 +104,14 @@ pub fn two_nodes(
         Broker::start(binary, logs, &name, Some(&file))
     };
     let nodes = [("c1", first), ("c2", second)].into_iter().map(start).collect::<Result<_, _>>()?;
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     for node in ["c1", "c2"] {
         let log = logs.join(format!("{suite}-{node}-broker.log"));
         while !lines(&log)?.iter().any(|line| line.contains("has joined the cluster")) {
             if Instant::now() > end {
                 return Err(TestError::Broker(format!("{node} has not joined its cluster")));
             }
-            std::thread::yield_now();
+            std::thread::sleep(POLL);
         }
     }
     Ok(nodes)
@@ -113,6 +122,7 @@ impl Drop for Broker {
         // Whatever it still holds is of no use to anybody.
         let _gone = self.child.kill();
         let _status = self.child.wait();
+        let _removed = fs::remove_dir_all(&self.data);
     }
 }
 

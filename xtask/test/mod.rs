@@ -1,26 +1,27 @@
-//! `cargo xtask test`: sets up what the tests need, builds the broker, and runs the workspace's own tests and
-//! every foreign client's suite, each against a fresh broker.
+//! `cargo xtask test`: builds and installs what the selected tests need, and runs them. CONTRIBUTING.md explains the tiers.
 //!
-//! What cannot be set up is named and skipped; under `CI=true` that is a failure. Cases that fail today and
-//! are known to are in `known_failures.txt` with their reason: they are counted apart, and one that passes
-//! is named, to be taken off. The last line is the count.
+//! A suite that cannot be set up is named and skipped; with `CI=true` that is a failure. Tests that are listed in
+//! `tests/known_failures.txt` count as skipped. No test is retried. The last line of the output is the count.
 
 mod broker;
 mod outcome;
+mod plan;
 mod reports;
-mod set_up;
+mod runners;
+mod schedule;
 mod suites;
+mod summary;
+mod tools;
 mod within;
 
 use std::path::{Path, PathBuf};
-use std::time::Instant;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use outcome::{KnownFailures, Outcome};
-use suites::{Suite, Target};
+use outcome::KnownFailures;
+use plan::{Selection, Tier};
+use summary::Summary;
 
-use crate::image::BROKER;
 use crate::machine::{self, MachineError};
 
 /// What can go wrong.
@@ -30,13 +31,14 @@ pub enum TestError {
     #[error(transparent)]
     Machine(#[from] MachineError),
     /// A suite did not end.
-    #[error("{what} did not end within {} s; its output is in {log}", suites::TIME.as_secs())]
-    Endless {
-        /// Which.
-        what: String,
-        /// Where.
-        log: PathBuf,
-    },
+    #[error("the suite did not finish within {} s; its output is in {}", runners::TIME_LIMIT.as_secs(), .0.display())]
+    Endless(PathBuf),
+    /// The arguments select nothing.
+    #[error("these arguments select no test")]
+    NothingSelected,
+    /// `FAIRLEAD_SEED` is malformed.
+    #[error("FAIRLEAD_SEED is {0:?}; expected a whole number from 0 to 4294967295")]
+    Seed(String),
     /// The broker did not come up.
     #[error("the broker did not start: {0}")]
     Broker(String),
@@ -50,80 +52,60 @@ pub enum TestError {
 
 /// Run the tests.
 #[derive(Args)]
+#[command(group = clap::ArgGroup::new("tier").multiple(true))]
 pub struct Arguments {
-    /// Only this suite.
-    #[arg(long, value_parser = PossibleValuesParser::new(suites::ALL.iter().map(|suite| suite.name)))]
-    suite: Option<String>,
-    /// The cases that take minutes, too: .ci/run leaves them out.
-    #[arg(long)]
+    /// Also run the clients in other languages, the security tests, the simulation and a short Kubernetes test.
+    #[arg(long, group = "tier")]
+    all: bool,
+    /// Run every test, including those that take minutes. Implies --all.
+    #[arg(long, group = "tier")]
     long: bool,
-    /// Run the clients' suites against this broker instead of ours, for example amqp://guest:guest@127.0.0.1:5672/.
+    /// Leave out what `cargo xtask test` runs without arguments.
+    #[arg(long, requires = "tier")]
+    skip_core: bool,
+    /// Run only this suite, whatever its tier is; may be repeated. Its long tests need --long.
+    #[arg(long, value_parser = PossibleValuesParser::new(suites::ALL.iter().map(|suite| suite.name)))]
+    suite: Vec<String>,
+    /// Run the AMQP 0-9-1 suites against this broker instead of Fairlead, for example amqp://guest:guest@127.0.0.1:5672/.
     #[arg(long)]
     peer: Option<String>,
 }
 
-/// Run them all.
+/// Runs the selected tests.
 ///
 /// # Errors
-/// What could not be done, or that cases failed.
+/// Something could not be built, or tests failed.
 pub fn run(arguments: &Arguments) -> Result<(), TestError> {
     let root = machine::root();
-    let ci = std::env::var("CI").is_ok_and(|value| value == "true");
     let logs = machine::logs(&root)?;
-    let known = KnownFailures::read(&root.join("tests/conformance/known_failures.txt"))?;
-    let binary;
-    let (suites, target): (&[Suite], _) = match &arguments.peer {
-        Some(url) => (&suites::AGAINST_PEER, Target::Peer(url)),
-        None => {
-            println!("build the broker ...");
-            // The one that the image has, too.
-            machine::step(&logs, "broker", &mut BROKER.cargo(&root, "release"))?;
-            binary = BROKER.path(&root, "release");
-            (&suites::ALL, Target::Fresh(&binary))
-        }
+    if let Some(seed) = std::env::var("FAIRLEAD_SEED").ok().filter(|seed| seed.parse::<u32>().is_err()) {
+        return Err(TestError::Seed(seed));
+    }
+    let peer = arguments.peer.as_deref();
+    let tier = match (arguments.long, arguments.all || peer.is_some()) {
+        (true, _) => Tier::Long,
+        (false, true) => Tier::Extended,
+        (false, false) => Tier::Core,
     };
-    let mut total = Outcome::default();
-    let is_wanted = |suite: &&Suite| match &arguments.suite {
-        Some(only) => only == suite.name,
-        None => arguments.long || !suites::LONG.contains(&suite.name),
+    let selection = Selection { tier, skip_core: arguments.skip_core, names: &arguments.suite };
+    let (mut jobs, known) = match peer {
+        Some(_) => (selection.jobs(suites::AGAINST_PEER), KnownFailures::default()),
+        None => (selection.jobs(suites::ALL), KnownFailures::read(&root.join("tests/known_failures.txt"))?),
     };
-    for suite in suites.iter().filter(is_wanted) {
-        println!("{}: set up ...", suite.name);
-        if let Err(error) = (suite.set_up)(&root, &logs) {
-            println!("{}: cannot be set up, skipped: {error}", suite.name);
-            total.not_set_up += 1;
-            continue;
-        }
-        println!("{}: run ...", suite.name);
-        let begun = Instant::now();
-        let outcome = match suite.run(&root, &logs, &target, arguments.long) {
-            Ok(outcome) if arguments.peer.is_none() => outcome.judged(suite.name, &known),
-            Ok(outcome) => outcome.judged(suite.name, &KnownFailures::default()),
-            Err(error) => Outcome::of_failure(suite.name, &error),
-        };
-        if !outcome.is_good() {
-            show_failures(&logs.join(format!("{}.log", suite.name)));
-        }
-        println!("{}: {outcome} ({} s)", suite.name, begun.elapsed().as_secs());
-        total.add(suite.name, outcome);
+    jobs.iter_mut().for_each(|job| job.release &= peer.is_none());
+    if jobs.is_empty() {
+        return Err(TestError::NothingSelected);
     }
-    println!("{total}");
-    match total.is_good() && !(ci && total.not_set_up > 0) {
-        true => Ok(()),
-        false => Err(TestError::Failed),
-    }
-}
-
-/// Print what a log says of failures: where only this output is kept, it must say what happened.
-fn show_failures(log: &Path) {
-    const LINES: usize = 60;
-    let text = std::fs::read_to_string(log).unwrap_or_default();
-    let of_cargo = reports::cargo_failures(&text);
-    let lines: Vec<&str> = if of_cargo.is_empty() { text.lines().collect() } else { of_cargo };
-    println!("from {}:", log.display());
-    for line in &lines[lines.len().saturating_sub(LINES)..] {
-        println!("    {line}");
-    }
+    let mut summary = Summary::start();
+    let missing = schedule::prepare(&jobs, &root, &logs, &mut summary)?;
+    jobs.retain(|job| {
+        let reason = job.tools().find_map(|tool| missing.get(&tool));
+        reason.inspect(|reason| summary.total.not_set_up.push(format!("{job}: {reason}"))).is_none()
+    });
+    schedule::run(&jobs, (&root, &logs), peer, &known, &mut summary);
+    println!("{summary}");
+    let ci = std::env::var("CI").is_ok_and(|value| value == "true");
+    if summary.total.is_good() && (!ci || missing.is_empty()) { Ok(()) } else { Err(TestError::Failed) }
 }
 
 fn io(what: &Path, source: std::io::Error) -> TestError {

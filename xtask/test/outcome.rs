@@ -18,8 +18,12 @@ pub struct Outcome {
     pub skipped: usize,
     /// Failures that are known.
     pub known: usize,
-    /// Suites that could not be set up.
-    pub not_set_up: usize,
+    /// Suites that could not be set up, each with the reason.
+    pub not_set_up: Vec<String>,
+    /// Seconds and names of the tests whose runner reports their time.
+    pub times: Vec<(f64, String)>,
+    /// Lines in which tests report a measurement.
+    pub measured: Vec<String>,
 }
 
 impl Outcome {
@@ -52,7 +56,8 @@ impl Outcome {
         self.failed.extend(other.failed.iter().map(|case| format!("{suite} {case}")));
         self.skipped += other.skipped;
         self.known += other.known;
-        self.not_set_up += other.not_set_up;
+        self.times.extend(other.times);
+        self.measured.extend(other.measured);
     }
 
     /// Nothing failed that was not known to.
@@ -70,7 +75,7 @@ impl fmt::Display for Outcome {
             "{} passed, {} failed, {} skipped",
             self.passed,
             self.failed.len(),
-            self.skipped + self.known + self.not_set_up
+            self.skipped + self.known + self.not_set_up.len()
         )
     }
 }

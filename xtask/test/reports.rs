@@ -8,11 +8,24 @@ fn number_before(line: &str, word: &str) -> usize {
     before.and_then(|before| before.split_whitespace().last()?.parse().ok()).unwrap_or(0)
 }
 
+/// Parses `1.25s`.
+fn seconds(word: &str) -> Option<f64> {
+    word.strip_suffix('s')?.parse().ok()
+}
+
 /// `test NAME ... FAILED`, and `test result: ok. N passed; N failed; N ignored; ...` for each program.
 pub fn cargo(text: &str) -> Outcome {
     let mut outcome = Outcome::default();
+    let mut binary = "";
     for line in text.lines() {
-        if line.starts_with("test result:") {
+        if let Some(running) = line.trim_start().strip_prefix("Running ") {
+            // `unittests lib.rs (target/debug/deps/NAME-HASH)`
+            binary = running.rsplit(['/', '-']).nth(1).unwrap_or(running);
+        } else if line.starts_with("test result:") {
+            outcome
+                .times
+                .extend(line.rsplit(' ').next().and_then(seconds).map(|time| (time, binary.to_owned())));
+            binary = "documentation tests";
             outcome.passed += number_before(line, " passed");
             outcome.skipped += number_before(line, " ignored");
         } else if let Some(name) =
@@ -37,12 +50,25 @@ pub fn cargo_failures(text: &str) -> Vec<&str> {
     lines.collect()
 }
 
-/// `FAILED FILE::NAME - why`, `ERROR FILE::NAME - why`, and the closing line.
+/// The tracebacks of a pytest run.
+pub fn pytest_failures(text: &str) -> Vec<&str> {
+    let lines =
+        text.lines().skip_while(|line| !line.contains("= FAILURES =") && !line.contains("= ERRORS ="));
+    lines.take_while(|line| !line.contains("= slowest ")).collect()
+}
+
+/// `FAILED FILE::NAME - why`, `ERROR FILE::NAME - why`, `1.25s call FILE::NAME`, and the closing line.
 pub fn pytest(text: &str) -> Outcome {
     let mut outcome = Outcome::default();
     for line in text.lines() {
         let failed = line.strip_prefix("FAILED ").or_else(|| line.strip_prefix("ERROR "));
-        if let Some(rest) = failed {
+        let timed =
+            line.split_once(' ').and_then(|(time, rest)| Some((seconds(time)?, rest.split_once(' ')?)));
+        if let Some((time, (phase, name))) = timed {
+            outcome.times.push((time, format!("{} ({phase})", name.trim())));
+        } else if line.starts_with("measured: ") {
+            outcome.measured.push(line.to_owned());
+        } else if let Some(rest) = failed {
             outcome.failed.insert(rest.split(" - ").next().unwrap_or(rest).trim().to_owned());
         } else if line.contains(" passed") && line.contains(" in ") {
             outcome.passed = number_before(line, " passed");
@@ -138,6 +164,18 @@ pub fn go(text: &str) -> Outcome {
     outcome
 }
 
+/// `N seeds, 0 failed: ...`, or `seed N fails: why`. All seeds together count as one test.
+pub fn simulation(text: &str) -> Outcome {
+    let passed = text.lines().filter(|line| line.contains(", 0 failed: ")).count();
+    let failed = text.lines().filter_map(|line| Some(line.split_once(" fails: ")?.0.to_owned())).collect();
+    Outcome { passed, failed, ..Outcome::default() }
+}
+
+/// `fuzz TARGET: Done N runs ...` for each target that found no bug.
+pub fn fuzz(text: &str) -> Outcome {
+    Outcome { passed: text.lines().filter(|line| line.contains(": Done ")).count(), ..Outcome::default() }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -177,5 +215,17 @@ mod tests {
         check(qpid, "Traceback", 0, &["its runner counts 0 cases, expected 415"], 0);
         let text = "--- PASS: TestA (0.00s)\n    --- FAIL: TestB/c (0.1s)\n--- SKIP: TestD (0.0s)\n";
         check(go, text, 1, &["TestB/c"], 1);
+        check(simulation, "200 seeds of clusters, 0 failed: Counts\n", 1, &[], 0);
+        check(simulation, "seed 7 fails: kept\n", 0, &["seed 7"], 0);
+    }
+
+    #[test]
+    fn times_are_read() {
+        let text = "  Running unittests lib.rs (target/debug/deps/fairlead_sim-0a1b)\ntest result: ok. 1 passed; finished in 2.50s\n";
+        assert_eq!(cargo(text).times, [(2.5, "fairlead_sim".to_owned())]);
+        assert_eq!(
+            pytest("1.25s setup    a.py::b[c d]\n").times,
+            [(1.25, "a.py::b[c d] (setup)".to_owned())]
+        );
     }
 }

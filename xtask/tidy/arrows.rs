@@ -51,19 +51,15 @@ struct Row {
     may_use: String,
 }
 
-/// The crates of the workspace and of fuzz/, which is one of its own.
+/// The crates of the workspace.
 ///
 /// # Errors
 /// When cargo cannot say.
 pub fn crates(root: &Path) -> Result<Vec<Crate>, Error> {
-    let mut crates = Vec::new();
-    for manifest in ["Cargo.toml", "fuzz/Cargo.toml"] {
-        let mut command = Command::new("cargo");
-        command.args(["metadata", "--no-deps", "--format-version", "1", "--manifest-path", manifest]);
-        let metadata: Metadata = serde_json::from_str(&files::output(command.current_dir(root))?)?;
-        crates.extend(metadata.packages.into_iter().map(|package| package.into_crate(root)));
-    }
-    Ok(crates)
+    let mut command = Command::new("cargo");
+    command.args(["metadata", "--no-deps", "--format-version", "1"]);
+    let metadata: Metadata = serde_json::from_str(&files::output(command.current_dir(root))?)?;
+    Ok(metadata.packages.into_iter().map(|package| package.into_crate(root)).collect())
 }
 
 impl Package {

@@ -1,0 +1,70 @@
+"""A cluster of an earlier release is upgraded node by node under load. Old and new nodes work together at every step."""
+
+import itertools
+from contextlib import ExitStack
+
+import pika
+import pytest
+
+from cluster.counting import Consumer, Publisher, flows_again
+from cluster.members import PERSISTENT, check_flow, free_address, start, together
+from support import provided
+from support.node import binary
+from support.steps import channel_refused, depth, get_one
+from support.waiting import until
+
+pytestmark = pytest.mark.long
+
+
+def use_across(home, other, name):
+    """Uses a queue that lives on `home` through `other`, with each kind of record that a link carries."""
+    check_flow(other, home)
+    other.api.add_user(name)
+    login = pika.PlainCredentials(name, "secret")
+    with home.connect(credentials=login) as owner, other.connect(credentials=login) as client:
+        local, remote = owner.channel(), client.channel()
+        local.queue_declare(name, durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": f"{name}.dead"})
+        remote.queue_declare(f"{name}.dead", durable=True)
+        with channel_refused(406):
+            client.channel().queue_declare(name, durable=False)
+
+        remote.tx_select()
+        for body in (b"rejected", b"requeued", b"purged"):
+            remote.basic_publish("", name, body, PERSISTENT)
+        remote.tx_commit()
+        until(lambda: other.queue(name)["messages_ready"] == 3, "the statistics of the queue on the other node")
+
+        remote = client.channel()
+        remote.basic_reject(get_one(remote, name, auto_ack=False).method.delivery_tag, requeue=False)
+        dead = get_one(local, f"{name}.dead")
+        assert (dead.body, dead.properties.headers["x-death"][0]["queue"]) == (b"rejected", name)
+        remote.basic_reject(get_one(remote, name, auto_ack=False).method.delivery_tag, requeue=True)
+        again = get_one(remote, name)
+        assert (again.body, again.method.redelivered) == (b"requeued", True)
+        other.api.delete(f"queues/%2F/{name}/contents")
+        assert depth(remote, name) == 0
+
+
+@pytest.mark.parametrize("leader_first", [True, False], ids=["leader_first", "leader_last"])
+def test_a_rolling_upgrade_loses_nothing(members, leader_first):
+    nodes, names = members.planned(3), (f"q{number}" for number in itertools.count())
+    for node in nodes:
+        node.binary, node.amqp = provided("EARLIER_FAIRLEAD"), free_address()
+    for node in together(*start(*nodes)):
+        node.channel().queue_declare(node.name, durable=True)
+    leader = until(lambda: nodes[0].status()["leader"], "there is a leader")
+    with ExitStack() as clients:
+        publishers = [Publisher(node, home.name) for node in nodes for home in nodes]
+        consumers = {home.name: Consumer(nodes[number - 1], home.name) for number, home in enumerate(nodes)}
+        for client in (*publishers, *consumers.values()):
+            clients.callback(client.stop)
+        flows_again(publishers, consumers, "the start")
+        for node in sorted(nodes, key=lambda node: (node.name == leader) != leader_first):
+            node.terminate()
+            node.binary = binary()
+            node.start()
+            together(*nodes)
+            flows_again(publishers, consumers, f"the upgrade of {node.name}")
+            for home, other in itertools.permutations(nodes, 2):
+                use_across(home, other, next(names))
+            until(lambda: len({node.status()["map"]["hash"] for node in nodes}) == 1, "all nodes have the same metadata")

@@ -1,0 +1,61 @@
+//! The Grafana dashboard of the chart, and the alerts for Prometheus, ask for metrics that a broker has, and the docs have all.
+
+use fairlead_tests::Broker;
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+const DASHBOARD: &str = include_str!("../../../charts/fairlead/dashboards/fairlead.json");
+const ALERTS: &str = include_str!("../../../config/prometheus/alerts.yaml");
+const PAGE: &str = include_str!("../../../docs/operating/alerts.md");
+const METRICS: &str = include_str!("../../../docs/reference/metrics.md");
+
+/// The metrics of a broker that has a queue, since queues have none without one, and those of a node.
+fn metrics() -> String {
+    metrics_with("topology: {queues: [{name: orders}]}") + &metrics_with(crate::LONE_NODE)
+}
+
+fn metrics_with(configuration: &str) -> String {
+    let broker = Broker::start_with(configuration).expect("a broker");
+    let url = format!("{}/metrics", broker.http_url().unwrap());
+    ureq::get(url).call().unwrap().body_mut().read_to_string().unwrap()
+}
+
+/// The metrics that queries name, less those that a broker has.
+fn missing<'a>(queries: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+    let metrics = metrics();
+    let words = queries.flat_map(|query| query.split(|c: char| !c.is_alphanumeric() && c != '_'));
+    let names: BTreeSet<&str> = words.filter(|word| word.starts_with("fairlead_")).collect();
+    assert!(names.len() > 8, "only {names:?} are asked for");
+    let of_the_broker = names.into_iter().filter(|name| !name.starts_with("fairlead_operator_"));
+    of_the_broker
+        .filter(|name| !metrics.contains(&format!("# TYPE {} ", name.trim_end_matches("_bucket"))))
+        .collect()
+}
+
+#[test]
+fn every_panel_asks_for_metrics_that_there_are() {
+    let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap();
+    let queries = panels.iter().filter_map(|panel| panel["targets"].as_array()).flatten();
+    assert_eq!(missing(queries.map(|target| target["expr"].as_str().unwrap())), Vec::<&str>::new());
+}
+
+#[test]
+fn every_alert_asks_for_metrics_that_there_are_and_has_a_section_in_the_docs() {
+    let values = |key: &'static str| ALERTS.lines().filter_map(move |line| line.trim().strip_prefix(key));
+    assert_eq!(missing(values("expr: ")), Vec::<&str>::new());
+    for name in values("- alert: ") {
+        assert!(PAGE.contains(&format!("\n## {name}\n")), "{name} has no section");
+        assert!(ALERTS.contains(&format!("alerts.md#{}\n", name.to_lowercase())), "{name} does not name it");
+    }
+}
+
+#[test]
+fn every_metric_is_in_the_docs() {
+    let metrics = metrics();
+    let names = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
+    let missing: Vec<&str> = names
+        .filter(|name| !METRICS.contains(&format!("`{name}`")) && !METRICS.contains(&format!("`{name}{{")))
+        .collect();
+    assert!(missing.is_empty(), "{missing:?}");
+}

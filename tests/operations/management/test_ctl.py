@@ -1,0 +1,103 @@
+"""`fairlead ctl` against a running broker."""
+
+import json
+import shlex
+import signal
+import subprocess
+
+import pytest
+
+from support.client import Client
+from support.node import binary
+from support.waiting import TIMEOUT, until
+
+
+@pytest.fixture
+def ctl(node):
+    """Runs a command that must end with `code`, and returns its output."""
+
+    def run(line, code=0, given=b""):
+        command = [binary(), "ctl", "--url", node.http, "--user", "guest:guest", *shlex.split(line)]
+        ended = subprocess.run(command, input=given, capture_output=True, timeout=TIMEOUT)
+        assert (ended.returncode, bool(ended.stderr)) == (code, code != 0), f"{line}: {ended.stderr}"
+        return json.loads(ended.stdout) if "--json" in line else ended.stdout.decode()
+
+    return run
+
+
+def test_each_kind_is_made_listed_and_deleted(node, ctl):
+    made = [
+        ("vhosts", "set", "a/b", ""),
+        ("users", "set", "ann", "--password-stdin --tags management"),
+        ("permissions", "set", "ann --vhost a/b", "--configure '' --write ^w --read ^r"),
+        ("policies", "set", "short --vhost a/b", """^q '{"max-length": 5}' --apply-to queues --priority -1"""),
+        ("operator-policies", "set", "cap --vhost a/b", """^q '{"max-length": 9}'"""),
+        ("exchanges", "declare", "events --vhost a/b", "--type topic"),
+        ("queues", "declare", "orders --vhost a/b", ""),
+    ]
+    for kind, verb, name, rest in made:
+        assert ctl(f"{kind} {verb} {name} {rest}", given=b"secret\n").startswith("made ")
+        assert name.split()[0] in ctl(f"{kind} list").split()
+    assert Client(node, "ann:secret").get("whoami")["tags"] == ["management"]
+    assert ctl("permissions list --vhost a/b").splitlines()[1].split() == ["a/b", "ann", "-", "^w", "^r"]
+    assert [user["name"] for user in ctl("list users --vhost a/b --json")] == ["ann"]
+    assert ctl("queues show orders --vhost a/b --json")["durable"]
+    for kind, _, name, _ in reversed(made):
+        assert ctl(f"{kind} delete {name}").startswith("deleted ")
+        ctl(f"{kind} delete {name}", code=1)
+    ctl("queues delete ''", code=2)
+
+
+def test_messages_are_published_read_moved_and_retried(ctl):
+    ctl("""queues declare work --arguments '{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}'""")
+    ctl("""queues declare dead --arguments '{"x-max-length": 1}'""")
+    ctl("exchanges bind amq.topic work --key 'a.#'")
+    assert ctl("exchanges route amq.topic --key a.b") == "QUEUE\nwork\n"
+    ctl("exchanges publish amq.topic --key a.b", given=b"\xff" * 90_000)
+    ctl("exchanges unbind amq.topic work --key 'a.#'")
+    assert ctl("exchanges publish amq.topic lost --key a.b --json", code=3) == {"routed": False}
+    ctl("""queues publish work 'two\nlines' --properties '{"headers": {"n": 2}}'""")
+    assert ctl("queues browse work --selector 'n = 2'").endswith("two?lines\n")
+    assert ctl("queues get work --reject").split()[-2:] == ["base64", "/" * 120_000]
+    assert ctl("queues retry dead").startswith("moved 1 message from")
+    assert ctl("queues move work dead --json", code=3)["moved"] == 1
+    assert ctl("queues get dead --ack --json")[0]["properties"] == {"delivery_mode": 2, "headers": {"n": 2}}
+    ctl("queues delete work --if-empty", code=1)
+    assert ctl("queues purge work --json") == {"messages": 1}
+
+
+def test_an_alarm_fails_the_health_check_and_stops_publishing(node, api, ctl):
+    assert {row["status"] for row in ctl("health --json")} == {"ok"}
+    node.configure("journal: {stop_publishers_below: 16 TiB}\n")
+    node.restart(signal.SIGTERM)
+    alarms = until(lambda: api.request("GET", "health/checks/alarms")[1].get("alarms"), "the alarm")
+    assert alarms[0]["resource"] == "disk"
+    assert ctl("health", code=3).splitlines()[1].split()[:2] == ["alarms", "failed"]
+    assert "low on disk" in api.refused(503, "POST", "exchanges/%2F/amq.topic/publish", routing_key="", payload="")
+
+
+def test_definitions_go_through_files_and_standard_input(api, ctl, tmp_path):
+    file = tmp_path / "saved.json"
+    ctl("queues declare größe")
+    assert ctl(f"definitions export {file} --vhost /") == ""
+    assert (file.read_text(), file.stat().st_mode & 0o777) == (ctl("definitions export --vhost /"), 0o600)
+    ctl(f"definitions export {file} --vhost missing", code=1)
+    ctl("vhosts set copy")
+    ctl("definitions import - --vhost copy", given=file.read_text().encode("utf-16"))
+    assert [queue["name"] for queue in api.get("queues/copy")] == ["größe"]
+
+
+def test_the_largest_message_comes_back_whole(ctl):
+    ctl("queues declare q")
+    body = "x" * (8 << 20)
+    ctl("queues publish q", given=body.encode() + b"x", code=1)
+    ctl("queues publish q", given=body.encode())
+    assert [message["payload"] == body for message in ctl("queues get q --count 2 --json")] == [True]
+
+
+def test_a_password_in_the_address_logs_in_and_is_not_repeated(node, api):
+    api.add_user("ann")
+    for password, expected in [("secret", "user 'ann' has none of the tags"), ("mistaken", "--user")]:
+        url = node.http.replace("//", f"//ann:{password}@")
+        error = subprocess.run([binary(), "ctl", "--url", url, "users", "list"], capture_output=True, text=True, timeout=TIMEOUT).stderr
+        assert expected in error and password not in error

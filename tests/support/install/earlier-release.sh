@@ -1,0 +1,9 @@
+#!/bin/bash
+# earlier-release.sh COMMIT: builds the broker of that commit as ./fairlead. It needs the project's git history.
+set -euo pipefail
+mkdir source
+git -C "$(dirname "$0")/../../.." archive "$1" | tar --extract --directory source
+CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 \
+  cargo build --locked --manifest-path source/Cargo.toml --target-dir source/target --package fairlead-broker
+mv source/target/debug/fairlead .
+rm -r source

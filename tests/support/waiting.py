@@ -1,0 +1,35 @@
+"""Tests wait for a condition, never for a fixed time."""
+
+import time
+from collections.abc import Callable
+from typing import Any
+
+# The limit of one wait, in seconds. It only ends tests that have failed, so it is far longer than a busy machine needs.
+TIMEOUT = 60.0
+
+
+def until(
+    condition: Callable[[], Any],
+    what: str = "the condition",
+    deadline: float = TIMEOUT,
+    pause: float = 0.01,
+    idle: Callable[[float], None] = time.sleep,
+) -> Any:
+    """Calls `condition` until it returns a true value, and returns that value. Calls `idle(pause)` between attempts."""
+    end = time.monotonic() + deadline
+    while not (found := condition()):
+        assert time.monotonic() < end, f"{what} did not come true within {deadline} s"
+        idle(pause)
+    return found
+
+
+def pump_until(connection: Any, condition: Callable[[], Any], what: str = "the condition") -> Any:
+    """`until`, serving the callbacks of a pika BlockingConnection between attempts."""
+    return until(condition, what, pause=0.02, idle=connection.process_data_events)
+
+
+def seconds_until(condition: Callable[[], Any], what: str = "the condition", deadline: float = TIMEOUT) -> float:
+    """`until`, returning the number of seconds that it waited."""
+    begun = time.monotonic()
+    until(condition, what, deadline, pause=0.05)
+    return time.monotonic() - begun

@@ -1,0 +1,182 @@
+//! Runs one job: starts its broker, runs its test program, and reads the report.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use super::broker::{Broker, two_nodes};
+use super::outcome::Outcome;
+use super::plan::{Job, Tier};
+use super::suites::Wanted;
+use super::within::run_within;
+use super::{TestError, io, reports, tools};
+use crate::cluster;
+use crate::image::BROKER;
+use crate::machine::{self, MachineError, logged};
+
+/// The directory of the AMQP 0-9-1 tests, with one directory per client language.
+pub const AMQP_0_9_1: &str = "tests/protocols/amqp_0_9_1";
+
+/// How long a job may run: several times as long as the slowest one needs on two cores.
+pub const TIME_LIMIT: Duration = Duration::from_secs(1200);
+
+/// The exit code of pytest when no test matches.
+const NO_TESTS: i32 = 5;
+
+/// The program that runs a suite.
+#[derive(Clone, Copy)]
+pub enum Runner {
+    /// All Rust tests of the workspace.
+    Cargo,
+    /// The lapin tests that need nothing but a broker's address.
+    Lapin,
+    /// pytest, on this path under `tests/`.
+    Pytest(&'static str),
+    /// The same, inside a Kubernetes cluster.
+    Kubernetes(&'static str),
+    /// Node's test runner.
+    Node,
+    /// `go test`.
+    Go,
+    /// The suites of Apache Qpid's Python client, by their own runner.
+    Qpid,
+    /// Seeds of the simulation.
+    Simulation {
+        /// Of clusters, or of single brokers.
+        cluster: bool,
+    },
+    /// Timed fuzzing.
+    Fuzz,
+}
+
+impl Runner {
+    /// Whether it has more tests for the tiers above its suite's.
+    pub fn has_higher_tiers(self) -> bool {
+        matches!(self, Runner::Pytest(_) | Runner::Simulation { .. })
+    }
+}
+
+/// Runs the job against `peer`, or against Fairlead. Its output goes to `log`.
+///
+/// # Errors
+/// The program could not be run, did not finish in time, or failed without naming a test.
+pub fn run(job: &Job, root: &Path, log: &Path, peer: Option<&str>) -> Result<Outcome, TestError> {
+    let (mut command, read) = command(job, root)?;
+    if let Ok(seed) = std::env::var("FAIRLEAD_SEED") {
+        command.env("PROPTEST_RNG_SEED", seed);
+    }
+    // The brokers stop when this is dropped.
+    let _brokers = match peer {
+        Some(url) => {
+            command.env("AMQP_URL", url);
+            Vec::new()
+        }
+        None => start_brokers(job, root, &mut command)?,
+    };
+    let status =
+        run_within(logged(log)?.apply(&mut command), TIME_LIMIT).map_err(|source| io(root, source))?;
+    let status = status.ok_or_else(|| TestError::Endless(log.to_owned()))?;
+    // `PYTEST_ADDOPTS="-k NAME"` may deselect every test of a job.
+    if status.code() == Some(NO_TESTS) && (!job.is_first() || std::env::var_os("PYTEST_ADDOPTS").is_some()) {
+        return Ok(Outcome::default());
+    }
+    let outcome = read(&String::from_utf8_lossy(&std::fs::read(log).map_err(|source| io(log, source))?));
+    if outcome.failed.is_empty() && !(status.success() && outcome.passed > 0) {
+        return Err(MachineError::Step { what: "the suite".to_owned(), log: log.to_owned() }.into());
+    }
+    Ok(outcome)
+}
+
+/// Starts the brokers that the suite wants, and tells `command` where they and the binary are.
+fn start_brokers(job: &Job, root: &Path, command: &mut Command) -> Result<Vec<Broker>, TestError> {
+    let binary = BROKER.path(root, if job.release { "release" } else { "dev" });
+    let (logs, name) = (machine::logs(root)?, job.to_string());
+    let path = |file: Option<&str>| file.map(|file| root.join(file));
+    let brokers = match job.suite.broker {
+        Wanted::Nothing => Vec::new(),
+        Wanted::Single(file) => vec![Broker::start(&binary, &logs, &name, path(file).as_deref())?],
+        Wanted::TwoNodes(file) => two_nodes(&binary, &logs, &name, path(file).as_deref())?,
+    };
+    // An address that the user has exported must not lead the tests to another broker.
+    command.env("FAIRLEAD_BIN", binary).env_remove("AMQP_URL").env_remove("FAIRLEAD_HTTP");
+    if let Some(broker) = brokers.first() {
+        command.env("AMQP_URL", &broker.amqp_url).env("FAIRLEAD_HTTP", &broker.http_url);
+    }
+    Ok(brokers)
+}
+
+type Report = fn(&str) -> Outcome;
+
+fn command(job: &Job, root: &Path) -> Result<(Command, Report), TestError> {
+    let program = |name: &Path, arguments: &[&str], directory: &Path| {
+        let mut command = Command::new(name);
+        command.args(arguments).current_dir(directory);
+        command
+    };
+    let clients = root.join(AMQP_0_9_1);
+    Ok(match job.suite.runner {
+        Runner::Cargo => (cargo_test(root, &[]), reports::cargo),
+        Runner::Lapin => {
+            let only = ["--test", "amqp_0_9_1", "--", "--skip", "operation::"];
+            (cargo_test(root, &only), reports::cargo)
+        }
+        Runner::Pytest(path) => (pytest(Command::new(tools::python(root)), job, root, path), reports::pytest),
+        Runner::Kubernetes(path) => {
+            // The cluster ends with this process, however that ends.
+            let mut command = program("setpriv".as_ref(), &["--pdeathsig", "KILL"], root);
+            command.arg(cluster::script(root, "with.sh").get_program()).arg(tools::python(root));
+            (pytest(command, job, root, path), reports::pytest)
+        }
+        Runner::Node => (
+            program("node".as_ref(), &["--test-reporter=tap", "all.js"], &clients.join("javascript")),
+            reports::tap,
+        ),
+        Runner::Go => {
+            (program("go".as_ref(), &["test", "-v", "-count=1", "./..."], &clients.join("go")), reports::go)
+        }
+        Runner::Qpid => (qpid_python(root), reports::qpid),
+        Runner::Simulation { cluster } => (simulation(job, root, cluster), reports::simulation),
+        Runner::Fuzz => {
+            let xtask = std::env::current_exe().map_err(|source| io(root, source))?;
+            (program(&xtask, &["fuzz", "--seconds", "60"], root), reports::fuzz)
+        }
+    })
+}
+
+/// Always for the whole workspace: a single package would get other features, and so be compiled again.
+fn cargo_test(root: &Path, more: &[&str]) -> Command {
+    let mut command = machine::cargo(root);
+    command.args(["test", "--workspace", "--locked", "--no-fail-fast"]).args(more);
+    command
+}
+
+/// Completes a command that runs Python.
+fn pytest(mut command: Command, job: &Job, root: &Path, path: &str) -> Command {
+    command.args(["-m", "pytest", "-rfEs", "--tb=short", "--durations=20", "-m", job.markers(), path]);
+    command.envs(tools::variables(root)).env("PYTHONDONTWRITEBYTECODE", "1").current_dir(root.join("tests"));
+    if job.long {
+        command.env("FAIRLEAD_LONG", "1");
+    }
+    command
+}
+
+/// Their runner takes the address as an argument, so a shell copies it from the environment.
+fn qpid_python(root: &Path) -> Command {
+    let mut command = Command::new("sh");
+    command.envs(tools::variables(root)).env("PYTHONDONTWRITEBYTECODE", "1").arg("-c").arg(
+        "address=${AMQP_URL#*@}; export PYTHONPATH=\"$QPID_PYTHON\"; \
+         exec \"$PYTHON_2\" \"$QPID_PYTHON/bin/qpid-python-test\" -b \"${address%%/*}\" \
+         -m qpid_tests.broker_0_10 -m qpid.tests 'qpid_tests.broker_0_10.*' 'qpid.tests.messaging.*'",
+    );
+    command
+}
+
+/// The first fifth of the seeds belongs to `--all`, and the rest to `--long`.
+fn simulation(job: &Job, root: &Path, cluster: bool) -> Command {
+    let all: u32 = if cluster { 1_000 } else { 10_000 };
+    let seeds = if job.tier == Tier::Long { all / 5..all } else { 0..all / 5 };
+    let mut command = Command::new(BROKER.path(root, "dev").with_file_name("fairlead-sim"));
+    command.args(cluster.then_some("--cluster"));
+    command.args([format!("--from={}", seeds.start), format!("--seeds={}", seeds.len())]);
+    command
+}

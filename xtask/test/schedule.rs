@@ -1,0 +1,153 @@
+//! Prepares the tools of all jobs once, then runs the jobs stage by stage and shows the progress.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::outcome::{KnownFailures, Outcome};
+use super::plan::Job;
+use super::summary::Summary;
+use super::tools::Tool;
+use super::{TestError, reports, runners};
+
+/// The longest time without a line of output.
+const PROGRESS_EVERY: Duration = Duration::from_secs(30);
+
+/// Runs `work` for each item on `workers` threads, in order, and hands each result to `done` with the time that it took.
+fn in_parallel<T: Sync, R: Send>(
+    items: &[T],
+    workers: usize,
+    name: impl Fn(&T) -> String,
+    work: impl Fn(&T) -> R + Sync,
+    mut done: impl FnMut(&T, R, Duration),
+) {
+    let (sender, results) = mpsc::channel();
+    let (mut waiting, mut running) = (items.iter().enumerate(), BTreeMap::new());
+    thread::scope(|scope| {
+        loop {
+            for (index, item) in waiting.by_ref().take(workers - running.len()) {
+                let (sender, work) = (sender.clone(), &work);
+                running.insert(index, Instant::now());
+                scope.spawn(move || sender.send((index, work(item))));
+            }
+            if running.is_empty() {
+                return;
+            }
+            match results.recv_timeout(PROGRESS_EVERY) {
+                Ok((index, result)) => {
+                    let took = running.remove(&index).map(|begun| begun.elapsed()).unwrap_or_default();
+                    done(&items[index], result, took);
+                }
+                Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
+                    let since = |(index, begun): (&usize, &Instant)| {
+                        format!("{} ({} s)", name(&items[*index]), begun.elapsed().as_secs())
+                    };
+                    println!(
+                        "    still running: {}",
+                        running.iter().map(since).collect::<Vec<_>>().join(", ")
+                    );
+                }
+            }
+        }
+    });
+}
+
+/// Builds and installs what the jobs need. Returns the reason for each tool that is not available.
+///
+/// # Errors
+/// The project does not compile.
+pub fn prepare(
+    jobs: &[Job],
+    root: &Path,
+    logs: &Path,
+    summary: &mut Summary,
+) -> Result<BTreeMap<Tool, String>, TestError> {
+    let tools: BTreeSet<Tool> = jobs.iter().flat_map(Job::tools).collect();
+    let (builds, downloads): (Vec<Tool>, Vec<Tool>) = tools.iter().partition(|tool| tool.compiles_rust());
+    let one_by_one = |tools: &[Tool]| {
+        let mut results = Vec::new();
+        let prepare = |tool: &Tool| tool.prepare(root, logs);
+        in_parallel(
+            tools,
+            1,
+            |tool| format!("{tool:?}"),
+            prepare,
+            |tool, result, took| {
+                match &result {
+                    Ok(()) => println!("set-up {tool:?}: {} s", took.as_secs()),
+                    Err(error) => println!("set-up {tool:?}: {error}"),
+                }
+                results.push((*tool, result, took));
+            },
+        );
+        results
+    };
+    println!("setting up {tools:?}; logs are in {}", logs.display());
+    // Downloads mostly wait for the network, so they run beside the compiler.
+    let results = thread::scope(|scope| {
+        let downloading = scope.spawn(|| one_by_one(&downloads));
+        let built = one_by_one(&builds);
+        built.into_iter().chain(downloading.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    });
+    let mut missing = BTreeMap::new();
+    for (tool, result, took) in results {
+        summary.add_set_up(format!("{tool:?}"), took);
+        match result {
+            Err(error) if matches!(tool, Tool::TestBuild | Tool::ReleaseBroker) => {
+                show_failures(&logs.join(format!("set-up-{tool:?}.log")));
+                return Err(error.into());
+            }
+            Err(error) => drop(missing.insert(tool, error.to_string())),
+            Ok(()) => {}
+        }
+    }
+    Ok(missing)
+}
+
+/// Runs the jobs against `peer`, or against Fairlead.
+pub fn run(
+    jobs: &[Job],
+    (root, logs): (&Path, &Path),
+    peer: Option<&str>,
+    known: &KnownFailures,
+    summary: &mut Summary,
+) {
+    let log = |job: &Job| logs.join(format!("{job}.log"));
+    let mut finished = 0;
+    // Tier by tier, so that two parts of one suite never run at the same time.
+    let phase = |job: &Job| (job.tier, job.suite.stage);
+    for (tier, stage) in jobs.iter().map(phase).collect::<BTreeSet<_>>() {
+        let staged: Vec<Job> = jobs.iter().filter(|job| phase(job) == (tier, stage)).copied().collect();
+        let work = |job: &Job| runners::run(job, root, &log(job), peer);
+        in_parallel(&staged, stage.workers(), ToString::to_string, work, |job, result, took| {
+            let name = job.to_string();
+            let outcome = match result {
+                Ok(outcome) => outcome.judged(&name, known),
+                Err(error) => Outcome::of_failure(&name, &error),
+            };
+            if !outcome.failed.is_empty() {
+                show_failures(&log(job));
+            }
+            finished += 1;
+            println!("[{finished}/{}] {name}: {outcome} ({} s)", jobs.len(), took.as_secs());
+            summary.add_suite(name, outcome, took);
+        });
+    }
+}
+
+/// Prints what a log says about failures, because CI keeps only this output.
+fn show_failures(log: &Path) {
+    const LINES: usize = 150;
+    let text = String::from_utf8_lossy(&std::fs::read(log).unwrap_or_default()).into_owned();
+    let lines = [reports::cargo_failures(&text), reports::pytest_failures(&text)].concat();
+    let shown = if lines.is_empty() {
+        let all: Vec<&str> = text.lines().collect();
+        all[all.len().saturating_sub(LINES)..].to_vec()
+    } else {
+        lines
+    };
+    println!("from {}:", log.display());
+    shown.iter().take(LINES).for_each(|line| println!("    {line}"));
+}

@@ -1,0 +1,59 @@
+//! The end of the output: where the time went, which tests failed, and the count.
+
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use super::outcome::Outcome;
+
+/// How many of the slowest tests are listed.
+const SLOWEST: usize = 20;
+
+/// The results of a whole run.
+pub struct Summary {
+    begun: Instant,
+    set_ups: Vec<(f64, String)>,
+    suites: Vec<(f64, String)>,
+    /// All suites together.
+    pub total: Outcome,
+}
+
+impl Summary {
+    /// Starts the clock.
+    pub fn start() -> Summary {
+        Summary { begun: Instant::now(), set_ups: Vec::new(), suites: Vec::new(), total: Outcome::default() }
+    }
+
+    /// Records a build or an installation.
+    pub fn add_set_up(&mut self, name: String, took: Duration) {
+        self.set_ups.push((took.as_secs_f64(), name));
+    }
+
+    /// Records a suite that has run.
+    pub fn add_suite(&mut self, name: String, outcome: Outcome, took: Duration) {
+        self.total.add(&name, outcome);
+        self.suites.push((took.as_secs_f64(), name));
+    }
+}
+
+/// Lists the longest times. Those under a second are left out.
+fn table(f: &mut fmt::Formatter<'_>, title: &str, times: &[(f64, String)], rows: usize) -> fmt::Result {
+    let mut times: Vec<_> = times.iter().filter(|(seconds, _)| *seconds >= 1.0).collect();
+    times.sort_by(|a, b| b.0.total_cmp(&a.0));
+    if !times.is_empty() {
+        writeln!(f, "\n{title}:")?;
+    }
+    times.iter().take(rows).try_for_each(|(seconds, name)| writeln!(f, "{seconds:7.0} s  {name}"))
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        table(f, "builds and set-up", &self.set_ups, usize::MAX)?;
+        table(f, "suites", &self.suites, usize::MAX)?;
+        table(f, "slowest tests (Rust tests by test binary)", &self.total.times, SLOWEST)?;
+        writeln!(f)?;
+        self.total.measured.iter().try_for_each(|line| writeln!(f, "{line}"))?;
+        self.total.not_set_up.iter().try_for_each(|reason| writeln!(f, "NOT RUN {reason}"))?;
+        self.total.failed.iter().try_for_each(|name| writeln!(f, "FAILED {name}"))?;
+        write!(f, "finished in {} s\n{}", self.begun.elapsed().as_secs(), self.total)
+    }
+}

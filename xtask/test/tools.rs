@@ -1,0 +1,354 @@
+//! What the suites need: builds of the project, client libraries and other programs. Each is prepared once per run.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::OnceLock;
+
+use super::runners::AMQP_0_9_1;
+use crate::image::{BROKER, OPERATOR};
+use crate::machine::{self, GO, MachineError, Need, io, need, says, step, works};
+use crate::{cluster, fuzz};
+
+const PYTHON: Need = Need {
+    name: "Python 3.10 or newer with venv",
+    packages: &["python3", "python3-venv"],
+    is_there: || {
+        works("python3", &["-c", "import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 10))"])
+    },
+};
+const STRACE: Need = Need {
+    name: "strace that may trace its children",
+    packages: &["strace"],
+    is_there: || works("strace", &["-D", "-f", "-e", "trace=fdatasync", "true"]),
+};
+const FAULTS: Need = Need {
+    name: "ip, nft, vde_switch and wirefilter",
+    packages: &["iproute2", "nftables", "vde-switch", "vde-wirefilter"],
+    is_there: || works("which", &["ip", "nft", "vde_switch", "wirefilter"]),
+};
+const PYTHON_2: Need = Need {
+    name: "Python 2.7 with pip, as python2.7, or by pyenv",
+    packages: &["python2.7"],
+    is_there: || works(python_2(), &["-m", "pip", "--version"]),
+};
+const JAVA: Need = Need {
+    name: "Java 11 or newer with Maven",
+    packages: &["default-jdk-headless", "maven"],
+    // `--source` is what runs a program from its source.
+    is_there: || {
+        works("java", &["--source", "11", "--version"])
+            && works("javac", &["--version"])
+            && works("mvn", &["--version"])
+    },
+};
+/// What Spring's archives are compiled for.
+const JAVA_17: Need = Need {
+    name: "Java 17 or newer",
+    packages: &["default-jdk-headless"],
+    is_there: || works("java", &["--source", "17", "--version"]),
+};
+const NODE: Need = Need {
+    name: "Node.js 18 or newer with npm",
+    packages: &["nodejs", "npm"],
+    is_there: || {
+        works("node", &["-e", "process.exit(parseInt(process.versions.node) < 18 ? 1 : 0)"])
+            && works("npm", &["-v"])
+    },
+};
+const PHP: Need = Need {
+    name: "PHP with php-amqplib",
+    packages: &["php-cli", "php-amqplib"],
+    is_there: || works("php", &["-r", "require 'PhpAmqpLib/autoload.php';"]),
+};
+
+const ROOT: Need =
+    Need { name: "root access, for the namespaces of a cluster,", packages: &[], is_there: machine::is_root };
+const MICROMAMBA: Need = Need {
+    name: "micromamba, to install RabbitMQ from conda-forge,",
+    packages: &[],
+    is_there: || works("micromamba", &["--version"]),
+};
+
+/// The version of Spring AMQP.
+const SPRING: &str = "4.2.0";
+/// Apache Qpid's JMS client: the last one over AMQP 0-10, and that of MRG-M 2.
+const JMS_CLIENTS: [&str; 2] = ["6.4.0", "0.18"];
+/// The RabbitMQ versions of the differential test.
+const RABBITMQ: [&str; 2] = ["3.13.7", "4.2.5"];
+/// The version of `rabbitmqadmin` in Rust.
+const RABBITMQADMIN: &str = "2.35.0";
+/// The commit that the upgrade test starts from. It has cluster format 1.
+const EARLIER_RELEASE: &str = "2b5480d";
+
+/// Something that is built or installed for tests. Tools are prepared in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tool {
+    /// The Rust tests, with the broker, the simulation and the examples in the same profile.
+    TestBuild,
+    /// The broker as its image has it.
+    ReleaseBroker,
+    /// The programs of a Kubernetes cluster, and the images of broker, operator and a client.
+    Kubernetes,
+    /// The broker of [`EARLIER_RELEASE`].
+    EarlierRelease,
+    /// The fuzz targets with coverage instrumentation.
+    Fuzzer,
+    /// Debian's RabbitMQ, which has the first `rabbitmqadmin`, and the second one from crates.io.
+    DebianRabbitMq,
+    /// pytest and pika.
+    Python,
+    /// strace.
+    Strace,
+    /// The programs that cut links and slow them down.
+    NetworkFaults,
+    /// Python 2.7 with Apache Qpid's client, tools and suites.
+    QpidPython,
+    /// Java with Apache Qpid's JMS clients.
+    Jms,
+    /// Java with Spring AMQP and RabbitMQ's client.
+    Spring,
+    /// Node.js with amqplib.
+    Node,
+    /// Go with amqp091-go.
+    Go,
+    /// Celery, nameko, oslo.messaging, php-amqplib and Watermill.
+    Libraries,
+    /// Flower and schemathesis.
+    ApiTools,
+    /// Debian's Prometheus.
+    Prometheus,
+    /// RabbitMQ from conda-forge.
+    RabbitMq,
+}
+
+impl Tool {
+    /// Whether preparing it runs Cargo, which keeps every core busy.
+    pub fn compiles_rust(self) -> bool {
+        self < Tool::Python
+    }
+
+    /// Builds or installs it. That takes a moment if an earlier run has done so.
+    ///
+    /// # Errors
+    /// A system package is missing, or a step failed.
+    pub fn prepare(self, root: &Path, logs: &Path) -> Result<(), MachineError> {
+        let installer = Installer { root, logs, name: format!("{self:?}") };
+        let clients = root.join(AMQP_0_9_1);
+        match self {
+            Tool::TestBuild => installer.run(
+                machine::cargo(root)
+                    .args(["build", "--workspace", "--locked", "--tests", "--examples"])
+                    .args(["--bin", "fairlead", "--bin", "fairlead-sim"]),
+            ),
+            Tool::ReleaseBroker => installer.run(&mut BROKER.cargo(root, "release")),
+            Tool::Kubernetes => installer.kubernetes(),
+            Tool::EarlierRelease => installer.script("earlier-release", EARLIER_RELEASE),
+            Tool::Fuzzer => installer.run(&mut fuzz::build(root)),
+            Tool::DebianRabbitMq => {
+                machine::with_apt(|| installer.script("debian-rabbitmq", ""))?;
+                installer.script("rabbitmqadmin", RABBITMQADMIN)
+            }
+            Tool::Python => installer.virtualenv("python", "tests/requirements.txt"),
+            Tool::Strace => need(&STRACE, logs),
+            Tool::NetworkFaults => need(&FAULTS, logs),
+            Tool::QpidPython => {
+                need(&PYTHON_2, logs)?;
+                installer.packages(
+                    python_2().as_ref(),
+                    "qpid-python",
+                    "tests/protocols/amqp_0_10/requirements.txt",
+                )
+            }
+            Tool::Jms => JMS_CLIENTS.iter().try_for_each(|version| {
+                installer.archives("jms", version, "tests/protocols/amqp_0_10/jms/pom.xml")
+            }),
+            Tool::Spring => {
+                need(&JAVA_17, logs)?;
+                installer.archives("spring", SPRING, "tests/clients/libraries/spring/pom.xml")
+            }
+            Tool::Node => {
+                need(&NODE, logs)?;
+                installer.run(
+                    Command::new("npm")
+                        .args(["ci", "--no-audit", "--no-fund"])
+                        .current_dir(clients.join("javascript")),
+                )
+            }
+            Tool::Go => {
+                need(&GO, logs)?;
+                // This fills Go's build cache, so that no compiler runs beside the tests.
+                installer.run(
+                    Command::new("go").args(["test", "-run=^$", "./..."]).current_dir(clients.join("go")),
+                )
+            }
+            Tool::Libraries => installer.libraries(),
+            // They have an environment of their own, because they install plugins for pytest.
+            Tool::ApiTools => {
+                installer.virtualenv("api-tools", "tests/operations/management/api_tools/requirements.txt")
+            }
+            Tool::Prometheus => machine::with_apt(|| installer.script("prometheus", "")),
+            Tool::RabbitMq => {
+                need(&MICROMAMBA, logs)?;
+                RABBITMQ.iter().try_for_each(|version| installer.script("rabbitmq", version))
+            }
+        }
+    }
+}
+
+/// The directory in which a tool is installed.
+fn directory(root: &Path, name: &str) -> PathBuf {
+    root.join("target/test-tools").join(name)
+}
+
+/// The Python that has pytest.
+pub fn python(root: &Path) -> PathBuf {
+    directory(root, "python/bin/python")
+}
+
+/// The environment variables by which tests find the tools.
+pub fn variables(root: &Path) -> Vec<(&'static str, PathBuf)> {
+    let at = |name: &str| directory(root, name);
+    vec![
+        ("API_TOOLS", at("api-tools/bin/python")),
+        ("DEBIAN_RABBITMQ", at("debian-rabbitmq")),
+        ("EARLIER_FAIRLEAD", at("earlier-release").join(EARLIER_RELEASE).join("fairlead")),
+        ("EXAMPLES", BROKER.path(root, "dev").with_file_name("examples")),
+        ("FAIRLEAD_IMAGES", root.join("target/image")),
+        ("LIBRARIES", at("libraries")),
+        ("PROMETHEUS", at("prometheus/usr/bin/prometheus")),
+        ("PYTHON_2", python_2().into()),
+        ("QPID_JMS", at("jms").join(JMS_CLIENTS[0])),
+        ("QPID_PYTHON", at("qpid-python")),
+        ("RABBITMQ", at("rabbitmq")),
+        ("RABBITMQADMIN", at("rabbitmqadmin").join(RABBITMQADMIN).join("bin/rabbitmqadmin")),
+        ("SPRING", at("spring").join(SPRING)),
+        ("WATERMILL", at("watermill")),
+    ]
+}
+
+/// The program that runs Python 2.7: pyenv's, or the system's.
+fn python_2() -> &'static str {
+    static PROGRAM: OnceLock<String> = OnceLock::new();
+    PROGRAM.get_or_init(|| {
+        let versions = says("pyenv", &["versions", "--bare"]).unwrap_or_default();
+        let version = versions.lines().map(str::trim).find(|version| version.starts_with("2.7"));
+        let root = says("pyenv", &["root"]).unwrap_or_default();
+        version.map_or("python2.7".to_owned(), |version| {
+            format!("{}/versions/{version}/bin/python2.7", root.trim())
+        })
+    })
+}
+
+/// The steps that prepare one tool.
+struct Installer<'a> {
+    root: &'a Path,
+    logs: &'a Path,
+    /// The name of the tool's log.
+    name: String,
+}
+
+impl Installer<'_> {
+    fn run(&self, command: &mut Command) -> Result<(), MachineError> {
+        step(self.logs, &self.name, command)
+    }
+
+    /// Calls `install` with an empty directory, unless a complete installation from the same `recipe` file is there.
+    fn once(
+        &self,
+        name: &str,
+        recipe: &str,
+        install: impl FnOnce(&Path, &Path) -> Result<(), MachineError>,
+    ) -> Result<(), MachineError> {
+        let (directory, recipe) = (directory(self.root, name), self.root.join(recipe));
+        let (stamp, wanted) =
+            (directory.join(".installed"), fs::read(&recipe).map_err(|source| io(&recipe, source))?);
+        if fs::read(&stamp).is_ok_and(|found| found == wanted) {
+            return Ok(());
+        }
+        // An interrupted installation may have left files.
+        let _removed = fs::remove_dir_all(&directory);
+        fs::create_dir_all(&directory).map_err(|source| io(&directory, source))?;
+        install(&directory, &recipe)?;
+        fs::write(&stamp, wanted).map_err(|source| io(&stamp, source))
+    }
+
+    /// Runs `tests/support/install/NAME.sh VERSION` in the tool's directory.
+    fn script(&self, name: &str, version: &str) -> Result<(), MachineError> {
+        self.once(
+            &format!("{name}/{version}"),
+            &format!("tests/support/install/{name}.sh"),
+            |directory, script| self.run(Command::new(script).arg(version).current_dir(directory)),
+        )
+    }
+
+    fn virtualenv(&self, name: &str, requirements: &str) -> Result<(), MachineError> {
+        need(&PYTHON, self.logs)?;
+        self.once(name, requirements, |directory, requirements| {
+            self.run(Command::new("python3").args(["-m", "venv"]).arg(directory))?;
+            self.run(pip(&directory.join("bin/python")).arg(requirements))
+        })
+    }
+
+    /// Installs Python packages into a directory for `PYTHONPATH`.
+    fn packages(&self, python: &Path, name: &str, requirements: &str) -> Result<(), MachineError> {
+        self.once(name, requirements, |directory, requirements| {
+            self.run(pip(python).arg(requirements).arg("--target").arg(directory))
+        })
+    }
+
+    /// Copies the dependencies of a Maven project, with this version of its client library.
+    fn archives(&self, name: &str, version: &str, project: &str) -> Result<(), MachineError> {
+        need(&JAVA, self.logs)?;
+        self.once(&format!("{name}/{version}"), project, |directory, project| {
+            let mut maven = Command::new("mvn");
+            maven.args(["--quiet", "--batch-mode", "--file"]).arg(project).arg(format!("-Dclient={version}"));
+            self.run(
+                maven
+                    .arg("dependency:copy-dependencies")
+                    .arg(format!("-DoutputDirectory={}", directory.display())),
+            )
+        })
+    }
+
+    fn libraries(&self) -> Result<(), MachineError> {
+        need(&PHP, self.logs)?;
+        need(&GO, self.logs)?;
+        // They stay out of the environment of pytest, because some of them install plugins for it.
+        self.packages(&python(self.root), "libraries", "tests/clients/libraries/requirements.txt")?;
+        let mut go = Command::new("go");
+        go.args(["build", "-o"]).arg(directory(self.root, "watermill")).arg(".");
+        self.run(go.current_dir(self.root.join("tests/clients/libraries/watermill")))
+    }
+
+    fn kubernetes(&self) -> Result<(), MachineError> {
+        let (root, logs) = (self.root, self.logs);
+        need(&ROOT, logs)?;
+        cluster::prepare(logs)?;
+        for program in [&BROKER, &OPERATOR] {
+            self.run(&mut program.cargo(root, "release"))?;
+            program.image(root, logs, "release", None)?;
+        }
+        let client = root.join("target/image/test-client");
+        let mut go = Command::new("go");
+        go.args(["build", "-ldflags=-s -w", "-o"])
+            .arg(client.join("client"))
+            .arg(".")
+            .env("CGO_ENABLED", "0");
+        self.run(go.current_dir(root.join("tests/kubernetes/client")))?;
+        let mut image = Command::new(root.join("docker/image.sh"));
+        image
+            .arg(root.join("tests/kubernetes/client/Dockerfile"))
+            .arg(&client)
+            .arg("localhost/test-client:dev");
+        self.run(image.arg(client.with_extension("tar")))?;
+        self.run(&mut cluster::script(root, "build.sh"))
+    }
+}
+
+/// `pip install -r`, to be completed with the file.
+fn pip(python: &Path) -> Command {
+    let mut pip = Command::new(python);
+    pip.args(["-m", "pip", "install", "--quiet", "--requirement"]);
+    pip
+}
