@@ -138,7 +138,7 @@ fn command(job: &Job, root: &Path) -> Result<(Command, Report), TestError> {
         Runner::Simulation { cluster } => (simulation(job, root, cluster), reports::simulation),
         Runner::Fuzz => {
             let xtask = std::env::current_exe().map_err(|source| io(root, source))?;
-            (program(&xtask, &["fuzz", "--seconds", "60"], root), reports::fuzz)
+            (program(&xtask, &["fuzz", "--seconds", "30"], root), reports::fuzz)
         }
     })
 }

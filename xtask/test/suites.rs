@@ -44,7 +44,12 @@ pub enum Stage {
 impl Stage {
     /// How many suites of this stage run at the same time.
     pub fn workers(self) -> usize {
-        if self == Stage::Alone { 1 } else { 2 }
+        match self {
+            Stage::Alone => 1,
+            // One more than CI has cores, because some suites spend minutes waiting for timeouts.
+            Stage::EndToEnd => 3,
+            Stage::Compute => 2,
+        }
     }
 }
 
@@ -95,6 +100,8 @@ const QPID_PYTHON: Suite = Suite::new("qpid_python", Runner::Qpid, &[(Extended, 
 /// Every suite. tests/README.md says what each is about. The slow ones come first, so that the workers finish together.
 pub static ALL: &[Suite] = &[
     Suite::new("rust", Runner::Cargo, &[(Core, &[TestBuild])]).stage(Stage::Alone),
+    QPID_PYTHON,
+    pytest("differential", "protocols/differential", &[(Long, &[Python, RabbitMq])]),
     pytest("security", "operations/security", &[(Extended, &[Python, QpidPython, Jms, Spring, Node, Go])]),
     pytest(
         "cluster",
@@ -102,7 +109,6 @@ pub static ALL: &[Suite] = &[
         &[(Core, &[Python]), (Extended, &[QpidPython]), (Long, &[NetworkFaults, EarlierRelease])],
     ),
     pytest("durability", "storage/durability", &[(Core, &[Python]), (Extended, &[QpidPython])]),
-    QPID_PYTHON,
     pytest(
         "libraries",
         "clients/libraries",
@@ -125,7 +131,6 @@ pub static ALL: &[Suite] = &[
     pytest("system_calls", "storage/system_calls", &[(Extended, &[Python, Strace])]),
     JAVASCRIPT,
     GO,
-    pytest("differential", "protocols/differential", &[(Long, &[Python, RabbitMq])]),
     QPID_PYTHON.two_nodes("qpid_python_two_nodes", QPID_CONFIGURATION),
     pytest("", "protocols/amqp_0_10/jms/test_jms.py::test_case", WITH_JMS)
         .two_nodes("jms_two_nodes", QPID_CONFIGURATION),
@@ -136,16 +141,20 @@ pub static ALL: &[Suite] = &[
     Suite::new(
         "kubernetes_smoke",
         Runner::Kubernetes("kubernetes/test_first_message.py"),
-        &[(Extended, &[Python, Kubernetes])],
+        &[(Extended, &[Python, Images, Kubernetes])],
     )
     .stage(Stage::Alone),
-    Suite::new("kubernetes", Runner::Kubernetes("kubernetes"), &[(Long, &[Python, Kubernetes, Prometheus])])
-        .stage(Stage::Alone),
-    Suite::new("simulation", Runner::Simulation { cluster: false }, &[(Extended, &[TestBuild])])
-        .stage(Stage::Compute),
+    Suite::new(
+        "kubernetes",
+        Runner::Kubernetes("kubernetes"),
+        &[(Long, &[Python, Images, Kubernetes, Prometheus])],
+    )
+    .stage(Stage::Alone),
     Suite::new("cluster_simulation", Runner::Simulation { cluster: true }, &[(Extended, &[TestBuild])])
         .stage(Stage::Compute),
     Suite::new("fuzz", Runner::Fuzz, &[(Long, &[Fuzzer])]).stage(Stage::Compute),
+    Suite::new("simulation", Runner::Simulation { cluster: false }, &[(Extended, &[TestBuild])])
+        .stage(Stage::Compute),
 ];
 
 /// The suites that can run against any broker.

@@ -88,8 +88,8 @@ pub enum Tool {
     TestBuild,
     /// The broker as its image has it.
     ReleaseBroker,
-    /// The programs of a Kubernetes cluster, and the images of broker, operator and a client.
-    Kubernetes,
+    /// The images of broker and operator.
+    Images,
     /// The broker of [`EARLIER_RELEASE`].
     EarlierRelease,
     /// The fuzz targets with coverage instrumentation.
@@ -116,6 +116,8 @@ pub enum Tool {
     Libraries,
     /// Flower and schemathesis.
     ApiTools,
+    /// The programs of a Kubernetes cluster, and the image of a client.
+    Kubernetes,
     /// Debian's Prometheus.
     Prometheus,
     /// RabbitMQ from conda-forge.
@@ -142,6 +144,11 @@ impl Tool {
                     .args(["--bin", "fairlead", "--bin", "fairlead-sim"]),
             ),
             Tool::ReleaseBroker => installer.run(&mut BROKER.cargo(root, "release")),
+            Tool::Images => [&BROKER, &OPERATOR].iter().try_for_each(|program| {
+                need(&ROOT, logs)?;
+                installer.run(&mut program.cargo(root, "release"))?;
+                program.image(root, logs, "release", None).map(drop)
+            }),
             Tool::Kubernetes => installer.kubernetes(),
             Tool::EarlierRelease => installer.script("earlier-release", EARLIER_RELEASE),
             Tool::Fuzzer => installer.run(&mut fuzz::build(root)),
@@ -286,7 +293,12 @@ impl Installer<'_> {
         need(&PYTHON, self.logs)?;
         self.once(name, requirements, |directory, requirements| {
             self.run(Command::new("python3").args(["-m", "venv"]).arg(directory))?;
-            self.run(pip(&directory.join("bin/python")).arg(requirements))
+            // Tests import little of the other environment, so compiling all of it would not pay.
+            self.run(
+                pip(&directory.join("bin/python"))
+                    .arg(requirements)
+                    .args((name != "python").then_some("--no-compile")),
+            )
         })
     }
 
@@ -325,10 +337,6 @@ impl Installer<'_> {
         let (root, logs) = (self.root, self.logs);
         need(&ROOT, logs)?;
         cluster::prepare(logs)?;
-        for program in [&BROKER, &OPERATOR] {
-            self.run(&mut program.cargo(root, "release"))?;
-            program.image(root, logs, "release", None)?;
-        }
         let client = root.join("target/image/test-client");
         let mut go = Command::new("go");
         go.args(["build", "-ldflags=-s -w", "-o"])

@@ -8,8 +8,8 @@ import signal
 from collections import Counter
 
 import pytest
-from peers.arguments import BLOCK, block
 
+from clients.architectures.peers.arguments import BLOCK, block
 from support.waiting import until
 
 WRITERS = ["ann", "bob", "cid", "dot"]

@@ -6,13 +6,14 @@ from pathlib import Path
 from typing import Any
 
 LIST = Path(__file__).with_name("differences.txt")
-LINE = re.compile(r"(?P<versions>\S+) +(?P<scenario>\S+) +(?P<observation>\S.*?)  # (?P<reason>\S.*)")
+LINE = re.compile(r"(?P<versions>[\d*]+)(?P<sometimes>\??) +(?P<scenario>\S+) +(?P<observation>\S.*?)  # (?P<reason>\S.*)")
 ABSENT = "(not observed)"
 
 
 @dataclass(frozen=True)
 class Allowed:
     versions: str
+    sometimes: str
     scenario: str
     observation: str
     reason: str
@@ -40,7 +41,7 @@ def complaints(allowed: list[Allowed], version: str, scenario: str, ours: dict[s
     differing = [name for name in {**ours, **theirs} if ours.get(name, ABSENT) != theirs.get(name, ABSENT)]
     listed = [entry for entry in allowed if entry.applies_to(version, scenario)]
     unlisted = [name for name in differing if not any(entry.matches(name) for entry in listed)]
-    obsolete = [entry for entry in listed if not any(map(entry.matches, differing))]
+    obsolete = [entry for entry in listed if not entry.sometimes and not any(map(entry.matches, differing))]
     return [f"{scenario} {name}\n    Fairlead: {ours.get(name, ABSENT)!r}\n    RabbitMQ: {theirs.get(name, ABSENT)!r}" for name in unlisted] + [
         f"{scenario} {entry.observation} is the same on RabbitMQ {version}: remove it from {LIST.name}" for entry in obsolete
     ]

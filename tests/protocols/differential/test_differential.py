@@ -77,7 +77,7 @@ def test_the_list_names_only_scenarios_and_versions_that_exist():
 
 
 def test_unlisted_and_obsolete_differences_are_reported():
-    allowed = differences.read("* s listed[*]  # reason\n4 s obsolete  # reason")
+    allowed = differences.read("* s listed[*]  # reason\n4 s obsolete  # reason\n*? s rare  # reason")
     ours, theirs = {"listed[a]": 1, "obsolete": 1, "new": 1}, {"listed[a]": 2, "obsolete": 1}
     for version, expected in (("3.13.7", ["new"]), ("4.2.5", ["new", "obsolete"])):
         assert [line.split()[1] for line in differences.complaints(allowed, version, "s", ours, theirs)] == expected
