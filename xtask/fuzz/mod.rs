@@ -119,7 +119,12 @@ fn fuzz(root: &Path, target: &str, seconds: u64) -> Result<(), FuzzError> {
 
 fn minimize(root: &Path, target: &str) -> Result<(), FuzzError> {
     // Only new edges count. With their hit counts too, the corpus would be several times as large.
-    libfuzzer(root, target, &["-merge=1".to_owned(), "-use_counters=0".to_owned()], &["minimal", "found"])?;
+    libfuzzer(
+        root,
+        target,
+        &["-set_cover_merge=1".to_owned(), "-use_counters=0".to_owned()],
+        &["minimal", "found"],
+    )?;
     let corpus = root.join("fuzz/corpus").join(target);
     fs::remove_dir_all(&corpus).map_err(|source| io(&corpus, source))?;
     fs::rename(root.join(OUTPUT).join(target).join("minimal"), &corpus).map_err(|source| io(&corpus, source))
