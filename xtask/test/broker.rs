@@ -20,6 +20,7 @@ const POLL: Duration = Duration::from_millis(10);
 pub struct Broker {
     child: Child,
     data: PathBuf,
+    log: PathBuf,
     /// For clients.
     pub amqp_url: String,
     /// For health, metrics and the API.
@@ -54,7 +55,8 @@ impl Broker {
             .args(configuration.into_iter().flat_map(|file| [Path::new("--config"), file]))
             .spawn()
             .map_err(|source| io(binary, source))?;
-        let mut broker = Broker { child, data, amqp_url: String::new(), http_url: String::new() };
+        let mut broker =
+            Broker { child, data, log: log.clone(), amqp_url: String::new(), http_url: String::new() };
         let end = Instant::now() + TIMEOUT;
         while Instant::now() < end {
             let lines = lines(&log)?;
@@ -70,6 +72,14 @@ impl Broker {
             std::thread::sleep(POLL);
         }
         Err(TestError::Broker(lines(&log)?.pop().unwrap_or_default()))
+    }
+
+    /// Describes what went wrong if the broker has panicked or exited.
+    pub fn failure(&mut self) -> Option<String> {
+        let panicked = lines(&self.log).is_ok_and(|lines| lines.iter().any(|line| line.contains("panicked")));
+        let exited = !matches!(self.child.try_wait(), Ok(None));
+        (panicked || exited)
+            .then(|| format!("the broker panicked or exited; its log is {}", self.log.display()))
     }
 }
 

@@ -1,7 +1,8 @@
 //! `cargo xtask test`: builds and installs what the selected tests need, and runs them. CONTRIBUTING.md explains the tiers.
 //!
-//! A suite that cannot be set up is named and skipped; with `CI=true` that is a failure. Tests that are listed in
-//! `tests/known_failures.txt` count as skipped. No test is retried. The last line of the output is the count.
+//! A suite that cannot be set up is named and skipped, unless it is required: by `CI=true`, by `--suite`, or as part of
+//! the core tier. Tests that are listed in `tests/known_failures.txt` count as skipped.
+//! No test is retried. The last line of the output is the count.
 
 mod broker;
 mod outcome;
@@ -15,12 +16,14 @@ mod tools;
 mod within;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use outcome::KnownFailures;
 use plan::{Selection, Tier};
 use summary::Summary;
+use tools::Tool;
 
 use crate::machine::{self, MachineError};
 
@@ -31,22 +34,27 @@ pub enum TestError {
     #[error(transparent)]
     Machine(#[from] MachineError),
     /// A suite did not end.
-    #[error("the suite did not finish within {} s; its output is in {}", runners::TIME_LIMIT.as_secs(), .0.display())]
-    Endless(PathBuf),
+    #[error("the suite did not finish within {} s; its output is in {}", .0.as_secs(), .1.display())]
+    Endless(Duration, PathBuf),
     /// The arguments select nothing.
-    #[error("these arguments select no test")]
+    #[error("no test was selected; the long tests of a suite need --long")]
     NothingSelected,
-    /// `FAIRLEAD_SEED` is malformed.
-    #[error("FAIRLEAD_SEED is {0:?}; expected a whole number from 0 to 4294967295")]
-    Seed(String),
+    /// A suite that must run could not be set up.
+    #[error("some suites could not be set up; see NOT RUN above")]
+    NotSetUp,
+    /// A variable is malformed.
+    #[error("{0} is {1:?}; expected a whole number from 0 to 4294967295")]
+    Number(&'static str, String),
     /// The broker did not come up.
     #[error("the broker did not start: {0}")]
     Broker(String),
-    /// Cases failed, or could not be run under CI.
+    /// Tests failed.
     #[error("tests failed")]
     Failed,
     /// A line of the list that is not `suite case  # reason`.
-    #[error("known_failures.txt:{0}: expected `suite case  # reason`")]
+    #[error(
+        "known_failures.txt:{0}: expected `SUITE TEST  # reason`, with the name of a suite, and two spaces before the #"
+    )]
     KnownFailures(usize),
 }
 
@@ -78,8 +86,10 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> Result<(), TestError> {
     let root = machine::root();
     let logs = machine::logs(&root)?;
-    if let Some(seed) = std::env::var("FAIRLEAD_SEED").ok().filter(|seed| seed.parse::<u32>().is_err()) {
-        return Err(TestError::Seed(seed));
+    for name in ["FAIRLEAD_SEED", "FAIRLEAD_KILL_SEED", "FAIRLEAD_KILLS"] {
+        if let Some(value) = std::env::var(name).ok().filter(|value| value.parse::<u32>().is_err()) {
+            return Err(TestError::Number(name, value));
+        }
     }
     let peer = arguments.peer.as_deref();
     let tier = match (arguments.long, arguments.all || peer.is_some()) {
@@ -105,7 +115,13 @@ pub fn run(arguments: &Arguments) -> Result<(), TestError> {
     schedule::run(&jobs, (&root, &logs), peer, &known, &mut summary);
     println!("{summary}");
     let ci = std::env::var("CI").is_ok_and(|value| value == "true");
-    if summary.total.is_good() && (!ci || missing.is_empty()) { Ok(()) } else { Err(TestError::Failed) }
+    let may_skip = !ci && arguments.suite.is_empty() && !missing.contains_key(&Tool::Python);
+    match summary.total {
+        total if !total.failed.is_empty() => Err(TestError::Failed),
+        _ if !missing.is_empty() && !may_skip => Err(TestError::NotSetUp),
+        total if !total.is_good() => Err(TestError::NothingSelected),
+        _ => Ok(()),
+    }
 }
 
 fn io(what: &Path, source: std::io::Error) -> TestError {

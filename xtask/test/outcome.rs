@@ -41,7 +41,9 @@ impl Outcome {
             if self.failed.remove(case) {
                 self.known += 1;
             } else {
-                println!("{suite}: {case} passes now, take it off the list of known failures ({reason})");
+                println!(
+                    "{suite}: {case} did not fail; if it ran, remove it from the known failures ({reason})"
+                );
             }
         }
         for case in &self.failed {
@@ -100,6 +102,8 @@ impl KnownFailures {
             let parts = line.split_once("  # ").and_then(|(name, reason)| {
                 name.trim().split_once(' ').map(|(suite, case)| (suite, case.trim(), reason.trim()))
             });
+            let parts =
+                parts.filter(|(suite, ..)| super::suites::ALL.iter().any(|known| known.name == *suite));
             let (suite, case, reason) = parts.ok_or(TestError::KnownFailures(number + 1))?;
             known.0.entry(suite.to_owned()).or_default().insert(case.to_owned(), reason.to_owned());
         }

@@ -69,7 +69,10 @@ pub fn pytest(text: &str) -> Outcome {
         } else if line.starts_with("measured: ") {
             outcome.measured.push(line.to_owned());
         } else if let Some(rest) = failed {
-            outcome.failed.insert(rest.split(" - ").next().unwrap_or(rest).trim().to_owned());
+            // The id of a parameter may contain the separator too.
+            let is_whole = |name: &&str| !name.contains('[') || name.ends_with(']');
+            let name = rest.match_indices(" - ").map(|(at, _)| &rest[..at]).find(is_whole);
+            outcome.failed.insert(name.unwrap_or(rest).trim().to_owned());
         } else if line.contains(" passed") && line.contains(" in ") {
             outcome.passed = number_before(line, " passed");
             outcome.skipped = number_before(line, " skipped");
@@ -195,8 +198,8 @@ mod tests {
         check(cargo, text, 8, &["a::c"], 2);
         let text = "test a ... FAILED\nfailures:\n\n---- a stdout ----\nwhy\ntest result: FAILED.\nrunning 0 tests\n";
         assert_eq!(cargo_failures(text), ["failures:", "", "---- a stdout ----", "why"]);
-        let text = "FAILED test_x.py::test_y[1 a] - assert 1\n1 failed, 7 passed, 3 skipped in 2.1s\n";
-        check(pytest, text, 7, &["test_x.py::test_y[1 a]"], 3);
+        let text = "FAILED test_x.py::test_y[1 - a] - assert 1\n1 failed, 7 passed, 3 skipped in 2.1s\n";
+        check(pytest, text, 7, &["test_x.py::test_y[1 - a]"], 3);
         let text = "    not ok 2 - inner\nok 1 - outer\n# pass 4\n# skipped 1\n";
         check(tap, text, 4, &["inner"], 1);
         let cases = "qpid.a.B.test_c ....... pass\nqpid.a.B.test_one_dot . pass\nqpid.a.B. \\\n    test_long .... fail\n  Error: x\n";

@@ -18,10 +18,14 @@ use crate::machine::{self, MachineError, logged};
 pub const AMQP_0_9_1: &str = "tests/protocols/amqp_0_9_1";
 
 /// How long a job may run: several times as long as the slowest one needs on two cores.
-pub const TIME_LIMIT: Duration = Duration::from_secs(1200);
+const TIME_LIMIT: Duration = Duration::from_mins(20);
+/// The limit with `--long`, or with a number of kills that the user has chosen.
+const LONG_TIME_LIMIT: Duration = Duration::from_hours(2);
 
 /// The exit code of pytest when no test matches.
 const NO_TESTS: i32 = 5;
+/// The exit code of `cargo test` when tests fail. The other runners exit with 1.
+const CARGO_FAILURE: i32 = 101;
 
 /// The program that runs a suite.
 #[derive(Clone, Copy)]
@@ -65,23 +69,26 @@ pub fn run(job: &Job, root: &Path, log: &Path, peer: Option<&str>) -> Result<Out
     if let Ok(seed) = std::env::var("FAIRLEAD_SEED") {
         command.env("PROPTEST_RNG_SEED", seed);
     }
-    // The brokers stop when this is dropped.
-    let _brokers = match peer {
+    let mut brokers = match peer {
         Some(url) => {
             command.env("AMQP_URL", url);
             Vec::new()
         }
         None => start_brokers(job, root, &mut command)?,
     };
-    let status =
-        run_within(logged(log)?.apply(&mut command), TIME_LIMIT).map_err(|source| io(root, source))?;
-    let status = status.ok_or_else(|| TestError::Endless(log.to_owned()))?;
+    let limit =
+        if job.long || std::env::var_os("FAIRLEAD_KILLS").is_some() { LONG_TIME_LIMIT } else { TIME_LIMIT };
+    let status = run_within(logged(log)?.apply(&mut command), limit).map_err(|source| io(root, source))?;
+    let status = status.ok_or_else(|| TestError::Endless(limit, log.to_owned()))?;
     // `PYTEST_ADDOPTS="-k NAME"` may deselect every test of a job.
     if status.code() == Some(NO_TESTS) && (!job.is_first() || std::env::var_os("PYTEST_ADDOPTS").is_some()) {
         return Ok(Outcome::default());
     }
-    let outcome = read(&String::from_utf8_lossy(&std::fs::read(log).map_err(|source| io(log, source))?));
-    if outcome.failed.is_empty() && !(status.success() && outcome.passed > 0) {
+    let mut outcome = read(&String::from_utf8_lossy(&std::fs::read(log).map_err(|source| io(log, source))?));
+    outcome.failed.extend(brokers.iter_mut().filter_map(Broker::failure));
+    // A run that was aborted must fail even if the only failures that it names are known ones.
+    let aborted = !matches!(status.code(), Some(0 | 1 | CARGO_FAILURE));
+    if aborted || (outcome.failed.is_empty() && !(status.success() && outcome.passed + outcome.skipped > 0)) {
         return Err(MachineError::Step { what: "the suite".to_owned(), log: log.to_owned() }.into());
     }
     Ok(outcome)

@@ -11,6 +11,7 @@ use super::plan::Job;
 use super::summary::Summary;
 use super::tools::Tool;
 use super::{TestError, reports, runners};
+use crate::machine::MachineError;
 
 /// The longest time without a line of output.
 const PROGRESS_EVERY: Duration = Duration::from_secs(30);
@@ -94,14 +95,14 @@ pub fn prepare(
     let mut missing = BTreeMap::new();
     for (tool, result, took) in results {
         summary.add_set_up(format!("{tool:?}"), took);
-        match result {
-            Err(error) if matches!(tool, Tool::TestBuild | Tool::ReleaseBroker) => {
-                show_failures(&logs.join(format!("set-up-{tool:?}.log")));
-                return Err(error.into());
-            }
-            Err(error) => drop(missing.insert(tool, error.to_string())),
-            Ok(()) => {}
+        let Err(error) = result else { continue };
+        if let MachineError::Step { log, .. } = &error {
+            show_failures(log);
         }
+        if matches!(tool, Tool::TestBuild | Tool::ReleaseBroker) {
+            return Err(error.into());
+        }
+        missing.insert(tool, error.to_string());
     }
     Ok(missing)
 }

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitStatus};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -17,6 +17,18 @@ const POLL: Duration = Duration::from_millis(20);
 /// It could not be started, or not be waited for.
 pub fn run_within(command: &mut Command, limit: Duration) -> io::Result<Option<ExitStatus>> {
     let mut child = command.process_group(0).spawn()?;
+    // Ctrl-C does not reach another process group. The guard interrupts it if this process dies and so closes the pipe.
+    let mut guard = Command::new("sh");
+    guard.args(["-c", "read -r _; kill -s INT -- \"-$0\"", &child.id().to_string()]);
+    let mut guard =
+        guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0).spawn()?;
+    let status = wait(&mut child, limit);
+    guard.kill()?;
+    guard.wait()?;
+    status
+}
+
+fn wait(child: &mut Child, limit: Duration) -> io::Result<Option<ExitStatus>> {
     let end = Instant::now() + limit;
     loop {
         if let Some(status) = child.try_wait()? {

@@ -170,6 +170,7 @@ class Run:
             self.stops += 1
         else:
             self.kill()
+        assert "panicked" not in self.node.log(), self.node.log()
         self.own.counts["checkpoints"] += self.node.log().count(CHECKPOINT)
         while not last and self.rng.random() < IN_RECOVERY:
             self.node.spawn()

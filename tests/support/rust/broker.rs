@@ -264,7 +264,9 @@ impl Drop for Broker {
         if overstayed {
             eprintln!("the broker was killed after {} s", LIFETIME.as_secs());
         }
+        let log = self.log();
         let _ = fs::remove_dir_all(&self.folder);
+        assert!(std::thread::panicking() || !log.contains("panicked"), "the broker panicked:\n{log}");
     }
 }
 
