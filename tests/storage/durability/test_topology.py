@@ -282,6 +282,8 @@ def test_a_queue_expires_after_a_restart(node, how):
     channel.queue_declare("unused", durable=True, arguments={"x-expires": 1000})
     node.restart(how)
     until(lambda: not any(queue["name"] == "unused" for queue in node.ask("/api/queues")), "the queue's end")
+    # No client waits for the deletion, so a kill could overtake it. This reply comes when all earlier records are on disk.
+    node.channel().queue_declare("barrier", durable=True)
     node.restart(how)
     assert not exists(node.channel(), queue="unused")
 
