@@ -98,19 +98,26 @@ pub fn tap(text: &str) -> Outcome {
 }
 
 /// Cases of the suites of qpid-python 1.36: 233 of qpid_tests.broker_0_10, 182 of qpid.tests.messaging.
-const QPID_CASES: usize = 415;
+pub const QPID_CASES: usize = 415;
+/// How many of them are in the class `TimeoutTests`.
+pub const QPID_TIMEOUT_CASES: usize = 8;
 
 /// `NAME ..... fail` names a case; a long name stands on two lines, the first of which ends in ` \\`. What a client
 /// writes in between may break such a line, so the numbers are those of the closing line. Where they are not those of
 /// all cases, or a case was skipped because its runner found no broker, the suite has failed.
 pub fn qpid(text: &str) -> Outcome {
+    qpid_part(text, QPID_CASES)
+}
+
+/// [`qpid`] for a run that selects `expected` cases.
+pub fn qpid_part(text: &str, expected: usize) -> Outcome {
     let mut outcome = qpid_cases(text);
     let totals = text.lines().find_map(|line| line.strip_prefix("Totals: "));
     let number = |word: &str| totals.map_or(0, |line| number_before(line, word));
-    let (cases, failed) = (number(" tests"), number(" failed"));
+    let (cases, failed) = (number(" tests") - number(" ignored"), number(" failed"));
     (outcome.passed, outcome.skipped) = (number(" passed"), number(" skipped"));
-    if cases != QPID_CASES || outcome.passed + outcome.skipped + failed != QPID_CASES {
-        outcome.failed.insert(format!("its runner counts {cases} cases, expected {QPID_CASES}"));
+    if cases != expected || outcome.passed + outcome.skipped + failed != expected {
+        outcome.failed.insert(format!("its runner counts {cases} cases, expected {expected}"));
     }
     if outcome.skipped > 0 {
         outcome.failed.insert(format!("{} cases were skipped: there was no broker", outcome.skipped));

@@ -56,7 +56,7 @@ pub enum Runner {
 impl Runner {
     /// Whether it has more tests for the tiers above its suite's.
     pub fn has_higher_tiers(self) -> bool {
-        matches!(self, Runner::Pytest(_) | Runner::Simulation { .. })
+        matches!(self, Runner::Pytest(_) | Runner::Qpid | Runner::Simulation { .. })
     }
 }
 
@@ -141,7 +141,7 @@ fn command(job: &Job, root: &Path) -> Result<(Command, Report), TestError> {
         Runner::Go => {
             (program("go".as_ref(), &["test", "-v", "-count=1", "./..."], &clients.join("go")), reports::go)
         }
-        Runner::Qpid => (qpid_python(root), reports::qpid),
+        Runner::Qpid => qpid_python(job, root),
         Runner::Simulation { cluster } => (simulation(job, root, cluster), reports::simulation),
         Runner::Fuzz => {
             let xtask = std::env::current_exe().map_err(|source| io(root, source))?;
@@ -167,15 +167,27 @@ fn pytest(mut command: Command, job: &Job, root: &Path, path: &str) -> Command {
     command
 }
 
-/// Their runner takes the address as an argument, so a shell copies it from the environment.
-fn qpid_python(root: &Path) -> Command {
+/// The teardown of Qpid's `TimeoutTests` races with the client's own I/O thread. If that thread loses, it dies and every
+/// later test hangs. So these tests belong to the long tier.
+fn qpid_python(job: &Job, root: &Path) -> (Command, Report) {
+    const ALL: [&str; 2] = ["qpid_tests.broker_0_10.*", "qpid.tests.messaging.*"];
+    const RACY: &str = "qpid.tests.messaging.endpoints.TimeoutTests.*";
+    let (patterns, report): (&[&str], Report) = match (job.tier, job.is_first()) {
+        (Tier::Long, true) => (&ALL, reports::qpid),
+        (Tier::Long, false) => (&[RACY], |text| reports::qpid_part(text, reports::QPID_TIMEOUT_CASES)),
+        _ => (&["--ignore", RACY, ALL[0], ALL[1]], |text| {
+            reports::qpid_part(text, reports::QPID_CASES - reports::QPID_TIMEOUT_CASES)
+        }),
+    };
+    // Their runner takes the address as an argument, so a shell copies it from the environment.
     let mut command = Command::new("sh");
     command.envs(tools::variables(root)).env("PYTHONDONTWRITEBYTECODE", "1").arg("-c").arg(
         "address=${AMQP_URL#*@}; export PYTHONPATH=\"$QPID_PYTHON\"; \
          exec \"$PYTHON_2\" \"$QPID_PYTHON/bin/qpid-python-test\" -b \"${address%%/*}\" \
-         -m qpid_tests.broker_0_10 -m qpid.tests 'qpid_tests.broker_0_10.*' 'qpid.tests.messaging.*'",
+         -m qpid_tests.broker_0_10 -m qpid.tests \"$@\"",
     );
-    command
+    command.arg("sh").args(patterns);
+    (command, report)
 }
 
 /// The first fifth of the seeds belongs to `--all`, and the rest to `--long`.
