@@ -17,7 +17,7 @@ listeners:
   amqp: "[::]:5672"
   # Metrics, health and management. FAIRLEAD_HTTP, --http
   http: "[::]:15672"
-  # true: every AMQP connection begins with a PROXY protocol (version 2) header, which says where the client
+  # true: every AMQP connection begins with a PROXY protocol header (version 1 or 2), which says where the client
   # is. Only behind a proxy that writes it: whoever can reach the port can claim any address.
   proxy_protocol: false
   # What AMQP 0-9-1 clients are told the broker is: RabbitMQ or Fairlead. Some decide by it what they do: Celery how it
@@ -50,8 +50,8 @@ tls:
 data_dir: ./fairlead-data
 
 # A file of definitions as RabbitMQ exports them: users, virtual hosts, permissions, policies, exchanges, queues and
-# bindings. What of it does not exist is made at each start; what exists stays as it is. With such a file there is no
-# built-in `guest`. "" is none.
+# bindings. Each start creates what is missing, and applies what the file has changed since its last import. With such a
+# file there is no built-in `guest`. "" is none.
 definitions: ""
 
 # Several brokers as one: docs/clusters.md. A data_dir belongs either to a single broker or to a node.
@@ -112,11 +112,11 @@ limits:
   unsettled_per_consumer: 1000000
   # Bytes of a frame, envelope included, the maximum that is offered to clients; 4 KiB to 16 MiB. [reload]
   frame_size: 128 KiB
-  # Bytes of a message's body; 1 to 64 GiB. [reload]
+  # Bytes of a message's body; 1 to 64 GiB. A quarter of the broker's memory is the limit if that is less. [reload]
   message_size: 128 MiB
   # Bytes of messages of a connection, heads and bodies, that have not wholly arrived yet, over all its
   # channels. At least message_size and frame_size together; up to 128 GiB. All connections of a user together may hold
-  # half of memory.stop_publishers_above. [reload]
+  # half of memory.stop_publishers_above, and all connections a third of the broker's memory. [reload]
   incomplete_message_bytes: 256 MiB
   # AMQP 0-10 sessions that are kept without a connection; beyond, a session ends with its connection, whatever it
   # asked for. 0 to 1000000. [reload]
@@ -153,7 +153,7 @@ memory:
   # Above this in all, persistent messages that come to a durable queue with 64 KiB in memory stay on disk. [reload]
   page_out_above: 35%
   # Above this, publishers are stopped (connection.blocked, and their sockets are not read) and consumers
-  # run on. At least page_out_above. [reload]
+  # run on. At least page_out_above. If only this mark is set, as a size, page_out_above is 70% of it. [reload]
   stop_publishers_above: 50%
 
 # What is kept on the disk: files of one size in the folder `journal` of data_dir. What is `auto` follows from the size of
@@ -215,8 +215,10 @@ users:
 #   jwks_url      their address: https, or http on this machine
 #   authorities   with jwks_url: a file in PEM with the authorities to trust; default those of the system
 #   algorithms    default [RS256, ES256]; also RS384, RS512, PS256, PS384, PS512, ES384, EdDSA
-#   user_claim    the claim that names the user; default sub
-#   scope_claim   the claim with the scopes; default scope
+#   user_claim    the claim that names the user, or a list of which the first present one counts; default [sub, client_id]
+#   scope_claim   the claim with the scopes, or a list; a name with dots is a path, as in realm_access.roles;
+#                 default [scope, authorization.permissions.scopes]
+#   scope_aliases a mapping from a role to the scopes that it stands for
 #   scope_prefix  scopes without it are ignored; default the audience and a dot
 token_issuers: []
 

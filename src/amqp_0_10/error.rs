@@ -106,7 +106,9 @@ pub(crate) fn of_refusal(refusal: &Refusal) -> Fault {
         Refusal::InUse(..) | Refusal::NotEmpty(_) | Refusal::NoReplyConsumer => Code::PRECONDITION_FAILED,
         Refusal::QueueFull(_) | Refusal::TooMany { .. } => Code::RESOURCE_LIMIT_EXCEEDED,
         Refusal::SystemExchange(_) | Refusal::Internal(_) => Code::NOT_ALLOWED,
-        Refusal::DefaultExchange | Refusal::BadBinding(BadBinding::Weight(_)) => Code::INVALID_ARGUMENT,
+        Refusal::DefaultExchange | Refusal::BadBinding(BadBinding::Weight(_) | BadBinding::Selector(_)) => {
+            Code::INVALID_ARGUMENT
+        }
         Refusal::BadBinding(BadBinding::OtherArguments(_)) => Code::INTERNAL_ERROR,
         Refusal::LoginRefused
         | Refusal::Forbidden(_)

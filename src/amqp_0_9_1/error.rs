@@ -133,7 +133,9 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
             (Code::AccessRefused, format!("cannot publish to internal exchange '{name}' in vhost '{vhost}'"))
         }
         Refusal::BadBinding(BadBinding::Weight(key)) => (Code::PreconditionFailed, bad_weight(key)),
-        Refusal::BadBinding(BadBinding::OtherArguments(_)) => (Code::PreconditionFailed, refusal.to_string()),
+        Refusal::BadBinding(BadBinding::OtherArguments(_) | BadBinding::Selector(_)) => {
+            (Code::PreconditionFailed, refusal.to_string())
+        }
         Refusal::NoVirtualHost(name) => (Code::NotAllowed, format!("vhost {name} not found")),
         Refusal::LoginRefused => {
             (Code::AccessRefused, format!("access to vhost '{vhost}' refused for user '{user}'"))
@@ -157,6 +159,7 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
         // No request of this protocol is about a distributed transaction.
         Refusal::Branch(fault) => (Code::NotImplemented, fault.to_string()),
         Refusal::TooMany { bound, limit } => too_many(*bound, *limit, vhost, user),
+        Refusal::Unavailable(Unavailable::Format(_)) => (Code::PreconditionFailed, refusal.to_string()),
         Refusal::Unavailable(Unavailable::Node(_)) => (Code::NotFound, refusal.to_string()),
         Refusal::Unavailable(Unavailable::Majority | Unavailable::NotJoined) => {
             (Code::ResourceError, refusal.to_string())

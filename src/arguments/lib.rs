@@ -4,7 +4,13 @@
 //! name there. A new argument is a row here and a setting in the kernel. Arguments that only Apache Qpid has are in the
 //! adapter of AMQP 0-10.
 
-use fairlead_kernel::settings::{EXPIRY_MAX, Order, Overflow, QueueKind, QueueSettings};
+pub mod compatibility;
+
+use fairlead_kernel::Value;
+use fairlead_kernel::settings::{
+    Argument, DEAD_LETTER_STRATEGIES, DEAD_LETTER_STRATEGY, EXPIRY_MAX, Order, Overflow, QueueKind,
+    QueueSettings, REQUEUE_POSITION, REQUEUE_POSITIONS,
+};
 use std::ops::RangeInclusive;
 
 /// The highest `x-max-priority`: levels are 0 to this one.
@@ -54,12 +60,13 @@ impl QueueArgument {
 }
 
 /// Every argument whose meaning the broker knows.
-pub static QUEUE_ARGUMENTS: [QueueArgument; 16] = [
+pub static QUEUE_ARGUMENTS: [QueueArgument; 18] = [
     QueueArgument::new(
         "x-queue-type",
         None,
-        Values::Word(&["classic", "quorum"], |queue, word| {
-            queue.kind = if word == 0 { QueueKind::Classic } else { QueueKind::Quorum };
+        // RabbitMQ exports `undefined` for some classic queues.
+        Values::Word(&["classic", "quorum", "undefined"], |queue, word| {
+            queue.kind = if word == 1 { QueueKind::Quorum } else { QueueKind::Classic };
         }),
     ),
     QueueArgument::new(
@@ -141,16 +148,65 @@ pub static QUEUE_ARGUMENTS: [QueueArgument; 16] = [
         name_0_10: Some("qpid.browse-only"),
         ..QueueArgument::new("x-browse-only", None, Values::Flag(|queue, flag| queue.browse_only = flag))
     },
+    // The kernel reads these two from the arguments: see `Limits::with_keys`.
+    QueueArgument {
+        compared: false,
+        ..QueueArgument::new(
+            "x-dead-letter-strategy",
+            Some(DEAD_LETTER_STRATEGY),
+            Values::Word(&DEAD_LETTER_STRATEGIES, |_, _| {}),
+        )
+    },
+    QueueArgument {
+        compared: false,
+        ..QueueArgument::new(
+            "x-requeue-position",
+            Some(REQUEUE_POSITION),
+            Values::Word(&REQUEUE_POSITIONS, |_, _| {}),
+        )
+    },
     // Every queue keeps long backlogs on disk, so that the mode means nothing.
     QueueArgument::new("x-queue-mode", None, Values::Word(&["default", "lazy"], |_, _| {})),
 ];
 
 /// The numbers that a policy may set where an argument may be from `least` to `most`. As in RabbitMQ, a policy's times have no
-/// upper bound, and it has no value for "no limit": the key is left out.
+/// upper bound.
 #[must_use]
 pub const fn policy_range(least: i64, most: i64) -> RangeInclusive<i64> {
-    let least = if least < 0 { 0 } else { least };
     least..=(if most == EXPIRY_MAX { i64::MAX } else { most })
+}
+
+/// Whether a stored argument says what the queue does. That is not so for a known argument that came over AMQP 0-10.
+#[must_use]
+pub fn is_in_force(argument: &Argument, settings: &QueueSettings) -> bool {
+    let Some(known) = queue_argument(&argument.name) else { return true };
+    let text = argument.value.as_bytes().and_then(|bytes| str::from_utf8(bytes).ok());
+    let mut applied = settings.clone();
+    match (known.values, &argument.value, text) {
+        (Values::Number(least, most, set), value, _) => match value
+            .as_integer()
+            .filter(|it| (least..=most).contains(it))
+        {
+            Some(number) => u64::try_from(number).into_iter().for_each(|number| set(&mut applied, number)),
+            None => return false,
+        },
+        (Values::Flag(set), Value::Boolean(flag), _) => set(&mut applied, *flag),
+        (Values::Text(set) | Values::Name(set), _, Some(text)) => set(&mut applied, text.to_owned()),
+        (Values::Word(words, set), _, Some(text)) => match words.iter().position(|word| *word == text) {
+            Some(word) => set(&mut applied, word),
+            None => return false,
+        },
+        _ => return false,
+    }
+    // Floating-point arguments need not equal themselves.
+    applied.arguments.clear();
+    applied == QueueSettings { arguments: Vec::new(), ..settings.clone() }
+}
+
+/// Whether a policy keeps this key as it was given, because no stored field of its limits holds it.
+#[must_use]
+pub fn is_kept_as_given(policy_key: &str) -> bool {
+    [DEAD_LETTER_STRATEGY, REQUEUE_POSITION].contains(&policy_key)
 }
 
 /// The argument of that name, if the broker knows its meaning.

@@ -8,25 +8,23 @@
 
 pub mod failed_logins;
 pub mod needs;
+mod password_hash;
 pub mod rights;
 pub mod scram;
 pub mod token;
 
 use crate::scram::ScramFault;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use fairlead_kernel::session::{Mechanism, Transport};
-use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::str::FromStr;
+
+pub use password_hash::{BadHash, HashAlgorithm, PasswordHash};
 
 /// The user of ANONYMOUS. Unless the settings say otherwise, guest may log in from this machine only.
 pub const GUEST: &str = "guest";
 
 /// Why a login is refused. That is for the log, and not for the client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoginFault {
     /// ANONYMOUS is not among the mechanisms.
     #[error("ANONYMOUS is not among authentication.mechanisms")]
@@ -60,7 +58,7 @@ pub enum LoginFault {
     NoCertificate,
     /// A token is not valid.
     #[error("the token is not valid: {0}")]
-    Token(&'static str),
+    Token(String),
     /// The login was not checked, because of earlier ones.
     #[error("too many wrong passwords for this name from this address")]
     TooManyFailures,
@@ -95,67 +93,6 @@ impl Secret {
             Secret::Password(expected) => same_secret(expected, password),
             Secret::Hash(hash) => hash.is_of(password),
         }
-    }
-}
-
-/// A password's hash as RabbitMQ makes it, `rabbit_password_hashing_sha256`: 4 bytes of salt, then the SHA-256 of salt and
-/// password. As text it is base64.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct PasswordHash([u8; 36]);
-
-impl PasswordHash {
-    /// Bytes of salt.
-    const SALT: usize = 4;
-
-    /// A hash that no password has, for users who log in by a certificate or a token.
-    pub const OF_NOTHING: PasswordHash = PasswordHash([0; 36]);
-
-    /// Whether this is the password's hash.
-    #[must_use]
-    pub fn is_of(&self, password: &[u8]) -> bool {
-        let (salt, expected) = self.0.split_at(Self::SALT);
-        same_secret(expected, &Sha256::new().chain_update(salt).chain_update(password).finalize())
-    }
-}
-
-impl fmt::Debug for PasswordHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("PasswordHash(..)")
-    }
-}
-
-impl fmt::Display for PasswordHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&BASE64.encode(self.0))
-    }
-}
-
-/// The error for a text that is not a [`PasswordHash`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a password's hash, expected base64 of 4 bytes of salt and the SHA-256 of salt and password")]
-pub struct BadHash;
-
-impl From<PasswordHash> for String {
-    fn from(hash: PasswordHash) -> String {
-        hash.to_string()
-    }
-}
-
-impl TryFrom<String> for PasswordHash {
-    type Error = BadHash;
-
-    fn try_from(text: String) -> Result<PasswordHash, BadHash> {
-        text.parse()
-    }
-}
-
-impl FromStr for PasswordHash {
-    type Err = BadHash;
-
-    fn from_str(text: &str) -> Result<PasswordHash, BadHash> {
-        let bytes = BASE64.decode(text).map_err(|_| BadHash)?;
-        Ok(PasswordHash(bytes.try_into().map_err(|_| BadHash)?))
     }
 }
 
@@ -249,10 +186,15 @@ impl Authentication {
     }
 }
 
-/// The name of a refused user for the log. It is cut, because a long one may be a token in the wrong field.
+/// The name of a refused user for the log. A token that was sent in place of the name is left out.
 #[must_use]
 pub fn for_log(name: &str) -> &str {
-    &name[..name.floor_char_boundary(100)]
+    // Every JWT begins with the base64 of `{"`.
+    if name.contains("eyJ") && name.contains('.') && name.len() > 40 {
+        "(a token)"
+    } else {
+        &name[..name.floor_char_boundary(100)]
+    }
 }
 
 /// Compare secrets, in a time that depends only on the length of `given`.

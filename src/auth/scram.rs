@@ -347,6 +347,14 @@ impl KeyCache {
     }
 }
 
+/// A digest of data that may contain a password. It costs as much to guess from as a user's stored keys do.
+#[must_use]
+pub fn fingerprint(data: &[u8], seed: u64) -> String {
+    let mut digest = [0; 16];
+    pbkdf2::pbkdf2_hmac::<sha2::Sha256>(data, &seed.to_be_bytes(), ROUNDS, &mut digest);
+    format!("{:032x}", u128::from_be_bytes(digest))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,13 +5,17 @@
 
 use crate::needs::{Need, Right};
 use fairlead_kernel::Time;
-use percent_encoding::percent_decode_str;
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 /// What a valid token says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
     /// The user's name.
     pub user: String,
+    /// The issuer. A name is unique within one issuer only.
+    pub issuer: String,
+    /// The configured audience that the token was accepted for.
+    pub audience: String,
     /// When the token ends.
     pub expires: Time,
     /// What its holder may do. `None` if the token only proves the name of a user of the broker.
@@ -29,8 +33,14 @@ impl Token {
 
 /// Knows the issuers of tokens, and their keys.
 pub trait TokenVerifier: Send + Sync {
-    /// Checks a token, without waiting for anything. `None` if the secret is to be taken as a password.
-    fn verify(&self, secret: &[u8], now: Time) -> Option<Result<Token, &'static str>>;
+    /// Checks a token. This may block for one fetch of its issuer's keys. `None` if the secret is to be taken as a password.
+    fn verify(&self, secret: &[u8], now: Time) -> Option<Result<Token, String>>;
+
+    /// Whether the token's issuer and audience are still accepted.
+    fn trusts(&self, token: &Token) -> bool;
+
+    /// Why some tokens cannot be checked at the moment.
+    fn problems(&self) -> Vec<String>;
 }
 
 /// A permission that a token gives in a virtual host.
@@ -49,7 +59,10 @@ impl Scope {
         let mut parts = parts.split('/');
         let (host, name, key) = (parts.next()?, parts.next()?, parts.next().unwrap_or("*"));
         let is_here = parts.next().is_none() && Wildcard::new(host).matches(vhost);
-        is_here.then(|| Scope { right, name: Wildcard::new(name), key: Wildcard::new(key) })
+        let pattern = |text: &str| {
+            Wildcard::new(&text.replace("{vhost}", &utf8_percent_encode(vhost, NON_ALPHANUMERIC).to_string()))
+        };
+        is_here.then(|| Scope { right, name: pattern(name), key: pattern(key) })
     }
 
     pub(crate) fn has_any_key(&self) -> bool {

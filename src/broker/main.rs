@@ -3,6 +3,7 @@
 //! - `cli`: the commands.
 //! - `cluster`: sockets and files of a node of a cluster.
 //! - `config`: reads the configuration.
+//! - `escape`: makes names safe to print.
 //! - `lifecycle`: starts, reloads and stops the broker.
 //! - `net`: moves bytes between sockets and the protocol adapters.
 //! - `logging`: writes log lines.
@@ -10,6 +11,7 @@
 mod cli;
 mod cluster;
 mod config;
+mod escape;
 mod lifecycle;
 mod logging;
 mod net;

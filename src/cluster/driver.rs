@@ -7,9 +7,9 @@ use std::time::Duration;
 use crate::lease::{self, Grant, LEASE, micros};
 use crate::log::proposer::RunLog;
 use crate::net::conversation::Outgoing;
-use crate::net::messages::Heartbeat;
+use crate::net::messages::{Heartbeat, Report};
 use crate::state::{Shared, State, Stopping};
-use crate::{LinkEnd, RunId, link, net, status};
+use crate::{LinkEnd, RunId, format, link, net, rollback, status};
 
 const TICK: Duration = Duration::from_millis(200);
 /// How often the log says what this node waits for, and repeats a warning.
@@ -95,6 +95,8 @@ fn send_heartbeats(shared: &Shared, state: &mut State, known: u64) {
         last_entry: shared.store.last(),
         leaderless: state.leader().is_none(),
     };
+    let unheard = state.roster.members.keys().copied().filter(|node| !state.sees(*node)).collect();
+    let report = Report { durable: state.own_log.durable, unheard };
     let somebody_lags = common.cleared > lease::applied_by_all(state);
     for process in state.peers.values_mut().map(|peer| &mut peer.process) {
         let heartbeat = Heartbeat { grant: process.given.newest(), ..common };
@@ -104,26 +106,29 @@ fn send_heartbeats(shared: &Shared, state: &mut State, known: u64) {
                 || told.grant.is_some() != heartbeat.grant.is_some()
                 || (somebody_lags && told.cleared != heartbeat.cleared)
         });
-        if due
-            && process
-                .connection
-                .as_ref()
-                .is_some_and(|to| to.try_send(Outgoing::Heartbeat(heartbeat)).is_ok())
-        {
-            process.told = Some(heartbeat);
+        let reads_reports = process.format >= Some(format::WITH_REPORTS);
+        if !due && (!reads_reports || process.sent_report == report) {
+            continue;
+        }
+        let outgoing = Outgoing::Heartbeat(heartbeat, reads_reports.then(|| report.clone()));
+        if process.connection.as_ref().is_some_and(|to| to.try_send(outgoing).is_ok()) {
+            (process.told, process.sent_report) = (Some(heartbeat), report.clone());
         }
     }
 }
 
-fn gone_link(state: &State) -> Option<u32> {
+/// The node and the incarnation of an open link whose peer has exited.
+fn gone_link(state: &State) -> Option<(u64, u32)> {
     let gone = state.other_runs().filter(|(node, member)| state.is_gone(*node, member));
-    gone.map(|(_, member)| member.run).find(|run| state.links.contains_key(run))
+    gone.map(|(node, member)| (node, member.run)).find(|(_, run)| state.links.contains_key(run))
 }
 
 /// A run begins when it can serve: with a lease, and without runs whose end is under way.
 fn run_to_begin(shared: &Shared, state: &State) -> Option<u32> {
     let own = state.own(shared.process).filter(|own| own.running && state.run.is_none())?;
     let ready = state.stopping == Stopping::No
+        && !rollback::is_own_copy_old(state)
+        && format::to_raise(shared, state).is_none()
         && shared.published.lease.load(Ordering::Acquire) > micros(state.now)
         && !state.other_runs().any(|(node, member)| state.is_gone(node, member));
     ready.then_some(own.run)
@@ -132,7 +137,8 @@ fn run_to_begin(shared: &Shared, state: &State) -> Option<u32> {
 fn tell_application(shared: &Arc<Shared>, known: u64) {
     let application = shared.turn.lock();
     let gone = gone_link(&shared.lock());
-    if let Some(run) = gone {
+    if let Some((node, run)) = gone {
+        shared.lock().peers.entry(node).and_modify(|peer| peer.unlinked_run = Some(run));
         link::close(shared, run, LinkEnd::PeerEnded);
     }
     let run = run_to_begin(shared, &shared.lock());
@@ -140,7 +146,10 @@ fn tell_application(shared: &Arc<Shared>, known: u64) {
         let others: Vec<_> = shared.lock().other_runs().map(|(node, member)| (node, member.run)).collect();
         let open = |(node, peer)| link::open(shared, &**application, run, node, peer);
         let links: Vec<_> = others.into_iter().map(open).collect();
-        shared.lock().run = Some(run);
+        shared.change(|state| {
+            state.run = Some(run);
+            (state.own_log.has_served, state.own_log.last_change) = (true, (state.applied, state.now));
+        });
         shared.published.run.store(run, Ordering::Release);
         application.begin(RunId(run), Arc::new(RunLog { shared: Arc::downgrade(shared), run }));
         links.into_iter().for_each(link::LinkTask::spawn);

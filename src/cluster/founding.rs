@@ -34,11 +34,19 @@ codec!(struct Charter { cluster, founders });
 /// Who a node is, as its disk has it.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Identity {
-    New { id: u64 },
-    Member { id: u64, name: String, charter: Charter },
+    New {
+        id: u64,
+    },
+    Member {
+        id: u64,
+        name: String,
+        charter: Charter,
+    },
+    /// The directory was found to be an old copy, and can never take part again.
+    OldCopy,
 }
 
-codec!(enum Identity { 0 => New { id }, 1 => Member { id, name, charter } });
+codec!(enum Identity { 0 => New { id }, 1 => Member { id, name, charter }, 2 => OldCopy });
 
 #[derive(Default)]
 pub struct Founding {

@@ -5,12 +5,15 @@
 //!
 //! - `state`: what the tasks of a node share. They wait for conditions on it.
 //! - `founding`: how a node comes to belong to a cluster.
+//! - `format`: when the cluster format rises.
+//! - `rollback`: detects a node that runs on an old copy of its data directory.
 //! - `driver`, `lease`: heartbeats, and what follows from them.
 //! - `log`: what is agreed on, and how it is proposed and applied.
 //! - `net`: handshakes and control connections.
 //! - `link`: the frames of the application.
 
 mod driver;
+mod format;
 mod founding;
 mod lease;
 mod link;
@@ -18,6 +21,7 @@ mod log;
 mod net;
 mod node;
 mod options;
+mod rollback;
 mod state;
 mod status;
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::log::host::LogHost;
 use crate::log::{forget, leader, proposer};
 use crate::net::messages::Request;
 use crate::state::{Shared, State, Stopping};
-use crate::{Error, LinkEnd, Options, Parts, Status, driver, link, net, status};
+use crate::{Error, LinkEnd, NodeId, Options, Parts, Status, driver, link, net, rollback, status};
 
 const FLUSH_WITHIN: Duration = Duration::from_millis(1500);
 const END_RUN_WITHIN: Duration = Duration::from_secs(1);
@@ -48,6 +48,7 @@ pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
         None => (runtime.random().max(1), None),
         Some(Identity::New { id }) => (id, None),
         Some(Identity::Member { id, name, charter }) if name == options.name => (id, Some(charter)),
+        Some(Identity::OldCopy) => return Err(Error::Refused(rollback::old_copy(&options.name))),
         Some(Identity::Member { name, .. }) => {
             return Err(Error::Options(format!(
                 "the data directory belongs to node {name}; expected that of {}",
@@ -55,8 +56,10 @@ pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
             )));
         }
     };
+    application.check_identity(NodeId(id), charter.is_some()).map_err(Error::Refused)?;
     let first_term = opened.store.vote().map_or(0, |(term, _)| term);
     let mut state = State { id, first_term, ..State::default() };
+    state.own_log.end_at_startup = opened.store.end();
     if let Some(charter) = &charter {
         adopt(&mut state, charter);
     }
@@ -116,6 +119,8 @@ async fn take_part(shared: &Arc<Shared>, charter: Option<Charter>) -> Result<(),
         scope.spawn(net::accept::run(Arc::clone(shared)));
     }
     scope.spawn(driver::run(Arc::clone(shared)));
+    scope.spawn(rollback::track_durable(Arc::clone(shared)));
+    scope.spawn(rollback::stop_if_old_copy(Arc::clone(shared)));
     scope.spawn(proposer::run(Arc::clone(shared), group.clone()));
     scope.spawn(leader::elect(Arc::clone(shared), group.clone()));
     scope.spawn(leader::follow_roster(Arc::clone(shared), group));

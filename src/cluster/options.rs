@@ -10,8 +10,8 @@ use fairlead_journal::Backend;
 
 use crate::{Application, Error, Transport};
 
-/// The newest format of links that this version speaks.
-pub const FORMAT: u32 = 1;
+/// The newest cluster format that this version understands.
+pub const FORMAT: u32 = 2;
 /// The most nodes in a cluster.
 pub const MAX_NODES: usize = 64;
 /// The most bytes in a name or an address.
@@ -30,7 +30,7 @@ pub struct Options {
     pub node_timeout: Duration,
     /// A peer whose wall clock differs by more is refused.
     pub max_clock_difference: Duration,
-    /// The formats of links that this node offers.
+    /// The cluster formats that this node offers.
     pub formats: RangeInclusive<u32>,
     /// The longest frame of a link, in bytes.
     pub max_frame: usize,

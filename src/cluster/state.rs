@@ -18,7 +18,8 @@ use crate::link::{LinkHandle, Traffic};
 use crate::log::proposer::Proposal;
 use crate::log::roster::{Command, Contact, Member, Roster};
 use crate::net::conversation::Outgoing;
-use crate::net::messages::Heartbeat;
+use crate::net::messages::{Heartbeat, Report};
+use crate::rollback::OwnLog;
 use crate::{Application, CommitTimes, Options, Transport};
 
 /// The most warnings in one period of reports.
@@ -70,6 +71,9 @@ pub struct State {
     /// The term on the disk when this process began. It leads only in later ones.
     pub first_term: u64,
     pub peers: BTreeMap<u64, Peer>,
+    /// The newest format that each node has offered in a handshake with this process.
+    pub offered_formats: BTreeMap<u64, u32>,
+    pub own_log: OwnLog,
     /// The run that the application was told of.
     pub run: Option<u32>,
     /// By the peer's run.
@@ -103,8 +107,12 @@ pub struct Peer {
     pub dialled: bool,
     /// Makes that task dial now.
     pub redial: Arc<Notify>,
-    /// Its runs up to this one have no process.
-    pub gone_run: u32,
+    /// The peer's highest incarnation whose address has refused a connection since the peer was last heard.
+    pub refused_run: u32,
+    /// The peer's incarnation that this node's application was told has ended, before the log said so.
+    pub unlinked_run: Option<u32>,
+    /// The highest index that the peer has reported as committed and on its disk.
+    pub durable: u64,
     /// When it was last heard, or its run began.
     pub last_sign: Duration,
     /// An operator has said that it never comes back.
@@ -127,6 +135,10 @@ pub struct Process {
     pub heartbeat: Heartbeat,
     /// The last heartbeat that was sent over the connection.
     pub told: Option<Heartbeat>,
+    /// The last report that was sent over the connection.
+    pub sent_report: Report,
+    /// The members that the peer does not hear. `None` if its format has no reports.
+    pub unheard: Option<BTreeSet<u64>>,
     pub given: Given,
     pub held: Held,
 }
@@ -213,12 +225,33 @@ impl State {
         self.roster.members.get(&self.id).filter(|member| member.process == process)
     }
 
-    /// Whether the process of another member's last run is known to be gone.
+    /// Whether the process of another member's last incarnation counts as exited.
     pub fn is_gone(&self, node: u64, member: &Member) -> bool {
-        self.peers.get(&node).is_some_and(|Peer { gone_run, process, .. }| {
-            *gone_run >= member.run
+        self.peers.get(&node).is_some_and(|Peer { refused_run, process, .. }| {
+            member.run == 0
+                || (*refused_run >= member.run && self.confirms_refusal(node))
                 || process.number > member.process
                 || (process.number == member.process && process.said_goodbye)
+        })
+    }
+
+    /// Whether a refused connection means that the node has exited. A firewall also refuses connections, so a majority
+    /// has to miss the node. Without a majority in sight, this node's own evidence is all there is.
+    fn confirms_refusal(&self, node: u64) -> bool {
+        let misses = |voter| {
+            let unheard = self.peers.get(&voter).and_then(|peer| peer.process.unheard.as_ref());
+            voter != node && self.sees(voter) && unheard.is_none_or(|unheard| unheard.contains(&node))
+        };
+        !self.has_majority() || self.view.members.majority(misses)
+    }
+
+    /// Whether this node has closed its link to an incarnation that has turned out to be alive. The application has
+    /// acted on that end, so only a new incarnation of this node can link to the peer again.
+    pub fn has_unlinked_a_live_peer(&self) -> bool {
+        self.other_runs().any(|(node, member)| {
+            self.peers.get(&node).is_some_and(|peer| peer.unlinked_run == Some(member.run))
+                && self.sees(node)
+                && !self.is_gone(node, member)
         })
     }
 

@@ -41,8 +41,12 @@ pub struct Status {
     pub known_everywhere: u64,
     /// The number of entries that the log holds.
     pub log_entries: u64,
-    /// The newest format of links that this node speaks.
+    /// The newest cluster format that this node supports.
     pub format: u32,
+    /// The format that the cluster uses.
+    pub cluster_format: u32,
+    /// The members that have not offered this node's newest format, while the cluster uses an older one.
+    pub format_waits_for: Vec<String>,
     /// Whether others may have agreed on changes that this node does not know.
     pub cut_off: bool,
     /// Whether this node sees a majority of the voters.
@@ -170,6 +174,8 @@ pub(crate) fn of(shared: &Shared) -> Status {
         known_everywhere: state.known,
         log_entries: shared.store.entries(),
         format: *shared.options.formats.end(),
+        cluster_format: state.roster.format(),
+        format_waits_for: crate::format::waits_for(shared, state),
         cut_off: state.run.is_some() && lease::end(state) <= lease::micros(state.now),
         has_majority: state.has_majority(),
         pending_changes: state.proposals.len() as u64,

@@ -72,6 +72,10 @@ pub(crate) struct Contents {
     pub purged: Option<LogId>,
     pub snapshot: Option<(SnapshotMeta, Bytes)>,
     pub bytes_since_snapshot: usize,
+    /// The position of the last write that has changed the entries.
+    entries_written: Option<Position>,
+    /// The last index of the snapshot that is on disk.
+    durable_snapshot: u64,
 }
 
 impl Contents {
@@ -149,13 +153,17 @@ impl Replay for Reader {
     }
 }
 
+fn last_index(meta: &SnapshotMeta) -> u64 {
+    meta.last_log_id.map_or(0, |id| id.index)
+}
+
 type Callback = Box<dyn FnOnce() + Send>;
 
 /// Callbacks run under the lock around this, which keeps their order. They only wake a task.
 #[derive(Default)]
 struct Waiting {
     durable: Position,
-    callbacks: BTreeMap<Position, Callback>,
+    callbacks: BTreeMap<Position, Vec<Callback>>,
 }
 
 struct Listener(Arc<Mutex<Waiting>>, Arc<Scope>);
@@ -164,7 +172,11 @@ impl Events for Listener {
     fn durable(&self, before: Position) {
         let mut waiting = self.0.lock();
         waiting.durable = before;
-        waiting.callbacks.extract_if(..before, |_, _| true).for_each(|(_, callback)| callback());
+        waiting
+            .callbacks
+            .extract_if(..before, |_, _| true)
+            .flat_map(|(_, callbacks)| callbacks)
+            .for_each(|callback| callback());
     }
 
     fn fatal(&self, error: &fairlead_journal::Error) {
@@ -204,6 +216,7 @@ impl Store {
         let mut contents = reader.contents;
         contents.replay(&mut reader.checkpoint)?;
         contents.durable_vote = contents.vote;
+        contents.durable_snapshot = contents.snapshot.as_ref().map_or(0, |(meta, _)| last_index(meta));
         let store =
             Arc::new(Self { journal: opened.journal, scope, contents: Mutex::new(contents), waiting });
         Ok(Opened { store, writer: opened.writer, keeper: opened.keeper, epoch: opened.recovered.epoch })
@@ -242,6 +255,25 @@ impl Store {
         self.contents.lock().last().map_or((0, 0), |id| (id.leader_id.term, id.index))
     }
 
+    /// The last index that the entries or the snapshot reach.
+    #[must_use]
+    pub fn end(&self) -> u64 {
+        let contents = self.contents.lock();
+        contents.last().map_or(0, |id| id.index).max(contents.durable_snapshot)
+    }
+
+    /// Waits until everything that [`Store::end`] has counted so far is on disk.
+    ///
+    /// # Errors
+    /// The journal has failed or is closed.
+    pub async fn entries_durable(&self) -> Result<(), Error> {
+        let written = self.contents.lock().entries_written;
+        match written {
+            Some(position) => self.durable(position).await,
+            None => Ok(()),
+        }
+    }
+
     /// Take no more writes. The writer and the keeper end.
     pub fn close(&self) {
         self.journal.close();
@@ -257,6 +289,9 @@ impl Store {
             let record = Record { stream: STREAM, kind, live: false, need: Need::Essential };
             position = self.journal.append(record, &[Part::Slice(piece)])?;
         }
+        if updates.iter().any(|update| matches!(update, Update::Entry(_) | Update::Purge(_))) {
+            contents.entries_written = Some(position);
+        }
         updates.into_iter().for_each(|update| contents.update(update));
         Ok(position)
     }
@@ -271,7 +306,7 @@ impl Store {
         if position < waiting.durable {
             callback();
         } else {
-            waiting.callbacks.insert(position, callback);
+            waiting.callbacks.entry(position).or_default().push(callback);
         }
     }
 
@@ -283,6 +318,7 @@ impl Store {
 
     /// Keep a snapshot, unless there is a newer one. The journal then drops all that was written before.
     pub(crate) async fn save_snapshot(&self, meta: SnapshotMeta, data: Bytes) -> Result<(), Error> {
+        let index = last_index(&meta);
         let mut checkpoint = loop {
             match self.journal.checkpoint() {
                 Some(checkpoint) => break checkpoint,
@@ -299,6 +335,9 @@ impl Store {
         };
         let size = self.journal.options().record_most;
         checkpoint.stream(STREAM, from, &self.journal.live_counts(), updates.encode().chunks(size))?;
-        self.durable(checkpoint.finish()?).await
+        self.durable(checkpoint.finish()?).await?;
+        let mut contents = self.contents.lock();
+        contents.durable_snapshot = contents.durable_snapshot.max(index);
+        Ok(())
     }
 }

@@ -22,7 +22,9 @@ use crate::runtime::janitor::Janitor;
 use crate::runtime::log_limit::LogLimit;
 use crate::runtime::scratch::Scratch;
 use crate::settings::Settings;
+use crate::store::StartupGate;
 use crate::store::{Log, Store, outlives_restart};
+use crate::topology::setting_warnings::SettingWarnings;
 use crate::topology::virtual_host::VirtualHost;
 use crate::transaction::distributed::Branches;
 use arc_swap::ArcSwap;
@@ -90,8 +92,10 @@ pub struct Broker {
     pub(crate) refused_logins: LogLimit,
     /// Limits log lines about sessions that were closed for their clients' faults.
     pub(crate) session_faults: LogLimit,
-    /// Limits log lines about dead letters that full queues refused.
+    /// Limits log lines about dead letters that no queue has taken.
     pub(crate) refused_dead_letters: LogLimit,
+    pub(crate) setting_warnings: SettingWarnings,
+    pub(crate) startup_gate: StartupGate,
     transactions: AtomicU64,
     /// Whether adapters note in messages when they came.
     stamps: AtomicBool,
@@ -178,6 +182,8 @@ impl Broker {
             refused_logins: LogLimit::default(),
             session_faults: LogLimit::default(),
             refused_dead_letters: LogLimit::default(),
+            setting_warnings: SettingWarnings::default(),
+            startup_gate: StartupGate::new(settings.awaits_definitions),
             transactions: AtomicU64::new(1),
             stamps: AtomicBool::new(false),
             pressure: Pressure::new(settings.journal_pending),
@@ -328,7 +334,7 @@ impl Broker {
         let (id, name) = (record.id(), Arc::clone(record.name()));
         let queue = Queue::new(id, name, settings, limits, self.readers, now);
         let log = match &self.store {
-            Some(store) if outlives_restart(settings) => Log::new(store, id),
+            Some(store) if outlives_restart(settings) => Log::new(store, &queue),
             _ => Log::Memory,
         };
         Some(self.add_cell(queue, log, host, now))
@@ -402,6 +408,9 @@ impl Broker {
         }
         more |= !self.end_branches(now);
         let cluster = self.cluster.as_ref().map(|cluster| cluster.run_due(self, now));
+        if cluster.is_some() {
+            self.startup_gate.open_if_ready(self, now);
+        }
         let dead_letters = self.left_dead_letters_due(now);
         if more {
             Some(now)

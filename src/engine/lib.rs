@@ -63,5 +63,7 @@ pub use reload::SettingsError;
 pub use runtime::clock::{Clock, ClockHand};
 pub use runtime::log_limit::LogLimit;
 pub use settings::{DeclaredHost, Settings};
-pub use store::{Described, Describer, Detail, missing};
-pub use store::{Fatal, Interrupt, JOURNAL_FOLDER, OpenError, Opened, Snapshot, SnapshotError, Storage};
+pub use store::{Described, Describer, Detail, holds_data, missing};
+pub use store::{
+    Fatal, Interrupt, JOURNAL_FOLDER, OpenError, Opened, Scan, Snapshot, SnapshotError, Storage,
+};

@@ -175,7 +175,13 @@ impl Broker {
         }
         for (name, settings) in &declared.queues {
             let id = self.queues.next_id();
-            let decided = plan.topology.decide_declare_queue(name, Some(settings), SETTINGS_OWNER, id);
+            let typed = self.with_default_type(&declared.name, &plan.topology, name, settings);
+            let decided = plan.topology.decide_declare_queue(
+                name,
+                typed.as_ref().or(Some(settings)),
+                SETTINGS_OWNER,
+                id,
+            );
             let decided = decided.map(|decision| match decision {
                 QueueDecision::Create(command) => Some(command),
                 QueueDecision::Existing(_) => None,

@@ -24,6 +24,8 @@ pub struct Settings {
     pub branches: u64,
     /// Most bytes in all branches of a virtual host, prepared or not.
     pub branch_bytes: u64,
+    /// Most bytes of messages that are still arriving, over all connections.
+    pub arriving_bytes: u64,
     /// Bytes of messages above which publishers are stopped.
     pub memory_stop_above: u64,
     /// Bytes of messages above which queues write arriving messages to disk and drop them from memory, where
@@ -37,6 +39,8 @@ pub struct Settings {
     pub journal_pending: u64,
     /// Virtual hosts, with what is declared in them. `/` exists even if it is not listed.
     pub virtual_hosts: Vec<DeclaredHost>,
+    /// Whether recovered queues wait for [`crate::Broker::definitions_applied`]. Only a start reads this.
+    pub awaits_definitions: bool,
 }
 
 impl Default for Settings {
@@ -50,11 +54,13 @@ impl Default for Settings {
             transaction_bytes: 256 << 20,
             branches: 10_000,
             branch_bytes: 256 << 20,
+            arriving_bytes: 1 << 30,
             memory_stop_above: 1 << 30,
             memory_page_out_above: 512 << 20,
             queue_memory: 16 << 20,
             journal_pending: 64 << 20,
             virtual_hosts: Vec::new(),
+            awaits_definitions: false,
         }
     }
 }

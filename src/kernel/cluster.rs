@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+/// The cluster format of a cluster that has never raised it.
+pub const FIRST_FORMAT: u32 = 1;
+
 /// A node, for as long as it has its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
@@ -41,6 +44,8 @@ pub enum Agreed<'a> {
     NodeForgotten(NodeId),
     /// A run has proposed a change under that number.
     Change(RunId, u64, &'a [u8]),
+    /// Every member understands this cluster format, so its records may be used from now on.
+    FormatRaised(u32),
 }
 
 /// Bytes of another node that cannot be understood.
@@ -50,6 +55,15 @@ pub struct Unreadable(pub String);
 
 /// The engine, as the cluster layer sees it. Calls come one at a time.
 pub trait Application: Send + Sync {
+    /// Checks that the application's stored data belongs to this node. `is_member` is false for a node that has never
+    /// joined a cluster. This is the first call.
+    ///
+    /// # Errors
+    /// The data belongs to another node or to a single broker. The node must not start.
+    fn check_identity(&self, _node: NodeId, _is_member: bool) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Apply an entry of the log. Indexes never fall. Each process begins with an empty state, and gets the newest
     /// snapshot and all entries behind it.
     ///

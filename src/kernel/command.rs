@@ -129,6 +129,13 @@ pub enum Command<'a> {
         /// What happened to their deliveries.
         attempt: Attempt,
     },
+    /// Mark an entry as redelivered, with this many failed deliveries. It continues an entry that was moved to the tail.
+    Redeliver {
+        /// The entry.
+        sequence: Sequence,
+        /// The number of failed deliveries.
+        failures: u16,
+    },
     /// Remove entries that were not settled.
     Drop {
         /// The entries.
@@ -252,6 +259,8 @@ pub enum RecordedCommand {
     Settle { ids: Vec<SequenceRange>, outcome: Settled },
     /// See [`Command::Requeue`].
     Requeue { ids: Vec<SequenceRange>, attempt: Attempt },
+    /// See [`Command::Redeliver`].
+    Redeliver { sequence: Sequence, failures: u16 },
     /// See [`Command::Drop`].
     Drop { ids: Vec<SequenceRange>, reason: DropReason },
     /// See [`Command::Configure`].
@@ -279,6 +288,7 @@ impl From<&Command<'_>> for RecordedCommand {
             Command::Configure { limits } => RecordedCommand::Configure { limits: Box::new(limits.clone()) },
             Command::Suspect { below } => RecordedCommand::Suspect { below },
             Command::Delete => RecordedCommand::Delete,
+            Command::Redeliver { sequence, failures } => RecordedCommand::Redeliver { sequence, failures },
             Command::TxPart { transaction, entries, accepted } => {
                 RecordedCommand::TxPart { transaction, entries: own(entries), accepted: accepted.to_vec() }
             }
@@ -302,6 +312,9 @@ impl RecordedCommand {
             RecordedCommand::Configure { limits } => f(&Command::Configure { limits }),
             RecordedCommand::Suspect { below } => f(&Command::Suspect { below: *below }),
             RecordedCommand::Delete => f(&Command::Delete),
+            RecordedCommand::Redeliver { sequence, failures } => {
+                f(&Command::Redeliver { sequence: *sequence, failures: *failures })
+            }
             RecordedCommand::TxPart { transaction, entries, accepted } => {
                 let entries: Vec<_> = entries.iter().map(RecordedEntry::view).collect();
                 f(&Command::TxPart { transaction: *transaction, entries: &entries, accepted })

@@ -28,6 +28,9 @@ pub struct DeadLetter {
     pub message: Arc<Message>,
     /// When the message expires; `Time(0)` is never. A dead letter loses the expiry that it had.
     pub expires: Time,
+    /// `Some` if the queue keeps the letter until its targets have taken it. It lists the targets that have taken it
+    /// in earlier attempts. See [`crate::queue::Queue::keep_dead_letters`].
+    pub taken_by: Option<Vec<QueueId>>,
 }
 
 /// What identifies an attached consumer.

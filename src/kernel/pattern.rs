@@ -47,6 +47,7 @@ impl Pattern {
     /// # Errors
     /// What is wrong with the pattern, as text for people.
     pub fn new(text: &str, size: usize, ignore_case: bool) -> Result<Pattern, String> {
+        let text = &*with_quotations_escaped(text);
         // For all of Unicode, each `\w` takes some 45 KB. In RabbitMQ it stands for ASCII only.
         Pattern::compile(text, size, ignore_case).or_else(|reason| match with_ascii_classes(text) {
             ascii if ascii == text => Err(reason),
@@ -103,6 +104,24 @@ impl Pattern {
             Kind::Backtracking(pattern) => pattern.is_match(name).map_err(|_| TooManySteps),
         }
     }
+}
+
+/// The pattern with each `\Q...\E` of PCRE replaced by the escaped text.
+fn with_quotations_escaped(text: &str) -> String {
+    let (mut result, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once('\\') {
+        result.push_str(before);
+        if let Some(quoted) = after.strip_prefix('Q') {
+            let (literal, behind) = quoted.split_once(r"\E").unwrap_or((quoted, ""));
+            result.push_str(&regex::escape(literal));
+            rest = behind;
+        } else {
+            let (escaped, behind) = after.split_at(after.chars().next().map_or(0, char::len_utf8));
+            result.extend(["\\", escaped]);
+            rest = behind;
+        }
+    }
+    result + rest
 }
 
 /// The pattern with `\w`, `\d` and their opposites narrowed to ASCII.

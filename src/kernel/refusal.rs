@@ -177,6 +177,14 @@ pub enum Refusal {
     SeveralNodes,
 }
 
+impl Refusal {
+    /// Whether the cause lies in the broker or its cluster. A session that ends for it has not failed its deliveries.
+    #[must_use]
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Refusal::Unavailable(_) | Refusal::ShuttingDown)
+    }
+}
+
 /// What a cluster lacks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Unavailable {
@@ -189,15 +197,21 @@ pub enum Unavailable {
     /// This node does not know yet what the cluster has.
     #[error("this node has not joined its cluster yet")]
     NotJoined,
+    /// The named feature needs a newer cluster format than the cluster has.
+    #[error("{0} needs cluster format 2; upgrade the nodes that `fairlead ctl cluster status` names")]
+    Format(String),
 }
 
 /// The name of an exchange's kind or of a flag. The alias keeps serde from borrowing it.
 type Word = &'static str;
 
 fn known_word<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Word, D::Error> {
-    use crate::settings::ExchangeKind::{ConsistentHash, Direct, Fanout, Headers, Random, Topic};
+    use crate::settings::ExchangeKind::{
+        ConsistentHash, Direct, Fanout, Headers, JmsTopic, ModulusHash, Random, Topic,
+    };
     let word = String::deserialize(from)?;
-    let kinds = [Direct, Topic, Fanout, Headers, ConsistentHash, Random].map(|kind| kind.name());
+    let kinds = [Direct, Topic, Fanout, Headers, ConsistentHash, Random, ModulusHash, JmsTopic]
+        .map(|kind| kind.name());
     let mut known = kinds.into_iter().chain(["durable", "auto_delete", "internal"]);
     Ok(known.find(|known| *known == word).unwrap_or("unknown"))
 }
@@ -211,4 +225,7 @@ pub enum BadBinding {
     /// There is already a binding of that queue and key with other arguments.
     #[error("a binding with key '{0}' has other arguments")]
     OtherArguments(String),
+    /// The selector of a binding at a JMS topic exchange cannot be used, for this reason.
+    #[error("invalid argument 'rjms_erlang_selector': {0}")]
+    Selector(String),
 }

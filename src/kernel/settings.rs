@@ -34,6 +34,10 @@ pub enum ExchangeKind {
     ConsistentHash,
     /// One binding is chosen at random.
     Random,
+    /// One destination is chosen by the hash of the routing key, modulo the number of destinations. Cluster format 2.
+    ModulusHash,
+    /// Each binding has a selector, as RabbitMQ's JMS client compiles it. Cluster format 2.
+    JmsTopic,
 }
 
 impl ExchangeKind {
@@ -47,6 +51,8 @@ impl ExchangeKind {
             ExchangeKind::Headers => "headers",
             ExchangeKind::ConsistentHash => "consistent-hash",
             ExchangeKind::Random => "random",
+            ExchangeKind::ModulusHash => "modulus-hash",
+            ExchangeKind::JmsTopic => "jms-topic",
         }
     }
 }
@@ -108,13 +114,13 @@ pub enum Overflow {
     SelfDestruct,
 }
 
-/// The type of a queue. It decides delivery limits and the order of returned messages.
+/// The type of a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum QueueKind {
     /// A local queue.
     #[default]
     Classic,
-    /// A replicated queue. It has one replica until queues are replicated.
+    /// A queue that stores every message, persistent or not. It has one replica until queues are replicated.
     Quorum,
 }
 
@@ -146,6 +152,51 @@ pub struct Limits {
     /// This replaces the broker's own limit.
     #[serde(default)]
     pub consumer_timeout: Option<u64>,
+    /// Whether a dead letter stays in this queue until a target has taken it. See [`Limits::with_keys`].
+    #[serde(skip)]
+    pub dead_letters_at_least_once: Option<bool>,
+    /// Whether a failed delivery goes to the tail of the queue. See [`Limits::with_keys`].
+    #[serde(skip)]
+    pub requeue_at_tail: Option<bool>,
+}
+
+/// The policy key for [`Limits::dead_letters_at_least_once`].
+pub const DEAD_LETTER_STRATEGY: &str = "dead-letter-strategy";
+/// The values of [`DEAD_LETTER_STRATEGY`], for false and for true.
+pub const DEAD_LETTER_STRATEGIES: [&str; 2] = ["at-most-once", "at-least-once"];
+/// The policy key for [`Limits::requeue_at_tail`].
+pub const REQUEUE_POSITION: &str = "requeue-position";
+/// The values of [`REQUEUE_POSITION`], for false and for true.
+pub const REQUEUE_POSITIONS: [&str; 2] = ["head", "tail"];
+
+impl Limits {
+    /// Fills in the limits that are stored only as a policy key, or as the queue argument `x-KEY`. Limits that are set
+    /// already stay.
+    ///
+    /// Earlier releases stored these arguments without acting on them. Reading them here puts them into effect for
+    /// those queues too, and keeps the encoding of declarations that older nodes expect.
+    #[must_use]
+    pub fn with_keys<'k>(mut self, keys: impl IntoIterator<Item = (&'k str, &'k Value)>) -> Limits {
+        for (key, value) in keys {
+            let (limit, words) = match key {
+                DEAD_LETTER_STRATEGY => (&mut self.dead_letters_at_least_once, DEAD_LETTER_STRATEGIES),
+                REQUEUE_POSITION => (&mut self.requeue_at_tail, REQUEUE_POSITIONS),
+                _ => continue,
+            };
+            let word = words.iter().position(|word| value.as_bytes() == Some(word.as_bytes()));
+            *limit = limit.or(word.map(|index| index == 1));
+        }
+        self
+    }
+}
+
+impl QueueSettings {
+    /// The limits that the declaration asks for, including those that only its arguments hold.
+    #[must_use]
+    pub fn declared_limits(&self) -> Limits {
+        let keys = self.arguments.iter().filter_map(|it| Some((it.name.strip_prefix("x-")?, &it.value)));
+        self.limits.clone().with_keys(keys)
+    }
 }
 
 /// A queue as declared.

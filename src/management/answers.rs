@@ -112,6 +112,9 @@ pub(crate) enum Fault {
     /// There is no user with this name and this password.
     #[error("the name or the password is wrong")]
     LoginRefused,
+    /// The Bearer token is not valid. The log says why.
+    #[error("the token is not valid")]
+    TokenRefused,
     /// This user may not log in from there, or nobody may.
     #[error(transparent)]
     LoginNotFromThere(LoginFault),
@@ -163,6 +166,17 @@ pub(crate) enum Fault {
     /// Clients have not read their earlier answers yet.
     #[error("clients have not read their answers yet, and there is no memory for another one: ask again")]
     TooMuchUnread,
+    /// Other requests hold the memory that this one needs.
+    #[error("other requests hold the memory that this one needs: try again")]
+    NoRequestMemory,
+    /// The request needs more than all requests together may have.
+    #[error(
+        "this request needs more than the {0} bytes that requests may use: split it, or give the broker more memory"
+    )]
+    TooLargeForMemory(usize),
+    /// A cursor is not one of this queue since the broker started.
+    #[error("after is not a position in this queue since the broker started: begin again without it")]
+    StaleCursor,
     /// The engine refused.
     #[error(transparent)]
     Refused(#[from] Refusal),
@@ -193,6 +207,7 @@ impl Fault {
             | Fault::LoginNeededHere
             | Fault::LoginMalformed(_)
             | Fault::LoginRefused
+            | Fault::TokenRefused
             | Fault::LoginNotFromThere(_) => (StatusCode::UNAUTHORIZED, "not_authorised"),
             Fault::TagNeeded { .. }
             | Fault::OtherSite
@@ -203,12 +218,18 @@ impl Fault {
             | Fault::Command(administration::Fault::Unavailable(_)) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "unavailable")
             }
+            Fault::NoRequestMemory | Fault::TooLargeForMemory(_) => {
+                (StatusCode::SERVICE_UNAVAILABLE, "not_enough_memory")
+            }
+            Fault::Command(administration::Fault::Protected(_)) => {
+                (StatusCode::PRECONDITION_FAILED, "precondition_failed")
+            }
             Fault::TooManyFailedLogins => (StatusCode::TOO_MANY_REQUESTS, "too_many_requests"),
             Fault::Cluster(error) => crate::cluster::code(error),
             Fault::NoMethod(_) => (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed"),
             Fault::NoPage { .. } => (StatusCode::BAD_REQUEST, "page_out_of_range"),
             Fault::Paging(_) => (StatusCode::BAD_REQUEST, "invalid_pagination_parameters"),
-            Fault::SnapshotRunning(_) => (StatusCode::CONFLICT, "conflict"),
+            Fault::SnapshotRunning(_) | Fault::StaleCursor => (StatusCode::CONFLICT, "conflict"),
             Fault::NotOnDisk(_) | Fault::Ending => (StatusCode::SERVICE_UNAVAILABLE, "not_on_disk"),
             Fault::TooMuchUnread => (StatusCode::SERVICE_UNAVAILABLE, "too_much_unread"),
             Fault::Address(_) | Fault::Body(_) | Fault::Refused(_) | Fault::Command(_) => {
@@ -233,6 +254,11 @@ impl IntoResponse for Fault {
             answer.extensions_mut().insert(ToAudit(self.to_string()));
         }
         let more = match code {
+            // Spec: RFC 6750, clause 3.
+            _ if matches!(self, Fault::TokenRefused) => {
+                Some((header::WWW_AUTHENTICATE, r#"Bearer realm="Fairlead", error="invalid_token""#))
+            }
+            _ if matches!(self, Fault::NoRequestMemory) => Some((header::RETRY_AFTER, "1")),
             StatusCode::UNAUTHORIZED => Some((header::WWW_AUTHENTICATE, "Basic realm=\"Fairlead\"")),
             StatusCode::TOO_MANY_REQUESTS => Some((header::RETRY_AFTER, "1")),
             _ => None,

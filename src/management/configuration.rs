@@ -5,6 +5,7 @@
 //! keys, no values, so there are no secrets in them.
 
 use crate::AppState;
+use crate::access::Monitor;
 use crate::metrics::journal::{counter, gauge};
 use axum::Json;
 use axum::extract::State;
@@ -114,7 +115,7 @@ impl Configuration {
 }
 
 /// Answers `/api/configuration`.
-pub(crate) async fn configuration(State(state): State<AppState>) -> Json<Value> {
+pub(crate) async fn configuration(State(state): State<AppState>, _: Monitor) -> Json<Value> {
     let Known { loaded, refused, .. } = state.options.configuration.known();
     Json(json!({
         "files": loaded.files,

@@ -53,6 +53,7 @@ use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::routing::{delete, get, post, put};
 use fairlead_engine::administration::Administration;
 use fairlead_engine::report::Source;
+use port::request_body::RequestMemory;
 use port::unread::UnreadBytes;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -68,6 +69,10 @@ pub struct Options {
     pub amqp: Option<SocketAddr>,
     /// At most this many queues have metrics of their own. The rest are only in the sums.
     pub queue_metrics: usize,
+    /// The bytes that all requests together may use.
+    pub request_memory: u64,
+    /// Returns the number of spans that could not be exported.
+    pub lost_spans: fn() -> u64,
     /// The configuration in force.
     pub configuration: Arc<configuration::Configuration>,
     /// The cluster, if the broker is a node of one.
@@ -104,17 +109,18 @@ struct AppState {
 /// need. Each connection also has a time limit.
 pub async fn serve(listener: TcpListener, startup: Arc<StartupServer>) {
     startup.listeners.add("http", &listener, None);
-    port::serve(listener, startup.router(), None).await;
+    port::serve(listener, startup.all_slots.clone(), startup.router(), None).await;
 }
 
 /// Answers requests by TLS, as [`serve`] does without.
 pub async fn serve_tls(listener: TcpListener, startup: Arc<StartupServer>, tls: Arc<fairlead_tls::Acceptor>) {
     startup.listeners.add("https", &listener, Some(&tls));
-    port::serve(listener, startup.router(), Some(tls)).await;
+    port::serve(listener, startup.all_slots.clone(), startup.router(), Some(tls)).await;
 }
 
 /// All routes of the port.
 fn router<B: Source + Administration>(broker: Arc<B>, options: Options) -> Router {
+    let memory = RequestMemory::new(options.request_memory);
     let state = AppState {
         samples: lists::rates::start_sampling(&broker),
         source: Arc::clone(&broker) as Arc<dyn Source>,
@@ -131,6 +137,7 @@ fn router<B: Source + Administration>(broker: Arc<B>, options: Options) -> Route
         .merge(parameter_routes())
         .merge(health_routes())
         .route_layer(from_fn(lists::plain::shape))
+        .route_layer(from_fn(api::refuse_dry_run))
         .route_layer(from_fn_with_state(state.clone(), check_virtual_host))
         .fallback(api::not_found)
         .method_not_allowed_fallback(api::no_method)
@@ -140,11 +147,14 @@ fn router<B: Source + Administration>(broker: Arc<B>, options: Options) -> Route
     Router::new()
         .route("/metrics", get(metrics::metrics))
         .route("/metrics/rabbitmq", get(metrics::rabbitmq::metrics))
+        .route("/metrics/per-object", get(metrics::rabbitmq::per_object))
+        .route("/metrics/detailed", get(metrics::rabbitmq::detailed))
         .layer(from_fn_with_state(unread, port::unread::limit_unread))
         .route("/health/live", get(health::live))
         .route("/health/ready", get(health::ready))
         .method_not_allowed_fallback(api::no_method)
         .merge(api)
+        .layer(from_fn_with_state(memory, port::request_body::manage))
         .with_state(state)
 }
 
@@ -159,8 +169,10 @@ fn status_routes() -> Router<AppState> {
         .route("/api/nodes", get(nodes::all))
         .route("/api/nodes/{name}", get(nodes::one))
         .route("/api/nodes/{name}/memory", get(nodes::memory))
-        .route("/api/federation-links", get(api::federation_links))
-        .route("/api/federation-links/{vhost}", get(api::federation_links))
+        .route("/api/federation-links", get(api::empty_list))
+        .route("/api/federation-links/{vhost}", get(api::empty_list))
+        .route("/api/shovels", get(api::empty_list))
+        .route("/api/shovels/{vhost}", get(api::empty_list))
         .route("/api/queues/{vhost}/{name}/contents", delete(queues::purge))
         .route("/api/branches", get(api::branches::branches))
         .route("/api/branches/{vhost}", get(api::branches::branches))
@@ -189,6 +201,12 @@ fn topology_routes() -> Router<AppState> {
         .route("/api/definitions/{vhost}", get(definitions::show).post(definitions::take))
         .route("/api/vhosts", get(vhosts::all))
         .route("/api/vhosts/{vhost}", get(vhosts::one).put(vhosts::put).delete(vhosts::delete))
+        .route("/api/vhosts/{vhost}/deletion/protection", post(vhosts::protect).delete(vhosts::protect))
+        .route("/api/owners", get(api::owners::all))
+        .route(
+            "/api/owners/{object_kind}/{name}",
+            get(api::owners::one).put(api::owners::put).delete(api::owners::delete),
+        )
         .route("/api/aliveness-test/{vhost}", get(vhosts::is_alive))
         .route("/api/queues", get(queues::all))
         .route("/api/queues/detailed", get(queues::detailed))
@@ -307,6 +325,9 @@ fn health_routes() -> Router<AppState> {
         .route("/api/health/checks/port-listener/{port}", get(checks::port))
         .route("/api/health/checks/protocol-listener/{protocol}", get(checks::protocol))
         .route("/api/health/checks/virtual-hosts", get(checks::in_service))
+        .route("/api/health/checks/is-in-service", get(checks::in_service))
+        .route("/api/health/checks/ready-to-serve-clients", get(checks::ready_to_serve))
+        .route("/api/health/checks/below-node-connection-limit", get(checks::below_connection_limit))
         .route("/api/health/checks/node-is-mirror-sync-critical", get(checks::not_critical))
         .route("/api/health/checks/node-is-quorum-critical", get(checks::not_critical))
         .route("/api/rebalance/queues", post(checks::rebalance))

@@ -4,7 +4,7 @@
 //! lasts.
 
 use crate::AppState;
-use crate::access::Operator;
+use crate::access::{Monitor, Operator};
 use crate::answers::{Answer, Fault};
 use crate::api::Fields;
 use axum::Json;
@@ -74,7 +74,7 @@ impl Snapshots {
 }
 
 /// Shows the state of the last snapshot.
-pub(crate) async fn progress(State(state): State<AppState>) -> Json<Value> {
+pub(crate) async fn progress(State(state): State<AppState>, _: Monitor) -> Json<Value> {
     Json(state.snapshots.get().to_json())
 }
 

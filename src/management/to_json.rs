@@ -1,6 +1,8 @@
 //! Converts reports to the JSON of RabbitMQ's management API.
 
-use crate::api::properties_key;
+use crate::api::bindings::properties_key;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use fairlead_amqp_0_9_1::translate::exchange_type_of;
 use fairlead_engine::administration::VirtualHostReport;
 use fairlead_engine::report::{
@@ -10,7 +12,7 @@ use fairlead_kernel::Value;
 use fairlead_kernel::settings::{Argument, Destination, QueueKind};
 use serde_json::{Map, Value as Json, json};
 
-/// Converts an AMQP value. Types that JSON lacks become text.
+/// Converts an AMQP value. Bytes become a string, in base64 unless they are UTF-8.
 pub(crate) fn value(value: &Value) -> Json {
     match value {
         Value::Void => Json::Null,
@@ -20,7 +22,7 @@ pub(crate) fn value(value: &Value) -> Json {
         Value::Timestamp(v) | Value::UInt64(v) => json!(v),
         Value::Decimal { scale, mantissa } => json!(f64::from(*mantissa) / 10f64.powi(i32::from(*scale))),
         Value::Text(v) => json!(v),
-        Value::Bytes(v) => json!(String::from_utf8_lossy(v)),
+        Value::Bytes(v) => str::from_utf8(v).map_or_else(|_| json!(BASE64.encode(v)), |text| json!(text)),
         Value::List(items) => items.iter().map(self::value).collect(),
         Value::Map(entries) => map(entries),
         Value::Int8(_)
@@ -117,7 +119,8 @@ pub(crate) fn vhost(host: &VirtualHostReport, node: &str) -> Json {
         "tags": host.tags,
         "tracing": false,
         "metadata": { "description": host.description, "tags": host.tags },
-        "default_queue_type": "classic",
+        "default_queue_type": queue_type(host.default_queue_type),
+        "protected_from_deletion": host.protected,
         "cluster_state": { node: "running" },
     })
 }

@@ -246,7 +246,7 @@ impl World {
             limits.dead_letter_key = Some(POLICY_LEADS_TO.to_owned());
         }
         let order = if self.random.one_in(6) { Order::Priority { levels: 5 } } else { Order::Fifo };
-        let kind = if self.random.one_in(8) { QueueKind::Quorum } else { QueueKind::Classic };
+        let kind = if self.random.one_in(4) { QueueKind::Quorum } else { QueueKind::Classic };
         // A start reads all messages of such a queue: not where bits flip, as that would cost some.
         let grouped = self.teller.is_some() && self.random.one_in(4);
         let group_header = grouped.then(|| "group".to_owned());

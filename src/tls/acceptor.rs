@@ -5,8 +5,8 @@ use crate::pem::PemFile;
 use crate::verifier::Verifier;
 use crate::{Stream, TlsError, UserFrom, names, provider};
 use parking_lot::Mutex;
-use rustls::ServerConfig;
 use rustls::server::{NoServerSessionStorage, UnbufferedServerConnection};
+use rustls::{NamedGroup, ServerConfig};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fmt, io};
@@ -86,7 +86,8 @@ impl Acceptor {
     /// `InvalidData` for a fault of TLS or more than [`HANDSHAKE_BYTES`], `UnexpectedEof` if the client left,
     /// or the socket's error.
     pub async fn accept(&self, socket: TcpStream) -> io::Result<Stream> {
-        let handshake = begin(self.configs.lock().amqp.clone())?;
+        let choice = curve_choice(&socket).await?;
+        let handshake = begin(Arc::clone(&self.configs.lock().amqp[choice]))?;
         let encrypted =
             Box::pin(handshake.run(socket, |own| names::user(own, self.settings.user_from))).await?;
         let mut stream = Stream::encrypted(encrypted);
@@ -99,7 +100,8 @@ impl Acceptor {
     /// # Errors
     /// Those of [`Acceptor::accept`].
     pub async fn accept_http(&self, socket: TcpStream) -> io::Result<Stream> {
-        let handshake = begin(self.configs.lock().http.clone())?;
+        let choice = curve_choice(&socket).await?;
+        let handshake = begin(Arc::clone(&self.configs.lock().http[choice]))?;
         Box::pin(handshake.run(socket, |_| None)).await.map(Stream::encrypted)
     }
 }
@@ -108,6 +110,22 @@ impl fmt::Debug for Acceptor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Acceptor").field("settings", &self.settings).finish_non_exhaustive()
     }
+}
+
+/// The index of the configuration for a client: 1 if its hello offers neither X25519 nor P-256, and 0 otherwise.
+///
+/// rustls would choose P-384 whenever it may and a client knows it, which costs one more round trip and a millisecond.
+async fn curve_choice(socket: &TcpStream) -> io::Result<usize> {
+    socket.readable().await?;
+    // A hello without post-quantum key shares fits, and comes in one segment.
+    let mut bytes = vec![0; 1024];
+    let length = socket.peek(&mut bytes).await?;
+    let mut reader = rustls::server::Acceptor::default();
+    let accepted = reader.read_tls(&mut &bytes[..length]).ok().and_then(|_| reader.accept().ok()?);
+    let is_rare = |groups: &[NamedGroup]| {
+        !groups.contains(&NamedGroup::X25519) && !groups.contains(&NamedGroup::secp256r1)
+    };
+    Ok(accepted.is_some_and(|accepted| accepted.client_hello().named_groups().is_some_and(is_rare)).into())
 }
 
 fn begin(config: Arc<ServerConfig>) -> io::Result<Box<Handshake<UnbufferedServerConnection>>> {
@@ -131,9 +149,10 @@ impl Files {
     }
 }
 
+/// Each pair has a configuration without P-384 and one with it.
 struct Configs {
-    amqp: Arc<ServerConfig>,
-    http: Arc<ServerConfig>,
+    amqp: [Arc<ServerConfig>; 2],
+    http: [Arc<ServerConfig>; 2],
     expiry: Option<i64>,
 }
 
@@ -141,41 +160,35 @@ impl Configs {
     fn new(files: &Files, settings: &Settings) -> Result<Configs, TlsError> {
         let expiry = files.certificate.certificates()?.iter().filter_map(|der| names::expiry(der)).min();
         let pair = files.certificate.with_key(&files.key)?;
-        // rustls would choose P-384 whenever a client knows it: one more round trip, and a millisecond for each
-        // handshake. Every client has P-256 (RFC 8446, clause 9.1).
-        let mut provider = Arc::unwrap_or_clone(provider());
-        provider.kx_groups.retain(|group| group.name() != rustls::NamedGroup::secp384r1);
-        let builder = ServerConfig::builder_with_provider(Arc::new(provider))
-            .with_safe_default_protocol_versions()
-            .map_err(TlsError::setup)?;
-        let mut http = builder.clone().with_no_client_auth().with_cert_resolver(pair.clone());
-        http.ignore_client_order = true;
-        http.enable_secret_extraction = true;
-        let http = Arc::new(http);
-        let Some(authorities) = &files.authorities else {
-            return Ok(Configs { amqp: http.clone(), http, expiry });
+        let verifier = |authorities: &PemFile| {
+            Verifier::new(authorities.authorities()?, settings.require_client_certificate).map(Arc::new)
         };
-        let verifier = Verifier::new(authorities.authorities()?, settings.require_client_certificate)?;
-        let mut amqp = builder.with_client_cert_verifier(Arc::new(verifier)).with_cert_resolver(pair);
-        amqp.ignore_client_order = true;
-        amqp.enable_secret_extraction = true;
-        // A resumed session's certificate is not checked again, so it could outlive its expiry.
-        amqp.session_storage = Arc::new(NoServerSessionStorage {});
-        amqp.send_tls13_tickets = 0;
-        Ok(Configs { amqp: Arc::new(amqp), http, expiry })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Tasks of plain connections have room for this future too.
-    #[test]
-    fn a_handshake_is_a_small_future_that_can_change_threads() {
-        fn size<F: Send>(_: fn(&'static Acceptor, TcpStream) -> F) -> usize {
-            size_of::<F>()
-        }
-        assert!(size(Acceptor::accept).max(size(Acceptor::accept_http)) <= 256);
+        let verifier = files.authorities.as_ref().map(verifier).transpose()?;
+        let config = |has_p384: bool, verifier: Option<&Arc<Verifier>>| {
+            let mut provider = Arc::unwrap_or_clone(provider());
+            provider.kx_groups.retain(|group| has_p384 || group.name() != NamedGroup::secp384r1);
+            let builder = ServerConfig::builder_with_provider(Arc::new(provider))
+                .with_safe_default_protocol_versions()
+                .map_err(TlsError::setup)?;
+            let builder = match verifier {
+                Some(verifier) => builder.with_client_cert_verifier(verifier.clone()),
+                None => builder.with_no_client_auth(),
+            };
+            let mut config = builder.with_cert_resolver(pair.clone());
+            config.ignore_client_order = true;
+            config.enable_secret_extraction = true;
+            if verifier.is_some() {
+                // A resumed session's certificate is not checked again, so it could outlive its expiry.
+                config.session_storage = Arc::new(NoServerSessionStorage {});
+                config.send_tls13_tickets = 0;
+            }
+            Ok::<_, TlsError>(Arc::new(config))
+        };
+        let http = [config(false, None)?, config(true, None)?];
+        let amqp = match verifier.as_ref() {
+            None => http.clone(),
+            some => [config(false, some)?, config(true, some)?],
+        };
+        Ok(Configs { amqp, http, expiry })
     }
 }

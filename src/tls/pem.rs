@@ -4,7 +4,11 @@ use crate::{TlsError, provider};
 use rustls::RootCertStore;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use sec1::EcPrivateKey;
+use sec1::der::{Decode, Encode};
+use sec1::pkcs8::{PrivateKeyInfo, SubjectPublicKeyInfoRef};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -53,7 +57,19 @@ impl PemFile {
     /// The file's certificates, as a chain whose first one belongs to `key`.
     pub fn with_key(&self, key: &PemFile) -> Result<Arc<SingleCertAndKey>, TlsError> {
         let chain = self.certificates()?;
-        let signer = provider().key_provider.load_private_key(key.key()?);
+        let (private, load) = (key.key()?, |key| provider().key_provider.load_private_key(key));
+        let completed = with_public_point(&private, &chain[0]);
+        let is_completed = completed.is_some();
+        let signer = load(completed.unwrap_or(private));
+        if signer.is_err() && is_completed {
+            let fault = format!(
+                "has an EC key without its public point, and `{}` does not have that point",
+                self.path.display()
+            );
+            return Err(
+                key.refused(fault, "the key of the first certificate in that file, on P-256 or P-384")
+            );
+        }
         let signer = signer.map_err(|_| key.refused("has a key that cannot be used", KEY_KINDS))?;
         let pair = CertifiedKey::new(chain, signer);
         match pair.keys_match() {
@@ -70,7 +86,16 @@ impl PemFile {
     }
 
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        // The parser would skip the second certificate, and clients would get an incomplete chain.
+        if self.text.contains("----------BEGIN") {
+            return Err(self.refused("has no line end between two of its parts", CERTIFICATES));
+        }
         match CertificateDer::pem_slice_iter(self.text.as_bytes()).collect::<Result<Vec<_>, _>>() {
+            Ok(found) if found.is_empty() && self.text.contains("BEGIN TRUSTED CERTIFICATE") => Err(self
+                .refused(
+                    "has only `TRUSTED CERTIFICATE` sections",
+                    "plain certificates, as `openssl x509 -in FILE -clrtrust` writes them",
+                )),
             Ok(found) if found.is_empty() => Err(self.refused("has no certificate", CERTIFICATES)),
             Ok(found) => Ok(found),
             Err(_) => Err(self.refused("is cut off or malformed", CERTIFICATES)),
@@ -90,4 +115,20 @@ impl PemFile {
     fn refused(&self, fault: impl Into<String>, expected: &'static str) -> TlsError {
         TlsError::File { path: self.path.clone(), fault: fault.into(), expected }
     }
+}
+
+/// An EC key without its public point, completed with the point of the certificate. Java leaves the point out, as RFC 5915
+/// allows, and ring needs it. Ring checks that the two belong together.
+fn with_public_point(
+    key: &PrivateKeyDer<'_>,
+    certificate: &CertificateDer<'_>,
+) -> Option<PrivateKeyDer<'static>> {
+    let sec1 = match key {
+        PrivateKeyDer::Pkcs8(key) => PrivateKeyInfo::from_der(key.secret_pkcs8_der()).ok()?.private_key,
+        other => other.secret_der(),
+    };
+    let key = EcPrivateKey::from_der(sec1).ok().filter(|key| key.public_key.is_none())?;
+    let public = ParsedCertificate::try_from(certificate).ok()?.subject_public_key_info();
+    let public_key = SubjectPublicKeyInfoRef::from_der(&public).ok()?.subject_public_key.as_bytes();
+    Some(PrivateKeyDer::Sec1(EcPrivateKey { public_key, ..key }.to_der().ok()?.into()))
 }

@@ -15,10 +15,12 @@ pub struct Issuer {
     pub keys: KeySource,
     /// What tokens may be signed with.
     pub algorithms: Vec<Algorithm>,
-    /// The claim that names the user.
-    pub user_claim: String,
-    /// The claim with the scopes: a text with spaces, or a list.
-    pub scope_claim: String,
+    /// The claims that name the user. The first one that a token has counts.
+    pub user_claims: Vec<String>,
+    /// The claims with scopes, each a string with spaces or a list. A name with dots is a path, unless a claim has that name.
+    pub scope_claims: Vec<String>,
+    /// Values of these claims that stand for several scopes.
+    pub scope_aliases: Vec<(String, Vec<String>)>,
     /// Scopes without this beginning are ignored.
     pub scope_prefix: String,
 }
@@ -29,7 +31,7 @@ impl Issuer {
             ("issuer", self.issuer.is_empty()),
             ("audience", self.audience.is_empty()),
             ("algorithms", self.algorithms.is_empty()),
-            ("user_claim", self.user_claim.is_empty()),
+            ("user_claim", self.user_claims.is_empty()),
         ];
         match fields.into_iter().find(|(_, is_empty)| *is_empty) {
             Some((name, _)) => Err(format!("{name} is empty: expected a value")),

@@ -1,5 +1,6 @@
 //! A token in the compact form of RFC 7515 section 7.1 comes in; its parts and what it claims go out.
 
+use crate::claims;
 use crate::issuer::{Algorithm, Issuer, Kind};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -21,6 +22,10 @@ pub(crate) const ALGORITHM_REFUSED: &str = "the token's algorithm is not allowed
 pub struct Token {
     /// Whose it is: 1 to 255 bytes, without control characters.
     pub user: String,
+    /// Its issuer's name.
+    pub issuer: String,
+    /// The configured audience that it is for.
+    pub audience: String,
     /// The kind of its issuer.
     pub kind: Kind,
     /// The first second since 1970 at which it is not valid. It can be as large as `u64::MAX`.
@@ -82,6 +87,11 @@ impl<'a> Jwt<'a> {
         }
     }
 
+    /// A claim for the log. It is JSON, so it has no line breaks.
+    pub fn shown(&self, claim: &str) -> String {
+        format!("{:.200}", self.claims[claim].to_string())
+    }
+
     /// Checks the times and the user.
     pub fn token(&self, issuer: &Issuer, now: u64) -> Result<Token, &'static str> {
         let expires = self.time("exp")?.ok_or("the token has no expiry")?;
@@ -91,33 +101,29 @@ impl<'a> Jwt<'a> {
         if self.time("nbf")?.is_some_and(|begins| begins > now.saturating_add(LEEWAY_SECONDS)) {
             return Err("the token is not valid yet");
         }
-        let user = self.claims[&issuer.user_claim].as_str().ok_or("the token names no user")?;
+        let user = claims::user(&self.claims, issuer).ok_or("the token names no user")?;
         if user.is_empty() || user.len() > MAX_USER_BYTES || user.contains(char::is_control) {
             return Err("the token's user is empty, too long or has control characters");
         }
         let scopes = match issuer.kind {
-            Kind::OAuth2 => self.scopes(issuer),
+            Kind::OAuth2 => claims::scopes(&self.claims, issuer),
             Kind::Kubernetes if user.starts_with(SERVICE_ACCOUNT) => Vec::new(),
             Kind::Kubernetes => return Err("the token is not that of a service account"),
         };
-        Ok(Token { user: user.to_owned(), kind: issuer.kind, expires, scopes })
+        Ok(Token {
+            user: user.to_owned(),
+            issuer: issuer.issuer.clone(),
+            audience: issuer.audience.clone(),
+            kind: issuer.kind,
+            expires,
+            scopes,
+        })
     }
 
     /// A NumericDate (RFC 7519 section 2), which may have a fraction. The cast saturates.
     fn time(&self, claim: &str) -> Result<Option<u64>, &'static str> {
         let seconds = |time: &Value| time.as_f64().map(|seconds| seconds as u64).ok_or(MALFORMED);
         self.claims.get(claim).map(seconds).transpose()
-    }
-
-    fn scopes(&self, issuer: &Issuer) -> Vec<String> {
-        let ours = |scope: &str| {
-            scope.strip_prefix(&issuer.scope_prefix).filter(|rest| !rest.is_empty()).map(str::to_owned)
-        };
-        match &self.claims[&issuer.scope_claim] {
-            Value::String(text) => text.split(' ').filter_map(ours).collect(),
-            Value::Array(list) => list.iter().filter_map(Value::as_str).filter_map(ours).collect(),
-            _ => Vec::new(),
-        }
     }
 }
 

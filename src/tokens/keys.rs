@@ -1,5 +1,7 @@
 //! A set of keys as JSON (RFC 7517) comes in; the public keys that can check signatures go out.
 
+use std::collections::BTreeSet;
+
 use crate::issuer::Algorithm;
 use crate::jwt::Jwt;
 use base64::Engine;
@@ -48,17 +50,29 @@ impl KeySet {
         Ok(Self(keys))
     }
 
-    pub fn check_signature(&self, jwt: &Jwt<'_>) -> Result<(), &'static str> {
-        if self.0.is_empty() {
-            return Err("the keys of the token's issuer have not been fetched yet");
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn check_signature(&self, jwt: &Jwt<'_>) -> Result<(), String> {
+        if self.is_empty() {
+            return Err("the keys of the token's issuer have not been fetched yet".into());
         }
         let fits = |key: &&Key| {
             key.algorithm == jwt.algorithm
                 && (key.id == jwt.key_id || key.id.is_none() || jwt.key_id.is_none())
         };
         let mut keys = self.0.iter().filter(fits).take(MAX_TRIES).peekable();
-        keys.peek().ok_or("the token's key is unknown")?;
-        if keys.any(|key| key.has_signed(jwt)) { Ok(()) } else { Err("the token's signature is wrong") }
+        keys.peek().ok_or_else(|| {
+            let known: BTreeSet<_> = self.0.iter().filter_map(|key| key.id.as_deref()).take(16).collect();
+            let found = format!("{:.100}", jwt.key_id.as_deref().unwrap_or_default());
+            format!("the token's key is unknown: its kid is {found:?}, expected one of {known:?}")
+        })?;
+        if keys.any(|key| key.has_signed(jwt)) {
+            Ok(())
+        } else {
+            Err("the token's signature is wrong".into())
+        }
     }
 }
 

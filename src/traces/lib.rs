@@ -14,7 +14,7 @@ mod export;
 mod tracer;
 
 pub use connection::{ConnectionTraces, Encoder};
-pub use export::{Export, is_endpoint};
+pub use export::{Export, is_endpoint, lost_spans};
 
 use std::io;
 use std::sync::OnceLock;
@@ -39,6 +39,17 @@ pub struct Settings {
 /// # Errors
 /// The system cannot start a thread.
 pub fn start(settings: &Settings) -> io::Result<Option<Export>> {
+    let is_read = |name: &str| {
+        name == "OTEL_RESOURCE_ATTRIBUTES" || name.starts_with("OTEL_SPAN_") && name.ends_with("_COUNT_LIMIT")
+    };
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let ignored: Vec<_> = names.filter(|name| name.starts_with("OTEL_") && !is_read(name)).collect();
+    if !ignored.is_empty() {
+        tracing::warn!(
+            variables = ignored.join(", "),
+            "these environment variables are ignored: use the section `traces` of the configuration"
+        );
+    }
     if settings.endpoint.is_empty() {
         return Ok(None);
     }

@@ -59,6 +59,10 @@ class Host(Member):
         """Drops all that comes from these nodes."""
         run(self.namespace, *(f"nft add rule ip faults input ip saddr {other.ip} drop" for other in others))
 
+    def reject(self, *others):
+        """Resets all connections from and to these nodes, as a firewall does."""
+        run(self.namespace, *(f"nft add rule ip faults input ip saddr {other.ip} meta l4proto tcp reject with tcp reset" for other in others))
+
     def mend(self):
         run(self.namespace, "nft flush chain ip faults input")
 

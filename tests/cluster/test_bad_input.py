@@ -67,7 +67,7 @@ def sized(data):
     return struct.pack(">I", len(data)) + data
 
 
-@pytest.mark.parametrize(("formats", "ahead", "fault"), [((98, 99), 0, "another version"), ((1, 1), 3 * 3600 + 20, "180 minutes apart")])
+@pytest.mark.parametrize(("formats", "ahead", "fault"), [((98, 99), 0, "another version"), ((1, 2), 3 * 3600 + 20, "180 minutes apart")])
 def test_another_version_or_a_clock_that_is_hours_away(two_of_three, stranger, formats, ahead, fault):
     """There is only one version so far, and a static binary takes no false clock. So the test greets as such a node would."""
     hello = struct.pack(">II16s", *formats, random.randbytes(16)) + sized(b"c3") + sized(stranger.section["listen"].encode())

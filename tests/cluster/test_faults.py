@@ -83,3 +83,28 @@ def test_nothing_confirmed_is_lost_and_nothing_is_doubled_unflagged(members, del
     again = sum(it.seen.total() - len(it.seen) for it in consumers.values())
     with capsys.disabled():
         print(f"\n{confirmed} confirmed, {sum(len(it.refused) for it in publishers)} nacked, {again} delivered again with the flag")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("hits_leader", [True, False], ids=["leader", "follower"])
+def test_a_node_whose_connections_are_rejected_does_not_end_the_others(members, hits_leader):
+    with Network() as network:
+        hosts = together(*start(*network.hosts(members, 3)))
+        leader = until(lambda: hosts[0].status()["leader"], "there is a leader")
+        victim = next(host for host in hosts if (host.name == leader) == hits_leader)
+        others = [host for host in hosts if host is not victim]
+        channels = [host.channel() for host in others]
+        for host, channel in zip(others, channels):
+            channel.queue_declare(host.name)
+            channel.basic_publish("", host.name, b"transient")
+        runs = [host.status()["run"] for host in others]
+        victim.reject(*others)
+        for other in others:
+            other.reject(victim)
+        missed(victim, others, ["down"])
+        wait(lambda: "up" not in [victim.states()[other.name] for other in others], "the victim misses both")
+        for host in hosts:
+            host.mend()
+        together(*hosts)
+        assert [host.status()["run"] for host in others] == runs
+        assert [channel.basic_get(host.name)[2] for host, channel in zip(others, channels)] == [b"transient"] * 2

@@ -8,6 +8,7 @@ import pytest
 
 from cluster.counting import Consumer, Publisher, flows_again
 from cluster.members import PERSISTENT, check_flow, free_address, start, together
+from operations.management import company
 from support import provided
 from support.node import binary
 from support.steps import channel_refused, depth, get_one
@@ -45,6 +46,21 @@ def use_across(home, other, name):
         assert depth(remote, name) == 0
 
 
+def check_format(node, older):
+    """What an old node cannot read is refused until the last one is upgraded."""
+    until(lambda: (node.status()["cluster_format"], sorted(node.status()["format_waits_for"])) == (1 if older else 2, older), "the format")
+    assert all(name in node.ctl("status").splitlines()[-1] for name in older)
+    requests = {
+        "exchanges/%2F/shards": {"type": "x-modulus-hash"},
+        "users/strong": company.user("strong", "sha512"),
+        "policies/%2F/safe": {"pattern": "^safe$", "definition": {"dead-letter-strategy": "at-least-once"}},
+        "vhosts/safe": {"protected_from_deletion": True},
+    }
+    for path, body in requests.items():
+        status, answer = node.api.request("PUT", path, body)
+        assert "needs cluster format 2" in answer["reason"] if older else status == 201, path
+
+
 @pytest.mark.parametrize("leader_first", [True, False], ids=["leader_first", "leader_last"])
 def test_a_rolling_upgrade_loses_nothing(members, leader_first):
     nodes, names = members.planned(3), (f"q{number}" for number in itertools.count())
@@ -65,6 +81,7 @@ def test_a_rolling_upgrade_loses_nothing(members, leader_first):
             node.start()
             together(*nodes)
             flows_again(publishers, consumers, f"the upgrade of {node.name}")
+            check_format(node, [one.name for one in nodes if one.binary != binary()])
             for home, other in itertools.permutations(nodes, 2):
                 use_across(home, other, next(names))
             until(lambda: len({node.status()["map"]["hash"] for node in nodes}) == 1, "all nodes have the same metadata")

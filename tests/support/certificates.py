@@ -25,7 +25,7 @@ class Authority:
     """Signs certificates, and writes them into its folder. With a `parent` it is an intermediate one."""
 
     def __init__(self, folder, name="root", parent=None):
-        self.folder, self.key = folder, new_key()
+        self.folder, self.key, self.digest = folder, new_key(), hashes.SHA256()
         self.name = x509.Name.from_rfc4514_string(f"CN={name}")
         signs_certificates = x509.KeyUsage(False, False, False, False, False, True, True, False, False)
         own = (parent or self).sign(self.name, self.key, (-30, 30), [x509.BasicConstraints(True, None), signs_certificates])
@@ -41,7 +41,7 @@ class Authority:
         builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key()), False)
         for extension in extensions:
             builder = builder.add_extension(extension, isinstance(extension, x509.BasicConstraints))
-        return builder.sign(self.key, hashes.SHA256())
+        return builder.sign(self.key, self.digest)
 
     def issue(self, subject, names=(), usage=CLIENT, days=(-1, 1), key=None, form=PrivateFormat.PKCS8):
         """A certificate for a subject as RFC 4514 writes it, valid between so many days from now."""

@@ -112,7 +112,7 @@ pub enum Tool {
     Node,
     /// Go with amqp091-go.
     Go,
-    /// Celery, nameko, oslo.messaging, php-amqplib and Watermill.
+    /// Celery, nameko, oslo.messaging, php-amqplib, Watermill and rabbit-hole.
     Libraries,
     /// Flower and schemathesis.
     ApiTools,
@@ -227,6 +227,7 @@ pub fn variables(root: &Path) -> Vec<(&'static str, PathBuf)> {
         ("PYTHON_2", python_2().into()),
         ("QPID_JMS", at("jms").join(JMS_CLIENTS[0])),
         ("QPID_PYTHON", at("qpid-python")),
+        ("RABBIT_HOLE", at("rabbit_hole")),
         ("RABBITMQ", at("rabbitmq")),
         ("RABBITMQADMIN", at("rabbitmqadmin").join(RABBITMQADMIN).join("bin/rabbitmqadmin")),
         ("SPRING", at("spring").join(SPRING)),
@@ -328,9 +329,11 @@ impl Installer<'_> {
         need(&GO, self.logs)?;
         // They stay out of the environment of pytest, because some of them install plugins for it.
         self.packages(&python(self.root), "libraries", "tests/clients/libraries/requirements.txt")?;
-        let mut go = Command::new("go");
-        go.args(["build", "-o"]).arg(directory(self.root, "watermill")).arg(".");
-        self.run(go.current_dir(self.root.join("tests/clients/libraries/watermill")))
+        ["watermill", "rabbit_hole"].into_iter().try_for_each(|name| {
+            let mut go = Command::new("go");
+            go.args(["build", "-o"]).arg(directory(self.root, name)).arg(".");
+            self.run(go.current_dir(self.root.join("tests/clients/libraries").join(name)))
+        })
     }
 
     fn kubernetes(&self) -> Result<(), MachineError> {

@@ -32,9 +32,14 @@ impl Connection {
 
     /// Handles an error: ends its session or closes the connection.
     pub fn handle_error(&mut self, error: ProtocolError, now: Time) {
+        self.handle_error_with(error, SessionEnd::Broken, now);
+    }
+
+    /// Handles an error. If it ends a session, the session ends with `end`.
+    pub(super) fn handle_error_with(&mut self, error: ProtocolError, end: SessionEnd, now: Time) {
         self.timers.set_now(now);
         match (&self.phase, error.scope) {
-            (Phase::Open, Scope::Session(channel)) => self.fail_session(channel, error),
+            (Phase::Open, Scope::Session(channel)) => self.fail_session(channel, error, end),
             (Phase::AwaitCloseOk | Phase::Closed, _) => {}
             _ => {
                 self.faults.push_back(error.clone());
@@ -53,8 +58,8 @@ impl Connection {
         self.timers.set_deadline(now.after(self.config.close_timeout));
     }
 
-    fn fail_session(&mut self, channel: u16, error: ProtocolError) {
-        if self.end_session(channel, SessionEnd::Broken, OnReply::SessionFailed(Box::new(error.clone()))) {
+    fn fail_session(&mut self, channel: u16, error: ProtocolError, end: SessionEnd) {
+        if self.end_session(channel, end, OnReply::SessionFailed(Box::new(error.clone()))) {
             self.faults.push_back(error);
         }
     }

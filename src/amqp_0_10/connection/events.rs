@@ -6,6 +6,7 @@ use crate::session::State;
 use crate::spec::connection::CloseCode;
 use crate::spec::execution::ErrorCode;
 use fairlead_kernel::ids::{ConsumerId, SessionId, Time};
+use fairlead_kernel::session::SessionEnd;
 use fairlead_kernel::session::{CloseReason, Event};
 
 impl Connection {
@@ -21,7 +22,7 @@ impl Connection {
             Event::Returned { .. } => {}
             Event::PublishRefused { session, refusal } => {
                 let error = ProtocolError::session(session.0, of_refusal(&refusal), None, TRANSFER);
-                self.handle_error(error, now);
+                self.handle_error_with(error, SessionEnd::after::<()>(&Err(refusal)), now);
             }
             Event::ConsumerCancelled { session, consumer } => {
                 self.subscription_lost(session, consumer, now);
@@ -75,13 +76,16 @@ impl Connection {
         let Some(lost) = session.subscriptions.of(consumer).filter(|lost| lost.has_credit()) else { return };
         let text = format!("queue '{}' has been deleted", lost.queue);
         let fault = Fault::new(ErrorCode::RESOURCE_DELETED, text);
-        self.handle_error(ProtocolError::session(channel, fault, None, 0), now);
+        // Deliveries from the session's other queues have not failed.
+        self.handle_error_with(ProtocolError::session(channel, fault, None, 0), SessionEnd::InOrder, now);
     }
 
     fn close_for(&mut self, reason: &CloseReason, now: Time) {
         if let Phase::AwaitCloseOk | Phase::Closed = self.phase {
             return;
         }
+        // The deliveries have not failed: the broker takes them away.
+        self.end = SessionEnd::InOrder;
         let text = match reason {
             // The socket closes without connection.close, as with qpidd. The client library qpid.messaging
             // then connects again, but gives up if it is told that the connection closes.
@@ -91,6 +95,7 @@ impl Connection {
                 return;
             }
             CloseReason::Operator(text) | CloseReason::NotAllowed(text) => text.clone(),
+            CloseReason::ArrivingMessages(most) => CloseReason::arriving_text(*most),
             CloseReason::IncompleteMessages(most) => {
                 format!("incomplete messages of this user hold more than {most} bytes")
             }

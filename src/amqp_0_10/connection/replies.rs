@@ -14,6 +14,7 @@ use crate::translate::map_content;
 use fairlead_kernel::branch::BranchStep;
 use fairlead_kernel::ids::{ConsumerId, Sequence, SessionId, Time};
 use fairlead_kernel::refusal::{Refusal, Resource};
+use fairlead_kernel::session::SessionEnd;
 use fairlead_kernel::session::{BindingFound, Outcome, QueueDescribed, Reply, Request};
 use fairlead_kernel::settings::{Binding, ExchangeKind, ExchangeSettings};
 
@@ -123,10 +124,10 @@ impl Connection {
             OnReply::SessionFailed(error) if self.is_open() => self.session_failed(channel, &error),
             OnReply::SessionDetached(_) | OnReply::SessionFailed(_) | OnReply::UnboundAtEnd => {}
             on_reply => {
-                let number = number.unwrap_or_default();
+                let (number, end) = (number.unwrap_or_default(), SessionEnd::after(&result));
                 if let Err(fault) = self.finish(channel, number, on_reply, result) {
                     let error = ProtocolError::session(channel, fault, Some(number as u32), 0);
-                    self.handle_error(error, now);
+                    self.handle_error_with(error, end, now);
                 }
             }
         }

@@ -58,6 +58,8 @@ pub fn kind_name(kind: ExchangeKind) -> &'static str {
         ExchangeKind::Headers => "headers",
         ExchangeKind::ConsistentHash => "x-consistent-hash",
         ExchangeKind::Random => "x-random",
+        ExchangeKind::ModulusHash => "x-modulus-hash",
+        ExchangeKind::JmsTopic => "x-jms-topic",
     }
 }
 

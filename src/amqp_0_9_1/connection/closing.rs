@@ -50,12 +50,20 @@ impl Connection {
 
     /// Handles an error: closes its channel or the connection.
     pub fn handle_error(&mut self, error: ProtocolError, now: Time) {
+        self.handle_error_with(error, SessionEnd::Broken, now);
+    }
+
+    /// Handles an error. The sessions that it closes end with `end`.
+    pub(super) fn handle_error_with(&mut self, error: ProtocolError, end: SessionEnd, now: Time) {
         self.timers.set_now(now);
         match (&self.phase, error.scope) {
-            (Phase::Open, Scope::Channel(number)) => self.fail_channel(number, error),
+            (Phase::Open, Scope::Channel(number)) => self.fail_channel(number, error, end),
             // After a close, everything is ignored, even what makes no sense.
             (Phase::Ending(_) | Phase::AwaitCloseOk | Phase::Silent | Phase::Closed, _) => {}
             _ => {
+                if end == SessionEnd::InOrder {
+                    self.end = end;
+                }
                 self.faults.push_back(error.clone());
                 self.begin_ending(ClosingMessage::Close(error), now);
             }
@@ -63,8 +71,8 @@ impl Connection {
     }
 
     /// Closes a channel because of `error`.
-    fn fail_channel(&mut self, number: u16, error: ProtocolError) {
-        if self.end_session(number, SessionEnd::Broken) {
+    fn fail_channel(&mut self, number: u16, error: ProtocolError, end: SessionEnd) {
+        if self.end_session(number, end) {
             self.faults.push_back(error.clone());
             let on_reply = OnReply::ChannelFailed(Box::new(error));
             self.await_reply(SessionId(number), 0, on_reply);

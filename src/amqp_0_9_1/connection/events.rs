@@ -8,6 +8,7 @@ use crate::codec::frame::encode_method;
 use crate::error::{Fault, ProtocolError, forced_closure, of_refusal};
 use crate::spec::{ReplyCode, basic, connection};
 use fairlead_kernel::ids::{ConsumerId, SessionId, Time};
+use fairlead_kernel::session::SessionEnd;
 use fairlead_kernel::session::{CloseReason, Event, Overstepped};
 
 impl Connection {
@@ -20,7 +21,8 @@ impl Connection {
             Event::Returned { session, message } => self.returned(session, &message),
             Event::PublishRefused { session, refusal } => {
                 let fault = of_refusal(&refusal, self.virtual_host(), self.user());
-                self.handle_error(ProtocolError::new(fault, session.0, basic::Publish::ID), now);
+                let end = SessionEnd::after::<()>(&Err(refusal));
+                self.handle_error_with(ProtocolError::new(fault, session.0, basic::Publish::ID), end, now);
             }
             Event::ConsumerCancelled { session, consumer } => self.consumer_cancelled(session, consumer),
             Event::Blocked { reason } => self.block(reason),
@@ -131,6 +133,8 @@ impl Connection {
         if let Phase::Ending(_) | Phase::AwaitCloseOk | Phase::Closed = self.phase {
             return;
         }
+        // The deliveries have not failed: the broker takes them away.
+        self.end = SessionEnd::InOrder;
         let fault = match reason {
             CloseReason::Shutdown if self.shutdown.is_some() => return,
             CloseReason::Shutdown => {
@@ -138,6 +142,9 @@ impl Connection {
                 return self.begin_shutdown(ProtocolError::new(fault, 0, 0), now);
             }
             CloseReason::Operator(text) => Fault::new(ReplyCode::ConnectionForced, text.clone()),
+            CloseReason::ArrivingMessages(most) => {
+                Fault::new(ReplyCode::ResourceError, CloseReason::arriving_text(*most))
+            }
             CloseReason::NotAllowed(text) => Fault::new(ReplyCode::NotAllowed, text.clone()),
             CloseReason::IncompleteMessages(most) => Fault::new(
                 ReplyCode::ResourceError,

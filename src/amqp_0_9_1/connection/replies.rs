@@ -10,6 +10,7 @@ use crate::error::{Fault, ProtocolError, of_refusal};
 use crate::spec::{basic, exchange, queue, tx};
 use fairlead_kernel::ids::{ConsumerId, SessionId, Time};
 use fairlead_kernel::refusal::{Refusal, Resource};
+use fairlead_kernel::session::SessionEnd;
 use fairlead_kernel::session::{Reply, Request};
 
 /// A request that waits for its answer.
@@ -109,8 +110,9 @@ impl Connection {
             OnReply::ChannelFailed(error) if self.is_open() => self.channel_failed(session.0, &error),
             OnReply::ChannelClosed | OnReply::ChannelFailed(_) | OnReply::SessionEnded => {}
             other => {
+                let end = SessionEnd::after(&result);
                 if let Err(fault) = self.finish(session.0, other, result) {
-                    self.handle_error(ProtocolError::new(fault, session.0, id), now);
+                    self.handle_error_with(ProtocolError::new(fault, session.0, id), end, now);
                 }
             }
         }

@@ -12,13 +12,15 @@ const HASH_HEADER: &str = "hash-header";
 const HASH_PROPERTY: &str = "hash-property";
 
 /// The exchange types of this protocol.
-pub const EXCHANGE_TYPES: [(&str, ExchangeKind); 6] = [
+pub const EXCHANGE_TYPES: [(&str, ExchangeKind); 8] = [
     ("direct", ExchangeKind::Direct),
     ("topic", ExchangeKind::Topic),
     ("fanout", ExchangeKind::Fanout),
     ("headers", ExchangeKind::Headers),
     ("x-consistent-hash", ExchangeKind::ConsistentHash),
     ("x-random", ExchangeKind::Random),
+    ("x-modulus-hash", ExchangeKind::ModulusHash),
+    ("x-jms-topic", ExchangeKind::JmsTopic),
 ];
 
 /// The name that this protocol has for the kernel's exchange type `kernel_name`.

@@ -109,7 +109,8 @@ pub(crate) fn inspect(properties: &[u8]) -> Result<Inspected<'_>, Fault> {
 
 fn inspect_found<'a>(properties: &'a [u8], found: &Scan) -> Result<Inspected<'a>, Fault> {
     let persistent = match found.delivery_mode {
-        None | Some(1) => false,
+        // Some clients send 0 for "not set".
+        None | Some(0 | 1) => false,
         Some(2) => true,
         // A client that meant "persistent" but sent a wrong value would lose messages at a restart.
         Some(other) => {
@@ -189,8 +190,11 @@ mod tests {
             BasicProperties { delivery_mode, ..Default::default() }.encode(&mut head);
             inspect(&head).map(|found| found.facts.persistent).map_err(|fault| fault.text)
         };
-        assert_eq!([None, Some(1), Some(2)].map(persistent), [Ok(false), Ok(false), Ok(true)]);
-        for wrong in [0, 3] {
+        assert_eq!(
+            [None, Some(0), Some(1), Some(2)].map(persistent),
+            [Ok(false), Ok(false), Ok(false), Ok(true)]
+        );
+        for wrong in [3, 255] {
             let text = format!("invalid message: {{delivery_mode_unknown,{wrong}}}");
             assert_eq!(persistent(Some(wrong)), Err(text));
         }

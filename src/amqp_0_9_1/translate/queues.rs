@@ -53,7 +53,7 @@ impl Arguments<'_> {
 
     fn kind(&self) -> Result<QueueKind, Fault> {
         match self.text("x-queue-type")?.as_deref() {
-            None | Some("classic") => Ok(QueueKind::Classic),
+            None | Some("classic" | "undefined") => Ok(QueueKind::Classic),
             Some("quorum") => Ok(QueueKind::Quorum),
             Some(other) => Err(self.fault("x-queue-type", &format!("\"unsupported queue type '{other}'\""))),
         }
@@ -90,6 +90,14 @@ impl Arguments<'_> {
                 "invalid arg 'x-delivery-limit' for queue '{}' in vhost '{}' of queue type rabbit_classic_queue",
                 self.queue, self.vhost
             )));
+        }
+        if self.text("x-requeue-position")?.as_deref() == Some("tail")
+            && (has("x-last-value-key") || has("x-group-key"))
+        {
+            return Err(self.fault(
+                "x-requeue-position",
+                "\"tail is not supported together with x-last-value-key or x-group-key\"",
+            ));
         }
         if has("x-last-value-key") && has("x-max-priority") {
             return Err(self.fault("x-max-priority", "\"not supported together with x-last-value-key\""));

@@ -56,5 +56,15 @@ impl Cluster {
 
 fn tables(status: &Value) -> Option<String> {
     let nodes = table::render(&NODES, status["nodes"].as_array()?);
-    Some(format!("{}\n{nodes}", table::render(&SUMMARY, std::slice::from_ref(status))))
+    let older: Vec<_> =
+        status["format_waits_for"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let upgrade = match &older[..] {
+        [] => String::new(),
+        older => format!(
+            "\nThe cluster keeps format {} until these nodes run the new version: {}\n",
+            status["cluster_format"],
+            older.join(", ")
+        ),
+    };
+    Some(format!("{}\n{nodes}{upgrade}", table::render(&SUMMARY, std::slice::from_ref(status))))
 }

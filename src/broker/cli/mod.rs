@@ -16,6 +16,7 @@ mod table;
 use api::CtlError;
 
 use crate::config::{self, Overrides};
+use crate::escape::{escaped, is_invisible};
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 use std::io::{self, Write};
@@ -101,9 +102,16 @@ fn check_config(files: Vec<PathBuf>, mut overrides: Overrides) -> ExitCode {
     }
     match config::load(&overrides) {
         Ok(config) => {
-            if let Err(error) = crate::lifecycle::check_files(&config) {
-                eprintln!("{error}");
-                return ExitCode::from(USAGE);
+            match crate::lifecycle::check_files(&config) {
+                Ok(warnings) => config
+                    .warnings()
+                    .into_iter()
+                    .chain(warnings)
+                    .for_each(|warning| eprintln!("warning: {warning}")),
+                Err(error) => {
+                    eprintln!("{error}");
+                    return ExitCode::from(USAGE);
+                }
             }
             let names: Vec<&str> = config.files.iter().map(|file| &*file.name).collect();
             match &names[..] {
@@ -121,13 +129,14 @@ fn check_config(files: Vec<PathBuf>, mut overrides: Overrides) -> ExitCode {
 
 fn report(result: Result<String, CtlError>) -> ExitCode {
     if let Err(error) = &result {
-        eprintln!("error: {error}");
+        eprintln!("error: {}", escaped(&error.to_string(), |it| it.is_control() || is_invisible(it)));
     }
     let (output, code) = match result {
         Ok(output) => (output, ExitCode::SUCCESS),
         Err(CtlError::Unmet { output, .. }) => (output, ExitCode::from(UNMET)),
         Err(_) => return ExitCode::FAILURE,
     };
+    let output = escaped(&output, |it| it.is_control() && it != '\n' || is_invisible(it));
     match io::stdout().write_all(output.as_bytes()) {
         // A reader such as `head` may go before the end.
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {

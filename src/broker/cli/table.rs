@@ -31,7 +31,11 @@ fn cell(row: &Value, column: &str) -> String {
         other => other.to_string(),
     };
     // A name with a line break in it must not look like two rows.
-    if text.is_empty() { "-".to_owned() } else { text.replace(char::is_control, "?") }
+    if text.is_empty() {
+        "-".to_owned()
+    } else {
+        text.replace(|it: char| it.is_control() || crate::escape::is_invisible(it), "?")
+    }
 }
 
 #[cfg(test)]

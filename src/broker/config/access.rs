@@ -143,7 +143,7 @@ fn read_credential(section: &Section) -> Credential {
         Err(BadHash) => {
             section.fault(
                 "password_hash",
-                "a text that is no such hash, expected the base64 of 36 bytes: 4 of salt, and SHA-256 over salt and \
+                "a text that is no such hash, expected the base64 of 4 bytes of salt, and SHA-256, SHA-512 or MD5 over salt and \
                  password",
             );
             Credential::default()

@@ -1,6 +1,7 @@
 //! How much memory messages may take, and how much the machine has.
 
 use crate::config::yaml::node::Value;
+use crate::config::yaml::problem::Place;
 use crate::config::yaml::section::Section;
 use crate::config::yaml::units::{self, show_bytes};
 use crate::config::yaml::values::{Parsed, size, unexpected};
@@ -56,12 +57,13 @@ pub struct MemoryMarks {
 
 impl MemoryMarks {
     pub(super) fn read(section: &Section) -> MemoryMarks {
-        let marks = MemoryMarks {
+        let mut marks = MemoryMarks {
             queue: section.required("queue", size((64 << 10)..=(64 << 30))),
             page_out_above: section.required("page_out_above", mark),
             stop_publishers_above: section.required("stop_publishers_above", mark),
         };
         let keys = ["page_out_above", "stop_publishers_above"];
+        let is_default = |key| *section.place_of(key) == Place::BuiltIn;
         match (marks.page_out_above, marks.stop_publishers_above) {
             (Mark::Percent(first), Mark::Percent(second)) if first > second => {
                 let text = format!(
@@ -77,10 +79,14 @@ impl MemoryMarks {
                 section.conflict(keys, text);
             }
             (Mark::Percent(_), Mark::Percent(_)) | (Mark::Bytes(_), Mark::Bytes(_)) => {}
+            (Mark::Percent(_), Mark::Bytes(stop)) if is_default(keys[0]) => {
+                marks.page_out_above = Mark::Bytes((stop / 10 * 7).max(1))
+            }
+            (Mark::Bytes(_), Mark::Percent(_)) if is_default(keys[1]) => {}
             // Which limit is lower depends on the machine, but whether a configuration is valid must not
             // depend on it.
             (Mark::Percent(_), Mark::Bytes(_)) | (Mark::Bytes(_), Mark::Percent(_)) => {
-                section.conflict(keys, "one mark is a size and one a percentage, expected two of a kind");
+                section.conflict(keys, "of page_out_above and stop_publishers_above, one mark is a size and one a percentage, expected two of a kind");
             }
         }
         marks
@@ -99,13 +105,14 @@ fn mark(value: &Value) -> Parsed<Mark> {
         .ok_or_else(|| unexpected(value, "a size as 2 GiB, or a percentage from 1% to 100%"))
 }
 
-/// The memory that this process may use, in bytes: that of the machine, or less if a control group says so.
+/// The memory that this process may use, in bytes: that of the machine, or less if a control group or `ulimit -d` says so.
 /// `None` if the system does not tell.
 #[must_use]
 pub fn machine_memory() -> Option<u64> {
     let machine = total(&fs::read_to_string("/proc/meminfo").ok()?)?;
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    Some(group_limits(Path::new("/sys/fs/cgroup"), &groups).fold(machine, u64::min))
+    let data_limit = rustix::process::getrlimit(rustix::process::Resource::Data).current;
+    Some(group_limits(Path::new("/sys/fs/cgroup"), &groups).chain(data_limit).fold(machine, u64::min))
 }
 
 /// Reads `MemTotal` from /proc/meminfo, in bytes.

@@ -21,6 +21,7 @@ mod tests;
 mod tls;
 mod token_issuers;
 mod traces;
+mod warnings;
 mod yaml;
 
 pub use access::{Authentication, Credential, Mechanism, User};

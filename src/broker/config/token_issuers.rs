@@ -1,14 +1,17 @@
 //! The configuration of the issuers whose tokens are taken.
 
+use crate::config::yaml::node::Value;
 use crate::config::yaml::section::Section;
-use crate::config::yaml::values::{choice, name, secret, text};
+use crate::config::yaml::values::{Parsed, choice, name, secret, text};
 use fairlead_tokens::{ALGORITHMS, DEFAULT_ALGORITHMS, Issuer, KeySource, Kind};
 
 const KINDS: [(&str, Kind); 2] = [("oauth2", Kind::OAuth2), ("kubernetes", Kind::Kubernetes)];
 
 pub(super) fn read(item: &Section) -> Issuer {
-    let name_or = |key, default: &str| item.optional(key, name).unwrap_or_else(|| default.to_owned());
-    let audience = name_or("audience", "fairlead");
+    let names_or = |key, default: &[&str]| {
+        item.optional(key, names).unwrap_or_else(|| default.iter().map(|it| (*it).to_owned()).collect())
+    };
+    let audience = item.optional("audience", name).unwrap_or_else(|| "fairlead".to_owned());
     Issuer {
         issuer: item.required("issuer", name),
         kind: item.optional("kind", choice(&KINDS)).unwrap_or_default(),
@@ -17,8 +20,9 @@ pub(super) fn read(item: &Section) -> Issuer {
             true => item.values("algorithms", choice(&ALGORITHMS)),
             false => DEFAULT_ALGORITHMS.to_vec(),
         },
-        user_claim: name_or("user_claim", "sub"),
-        scope_claim: name_or("scope_claim", "scope"),
+        user_claims: names_or("user_claim", &["sub", "client_id"]),
+        scope_claims: names_or("scope_claim", &["scope", "authorization.permissions.scopes"]),
+        scope_aliases: item.free("scope_aliases", |_, value| scopes(value)).unwrap_or_default(),
         scope_prefix: item.optional("scope_prefix", text).unwrap_or_else(|| format!("{audience}.")),
         audience,
     }
@@ -41,5 +45,21 @@ fn read_keys(item: &Section) -> KeySource {
             );
             KeySource::Text(String::new())
         }
+    }
+}
+
+/// One name, or a list of them.
+fn names(value: &Value) -> Parsed<Vec<String>> {
+    match value {
+        Value::List(items) => items.iter().map(|item| name(&item.value)).collect(),
+        one => Ok(vec![name(one)?]),
+    }
+}
+
+/// A list of scopes, or a string with spaces between them.
+fn scopes(value: &Value) -> Parsed<Vec<String>> {
+    match value {
+        Value::List(items) => items.iter().map(|item| text(&item.value)).collect(),
+        one => Ok(text(one)?.split_whitespace().map(str::to_owned).collect()),
     }
 }

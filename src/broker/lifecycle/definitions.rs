@@ -11,24 +11,34 @@ use tokio::task::block_in_place;
 /// The pause after a node's import has failed.
 const RETRY: Duration = Duration::from_secs(5);
 
-fn with_file(file: &Path, work: impl FnOnce() -> Result<(), DefinitionsError>) -> Result<(), StartError> {
+fn with_file<T: Default>(
+    file: &Path,
+    work: impl FnOnce() -> Result<T, DefinitionsError>,
+) -> Result<T, StartError> {
     if file.as_os_str().is_empty() {
-        return Ok(());
+        return Ok(T::default());
     }
     work().map_err(|source| StartError::Definitions { file: file.to_path_buf(), source: Box::new(source) })
 }
 
-/// Checks the form of the file.
-pub(super) fn check(file: &Path) -> Result<(), StartError> {
+/// Checks the form of the file, and returns warnings about it.
+pub(super) fn check(file: &Path) -> Result<Vec<String>, StartError> {
     with_file(file, || check_definitions(file))
 }
 
-/// Makes what the file has and the broker has not, before clients come.
-pub(super) fn import(file: &Path, broker: &Broker) -> Result<(), StartError> {
+/// Imports the file before clients come, and then lets the recovered queues act. `node` is empty for a single broker.
+pub(super) fn import(file: &Path, broker: &Broker, node: &str) -> Result<(), StartError> {
     with_file(file, || {
-        let imported = import_at_start(broker, file)?;
+        let imported = import_at_start(broker, file, node)?;
+        broker.definitions_applied();
         let (file, made, unchanged) = (file.display(), imported.made.len(), imported.unchanged);
         tracing::info!(target: "audit", audit = "change", %file, made, unchanged, "definitions imported");
+        for what in imported.changed {
+            tracing::info!(target: "audit", audit = "change", what, "changed by the definitions file");
+        }
+        for reason in imported.failed {
+            tracing::warn!(reason, "a part of the definitions was not applied");
+        }
         for what in imported.differing {
             tracing::warn!(what, "this differs from the definitions, and stays as it is");
         }
@@ -40,10 +50,10 @@ pub(super) fn import(file: &Path, broker: &Broker) -> Result<(), StartError> {
 }
 
 /// The same on a node, once it has joined. The majority may be away for a while, so a failure is not the end.
-pub(super) async fn import_when_joined(file: PathBuf, broker: Arc<Broker>) {
+pub(super) async fn import_when_joined(file: PathBuf, broker: Arc<Broker>, node: String) {
     loop {
         broker.joined().await;
-        match block_in_place(|| import(&file, &broker)) {
+        match block_in_place(|| import(&file, &broker, &node)) {
             Ok(()) => return,
             Err(error) => tracing::error!("{error}; the node is not ready, and tries again"),
         }

@@ -2,13 +2,14 @@
 
 use crate::config::Config;
 use arc_swap::ArcSwapOption;
+use fairlead_engine::LogLimit;
 use fairlead_engine::auth::token::{Token, TokenVerifier};
 use fairlead_kernel::Time;
 use fairlead_tls::{Acceptor, TlsError};
 use fairlead_tokens::{Issuer, Kind, TokenError, Verifier, is_token};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tokio::task::spawn_blocking;
+use tokio::task::{block_in_place, spawn_blocking};
 
 /// How often it is checked whether something has changed or is due.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -33,13 +34,18 @@ pub struct Keys {
     pub(super) tls: Option<Arc<Acceptor>>,
     /// `None` if there are no issuers.
     pub(super) tokens: ArcSwapOption<Verifier>,
+    tokens_without_scopes: LogLimit,
 }
 
 impl Keys {
     /// Reads the files that the configuration names. Nothing is fetched yet.
     pub fn read(config: &Config) -> Result<Keys, KeysError> {
         let tls = config.tls.as_ref().map(|tls| Acceptor::new(tls.settings.clone()).map(Arc::new));
-        Ok(Keys { tls: tls.transpose()?, tokens: verifier(&config.token_issuers)?.into() })
+        Ok(Keys {
+            tls: tls.transpose()?,
+            tokens: verifier(None, &config.token_issuers)?.into(),
+            tokens_without_scopes: LogLimit::default(),
+        })
     }
 
     /// Fetches the keys of issuers that are due.
@@ -105,21 +111,60 @@ pub(super) async fn follow_certificates(
     }
 }
 
-/// Reads the keys of these issuers, if there are any.
-pub(super) fn verifier(issuers: &[Issuer]) -> Result<Option<Arc<Verifier>>, KeysError> {
-    Ok(if issuers.is_empty() { None } else { Some(Arc::new(Verifier::new(issuers.to_vec())?)) })
+/// Reads the keys of these issuers, if there are any. Keys that `before` has are kept.
+pub(super) fn verifier(
+    before: Option<Arc<Verifier>>,
+    issuers: &[Issuer],
+) -> Result<Option<Arc<Verifier>>, KeysError> {
+    Ok(if issuers.is_empty() {
+        None
+    } else {
+        Some(Arc::new(before.unwrap_or_default().with_issuers(issuers.to_vec())?))
+    })
 }
 
 impl TokenVerifier for Keys {
-    fn verify(&self, secret: &[u8], now: Time) -> Option<Result<Token, &'static str>> {
-        let verifier = self.tokens.load_full().filter(|_| is_token(secret))?;
-        Some(verifier.verify(secret, now.0 / SECOND).map(|token| Token {
-            user: token.user,
-            expires: Time(token.expires.saturating_mul(SECOND)),
-            scopes: match token.kind {
-                Kind::OAuth2 => Some(token.scopes),
-                Kind::Kubernetes => None,
-            },
+    fn verify(&self, secret: &[u8], now: Time) -> Option<Result<Token, String>> {
+        let (verifier, seconds) = (self.tokens.load_full().filter(|_| is_token(secret))?, now.0 / SECOND);
+        let verified = verifier.verify(secret, seconds).or_else(|reason| {
+            block_in_place(verifier.refetch(secret, seconds).ok_or(reason)?);
+            verifier.verify(secret, seconds)
+        });
+        Some(verified.map(|token| {
+            if token.kind == Kind::OAuth2
+                && token.scopes.is_empty()
+                && let Some(withheld) = self.tokens_without_scopes.pass(now)
+            {
+                let (user, issuer) = (&token.user, &token.issuer);
+                tracing::warn!(
+                    user,
+                    issuer,
+                    withheld,
+                    "no scopes were found in a token, so it gives no rights: see scope_claim and scope_prefix"
+                );
+            }
+            Token {
+                user: token.user,
+                issuer: token.issuer,
+                audience: token.audience,
+                expires: Time(token.expires.saturating_mul(SECOND)),
+                scopes: (token.kind == Kind::OAuth2).then_some(token.scopes),
+            }
         }))
+    }
+
+    fn trusts(&self, token: &Token) -> bool {
+        let is_its = |issuer: &Issuer| issuer.issuer == token.issuer && issuer.audience == token.audience;
+        self.tokens.load().as_ref().is_some_and(|verifier| verifier.issuers().any(is_its))
+    }
+
+    fn problems(&self) -> Vec<String> {
+        let problem = |issuer: &Issuer| {
+            format!(
+                "the keys of token issuer '{}' have not been fetched, so its tokens are refused; the log says why",
+                issuer.issuer
+            )
+        };
+        self.tokens.load().iter().flat_map(|verifier| verifier.without_keys().map(problem)).collect()
     }
 }

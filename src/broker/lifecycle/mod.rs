@@ -161,11 +161,11 @@ pub fn run(config: Config, overrides: &Overrides, levels: &Levels) -> Result<Exi
     code
 }
 
-/// Reads the files that a configuration names, as a start would.
+/// Reads the files that a configuration names, as a start would. Returns warnings about them.
 ///
 /// # Errors
 /// One of them cannot be used.
-pub fn check_files(config: &Config) -> Result<(), StartError> {
+pub fn check_files(config: &Config) -> Result<Vec<String>, StartError> {
     Keys::read(config)?;
     config.cluster.as_ref().map(Credentials::read).transpose()?;
     definitions::check(&config.definitions)
@@ -228,9 +228,10 @@ async fn serve(
     let config = current.config();
     let cluster = node.map(|node| node.finish_start(config, broker));
     if cluster.is_none() {
-        definitions::import(&config.definitions, broker)?;
+        definitions::import(&config.definitions, broker, "")?;
     }
     warn_if_open(config);
+    config.warnings().iter().take(reload::MOST_LINES).for_each(|warning| tracing::warn!("{warning}"));
     broker.set_token_verifier(Arc::<Keys>::clone(&current.keys));
     current.keys.refresh_issuers().await;
     tokio::spawn(Arc::clone(&current.keys).keep_current());
@@ -362,6 +363,8 @@ fn http_options(
         cluster,
         amqp: Some(amqp),
         queue_metrics: current.config().metrics.queues_in_detail as usize,
+        request_memory: translate::request_memory(),
+        lost_spans: fairlead_traces::lost_spans,
         configuration: current.status(),
         life: Arc::clone(life),
         trust: current.trust(),

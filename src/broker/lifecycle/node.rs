@@ -22,7 +22,7 @@ pub struct RunningNode {
 
 /// Checks all that can be refused without a change. Then marks the data folder as that of a node, if this is one.
 pub fn prepare(config: &Config) -> Result<Option<Credentials>, StartError> {
-    folder::check(&config.data_dir, config.cluster.is_some())?;
+    folder::check(&config.data_dir, config.cluster.is_some(), super::READERS)?;
     let Some(cluster) = &config.cluster else { return Ok(None) };
     let credentials = Credentials::read(cluster)?;
     super::definitions::check(&config.definitions)?;
@@ -82,7 +82,11 @@ impl RunningNode {
     /// Imports the definitions as soon as the node has joined. The result says that it is not ready until then.
     pub fn finish_start(&self, config: &Config, broker: &Arc<Broker>) -> Arc<Cluster> {
         let cluster = Arc::new(Cluster::new(self.node.clone(), Arc::clone(broker)));
-        let import = super::definitions::import_when_joined(config.definitions.clone(), Arc::clone(broker));
+        let import = super::definitions::import_when_joined(
+            config.definitions.clone(),
+            Arc::clone(broker),
+            self.node.status().name,
+        );
         let starting = Arc::clone(&cluster);
         tokio::spawn(async move {
             import.await;

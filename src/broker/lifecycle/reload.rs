@@ -21,7 +21,7 @@ pub const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// The most changes that are logged one by one. A slow disk cannot take thousands of lines at once, and the last
 /// line would be lost.
-const MOST_LINES: usize = 100;
+pub const MOST_LINES: usize = 100;
 
 /// Why a new configuration was refused.
 #[derive(Debug, thiserror::Error)]
@@ -58,7 +58,7 @@ impl<'a> CurrentConfig<'a> {
         levels: &'a Levels,
     ) -> CurrentConfig<'a> {
         let status = Arc::new(Configuration::new(loaded(&config, &config)));
-        status.set_message_size(config.limits.message_size);
+        status.set_message_size(translate::message_size(&config));
         let (trust, _) = watch::channel(translate::trust(&config));
         let watch = FileWatch::new(config.files.clone());
         CurrentConfig {
@@ -128,18 +128,17 @@ impl<'a> CurrentConfig<'a> {
 
     fn try_apply(&mut self, sources: Sources, service: &Service) -> Result<Vec<String>, ReloadError> {
         let new = sources.config(self.overrides)?;
-        // Issuers that have not changed keep the keys that were fetched.
-        let tokens = match new.token_issuers == self.config.token_issuers {
-            true => self.keys.tokens.load_full(),
-            false => keys::verifier(&new.token_issuers)?,
-        };
+        let tokens = keys::verifier(self.keys.tokens.load_full(), &new.token_issuers)?;
         service.broker.reload(translate::settings(&new))?;
         self.keys.tokens.store(tokens);
+        service.broker.access_changed();
         service.amqp_0_9_1.store(Arc::new(translate::amqp_0_9_1(&new)));
         service.amqp_0_10.store(Arc::new(translate::amqp_0_10(&new)));
         service.sessions.set_detached_limits(translate::detached_limits(&new));
-        self.status.set_message_size(new.limits.message_size);
+        self.status.set_message_size(translate::message_size(&new));
         self.trust.send_replace(translate::trust(&new));
+        let known = self.config.warnings();
+        new.warnings().difference(&known).take(MOST_LINES).for_each(|warning| tracing::warn!("{warning}"));
         let lines = Config::difference(&self.config, &new);
         self.config = new;
         Ok(lines)

@@ -12,10 +12,25 @@ use fairlead_management::{RABBITMQ_VERSION, Trust};
 /// The memory size that is assumed if the system does not tell it, in bytes.
 const UNKNOWN_MEMORY: u64 = 1 << 30;
 
+fn memory() -> u64 {
+    machine_memory().unwrap_or(UNKNOWN_MEMORY)
+}
+
+/// The largest message body. A message is in memory more than once on its way, so a larger one could end the process.
+pub fn message_size(config: &Config) -> u64 {
+    config.limits.message_size.min(memory() / 4)
+}
+
+/// The bytes that all HTTP requests together may use.
+pub fn request_memory() -> u64 {
+    memory() / 3
+}
+
 /// The engine's settings.
 pub fn settings(config: &Config) -> Settings {
     let limits = &config.limits;
-    let memory = machine_memory().unwrap_or(UNKNOWN_MEMORY);
+    let memory = memory();
+    let stop_above = config.memory.stop_publishers_above.bytes(memory);
     let hosts = config.topology.vhosts.iter().map(|vhost| declared_host(config, vhost));
     Settings {
         authentication: authentication(config),
@@ -26,8 +41,10 @@ pub fn settings(config: &Config) -> Settings {
         transaction_bytes: limits.transaction_bytes,
         branches: limits.distributed_transactions,
         branch_bytes: limits.distributed_transaction_bytes,
-        memory_stop_above: config.memory.stop_publishers_above.bytes(memory),
-        memory_page_out_above: config.memory.page_out_above.bytes(memory),
+        arriving_bytes: memory / 3,
+        awaits_definitions: !config.definitions.as_os_str().is_empty(),
+        memory_stop_above: stop_above,
+        memory_page_out_above: config.memory.page_out_above.bytes(memory).min(stop_above),
         queue_memory: config.memory.queue,
         journal_pending: config.journal.pending,
         virtual_hosts: hosts.collect(),
@@ -103,7 +120,7 @@ pub fn amqp_0_10(config: &Config) -> of_0_10::ConnectionConfig {
         allow_plain: config.authentication.plain_without_tls || !config.authentication.required,
         check_user_id: config.authentication.required,
         sessions_max: limits.channels_per_connection.into(),
-        message_size_max: limits.message_size,
+        message_size_max: message_size(config),
         incomplete_bytes_max: limits.incomplete_message_bytes,
         unsettled_max: limits.unsettled_per_consumer,
         subscriptions_max: limits.consumers_per_channel,
@@ -145,7 +162,7 @@ pub fn amqp_0_9_1(config: &Config) -> ConnectionConfig {
         frame_max: limits.frame_size,
         initial_frame_max: limits.pre_authentication_bytes,
         heartbeat: timeouts.heartbeat_seconds,
-        message_size_max: limits.message_size,
+        message_size_max: message_size(config),
         incomplete_bytes_max: limits.incomplete_message_bytes,
         unsettled_max: limits.unsettled_per_consumer,
         consumers_max: limits.consumers_per_channel,

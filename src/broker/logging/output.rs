@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tracing_subscriber::fmt::MakeWriter;
 
+use crate::escape::{escaped, is_invisible};
+
 /// The size of the buffer, in bytes.
 const WAITING_MOST: usize = 1 << 20;
 /// How long the thread rests after it has written. Lines that come meanwhile are written together, so that a
@@ -89,18 +91,20 @@ impl MakeWriter<'_> for Output {
 
 /// Each call writes one whole line.
 impl Write for Output {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+    fn write(&mut self, given: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(given);
+        let line = escaped(&text, is_invisible);
         let mut waiting = self.0.waiting.lock();
         if waiting.text.len() + line.len() <= WAITING_MOST {
             let is_first = waiting.text.is_empty();
-            waiting.text.extend_from_slice(line);
+            waiting.text.extend_from_slice(line.as_bytes());
             if is_first {
                 self.0.changed.notify_all();
             }
         } else {
             waiting.lost += 1;
         }
-        Ok(line.len())
+        Ok(given.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -145,6 +145,9 @@ impl ConnectionStatus {
                     format!("incomplete messages of its user hold more than {most} bytes")
                 });
             }
+            Event::Close { reason: CloseReason::ArrivingMessages(most) } => {
+                self.set_end_reason(|| CloseReason::arriving_text(*most))
+            }
             Event::Close { reason: CloseReason::NotAllowed(why) } => self.set_end_reason(|| why.clone()),
             _ => {}
         }

@@ -39,12 +39,23 @@ impl LogHost {
         }
         self.0.published.run.store(0, Ordering::Release);
         state.proposals.clear();
+        state.peers.values_mut().for_each(|peer| peer.unlinked_run = None);
         let (peers, stopping) = (state.links.keys().copied().collect::<Vec<_>>(), state.stopping);
         drop(state);
         peers.into_iter().for_each(|peer| link::close(&self.0, peer, LinkEnd::Lost));
         if stopping == Stopping::No {
             tracing::warn!(run, "The cluster has ended this node's run; it will join again");
         }
+    }
+
+    fn check_format(&self, format: u32) -> Result<(), String> {
+        let newest = *self.0.options.formats.end();
+        if format > newest {
+            return Err(format!(
+                "the cluster has format {format}, and this version supports at most {newest}"
+            ));
+        }
+        Ok(())
     }
 
     fn finish(&self, index: u64) {
@@ -54,6 +65,7 @@ impl LogHost {
             state.update_peers();
             let done = state.own(self.0.process).map_or(0, |own| own.changes);
             while let Some(proposal) = state.proposals.pop_front_if(|proposal| proposal.number <= done) {
+                state.own_log.last_change = (index, state.now);
                 state.commit_times.add(state.now.saturating_sub(proposal.made).as_secs_f64());
             }
             state.roster.forgotten.contains(&state.id)
@@ -73,8 +85,16 @@ impl Host for LogHost {
         for command in commands.iter().flatten() {
             self.0.lock().roster.apply(command, &mut list);
             for agreed in list.drain(..) {
-                if let Agreed::RunEnded(RunId(run)) = agreed {
-                    self.run_ends(run);
+                match agreed {
+                    Agreed::RunEnded(RunId(run)) => self.run_ends(run),
+                    Agreed::FormatRaised(format) => {
+                        self.check_format(format)?;
+                        tracing::info!(
+                            format,
+                            "the cluster format is raised; nodes of older versions are refused"
+                        );
+                    }
+                    Agreed::RunBegan(..) | Agreed::NodeForgotten(_) | Agreed::Change(..) => {}
                 }
                 application.apply(index, agreed).map_err(|error| error.0)?;
                 if let Agreed::RunBegan(RunId(run), NodeId(node), _) = agreed {
@@ -97,12 +117,12 @@ impl Host for LogHost {
     fn snapshot(&self) -> Bytes {
         let application = self.0.turn.lock().snapshot().into();
         let roster = self.0.lock().roster.clone();
-        Snapshot::First { roster, application }.encode()
+        Snapshot::new(roster, application).encode()
     }
 
     fn restore(&self, index: u64, snapshot: Bytes) -> Result<(), String> {
-        let Snapshot::First { roster, application: bytes } =
-            Snapshot::decode(snapshot).map_err(|error| error.to_string())?;
+        let (roster, bytes) = Snapshot::decode(snapshot).map_err(|error| error.to_string())?.into_parts();
+        self.check_format(roster.format())?;
         let application = self.0.turn.lock();
         self.0.published.applying.store(index, Ordering::SeqCst);
         let before = std::mem::replace(&mut self.0.lock().roster, roster.clone());

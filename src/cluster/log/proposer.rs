@@ -15,7 +15,7 @@ use super::roster::{Command, MAX_RUN};
 use crate::lease::micros;
 use crate::net::messages::{Reply, Request};
 use crate::state::{Shared, State, Stopping};
-use crate::{AgreedLog, net};
+use crate::{AgreedLog, format, net, rollback};
 
 /// An entry takes no further change when it has so many bytes.
 const ENTRY_BYTES: usize = 32 << 10;
@@ -99,10 +99,12 @@ fn wanted(shared: &Shared, state: &mut State) -> Vec<Command> {
         let last_sign =
             state.peers.get(&node).map_or(state.now, |peer| peer.last_sign).max(state.watching_since);
         let timed_out = state.leads() && state.now.saturating_sub(last_sign) >= shared.options.node_timeout;
-        if timed_out || state.is_gone(node, member) {
+        // A node that sees no majority may be the one that is partitioned.
+        if timed_out || (state.is_gone(node, member) && state.has_majority()) {
             commands.push(Command::End { run: member.run });
         }
     }
+    commands.extend(format::to_raise(shared, state).map(|format| Command::RaiseFormat { format }));
     let own = state.own(shared.process);
     let Some(run) = own.filter(|own| own.running).map(|own| own.run) else {
         if state.stopping == Stopping::No && state.roster.last_run < MAX_RUN {
@@ -116,6 +118,8 @@ fn wanted(shared: &Shared, state: &mut State) -> Vec<Command> {
         }
         return commands;
     };
+    let ends = state.stopping == Stopping::EndingRun || state.has_unlinked_a_live_peer();
+    commands.extend(rollback::attestation(state, ends || !state.proposals.is_empty()));
     let mut bytes = 0;
     for Proposal { number, change, .. } in state.proposals.iter().filter(|_| state.run == Some(run)) {
         commands.push(Command::Change { run, number: *number, change: change.clone() });
@@ -124,7 +128,7 @@ fn wanted(shared: &Shared, state: &mut State) -> Vec<Command> {
             return commands;
         }
     }
-    if state.stopping == Stopping::EndingRun {
+    if ends {
         commands.push(Command::End { run });
     }
     commands

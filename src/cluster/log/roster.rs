@@ -7,8 +7,9 @@ use std::fmt;
 
 use bytes::Bytes;
 use fairlead_consensus::codec;
+use fairlead_consensus::codec::Codec;
 
-use crate::{Agreed, MAX_NODES, NodeId, RunId};
+use crate::{Agreed, FIRST_FORMAT, MAX_NODES, NodeId, RunId};
 
 pub const MAX_RUN: u32 = (1 << 23) - 1;
 
@@ -48,6 +49,15 @@ pub enum Command {
         number: u64,
         change: Bytes,
     },
+    /// Every member offers this cluster format.
+    RaiseFormat {
+        format: u32,
+    },
+    /// The node has the log up to this index on its disk. Format 2.
+    Attest {
+        node: u64,
+        index: u64,
+    },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,24 +77,69 @@ pub struct Roster {
     pub members: BTreeMap<u64, Member>,
     pub forgotten: BTreeSet<u64>,
     pub last_run: u32,
+    /// `None` in format 1.
+    pub raised: Option<Raised>,
+}
+
+/// The part of the roster that format 1 does not have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Raised {
+    pub format: u32,
+    /// The last index that each member has attested.
+    pub attested: BTreeMap<u64, u64>,
 }
 
 /// It has a tag, so that another format can follow.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Snapshot {
     First { roster: Roster, application: Bytes },
+    Second { roster: Roster, raised: Raised, application: Bytes },
+}
+
+impl Snapshot {
+    pub fn new(mut roster: Roster, application: Bytes) -> Snapshot {
+        match roster.raised.take() {
+            None => Snapshot::First { roster, application },
+            Some(raised) => Snapshot::Second { roster, raised, application },
+        }
+    }
+
+    pub fn into_parts(self) -> (Roster, Bytes) {
+        match self {
+            Snapshot::First { roster, application } => (roster, application),
+            Snapshot::Second { roster, raised, application } => {
+                (Roster { raised: Some(raised), ..roster }, application)
+            }
+        }
+    }
+}
+
+/// `raised` is encoded beside the roster, by `Snapshot::Second`.
+impl Codec for Roster {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.members.put(out);
+        self.forgotten.put(out);
+        self.last_run.put(out);
+    }
+
+    fn get(input: &mut Bytes) -> Result<Self, fairlead_consensus::Error> {
+        let ((members, forgotten), last_run) = Codec::get(input)?;
+        Ok(Roster { members, forgotten, last_run, raised: None })
+    }
 }
 
 codec!(struct Contact { name, address });
 codec!(struct Member { contact, run, running, process, changes });
-codec!(struct Roster { members, forgotten, last_run });
-codec!(enum Snapshot { 0 => First { roster, application } });
+codec!(struct Raised { format, attested });
+codec!(enum Snapshot { 0 => First { roster, application }, 1 => Second { roster, raised, application } });
 codec!(enum Command {
     0 => Admit { node, contact },
     1 => Forget { node },
     2 => Begin { node, process, after, contact },
     3 => End { run },
     4 => Change { run, number, change },
+    5 => RaiseFormat { format },
+    6 => Attest { node, index },
 });
 
 impl Member {
@@ -94,6 +149,14 @@ impl Member {
 }
 
 impl Roster {
+    pub fn format(&self) -> u32 {
+        self.raised.as_ref().map_or(FIRST_FORMAT, |raised| raised.format)
+    }
+
+    pub fn attested(&self, node: u64) -> u64 {
+        self.raised.as_ref().and_then(|raised| raised.attested.get(&node).copied()).unwrap_or(0)
+    }
+
     pub fn find(&self, name: &str) -> Option<u64> {
         self.members.iter().find(|(_, member)| member.contact.name == name).map(|(node, _)| *node)
     }
@@ -122,6 +185,7 @@ impl Roster {
             Command::Forget { node } => {
                 if let Some(mut member) = self.members.remove(node) {
                     self.forgotten.insert(*node);
+                    self.raised.as_mut().map(|raised| raised.attested.remove(node));
                     agreed.extend(member.end());
                     agreed.push(Agreed::NodeForgotten(NodeId(*node)));
                 }
@@ -141,6 +205,18 @@ impl Roster {
                         changes: 0,
                     };
                     agreed.push(Agreed::RunBegan(RunId(run), NodeId(*node), &contact.name));
+                }
+            }
+            Command::RaiseFormat { format } => {
+                if *format > self.format() {
+                    self.raised.get_or_insert_default().format = *format;
+                    agreed.push(Agreed::FormatRaised(*format));
+                }
+            }
+            Command::Attest { node, index } => {
+                if let Some(raised) = self.raised.as_mut().filter(|_| self.members.contains_key(node)) {
+                    let attested = raised.attested.entry(*node).or_default();
+                    *attested = (*attested).max(*index);
                 }
             }
             Command::End { run } => agreed.extend(self.running(*run).and_then(Member::end)),

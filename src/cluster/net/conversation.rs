@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::handshake::{Hello, Purpose};
 use super::input::Input;
-use super::messages::{Heartbeat, Message, Reply, Request};
+use super::messages::{Heartbeat, Message, Reply, Report, Request};
 use super::{Failure, KEEP_ALIVE, MAX_SILENT_PERIODS, printable};
 use crate::log::roster::Command;
 use crate::state::{Peer, Shared};
@@ -31,7 +31,7 @@ const MAX_BULK_MESSAGE: usize = 1 << 30;
 const HEADER: usize = 4;
 
 pub enum Outgoing {
-    Heartbeat(Heartbeat),
+    Heartbeat(Heartbeat, Option<Report>),
     Request(Request, oneshot::Sender<Reply>),
 }
 
@@ -152,7 +152,10 @@ impl<'a> Conversation<'a> {
             && let Some(Poll::Ready(outgoing)) = self.queue.as_mut().map(|queue| queue.poll_recv(context))
         {
             match outgoing.ok_or_else(replaced)? {
-                Outgoing::Heartbeat(heartbeat) => self.put(&Message::Heartbeat(heartbeat)),
+                Outgoing::Heartbeat(heartbeat, report) => {
+                    report.into_iter().for_each(|report| self.put(&Message::Report(report)));
+                    self.put(&Message::Heartbeat(heartbeat));
+                }
                 Outgoing::Request(request, reply) => {
                     self.last_request += 1;
                     self.asked.insert(self.last_request, reply);
@@ -191,12 +194,17 @@ impl<'a> Conversation<'a> {
             Message::Heartbeat(heartbeat) if self.peer.purpose == Purpose::Control => {
                 self.hear(heartbeat).ok_or_else(replaced)?
             }
+            Message::Report(Report { durable, unheard }) if self.peer.purpose == Purpose::Control => {
+                self.change_peer(|peer| {
+                    (peer.durable, peer.process.unheard) = (peer.durable.max(durable), Some(unheard))
+                });
+            }
             Message::Request(id, request) if is_acceptor => {
                 if let Some(reply) = self.answer(id, request)? {
                     self.put(&Message::Reply(id, reply));
                 }
             }
-            Message::Heartbeat(_) | Message::Request(..) => {
+            Message::Heartbeat(_) | Message::Report(_) | Message::Request(..) => {
                 return Err(Failure::Rejected(
                     "it has sent a message that belongs on another connection".into(),
                 ));
@@ -220,7 +228,7 @@ impl<'a> Conversation<'a> {
                 return;
             }
             (peer.process.heartbeat, peer.process.heard) = (heartbeat, Some(now));
-            (peer.last_sign, peer.lost) = (now, false);
+            (peer.last_sign, peer.lost, peer.refused_run) = (now, false, 0);
             if let Some(grant) = heartbeat.grant {
                 peer.process.held.add(grant);
             }

@@ -53,7 +53,7 @@ async fn keep_connected(shared: Arc<Shared>, node: u64, redial: Arc<Notify>) {
             let peer = state.peers.get_mut(&node)?;
             // A peer that still calls is alive, and is dialled at the wrong address.
             if matches!(failure, Failure::Gone(_)) && peer.process.calls == 0 {
-                peer.gone_run = peer.gone_run.max(run);
+                peer.refused_run = peer.refused_run.max(run);
                 peer.process.heard = None;
             }
             let again = peer.problem.replace(failure.to_string()).is_some();

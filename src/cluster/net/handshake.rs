@@ -16,7 +16,7 @@ use super::{Failure, printable};
 use crate::log::roster::Contact;
 use crate::options::is_name;
 use crate::state::{Process, Shared, State};
-use crate::{DialError, MAX_NODES, Stream};
+use crate::{DialError, MAX_NODES, Stream, format, rollback};
 
 const MAGIC: &[u8; 8] = b"FAIRLEAD";
 /// The most bytes in a message of the handshake.
@@ -47,6 +47,8 @@ pub struct Hello {
     /// In seconds.
     pub wall_clock: u64,
     pub purpose: Purpose,
+    /// The last index in the sender's log when its process started. Format 1 does not have it.
+    pub log_end: Option<u64>,
 }
 
 #[derive(Clone)]
@@ -59,8 +61,26 @@ pub enum Verdict {
 }
 
 codec!(enum Purpose { 0 => Introduction, 1 => Control, 2 => Bulk, 3 => Link });
-codec!(struct Hello { formats, challenge, contact, id, process, cluster, wall_clock, purpose });
+
 codec!(enum Verdict { 0 => Accepted, 1 => Refused(reason), 2 => NotYet, 3 => Forgotten });
+
+impl Codec for Hello {
+    fn put(&self, out: &mut Vec<u8>) {
+        (self.formats, self.challenge).put(out);
+        self.contact.put(out);
+        ((self.id, self.process), (self.cluster, self.wall_clock)).put(out);
+        self.purpose.put(out);
+        self.log_end.inspect(|index| index.put(out));
+    }
+
+    fn get(input: &mut Bytes) -> Result<Self, fairlead_consensus::Error> {
+        let ((formats, challenge), contact) = Codec::get(input)?;
+        let ((id, process), (cluster, wall_clock)) = Codec::get(input)?;
+        let purpose = Codec::get(input)?;
+        let log_end = if input.is_empty() { None } else { Some(Codec::get(input)?) };
+        Ok(Hello { formats, challenge, contact, id, process, cluster, wall_clock, purpose, log_end })
+    }
+}
 
 pub fn same_name(name: &str) -> String {
     format!("two nodes have the name {name}; each needs its own name and data directory")
@@ -104,9 +124,17 @@ pub async fn receive(stream: &mut dyn Stream) -> Result<Bytes, Failure> {
 }
 
 async fn send_hello(shared: &Shared, stream: &mut dyn Stream, purpose: Purpose) -> Result<Bytes, Failure> {
-    let cluster = shared.lock().charter.as_ref().map(|charter| charter.cluster);
+    let (cluster, formats, log_end) = {
+        let state = shared.lock();
+        (
+            state.charter.as_ref().map(|charter| charter.cluster),
+            format::offered(shared, &state),
+            state.own_log.end_at_startup,
+        )
+    };
     let hello = Hello {
-        formats: shared.options.formats.clone().into_inner(),
+        formats,
+        log_end: Some(log_end),
         challenge: (shared.runtime.random(), shared.runtime.random()),
         contact: shared.contact(),
         id: shared.id,
@@ -249,7 +277,7 @@ fn call_back(state: &State, hello: &Hello) {
 /// Whether to talk to a node that knows the secret. Reasons name both nodes, because both log them.
 fn judge(shared: &Shared, state: &mut State, hello: &Hello) -> Verdict {
     let (options, own, name) = (&shared.options, &shared.options.name, &hello.contact.name);
-    let ((oldest, newest), (from, to)) = (options.formats.clone().into_inner(), hello.formats);
+    let ((oldest, newest), (from, to)) = (format::offered(shared, state), hello.formats);
     let format = newest.min(to);
     if format < oldest.max(from) {
         return Verdict::Refused(format!(
@@ -264,6 +292,7 @@ fn judge(shared: &Shared, state: &mut State, hello: &Hello) -> Verdict {
             "the clocks of {name} and {own} are {minutes} minutes apart; expected at most {limit:?}"
         ));
     }
+    format::note_offer(state, hello.id, to);
     let clusters = state.charter.as_ref().map(|charter| charter.cluster).zip(hello.cluster);
     match clusters {
         Some((ours, theirs)) if ours != theirs => Verdict::Refused(format!(
@@ -288,17 +317,16 @@ fn meet(state: &mut State, hello: &Hello, format: u32) -> Verdict {
     }
     let connected = state.sees(hello.id) && state.connection(hello.id).is_some();
     let logged = state.roster.members.get(&hello.id).map_or(0, |member| member.process);
+    let required = rollback::required_log_end(state, hello.id);
     let peer = state.peers.entry(hello.id).or_default();
     if hello.process != peer.process.number {
         if connected {
             return Verdict::Refused(same_name(name));
         }
-        if hello.process >> 32 <= logged.max(peer.process.number) >> 32
-            && hello.process != logged.max(peer.process.number)
-        {
-            return Verdict::Refused(format!(
-                "{name} has an old copy of its data directory, and could vote twice; bring the newest one back, or give it up with `fairlead ctl cluster forget {name}`"
-            ));
+        let newest = logged.max(peer.process.number);
+        let has_fewer_starts = hello.process >> 32 <= newest >> 32;
+        if hello.process != newest && (has_fewer_starts || hello.log_end.is_some_and(|end| end < required)) {
+            return Verdict::Refused(rollback::old_copy(name));
         }
         let held = std::mem::take(&mut peer.process.held);
         peer.process = Process { number: hello.process, format: Some(format), held, ..Process::default() };

@@ -13,6 +13,16 @@ pub enum Message {
     Heartbeat(Heartbeat),
     Request(u64, Request),
     Reply(u64, Reply),
+    /// Sent before each heartbeat, to peers with format 2 or later.
+    Report(Report),
+}
+
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Report {
+    /// The last index that is committed and on the sender's disk.
+    pub durable: u64,
+    /// The members that the sender has not heard lately.
+    pub unheard: BTreeSet<u64>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -52,7 +62,8 @@ pub enum Reply {
     Refused(String),
 }
 
-codec!(enum Message { 0 => Alive, 1 => Heartbeat(heartbeat), 2 => Request(id, request), 3 => Reply(id, reply) });
+codec!(enum Message { 0 => Alive, 1 => Heartbeat(heartbeat), 2 => Request(id, request), 3 => Reply(id, reply), 4 => Report(report) });
+codec!(struct Report { durable, unheard });
 codec!(struct Heartbeat { sent, applied, cleared, known, grant, term, first_term, last_entry, leaderless });
 codec!(enum Request { 0 => Introduce(names), 1 => Raft(request), 2 => Propose(entry), 3 => Goodbye });
 codec!(enum Reply {

@@ -8,9 +8,9 @@ use crate::founding::{Charter, Identity};
 use crate::lease::Grant;
 use crate::link::Resume;
 use crate::link::window::{ASK, DATA, Header};
-use crate::log::roster::{Command, Contact, Member, Roster, Snapshot};
+use crate::log::roster::{Command, Contact, Member, Raised, Roster, Snapshot};
 use crate::net::handshake::{Hello, Purpose, Verdict};
-use crate::net::messages::{Heartbeat, Message, Reply, Request};
+use crate::net::messages::{Heartbeat, Message, Reply, Report, Request};
 
 const ONE: &str = "0000000000000001";
 const TWO: &str = "0000000000000002";
@@ -44,7 +44,7 @@ fn stored_bytes_never_change() {
     );
 
     let member = Member { contact: contact(), run: 3, running: true, process: 2, changes: 1 };
-    let roster = Roster { members: [(1, member)].into(), forgotten: [2].into(), last_run: 4 };
+    let roster = Roster { members: [(1, member)].into(), forgotten: [2].into(), last_run: 4, raised: None };
     check(
         Snapshot::First { roster, application: "c".into() },
         format!("00 00000001 {ONE} {CONTACT} 00000003 01 {TWO} {ONE} 00000001 {TWO} 00000004 00000001 63"),
@@ -68,6 +68,7 @@ fn the_handshake_keeps_its_bytes() {
     for (tag, purpose) in purposes.into_iter().enumerate() {
         let hello = Hello {
             formats: (1, 2),
+            log_end: None,
             challenge: (3, 4),
             contact: Contact { name: "a".into(), address: "b".into() },
             id: 5,
@@ -129,4 +130,18 @@ fn the_framing_of_a_link_keeps_its_bytes() {
     let Header { flags, index, received } =
         Header::of(&[&[0, 0, 0, 0, 3][..], &1u64.to_be_bytes(), &2u64.to_be_bytes()].concat());
     assert_eq!((flags, index, received, DATA, ASK), (3, 1, 2, 1, 2));
+}
+
+#[test]
+fn the_additions_of_format_2_keep_their_bytes() {
+    check(Command::RaiseFormat { format: 2 }, "05 00000002".into());
+    check(Command::Attest { node: 1, index: 2 }, format!("06 {ONE} {TWO}"));
+    check(Identity::OldCopy, "02".into());
+    let raised = Some(Raised { format: 2, attested: [(1, 2)].into() });
+    check(
+        Snapshot::new(Roster { raised, ..Roster::default() }, "c".into()),
+        format!("01 00000000 00000000 00000000 00000002 00000001 {ONE} {TWO} 00000001 63"),
+    );
+    let report = Report { durable: 1, unheard: [2].into() };
+    check_sent(Message::Report(report), &format!("04 {ONE} 00000001 {TWO}"));
 }

@@ -85,6 +85,7 @@ impl Application for Toy {
                 assert!(memory.runs.remove(&run.0).is_some() && !memory.linked().contains(&run.0))
             }
             Agreed::NodeForgotten(_) => memory.forgotten += 1,
+            Agreed::FormatRaised(_) => {}
             Agreed::Change(_, _, change) if change == NONSENSE.as_bytes() => {
                 return Err(Unreadable(NONSENSE.into()));
             }

@@ -24,6 +24,8 @@ pub(crate) struct Access {
     /// `None` before the login, for the broker itself, and where nobody has to log in.
     pub(crate) principal: Option<Principal>,
     rights: Arc<Rights>,
+    /// Whether the user may publish with the `user-id` of another user.
+    pub(crate) impersonates: bool,
     /// The version of the broker's permissions that `rights` are of.
     version: u64,
     /// When the token ends.
@@ -43,6 +45,7 @@ impl Default for Access {
         Access {
             principal: None,
             rights: Arc::clone(&EVERYTHING),
+            impersonates: false,
             version: 0,
             expires: NEVER,
             shut_out: false,
@@ -131,6 +134,11 @@ impl Connection {
         if now >= self.access.expires {
             return self.shut_out("the token has expired".to_owned(), now);
         }
+        if token.is_some_and(|token| !self.broker.access.tokens.get().is_some_and(|it| it.trusts(token))) {
+            return self.shut_out("the token's issuer is no longer trusted".to_owned(), now);
+        }
+        let tags = self.access.principal.as_ref().map(|principal| self.broker.identity_of(principal).tags);
+        self.access.impersonates = tags.is_some_and(|tags| tags.iter().any(|tag| tag == "impersonator"));
         let Some(rights) = self.rights_in(&host) else {
             return self.shut_out(Refusal::ForbiddenHost(host.name().to_string()).to_string(), now);
         };

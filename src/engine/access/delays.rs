@@ -8,6 +8,7 @@ use fairlead_kernel::{ConnectionId, Time};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
 
 /// What happens at the end of a delay.
@@ -16,14 +17,18 @@ pub(crate) enum Delayed {
     Event(Arc<Outbox>, Event),
     /// The connection is read again.
     Read(Waker),
+    /// The flag is set, and the connection is woken to look at it.
+    Flag(Arc<Outbox>, Arc<AtomicBool>),
 }
 
-/// Delays by their ends. Rank: leaf.
-pub(crate) type Delays = Mutex<BTreeMap<(Time, ConnectionId), Delayed>>;
+/// Delays by their ends. A flag has a key of its own, so that it cannot replace another delay. Rank: leaf.
+pub(crate) type Delays = Mutex<BTreeMap<(Time, ConnectionId, bool), Delayed>>;
 
 impl Broker {
     pub(crate) fn delay(&self, connection: ConnectionId, until: Time, delayed: Delayed) {
-        if self.access.delays.lock().insert((until, connection), delayed).is_none() {
+        let key = (until, connection, matches!(delayed, Delayed::Flag(..)));
+        let replaced = self.access.delays.lock().insert(key, delayed);
+        if replaced.is_none() {
             self.janitor.wake();
         }
     }
@@ -41,6 +46,10 @@ impl Broker {
             match delayed {
                 Delayed::Event(outbox, event) => outbox.send_first(event),
                 Delayed::Read(waker) => waker.wake(),
+                Delayed::Flag(outbox, flag) => {
+                    flag.store(true, Ordering::Release);
+                    outbox.nudge();
+                }
             }
         }
     }

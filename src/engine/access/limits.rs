@@ -247,7 +247,7 @@ impl Connection {
 
     fn set_pause(&mut self, until: Option<Time>) {
         if let Some(before) = std::mem::replace(&mut self.access.paused_until, until) {
-            self.broker.access.delays.lock().remove(&(before, self.id));
+            self.broker.access.delays.lock().remove(&(before, self.id, false));
         }
     }
 

@@ -111,8 +111,8 @@ impl Broker {
         self.access.tokens.get_or_init(|| verifier);
     }
 
-    /// Note that users, permissions or limits may have changed.
-    pub(crate) fn access_changed(&self) {
+    /// Note that users, permissions, limits or token issuers may have changed.
+    pub fn access_changed(&self) {
         self.access.version.fetch_add(1, Ordering::Release);
         self.janitor.wake();
     }
@@ -151,6 +151,20 @@ impl Broker {
         let of_file = settings.access.topics.iter().filter(|it| it.user == **user && it.vhost == **vhost);
         let topics = of_file.chain(administered.topics.get(&key).into_iter().flatten());
         Some(self.access.compile((patterns.map(str::to_owned), topics.cloned().collect())))
+    }
+
+    /// Whether a permission entry or a token's scope names this virtual host for the user.
+    pub(crate) fn has_explicit_rights(&self, principal: &Principal, vhost: &Arc<str>) -> bool {
+        let has_entry = || {
+            self.administered
+                .load()
+                .permissions
+                .contains_key(&(Arc::clone(vhost), Arc::clone(&principal.name)))
+        };
+        let is_implicit = principal.scopes().is_none()
+            && self.is_unrestricted(&principal.name) == Some(true)
+            && !has_entry();
+        !is_implicit && self.rights(principal, vhost).is_some()
     }
 
     /// Whether a user may do everything where no permission is set. `None` if there is no such user.

@@ -4,6 +4,7 @@
 //! An [`AdministeredChange`] is one change, as the journal has it. [`AdministeredState::apply`] makes the next
 //! state from it, at once and again at a start. Records may be read twice, in order, without a difference.
 
+use super::AnnotationKey;
 use super::TopicPermission;
 use crate::Broker;
 use crate::access::{Holder, Limit};
@@ -45,6 +46,8 @@ pub(crate) enum AdministeredChange {
     OperatorPolicy(Arc<str>, Arc<str>, Option<Arc<PolicyDefinition>>),
     /// A global parameter was set or deleted: its name, and its value as JSON.
     GlobalParameter(Arc<str>, Option<Arc<str>>),
+    /// An annotation was set or deleted. Cluster format 2.
+    Annotation(AnnotationKey, Option<Arc<str>>),
 }
 
 /// Data for all users.
@@ -56,11 +59,17 @@ pub(crate) struct Basis {
     pub(crate) guest_made: bool,
 }
 
-/// The description and tags of a virtual host.
+/// What administrators have set for a virtual host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HostMetadata {
     pub(crate) description: String,
     pub(crate) tags: Vec<String>,
+    /// Whether durable queues that name no type become quorum queues. Cluster format 2.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) quorum_by_default: bool,
+    /// Whether a deletion is refused. Cluster format 2.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) protected: bool,
 }
 
 /// A user. Nothing here reveals the password.
@@ -103,6 +112,7 @@ pub(crate) struct AdministeredState {
     pub(crate) limits: RedBlackTreeMapSync<(Holder, Limit), u64>,
     operator_policies: RedBlackTreeMapSync<HostAndName, Arc<PolicyDefinition>>,
     pub(crate) global_parameters: RedBlackTreeMapSync<Arc<str>, Arc<str>>,
+    pub(crate) annotations: RedBlackTreeMapSync<AnnotationKey, Arc<str>>,
 }
 
 impl AdministeredState {
@@ -161,6 +171,9 @@ impl AdministeredState {
             AdministeredChange::GlobalParameter(name, value) => {
                 set(&mut self.global_parameters, Arc::clone(name), value.clone())
             }
+            AdministeredChange::Annotation(key, value) => {
+                set(&mut self.annotations, key.clone(), value.clone())
+            }
             AdministeredChange::Limit(holder, limit, value) => {
                 set(&mut self.limits, (holder.clone(), *limit), *value)
             }
@@ -173,6 +186,7 @@ impl AdministeredState {
         remove_where(&mut self.policies, |(host, _)| host == name);
         remove_where(&mut self.operator_policies, |(host, _)| host == name);
         remove_where(&mut self.topics, |(host, _)| host == name);
+        remove_where(&mut self.annotations, |key| key.vhost == *name);
         remove_where(
             &mut self.limits,
             |(holder, _)| matches!(holder, Holder::VirtualHost(host) if host == name),
@@ -216,8 +230,18 @@ impl AdministeredState {
         let parameters = self.global_parameters.iter().map(|(name, value)| {
             AdministeredChange::GlobalParameter(Arc::clone(name), Some(Arc::clone(value)))
         });
+        let annotations = self
+            .annotations
+            .iter()
+            .map(|(key, value)| AdministeredChange::Annotation(key.clone(), Some(Arc::clone(value))));
         let access = basis.chain(hosts).chain(users).chain(permissions);
-        access.chain(policies).chain(topics).chain(limits).chain(of_operators).chain(parameters)
+        access
+            .chain(policies)
+            .chain(topics)
+            .chain(limits)
+            .chain(of_operators)
+            .chain(parameters)
+            .chain(annotations)
     }
 
     pub(super) fn policies_by_name(

@@ -8,7 +8,7 @@ use serde::Serialize;
 /// Most bytes of a name, as in AMQP.
 const NAME_MOST: usize = 255;
 /// Most bytes of a pattern.
-const PATTERN_MOST: usize = 1024;
+const PATTERN_MOST: usize = 16 << 10;
 /// Most bytes of a description.
 const DESCRIPTION_MOST: usize = 4096;
 /// Most bytes of a password.
@@ -113,8 +113,10 @@ impl Subject<'_> {
 
     /// Check a policy, and compile its pattern.
     pub(super) fn compile_policy(self, policy: &PolicyDefinition) -> Result<Policy, Fault> {
-        let PolicyDefinition { name: _, pattern, applies_to: _, priority: _, limits, alternate } = policy;
+        let PolicyDefinition { name: _, pattern, applies_to: _, priority: _, limits, alternate, other_keys } =
+            policy;
         let Limits { dead_letter_exchange, dead_letter_key, .. } = limits;
+        self.check_settings(other_keys)?;
         self.check_name()?;
         self.check_length("pattern", pattern.len(), PATTERN_MOST)?;
         self.check_other_name("alternate-exchange", alternate.as_deref().unwrap_or_default())?;

@@ -18,6 +18,10 @@ pub enum Command {
         description: Option<String>,
         /// Tags for people; `None` leaves them unchanged.
         tags: Option<Vec<String>>,
+        /// The type of durable queues that name none; `None` leaves it unchanged.
+        default_queue_type: Option<fairlead_kernel::settings::QueueKind>,
+        /// Whether a deletion is refused; `None` leaves it unchanged.
+        protected: Option<bool>,
     },
     /// Delete a virtual host with everything in it, and close its connections.
     DeleteVirtualHost {
@@ -102,6 +106,8 @@ pub enum Command {
         /// The value as JSON; `None` deletes the parameter.
         value: Option<String>,
     },
+    /// Set or delete annotations, all in one change.
+    Annotate(Vec<(super::AnnotationKey, Option<std::sync::Arc<str>>)>),
     /// Declare an exchange: create it, or find that it exists with these settings.
     DeclareExchange {
         /// The virtual host.
@@ -135,10 +141,8 @@ pub enum Command {
         vhost: String,
         /// The queue's name.
         name: String,
-        /// Whether to delete the queue only if it has no consumers.
-        if_unused: bool,
-        /// Whether to delete the queue only if it has no ready messages.
-        if_empty: bool,
+        /// The conditions of the deletion.
+        conditions: super::DeleteIf,
     },
     /// Create a binding, or find that it exists.
     Bind {
@@ -186,6 +190,7 @@ impl Command {
             | Command::PutOperatorPolicy { .. }
             | Command::DeleteOperatorPolicy { .. }
             | Command::SetGlobalParameter { .. }
+            | Command::Annotate(_)
             | Command::DeletePolicy { .. } => return None,
         })
     }

@@ -29,6 +29,8 @@ pub enum Thing {
     OperatorPolicy,
     /// A parameter.
     Parameter,
+    /// An annotation.
+    Annotation,
 }
 
 impl fmt::Display for Thing {
@@ -45,6 +47,7 @@ impl fmt::Display for Thing {
             Thing::Limit => "limit of",
             Thing::OperatorPolicy => "operator policy",
             Thing::Parameter => "parameter",
+            Thing::Annotation => "annotation",
         })
     }
 }
@@ -109,7 +112,7 @@ pub enum Fault {
         what: Thing,
         /// The thing's name.
         name: String,
-        /// `empty` or `unused`.
+        /// `empty`, `drained` or `unused`.
         condition: &'static str,
         /// What was found instead.
         found: String,
@@ -117,6 +120,9 @@ pub enum Fault {
     /// The cluster cannot do that now.
     #[error(transparent)]
     Unavailable(fairlead_kernel::refusal::Unavailable),
+    /// The virtual host is protected from deletion.
+    #[error("virtual host '{0}' is protected from deletion")]
+    Protected(String),
     /// The thing always exists.
     #[error("{what} '{name}' cannot be deleted: it is always there")]
     Permanent {

@@ -13,7 +13,9 @@ use crate::reload::DEFAULT_HOST;
 use crate::runtime::blocking::run_blocking;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::Time;
+use fairlead_kernel::Value;
 use fairlead_kernel::session::{CloseReason, Event};
+use fairlead_kernel::settings::{Argument, Order, QueueKind, QueueSettings};
 use fairlead_kernel::topology::Topology;
 use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
@@ -22,8 +24,9 @@ impl Broker {
     pub(super) fn put_virtual_host(
         &self,
         name: &str,
-        description: Option<String>,
-        tags: Option<Vec<String>>,
+        (description, tags): (Option<String>, Option<Vec<String>>),
+        default_queue_type: Option<QueueKind>,
+        protected: Option<bool>,
     ) -> Result<Outcome, Fault> {
         let subject = Subject(Thing::VirtualHost, name);
         subject.check_name()?;
@@ -43,6 +46,9 @@ impl Broker {
             let note = HostMetadata {
                 description: description.unwrap_or_else(|| before.description.clone()),
                 tags: tags.unwrap_or_else(|| before.tags.clone()),
+                quorum_by_default: default_queue_type
+                    .map_or(before.quorum_by_default, |kind| kind == QueueKind::Quorum),
+                protected: protected.unwrap_or(before.protected),
             };
             let same = note == before;
             // A virtual host that was only in the configuration file so far is recorded as well.
@@ -73,6 +79,9 @@ impl Broker {
         }
         if self.settings().virtual_hosts.iter().any(|declared| declared.name == name) {
             return Err(subject.belongs_to_configuration());
+        }
+        if self.administered.load().hosts.get(name).is_some_and(|host| host.protected) {
+            return Err(Fault::Protected(name.to_owned()));
         }
         {
             // Another change of the topology comes before this, or finds the virtual host deleted.
@@ -128,12 +137,45 @@ impl Broker {
         messages
     }
 
+    /// The settings of a declaration with its virtual host's default queue type, or `None` if that changes nothing. An
+    /// existing classic queue, and one that cannot be a quorum queue, stay classic.
+    pub(crate) fn with_default_type(
+        &self,
+        vhost: &str,
+        topology: &Topology,
+        name: &str,
+        settings: &QueueSettings,
+    ) -> Option<QueueSettings> {
+        const TYPE: &str = "x-queue-type";
+        let may_be_quorum = settings.durable
+            && !settings.auto_delete
+            && settings.exclusive.is_none()
+            && settings.order == Order::Fifo;
+        let applies = may_be_quorum
+            && self.administered.load().hosts.get(vhost).is_some_and(|host| host.quorum_by_default)
+            && settings
+                .arguments
+                .iter()
+                .all(|argument| argument.name != TYPE && argument.name != "x-queue-mode")
+            && topology.queue(name).is_none_or(|queue| queue.settings().kind == QueueKind::Quorum);
+        applies.then(|| {
+            let mut settings = QueueSettings { kind: QueueKind::Quorum, ..settings.clone() };
+            settings.arguments.push(Argument {
+                name: TYPE.to_owned(),
+                value: Value::Text("quorum".to_owned()),
+                compared: true,
+            });
+            settings
+        })
+    }
+
     pub(super) fn host_reports(&self) -> Vec<VirtualHostReport> {
         let administered = self.administered.load();
         let report = |name: &Arc<str>| {
-            let HostMetadata { description, tags } =
+            let HostMetadata { description, tags, quorum_by_default, protected } =
                 administered.hosts.get(name).cloned().unwrap_or_default();
-            VirtualHostReport { name: Arc::clone(name), description, tags }
+            let default_queue_type = if quorum_by_default { QueueKind::Quorum } else { QueueKind::Classic };
+            VirtualHostReport { name: Arc::clone(name), description, tags, default_queue_type, protected }
         };
         self.hosts.load().keys().map(report).collect()
     }

@@ -4,7 +4,7 @@
 //! outcome, and [`Done::on_disk`] waits until a restart would keep it. A [`Fault`] says in words for people
 //! what is wrong. Users and policies that a configuration file names can be changed only there.
 //!
-//! - `topology`, `policies`, `users`, `hosts`, `restrictions`, `parameters`: carry out a `command`
+//! - `topology`, `policies`, `users`, `hosts`, `restrictions`, `parameters`, `annotations`: carry out a `command`
 //! - `check`, `fault`: what commands may contain, and what can be wrong
 //! - `administered`: the state that commands have made
 //! - `trial`: tries commands without an effect
@@ -12,6 +12,7 @@
 //! - `logins`: checks of names and passwords
 
 mod administered;
+mod annotations;
 mod check;
 mod command;
 mod fault;
@@ -25,10 +26,13 @@ mod topology;
 mod trial;
 mod users;
 
+pub use crate::queue::deletion::DeleteIf;
 pub(crate) use administered::{AdministeredChange, AdministeredState};
+pub use annotations::AnnotationKey;
 pub use command::Command;
 pub use fault::{Fault, Thing};
 pub(crate) use logins::{ADMINISTRATOR, VerifiedPasswords};
+pub use trial::Trial;
 
 use crate::access::{DeclaredAccess, Holder, Limit, Principal};
 use crate::management::counters::Counter;
@@ -36,6 +40,7 @@ use crate::management::events::Actor;
 use crate::management::report::NotOnDisk;
 use crate::store::with_recorded_position;
 use crate::{Broker, Connection};
+use fairlead_auth::Secret;
 use fairlead_auth::needs::Need;
 use fairlead_auth::{LoginFault, PasswordHash};
 use fairlead_kernel::Refusal;
@@ -107,6 +112,10 @@ pub struct VirtualHostReport {
     pub description: String,
     /// Tags for people.
     pub tags: Vec<String>,
+    /// The type of durable queues that name none.
+    pub default_queue_type: fairlead_kernel::settings::QueueKind,
+    /// Whether a deletion is refused.
+    pub protected: bool,
 }
 
 /// A user, as administrators see them.
@@ -116,7 +125,8 @@ pub struct UserReport {
     pub name: Arc<str>,
     /// Tags that say what the user may do.
     pub tags: Arc<[String]>,
-    /// RabbitMQ's hash of the password, for users who were created with one.
+    /// RabbitMQ's hash of the password, for users who were created with one. [`PasswordHash::OF_NOTHING`] if the user has no
+    /// password.
     pub password_hash: Option<PasswordHash>,
     /// Whether a configuration file names the user, who can be changed only there.
     pub of_configuration: bool,
@@ -153,7 +163,7 @@ pub struct TopicPermission {
 }
 
 /// A policy with its virtual host.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct PolicyReport {
     /// The virtual host.
     pub vhost: Arc<str>,
@@ -203,11 +213,24 @@ pub trait Administration: Send + Sync + 'static {
     /// # Errors
     /// The command cannot be carried out, and nothing has changed.
     fn administer(&self, command: Command, by: Option<Actor>) -> Result<Done, Fault>;
-    /// Find out whether all these commands can be carried out in this order. Nothing changes.
-    ///
-    /// # Errors
-    /// The index of the first one that cannot, and why.
-    fn try_out(&self, commands: &[Command]) -> Result<(), (usize, Fault)>;
+    /// Begin to try commands without an effect.
+    fn trial(&self) -> Trial;
+
+    /// Whether a permission entry or a token's scope names this virtual host for the user.
+    fn has_explicit_permission(&self, principal: &Principal, vhost: &Arc<str>) -> bool;
+
+    /// Whether this is the password or the hash that the user has. The check takes milliseconds.
+    fn has_secret(&self, user: &str, secret: &Secret) -> bool;
+
+    /// A digest of data that may contain a password. It is salted and slow, so that it can be stored.
+    fn fingerprint(&self, data: &[u8]) -> String;
+
+    /// The value of one annotation.
+    fn annotation(&self, key: &AnnotationKey) -> Option<Arc<str>>;
+
+    /// The annotations whose topics begin with `prefix`.
+    fn annotations(&self, prefix: &str) -> BTreeMap<AnnotationKey, Arc<str>>;
+
     /// All virtual hosts, by name.
     fn virtual_hosts(&self) -> Vec<VirtualHostReport>;
     /// All users, by name.
@@ -245,9 +268,10 @@ impl Broker {
             return outcome;
         }
         match command {
-            Command::PutVirtualHost { name, description, tags } => {
-                self.put_virtual_host(&name, description, tags)
+            Command::PutVirtualHost { name, description, tags, default_queue_type, protected } => {
+                self.put_virtual_host(&name, (description, tags), default_queue_type, protected)
             }
+            Command::Annotate(changes) => self.annotate(changes),
             Command::DeleteVirtualHost { name } => self.delete_virtual_host(&name, by.as_ref()),
             Command::PutUser { name, secret, tags } => self.put_user(&name, secret.as_ref(), tags),
             Command::DeleteUser { name } => self.delete_user(&name),
@@ -276,8 +300,8 @@ impl Broker {
             Command::DeclareQueue { vhost, name, settings } => {
                 self.in_host(&vhost, by)?.declare_queue(&name, &settings)
             }
-            Command::DeleteQueue { vhost, name, if_unused, if_empty } => {
-                self.in_host(&vhost, by)?.delete_queue(&name, (if_unused, if_empty))
+            Command::DeleteQueue { vhost, name, conditions } => {
+                self.in_host(&vhost, by)?.delete_queue(&name, conditions)
             }
             Command::Bind { vhost, binding } => self.in_host(&vhost, by)?.bind(&binding),
             Command::Unbind { vhost, binding } => self.in_host(&vhost, by)?.unbind(&binding),
@@ -312,8 +336,35 @@ impl Administration for Broker {
         self.permit_in(principal, by, vhost, needs)
     }
 
-    fn try_out(&self, commands: &[Command]) -> Result<(), (usize, Fault)> {
-        self.try_on_copy(commands)
+    fn trial(&self) -> Trial {
+        Trial::of(self)
+    }
+
+    fn has_explicit_permission(&self, principal: &Principal, vhost: &Arc<str>) -> bool {
+        self.has_explicit_rights(principal, vhost)
+    }
+
+    fn has_secret(&self, user: &str, secret: &Secret) -> bool {
+        match self.settings().authentication.users.get(user) {
+            Some(of_file) => {
+                of_file.secret == *secret || matches!(secret, Secret::Password(it) if of_file.secret.is(it))
+            }
+            None => self.administered_user(user).is_some_and(|user| users::has_secret(&user, secret)),
+        }
+    }
+
+    fn fingerprint(&self, data: &[u8]) -> String {
+        // The salt must be the same after a restart, also on a node, which takes it from its cluster.
+        let seed = self.administered.load().basis.map_or(0, |basis| basis.seed);
+        fairlead_auth::scram::fingerprint(data, seed)
+    }
+
+    fn annotation(&self, key: &AnnotationKey) -> Option<Arc<str>> {
+        self.administered.load().annotations.get(key).cloned()
+    }
+
+    fn annotations(&self, prefix: &str) -> BTreeMap<AnnotationKey, Arc<str>> {
+        self.annotations_under(prefix)
     }
 
     fn configured_access(&self) -> DeclaredAccess {
@@ -329,8 +380,14 @@ impl Administration for Broker {
     }
 
     fn administer(&self, command: Command, by: Option<Actor>) -> Result<Done, Fault> {
+        let warnings = crate::topology::setting_warnings::of_command(&command);
         let (outcome, recorded) = with_recorded_position(|| self.carry_out(command, by));
         let outcome = outcome?;
+        if outcome != Outcome::Unchanged {
+            warnings.iter().for_each(|(vhost, name, text)| {
+                self.setting_warnings.log((vhost, name), text, self.clock.now())
+            });
+        }
         let on_disk = self.store.as_ref().and_then(|store| {
             // Another command may have brought this about a moment ago, and its record may not be on disk
             // yet.

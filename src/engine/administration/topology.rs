@@ -1,6 +1,7 @@
 //! Commands about exchanges, queues and bindings. Each is carried out like a client's request, over an
 //! internal connection that lives as long as the command.
 
+use super::DeleteIf;
 use super::check::Subject;
 use super::{Fault, Outcome, Thing};
 use crate::Broker;
@@ -53,6 +54,15 @@ fn counted(number: u64, thing: &str) -> String {
 fn binding_name(binding: &Binding) -> String {
     let (Destination::Queue(to) | Destination::Exchange(to)) = &binding.destination;
     format!("{}/{to}/{}", binding.source, binding.key)
+}
+
+/// Checks the size of a binding, and returns its name.
+fn check_binding(binding: &Binding) -> Result<String, Fault> {
+    let name = binding_name(binding);
+    let subject = Subject(Thing::Binding, &name);
+    subject.check_other_name("routing key", &binding.key)?;
+    subject.check_settings(binding)?;
+    Ok(name)
 }
 
 /// A command in a virtual host, with its internal connection.
@@ -141,16 +151,49 @@ impl InHost {
         }
     }
 
-    pub(super) fn declare_queue(&mut self, name: &str, settings: &QueueSettings) -> Result<Outcome, Fault> {
+    /// Checks a queue's declaration. Returns whether the queue exists.
+    fn check_queue(&self, name: &str, settings: &QueueSettings) -> Result<bool, Fault> {
         let subject = Subject(Thing::Queue, name);
-        let refused = refused(Thing::Queue, name);
-        let is_there = self.topology().map_err(&refused)?.queue(name).is_some();
+        let is_there = self.topology().map_err(refused(Thing::Queue, name))?.queue(name).is_some();
         self.check_new(subject, is_there)?;
         if settings.exclusive.is_some() {
             let expected = "a queue that is not: an exclusive one goes with the connection that declares it";
             return Err(subject.invalid("exclusive", "true".to_owned(), expected.to_owned()));
         }
         subject.check_settings(settings)?;
+        Ok(is_there)
+    }
+
+    /// Declares a queue in the topology only, for a [`super::Trial`].
+    pub(super) fn try_queue(&self, name: &str, settings: &QueueSettings) -> Result<Outcome, Fault> {
+        let is_there = self.check_queue(name, settings)?;
+        let Connection { broker, id, .. } = &self.connection;
+        let declared = self.connection.opened_host().and_then(|host| {
+            host.apply_decision(|topology| {
+                let typed = broker.with_default_type(host.name(), topology, name, settings);
+                let decision = topology.decide_declare_queue(
+                    name,
+                    typed.as_ref().or(Some(settings)),
+                    *id,
+                    broker.queues.next_id(),
+                )?;
+                broker.commands_within_limit(host, topology, decision)
+            })
+        });
+        declared.map(|_| made(!is_there)).map_err(refused(Thing::Queue, name))
+    }
+
+    /// Declares a binding in the topology only, for a [`super::Trial`].
+    pub(super) fn try_binding(&self, binding: &Binding) -> Result<Outcome, Fault> {
+        let name = check_binding(binding)?;
+        let decide =
+            |topology: &Topology| topology.decide_bind(binding, self.connection.id).map(Vec::from_iter);
+        let change = self.connection.opened_host().and_then(|host| host.apply_decision(decide));
+        change.map(|change| made(change.is_some())).map_err(refused(Thing::Binding, &name))
+    }
+
+    pub(super) fn declare_queue(&mut self, name: &str, settings: &QueueSettings) -> Result<Outcome, Fault> {
+        let (is_there, refused) = (self.check_queue(name, settings)?, refused(Thing::Queue, name));
         if self.connection.client.is_some() {
             let request =
                 Request::DeclareQueue { name: name.to_owned(), settings: Some(Box::new(settings.clone())) };
@@ -165,16 +208,22 @@ impl InHost {
     pub(super) fn delete_queue(
         &mut self,
         name: &str,
-        (if_unused, if_empty): (bool, bool),
+        DeleteIf { unused: if_unused, empty: if_empty, drained: if_drained }: DeleteIf,
     ) -> Result<Outcome, Fault> {
         let cell = self.connection.queue(name).map_err(refused(Thing::Queue, name))?;
         let condition = |condition, found| {
             Err(Fault::Condition { what: Thing::Queue, name: name.to_owned(), condition, found })
         };
-        match self.ask(Request::DeleteQueue { name: name.to_owned(), if_unused, if_empty }) {
+        match self.ask(Request::DeleteQueue { name: name.to_owned(), if_unused, if_empty, if_drained }) {
             Ok(Reply::Removed { messages }) => Ok(Outcome::Deleted { messages }),
             // This does not happen: a deletion has no other reply.
             Ok(_) => Ok(Outcome::Deleted { messages: 0 }),
+            Err(Refusal::NotEmpty(_)) if if_drained => {
+                match cell.figures.depth.messages.load(Ordering::Relaxed) {
+                    0 => condition("drained", "an open transaction".to_owned()),
+                    messages => condition("drained", counted(messages, "message")),
+                }
+            }
             Err(Refusal::NotEmpty(_)) => {
                 condition("empty", counted(cell.figures.ready.load(Ordering::Relaxed), "message"))
             }
@@ -186,10 +235,7 @@ impl InHost {
     }
 
     pub(super) fn bind(&mut self, binding: &Binding) -> Result<Outcome, Fault> {
-        let name = binding_name(binding);
-        let subject = Subject(Thing::Binding, &name);
-        subject.check_other_name("routing key", &binding.key)?;
-        subject.check_settings(binding)?;
+        let name = check_binding(binding)?;
         let is_new =
             self.topology().and_then(|before| before.decide_bind(binding, self.connection.id)) != Ok(None);
         self.ask(Request::Bind(binding.clone()))

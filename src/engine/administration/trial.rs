@@ -3,16 +3,22 @@
 //! Commands cannot be taken back: a policy may have dropped messages by then. So a list that is to be carried out
 //! whole or not at all is tried first, by the same code.
 
+use super::Thing;
+use super::check::Subject;
 use super::{AdministeredChange, Command, Fault, Outcome};
 use crate::topology::virtual_host::VirtualHost;
 use crate::{Broker, Clock};
+use fairlead_auth::Secret;
 use fairlead_kernel::topology::Topology;
 use std::sync::Arc;
 
 impl Broker {
     fn empty_copy(&self) -> Arc<Broker> {
         let administered = (**self.administered.load()).clone();
-        Broker::empty(&self.settings(), self.readers, Clock::from_machine(), None, administered, None)
+        let copy =
+            Broker::empty(&self.settings(), self.readers, Clock::from_machine(), None, administered, None);
+        copy.setting_warnings.mute();
+        copy
     }
 
     /// The changes that a command about virtual hosts, users or policies would make, for a cluster to agree on.
@@ -29,22 +35,63 @@ impl Broker {
         let outcome = copy.carry_out(command, None)?;
         Ok((outcome, copy.changing_administered.lock().take().unwrap_or_default()))
     }
+}
 
-    pub(super) fn try_on_copy(&self, commands: &[Command]) -> Result<(), (usize, Fault)> {
-        let copy = self.empty_copy();
-        let hosts = self.hosts.load();
+/// A copy of the broker on which commands are tried in order. It has no queue cells: a declaration only changes the
+/// copy's topology, so that trying many queues takes little memory.
+#[derive(Debug)]
+pub struct Trial(Arc<Broker>);
+
+impl Trial {
+    pub(super) fn of(broker: &Broker) -> Trial {
+        let copy = broker.empty_copy();
+        let hosts = broker.hosts.load();
         let hosts = hosts.iter().map(|(name, host)| {
-            let topology = host.topology();
-            let host = Arc::new(VirtualHost::new(Arc::clone(name), (**topology).clone(), None));
-            for queue in topology.queues() {
-                copy.create_cell(&host, &topology, queue.name(), copy.clock.now());
-                copy.queues.continue_at(queue.id().0 + 1);
-            }
-            (Arc::clone(name), host)
+            (
+                Arc::clone(name),
+                Arc::new(VirtualHost::new(Arc::clone(name), (**host.topology()).clone(), None)),
+            )
         });
         copy.hosts.store(Arc::new(hosts.collect()));
-        commands.iter().enumerate().try_for_each(|(index, command)| {
-            copy.carry_out(command.clone(), None).map(drop).map_err(|fault| (index, fault))
-        })
+        copy.queues.continue_at(broker.queues.next_id().0);
+        Trial(copy)
+    }
+
+    /// The same copy without any queues, exchanges, bindings and policies.
+    #[must_use]
+    pub fn without_topologies(self) -> Trial {
+        let empty = |name: &Arc<str>| {
+            Arc::new(VirtualHost::new(Arc::clone(name), Topology::new(self.0.settings().topology), None))
+        };
+        let hosts = self.0.hosts.load().keys().map(|name| (Arc::clone(name), empty(name))).collect();
+        self.0.hosts.store(Arc::new(hosts));
+        self
+    }
+
+    /// Carries a command out on the copy. Deletions of queues cannot be tried.
+    ///
+    /// # Errors
+    /// The command would fail after those that were tried before it.
+    pub fn try_out(&self, command: Command) -> Result<Outcome, Fault> {
+        match command {
+            Command::DeclareQueue { vhost, name, settings } => {
+                self.0.in_host(&vhost, None)?.try_queue(&name, &settings)
+            }
+            Command::Bind { vhost, binding } => self.0.in_host(&vhost, None)?.try_binding(&binding),
+            // Deriving the keys of a password takes milliseconds, and tells nothing here.
+            Command::PutUser { name, secret, tags } => {
+                if let Some(Secret::Password(password)) = &secret {
+                    Subject(Thing::User, &name).check_password(password)?;
+                }
+                self.0.put_user(&name, None, tags)
+            }
+            other => self.0.carry_out(other, None),
+        }
+    }
+
+    /// A virtual host's topology after the commands so far.
+    #[must_use]
+    pub fn topology(&self, vhost: &str) -> Option<Arc<Topology>> {
+        Some(arc_swap::Guard::into_inner(self.0.host(vhost)?.topology()))
     }
 }

@@ -63,9 +63,9 @@ impl Broker {
     /// milliseconds.
     fn new_credentials(&self, name: &str, secret: &Secret, before: Option<&User>) -> Option<Credentials> {
         match secret {
-            Secret::Hash(hash) if before.is_some_and(|user| user.hash == Some(*hash)) => None,
+            _ if before.is_some_and(|user| has_secret(user, secret)) => None,
+            Secret::Hash(PasswordHash::OF_NOTHING) => Some(Credentials { hash: None, verifiers: None }),
             Secret::Hash(hash) => Some(Credentials { hash: Some(*hash), verifiers: None }),
-            Secret::Password(password) if before.is_some_and(|user| is_password(user, password)) => None,
             Secret::Password(password) => {
                 let verifiers = run_blocking(|| Verifiers::derive(password, self.login_keys.salt_of(name)));
                 Some(Credentials { hash: None, verifiers: Some(Arc::new(verifiers)) })
@@ -141,7 +141,7 @@ impl Broker {
         let made = made.map(|(name, user)| UserReport {
             name: Arc::clone(name),
             tags: Arc::clone(&user.tags),
-            password_hash: user.hash,
+            password_hash: password_hash(user),
             of_configuration: false,
         });
         let mut reports: Vec<UserReport> = declared.chain(made).collect();
@@ -217,6 +217,19 @@ impl Broker {
         reports.sort_by(|left, right| (&left.vhost, &left.user).cmp(&(&right.vhost, &right.user)));
         reports
     }
+}
+
+/// Whether the user has this password or hash. [`PasswordHash::OF_NOTHING`] stands for no password.
+pub(super) fn has_secret(user: &User, secret: &Secret) -> bool {
+    match secret {
+        Secret::Hash(hash) => password_hash(user) == Some(*hash),
+        Secret::Password(password) => is_password(user, password),
+    }
+}
+
+/// `None` if the user has a password of which there is no hash in RabbitMQ's form.
+fn password_hash(user: &User) -> Option<PasswordHash> {
+    user.hash.or(user.verifiers.is_none().then_some(PasswordHash::OF_NOTHING))
 }
 
 /// Decide how the user changes, and add the record.

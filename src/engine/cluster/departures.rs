@@ -9,16 +9,17 @@ use super::link::wire::{Record, time_left};
 use super::link::{Fate, Peer, Unconfirmed};
 use crate::Broker;
 use crate::queue::cell::QueueCell;
+use crate::queue::leaving::{Leaving, conclude};
 use crate::runtime::scratch::Scratch;
+use fairlead_kernel::QueueId;
 use fairlead_kernel::cluster::NodeId;
-use fairlead_kernel::command::{DropReason, NewEntry};
+use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::session::Publish;
-use fairlead_kernel::{Sequence, SessionId, Time};
+use fairlead_kernel::{SessionId, Time};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A message that no queue holds is dropped if this many wait for its node.
 const WAITING_MOST: usize = 65_536;
@@ -35,21 +36,18 @@ pub(crate) struct Departure {
     message: Arc<Message>,
     expires: Time,
     priority: u8,
-    /// The entry that the message leaves, shared with its departures to other nodes, and whether one was refused.
-    source: Option<Arc<(Source, AtomicBool)>>,
+    /// The entry that the message leaves, shared with its other departures. Rank: leaf.
+    source: Option<Arc<Mutex<Source>>>,
+    /// Whether a target that has gone counts as a refusal, so that the message stays in its source.
+    must_arrive: bool,
 }
 
-/// The queue that a message leaves, its sequence there, and why it leaves.
-pub(crate) type Source = (Arc<QueueCell>, Sequence, DropReason);
+/// The queue that a message leaves, and its entry there.
+pub(crate) type Source = (Arc<QueueCell>, Leaving);
 
 impl Departure {
     fn bytes(&self) -> i64 {
         (self.message.head.len() + Message::view(&self.message).body.len() + size_of::<Departure>()) as i64
-    }
-
-    /// A moved message stays in its queue if its target has gone.
-    fn is_moved(&self) -> bool {
-        self.source.as_ref().is_some_and(|source| source.0.2 == DropReason::Moved)
     }
 
     /// Returns itself if the link is closed.
@@ -57,7 +55,7 @@ impl Departure {
         let message = Arc::clone(&self.message);
         let entry =
             NewEntry { message: Message::view(&message), expires: self.expires, priority: self.priority };
-        let publish = Publish { mandatory: self.is_moved(), ..as_publish(&entry, now) };
+        let publish = Publish { mandatory: self.must_arrive, ..as_publish(&entry, now) };
         let record = Record::publish_one(&self.targets);
         peer.publish([(publish, Some(Unconfirmed::Departure(Box::new(self))))].into_iter(), record).pop()
     }
@@ -99,17 +97,26 @@ impl Broker {
         now: Time,
     ) -> bool {
         let Some(cluster) = &self.cluster else { return false };
-        let mut by_node: BTreeMap<NodeId, Vec<Arc<QueueCell>>> = BTreeMap::new();
+        let must_arrive = source.as_ref().is_some_and(|(_, leaving)| leaving.must_arrive());
+        let is_retried = source.as_ref().is_some_and(|(_, leaving)| leaving.progress.taken_by.is_some());
+        // A confirm covers all queues of its record. A message that may be sent again needs one for each target.
+        let mut groups: BTreeMap<(NodeId, Option<QueueId>), Vec<Arc<QueueCell>>> = BTreeMap::new();
         for (cell, home) in targets.iter().filter_map(|cell| Some((cell, cell.home?))) {
-            by_node.entry(home.node).or_default().push(Arc::clone(cell));
+            groups.entry((home.node, is_retried.then(|| cell.id()))).or_default().push(Arc::clone(cell));
         }
-        let (count, nodes) = (by_node.len(), cluster.nodes.load());
-        let sources =
-            std::iter::repeat_n(source.map(|source| Arc::new((source, AtomicBool::new(false)))), count);
-        for ((node, targets), source) in by_node.into_iter().zip(sources) {
+        let (count, nodes) = (groups.len(), cluster.nodes.load());
+        let sources = std::iter::repeat_n(source.map(|source| Arc::new(Mutex::new(source))), count);
+        for (((node, _), targets), source) in groups.into_iter().zip(sources) {
             let NewEntry { message, expires, priority } = *entry;
-            let departure =
-                Departure { node, targets, message: message.to_shared(), expires, priority, source };
+            let departure = Departure {
+                node,
+                targets,
+                message: message.to_shared(),
+                expires,
+                priority,
+                source,
+                must_arrive,
+            };
             let mut all = cluster.departures.0.lock();
             let (waiting, peer) = (all.entry(node).or_default(), nodes.peers.get(&node));
             if departure.source.is_some() || (peer.is_some() && waiting.len() < WAITING_MOST) {
@@ -136,8 +143,8 @@ impl Cluster {
             }
             !waiting.is_empty()
         });
-        let (moved, others) = done.into_iter().partition(Departure::is_moved);
-        self.conclude_departures(broker, moved, Fate::Refused, now);
+        let (staying, others) = done.into_iter().partition(|departure| departure.must_arrive);
+        self.conclude_departures(broker, staying, Fate::Refused, now);
         self.conclude_departures(broker, others, Fate::Taken, now);
     }
 
@@ -158,18 +165,17 @@ impl Cluster {
         for departure in departures {
             broker.memory_changed(-departure.bytes());
             let Some(source) = departure.source else { continue };
-            source.1.fetch_or(fate == Fate::Refused, Ordering::Relaxed);
-            let Some(((cell, sequence, reason), refused)) = Arc::into_inner(source) else { continue };
-            let (refused, moved) = (refused.into_inner(), reason == DropReason::Moved);
-            if let (true, Some(target)) = (refused && !moved, departure.targets.first()) {
+            for target in &departure.targets {
+                source.lock().1.progress.note(target.id(), fate == Fate::Taken);
+            }
+            if let (Fate::Refused, false, Some(target)) =
+                (fate, departure.must_arrive, departure.targets.first())
+            {
                 broker.report_lost(target, 1, now);
             }
+            let Some((cell, leaving)) = Arc::into_inner(source).map(Mutex::into_inner) else { continue };
             Scratch::with(|scratch| {
-                // A source that is gone has dropped everything.
-                let _ = cell.enter(broker, scratch, now, |q| match refused && moved {
-                    true => q.queue.stay(&[sequence], &mut q.turn),
-                    false => q.queue.departed(&[sequence], reason, &mut q.turn),
-                });
+                conclude(broker, &cell, vec![leaving], scratch, now);
                 broker.follow_up(scratch, now);
             });
         }

@@ -7,6 +7,7 @@
 //! - `link`: what two nodes tell each other, and the guests that work for another node's clients
 //! - `client`: requests, publishes and transactions of this node's clients
 //! - `departures`: messages that the broker itself sends to other nodes, such as dead letters
+//! - `format`: what has to wait until all nodes are upgraded
 //! - `exchange_home`: the node that routes for exchanges that number or keep messages
 //!
 //! Nothing here has a task or a socket: the cluster layer drives it through [`fairlead_kernel::cluster`].
@@ -14,6 +15,7 @@
 pub(crate) mod client;
 pub(crate) mod departures;
 mod exchange_home;
+mod format;
 pub(crate) mod link;
 pub(crate) mod map;
 
@@ -86,6 +88,8 @@ pub(crate) struct Cluster {
 #[derive(Clone, Default)]
 pub(crate) struct Nodes {
     own: Option<NodeId>,
+    /// The cluster format.
+    format: u32,
     /// This process's run, unless it has none at the moment.
     run: Option<(RunId, Arc<dyn AgreedLog>)>,
     /// The node of every run that there ever was.

@@ -47,12 +47,17 @@ impl Connection {
         }
     }
 
-    /// The outcome of deliveries that a session's end returns. When the broker stops they are not at fault,
-    /// however their connections end.
+    /// How a session counts as having ended. When the broker stops, deliveries have not failed, however their connections
+    /// end. The queue's node cannot know that, so the client's node decides it.
+    pub(crate) fn excuse(&self, end: SessionEnd) -> SessionEnd {
+        if self.broker.is_draining() { SessionEnd::InOrder } else { end }
+    }
+
+    /// The outcome of deliveries that a session's end returns.
     pub(crate) fn outcome_for_end(&self, end: SessionEnd) -> Outcome {
-        match end {
-            SessionEnd::Broken if !self.broker.is_draining() => Outcome::Released { delivered: true },
-            SessionEnd::Broken | SessionEnd::InOrder => Outcome::Returned,
+        match self.excuse(end) {
+            SessionEnd::Broken => Outcome::Released { delivered: true },
+            SessionEnd::InOrder => Outcome::Returned,
         }
     }
 

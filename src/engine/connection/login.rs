@@ -109,13 +109,16 @@ impl Connection {
     /// Replace the connection's token by another one of the same user. Other logins last as long as their
     /// connections, so their new secrets are not looked at.
     pub(crate) fn update_secret(&mut self, secret: &[u8], now: Time) -> Answer {
-        let Some(Principal { name, token: Some(_) }) = self.access.principal.clone() else {
+        let Some(Principal { name, token: Some(token) }) = self.access.principal.clone() else {
             return Ok(Reply::Done);
         };
         let checked = match self.broker.check_token(secret, &self.entry.transport, now) {
-            Some(Ok(new)) if new.name != name => Err(LoginFault::Token("it is of another user")),
+            Some(Ok(new)) if new.name != name => Err(LoginFault::Token("it is of another user".into())),
+            Some(Ok(new)) if new.token.as_ref().is_some_and(|new| new.issuer != token.issuer) => {
+                Err(LoginFault::Token("it is of another issuer".into()))
+            }
             Some(checked) => checked,
-            None => Err(LoginFault::Token("it is no JWT")),
+            None => Err(LoginFault::Token("it is no JWT".into())),
         };
         self.access.principal = Some(checked.map_err(|fault| self.refuse_login(&name, fault, now))?);
         let peer = self.entry.endpoints.peer;
@@ -181,7 +184,8 @@ impl Connection {
             })?;
             let (peer, tls, token) =
                 (self.entry.endpoints.peer, self.entry.transport.encrypted, principal.token.is_some());
-            tracing::info!(target: "audit", audit = "login", %peer, user = &*user, mechanism, tls, token, "logged in");
+            let issuer = principal.token.as_ref().map(|token| token.issuer.as_str());
+            tracing::info!(target: "audit", audit = "login", %peer, user = &*user, mechanism, tls, token, issuer, "logged in");
             self.user = Some(Arc::clone(&user));
             self.access.principal = Some(principal).filter(|_| !settings.authentication.disabled);
             self.entry.mechanism.get_or_init(|| mechanism);

@@ -21,11 +21,13 @@ use crate::connection::internal::InternalConnection;
 use crate::connection::login::Login;
 use crate::connection::outbox::{Outbox, TakenEvents};
 use crate::connection::registry::{Description, Entry, Transactions};
+use crate::consume::held_requeues::HeldRequeues;
 use crate::consume::session_window::SessionWindow;
 use crate::management::counters::Counter;
 use crate::publish::held_confirms::HeldConfirms;
 use crate::publish::route_cache::RouteCache;
 use crate::queue::cell::QueueCell;
+use crate::queue::deletion::DeleteIf;
 use crate::runtime::scratch::Scratch;
 use crate::topology::virtual_host::VirtualHost;
 use crate::transaction::WaitingPublish;
@@ -70,6 +72,7 @@ pub struct Connection {
     pub(crate) outpaces: bool,
     /// Confirms that wait until the rest of what was read with their publishes is done.
     pub(crate) held_confirms: HeldConfirms,
+    pub(crate) held_requeues: Option<Box<HeldRequeues>>,
     /// The position of its last record in the journal, unless that is known to be on disk.
     pub(crate) recorded: Option<Position>,
     /// Whether the connection is not read because it waits for the disk; see [`Connection::poll_caught_up`].
@@ -160,6 +163,7 @@ impl Connection {
             committing: false,
             outpaces: false,
             held_confirms: HeldConfirms::default(),
+            held_requeues: None,
             recorded: None,
             waits_for_disk: false,
             taken_events: TakenEvents::default(),
@@ -209,13 +213,16 @@ impl Connection {
     /// Note how many bytes the adapter holds of messages that have not arrived completely. They count as
     /// memory of messages. If the user's connections together hold half of what stops publishers, the
     /// connection whose share grew is closed: else nobody would be read any more, and such messages would
-    /// never end. A connection that alone holds them has its own limit.
+    /// never end. A connection that alone holds them has its own limit. The whole broker has a bound too.
     pub fn holds_incomplete(&mut self, bytes: u64) {
         let before = std::mem::replace(&mut self.incomplete, bytes);
         if bytes == before {
             return;
         }
         self.broker.memory_changed(bytes as i64 - before as i64);
+        if self.counted {
+            self.broker.connections.note_arriving(&self.entry, bytes, self.broker.memory.arriving_most());
+        }
         if bytes < before {
             self.user_incomplete.fetch_sub(before - bytes, Ordering::Relaxed);
             return;
@@ -273,10 +280,11 @@ impl Connection {
         if self.access_has_changed() {
             self.renew_access(self.broker.clock.now());
         }
-        if self.outbox().take_nudge()
-            && let Some(client) = self.client.clone()
-        {
-            client.resume(self, self.broker.clock.now());
+        if self.outbox().take_nudge() {
+            if let Some(client) = self.client.clone() {
+                client.resume(self, self.broker.clock.now());
+            }
+            self.release_due_requeues();
         }
         let mut taken_events = std::mem::take(&mut self.taken_events);
         self.count_walked(&mut taken_events);
@@ -464,6 +472,7 @@ impl Connection {
             return;
         }
         self.begin_leaving();
+        self.release_requeues(now);
         if self.client.clone().is_some_and(|client| !client.end(self, unsettled, end, now)) {
             return;
         }
@@ -483,7 +492,7 @@ impl Connection {
         }
         for cell in std::mem::take(&mut self.exclusive) {
             // If somebody else has deleted the queue, all is well.
-            let _ = self.broker.delete_cell(&cell, (false, false), None, now);
+            let _ = self.broker.delete_cell(&cell, DeleteIf::ALWAYS, None, now);
         }
         self.close_accounts(now);
         self.announce_end();

@@ -41,6 +41,8 @@ pub struct Entry {
     pub(crate) description: ArcSwapOption<Description>,
     /// Events that the connection is to get when the journal has reached certain positions. Rank: leaf.
     pub(crate) waits: Mutex<ConnectionWaits>,
+    /// Bytes of messages that have not arrived completely.
+    arriving: AtomicU64,
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
     messages_in: AtomicU64,
@@ -183,6 +185,10 @@ pub(crate) struct Connections {
     open: Mutex<OpenConnections>,
     /// Notified when a connection that had changed has described itself, or has gone.
     described: Notify,
+    /// Bytes of messages that have not arrived completely, over all connections.
+    arriving: AtomicU64,
+    /// The connection that was last told to close because of these bytes. Rank: above `open`.
+    closing_for_memory: Mutex<Option<Arc<Entry>>>,
 }
 
 #[derive(Debug, Default)]
@@ -212,6 +218,7 @@ impl OpenConnections {
             outbox: Arc::default(),
             description: ArcSwapOption::empty(),
             waits: Mutex::default(),
+            arriving: AtomicU64::new(0),
             bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
             messages_in: AtomicU64::new(0),
@@ -264,6 +271,32 @@ impl Connections {
         }
         user_connections.connections += 1;
         Ok(Arc::clone(&user_connections.incomplete))
+    }
+
+    /// Records how many bytes a connection holds of incomplete messages. Above `most` in all, the connection with the
+    /// largest share is closed, so that one stalled large message cannot get the small ones of others refused.
+    pub(crate) fn note_arriving(&self, entry: &Entry, bytes: u64, most: u64) {
+        let before = entry.arriving.swap(bytes, Ordering::Relaxed);
+        let difference = bytes.wrapping_sub(before);
+        let total = self.arriving.fetch_add(difference, Ordering::Relaxed).wrapping_add(difference);
+        if bytes > before && total > most {
+            self.close_largest_sender(total, most);
+        }
+    }
+
+    #[cold]
+    fn close_largest_sender(&self, total: u64, most: u64) {
+        let share = |entry: &Arc<Entry>| entry.arriving.load(Ordering::Relaxed);
+        let mut closing = self.closing_for_memory.lock();
+        if total.saturating_sub(closing.as_ref().map_or(0, share)) <= most {
+            return;
+        }
+        let others =
+            self.all().into_iter().filter(|entry| closing.as_ref().is_none_or(|it| it.id != entry.id));
+        let Some(largest) = others.max_by_key(share) else { return };
+        *closing = Some(Arc::clone(&largest));
+        drop(closing);
+        largest.outbox.send_urgently(Event::Close { reason: CloseReason::ArrivingMessages(most) });
     }
 
     /// Store a connection's new description.

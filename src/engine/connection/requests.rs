@@ -2,8 +2,10 @@
 
 use crate::connection::outbox::TakenEvents;
 use crate::connection::{Connection, Consumer, Session};
+use crate::consume::held_requeues::FAILED;
 use crate::management::counters::Counter;
 use crate::queue::cell::QueueCell;
+use crate::queue::deletion::DeleteIf;
 use crate::store::with_recorded_position;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::refusal::Resource;
@@ -71,6 +73,21 @@ impl Connection {
     /// later, behind what waits in the outbox.
     pub fn execute(&mut self, session: SessionId, request: Request, now: Time) -> Option<Event> {
         self.check_access(now);
+        if self.held_requeues.is_some() || matches!(request, Request::Settle { outcome: FAILED, .. }) {
+            return self.execute_beside_requeues(session, request, now);
+        }
+        self.execute_now(session, request, now)
+    }
+
+    pub(crate) fn execute_now(
+        &mut self,
+        session: SessionId,
+        mut request: Request,
+        now: Time,
+    ) -> Option<Event> {
+        if let Request::CloseSession { end, .. } = &mut request {
+            *end = self.excuse(*end);
+        }
         match request {
             Request::Authenticate { mechanism, user, secret } => {
                 self.authenticate(session, mechanism, (&user, &secret), now)
@@ -192,8 +209,8 @@ impl Connection {
             Request::DeclareQueue { name, settings } => {
                 self.declare_for_session(session, &name, settings.as_deref(), now)
             }
-            Request::DeleteQueue { name, if_unused, if_empty } => {
-                self.delete_queue(session, &name, (if_unused, if_empty), now)
+            Request::DeleteQueue { name, if_unused: unused, if_empty: empty, if_drained: drained } => {
+                self.delete_queue(session, &name, DeleteIf { unused, empty, drained }, now)
             }
             Request::PurgeQueue { name } => {
                 let cell = self.queue_for_session(session, &name)?;

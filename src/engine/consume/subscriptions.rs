@@ -7,6 +7,7 @@ use crate::consume::reply_to::REPLY_BYTES;
 use crate::consume::session_window::SessionWindow;
 use crate::queue::cell::QueueCell;
 use crate::store::Log;
+use fairlead_arguments::compatibility::Place;
 use fairlead_kernel::effect::Slot;
 use fairlead_kernel::queue::{Attachment, Queue, QueueError};
 use fairlead_kernel::refusal::Resource;
@@ -33,6 +34,11 @@ impl Connection {
         now: Time,
     ) -> Answer {
         let cell = if settings.browse { self.queue(queue)? } else { self.queue_for_session(session, queue)? };
+        let names = settings.arguments.iter().map(|(name, _)| name);
+        self.broker.setting_warnings.check((cell.host.name(), queue), Place::ConsumerArgument, names, now);
+        if let Some(hint) = settings.selector.as_ref().and_then(fairlead_kernel::selector::Selector::hint) {
+            self.broker.setting_warnings.log((cell.host.name(), queue), &hint, now);
+        }
         self.attach(session, consumer, cell, settings, now)?;
         if let Some(consumer) = self.consumer(consumer) {
             self.emit_subscribed(consumer);

@@ -9,6 +9,7 @@
 use crate::Broker;
 use crate::cluster::link::calls::Call;
 use crate::queue::cell::QueueCell;
+use crate::queue::leaving::{Cause, Leaving, Progress};
 use crate::runtime::blocking::run_blocking;
 use crate::runtime::scratch::Scratch;
 use crate::store::{ReadRequest, with_recorded_position};
@@ -320,7 +321,9 @@ impl Broker {
             entered.is_err() || scratch.effects.refused.is_empty()
         });
         taken.then(|| {
-            !self.depart(&cells, &entry, Some((Arc::clone(source), one.sequence, DropReason::Moved)), now)
+            let leaving =
+                Leaving { sequence: one.sequence, cause: Cause::Move, progress: Progress::default() };
+            !self.depart(&cells, &entry, Some((Arc::clone(source), leaving)), now)
         })
     }
 

@@ -62,6 +62,9 @@ impl Broker {
             unacknowledged: read(&figures.unsettled),
             bytes: read(&figures.ready_bytes) + read(&figures.unsettled_bytes),
             ready_bytes: read(&figures.ready_bytes),
+            unstored_bytes: read(&figures.unstored_bytes),
+            leaving: read(&figures.depth.messages)
+                .saturating_sub(read(&figures.ready) + read(&figures.unsettled)),
             memory: read(&figures.memory),
             consumers: read(&figures.consumers),
             published: read(&figures.published),
@@ -289,6 +292,9 @@ impl Source for Broker {
             let (used, mark) = (self.memory.used(), self.memory.stop_above());
             let detail = format!("messages take {used} bytes; publishers are stopped above {mark}");
             reasons.push(NotReady { keep_away: false, reason: "memory_alarm", detail });
+        }
+        for detail in self.access.tokens.get().map(|tokens| tokens.problems()).unwrap_or_default() {
+            reasons.push(NotReady { keep_away: false, reason: "token_keys", detail });
         }
         if let Some(detail) = self.disk_trouble() {
             reasons.push(NotReady { keep_away: false, reason: "disk_alarm", detail });

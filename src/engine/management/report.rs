@@ -156,6 +156,10 @@ pub struct QueueReport {
     pub bytes: u64,
     /// Bytes of bodies that are ready for delivery.
     pub ready_bytes: u64,
+    /// Bytes of the bodies that a restart would lose.
+    pub unstored_bytes: u64,
+    /// Messages on their way to other queues, such as dead letters that wait for a target.
+    pub leaving: u64,
     /// Bytes of memory that the queue takes.
     pub memory: u64,
     /// Consumers.

@@ -15,6 +15,7 @@ pub struct Memory {
     used: AtomicI64,
     page_out_above: AtomicU64,
     stop_above: AtomicU64,
+    arriving_most: AtomicU64,
     /// Whether publishers were stopped only just now.
     settling: AtomicBool,
     /// Bytes of messages that a queue may hold in memory.
@@ -32,6 +33,7 @@ impl Memory {
             used: AtomicI64::new(0),
             page_out_above: AtomicU64::new(settings.memory_page_out_above),
             stop_above: AtomicU64::new(settings.memory_stop_above),
+            arriving_most: AtomicU64::new(settings.arriving_bytes),
             settling: AtomicBool::new(false),
             queue: settings.queue_memory,
         }
@@ -58,10 +60,16 @@ impl Memory {
         self.stop_above.load(Ordering::Relaxed)
     }
 
+    /// The most bytes of messages that may be arriving at a time.
+    pub(crate) fn arriving_most(&self) -> u64 {
+        self.arriving_most.load(Ordering::Relaxed)
+    }
+
     /// Take the marks of new settings.
     pub fn set_marks(&self, settings: &Settings) {
         self.page_out_above.store(settings.memory_page_out_above, Ordering::Relaxed);
         self.stop_above.store(settings.memory_stop_above, Ordering::Relaxed);
+        self.arriving_most.store(settings.arriving_bytes, Ordering::Relaxed);
     }
 
     /// Count `difference` bytes more, or less if it is negative.

@@ -23,6 +23,10 @@ impl HeldConfirms {
         self.position = self.position.max(Some(position));
     }
 
+    pub(crate) fn is_waiting(&self) -> bool {
+        !self.confirms.is_empty()
+    }
+
     /// Have the confirms wait for a later record too.
     #[inline]
     pub(crate) fn wait_for(&mut self, position: Option<Position>) {

@@ -52,6 +52,7 @@ impl Connection {
             return 0;
         }
         self.check_access(now);
+        self.release_requeues(now);
         let Some(mut batch) = Batch::new(self, publishes, now, events) else { return 0 };
         if let Err(refusal) = self.check_room(now) {
             batch.refuse_all(&refusal);
@@ -185,7 +186,7 @@ impl Connection {
 
     fn check_user_id(&self, claimed: &str) -> Result<(), Refusal> {
         match self.user.as_deref() {
-            Some(user) if user == claimed => Ok(()),
+            Some(user) if user == claimed || self.access.impersonates => Ok(()),
             user => Err(self.refused(Refusal::UserId {
                 claimed: claimed.to_owned(),
                 user: user.unwrap_or_default().to_owned(),

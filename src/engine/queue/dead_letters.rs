@@ -3,7 +3,7 @@
 //! Dead letters line up in their queue while it is locked. The task that made the first one wait sends them
 //! all, so that those of one queue arrive in the order in which they died, whatever other tasks do to the
 //! queue meanwhile. They are published like any message, grouped by target queue. When the targets have them,
-//! the source drops its entries.
+//! the source drops its entries. With the at-least-once strategy it keeps those that a target has not taken.
 //!
 //! Dead letters that are recorded faster than the disk takes them wait for it: a million messages that expire
 //! at once must neither fill the memory nor delay everybody else's records.
@@ -11,14 +11,16 @@
 use crate::Broker;
 use crate::management::counters::Counter;
 use crate::queue::cell::QueueCell;
+use crate::queue::leaving::{Cause, Leaving, Progress, conclude};
 use crate::runtime::scratch::Scratch;
-use fairlead_kernel::command::{DropReason, NewEntry};
+use crate::store::with_shared_bodies;
+use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::effect::DeadLetter;
-use fairlead_kernel::message::{DeathReason, Message};
+use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::would_cycle;
 use fairlead_kernel::router::Routable;
 use fairlead_kernel::topology::Topology;
-use fairlead_kernel::{QueueId, Sequence, Time};
+use fairlead_kernel::{QueueId, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -34,6 +36,12 @@ const LOOK_AGAIN: u64 = 5;
 
 /// A dead letter, with the queue that it leaves.
 type QueuedDeadLetter = (Arc<QueueCell>, DeadLetter);
+
+/// One attempt to send a dead letter.
+struct Attempt {
+    targets: Vec<Arc<QueueCell>>,
+    progress: Progress,
+}
 
 impl Broker {
     /// Whether dead letters have to wait: for the disk, or because this node may not know all bindings.
@@ -77,50 +85,135 @@ impl Broker {
         scratch: &mut Scratch,
         now: Time,
     ) {
+        let mut attempts: Vec<Attempt> = dead_letters
+            .iter()
+            .map(|(source, letter)| self.route_dead_letter(source, letter, scratch, now))
+            .collect();
         let mut targets: BTreeMap<QueueId, (Arc<QueueCell>, Vec<usize>)> = BTreeMap::new();
-        let mut elsewhere = Vec::new();
-        for (index, (source, dead_letter)) in dead_letters.iter().enumerate() {
-            let cells = self.dead_letter_targets(source, dead_letter, scratch);
-            if cells.is_empty() {
-                self.counters.add(Counter::DeadLettersDropped, 1);
-            } else {
-                self.counters.add(Counter::DeadLettered, 1);
-            }
-            if cells.iter().any(|cell| cell.home.is_some()) {
-                elsewhere.push((index, cells.clone()));
-            }
-            for cell in cells {
-                targets.entry(cell.id()).or_insert_with(|| (cell, Vec::new())).1.push(index);
+        for (index, attempt) in attempts.iter().enumerate() {
+            for cell in attempt.targets.iter().filter(|cell| cell.home.is_none()) {
+                targets.entry(cell.id()).or_insert_with(|| (Arc::clone(cell), Vec::new())).1.push(index);
             }
         }
-        for (cell, of_target) in targets.into_values() {
-            let mut entries: Vec<NewEntry<'_>> =
-                of_target.iter().map(|index| self.dead_letter_entry(&dead_letters[*index].1)).collect();
-            let lost = cell.enter(self, scratch, now, |q| {
-                // A target that is gone by now takes none.
-                let _ = q.queue.publish(&mut entries, &mut q.turn);
-                // A refused message may go on as a dead letter of the target, which had not entered it yet.
-                let goes_on = q.turn.effects.dead_letters.iter().filter(|it| it.sequence.is_none()).count();
-                q.turn.effects.refused.len().saturating_sub(goes_on)
+        with_shared_bodies(|| {
+            for (cell, indexes) in targets.values() {
+                self.enqueue_dead_letters(cell, indexes, (dead_letters, &mut attempts), scratch, now);
+            }
+        });
+        let mut results = BTreeMap::<QueueId, (&Arc<QueueCell>, Vec<_>)>::new();
+        for ((source, letter), Attempt { targets, progress }) in dead_letters.iter().zip(attempts) {
+            let leaving = letter.sequence.map(|sequence| Leaving {
+                sequence,
+                cause: Cause::Death(letter.reason),
+                progress,
             });
-            if lost > 0 {
-                self.report_lost(&cell, lost as u64, now);
-            }
+            let leaving = match targets.iter().any(|cell| cell.home.is_some()) {
+                true => {
+                    self.depart(
+                        &targets,
+                        &self.dead_letter_entry(letter),
+                        leaving.map(|it| (Arc::clone(source), it)),
+                        now,
+                    );
+                    None
+                }
+                false => leaving,
+            };
+            results.entry(source.id()).or_insert_with(|| (source, Vec::new())).1.extend(leaving);
         }
-        for (index, cells) in &elsewhere {
-            let (source, dead_letter) = &dead_letters[*index];
-            let source =
-                dead_letter.sequence.map(|it| (Arc::clone(source), it, drop_reason(dead_letter.reason)));
-            self.depart(cells, &self.dead_letter_entry(dead_letter), source, now);
+        for (source, all) in results.into_values() {
+            conclude(self, source, all, scratch, now);
         }
-        let arrived =
-            (0..dead_letters.len()).filter(|index| elsewhere.binary_search_by_key(index, |it| it.0).is_err());
-        self.drop_sent(arrived.map(|index| &dead_letters[index]), scratch, now);
+    }
+
+    /// Finds the targets that are still to get a dead letter, and reports a letter that has none.
+    fn route_dead_letter(
+        &self,
+        source: &QueueCell,
+        letter: &DeadLetter,
+        scratch: &mut Scratch,
+        now: Time,
+    ) -> Attempt {
+        let mut targets = self.dead_letter_targets(source, letter, scratch);
+        let is_routed = !targets.is_empty();
+        if let Some(overlay) = &letter.message.overlay {
+            let published = || self.readers.of(letter.message.origin).history(&letter.message.head);
+            targets.retain(|cell| !would_cycle(overlay, &cell.name, published));
+        }
+        let taken_by = letter.taken_by.clone();
+        let has_no_target = targets.is_empty() && taken_by.as_ref().is_none_or(Vec::is_empty);
+        if has_no_target {
+            self.report_unrouted(source, letter, is_routed, now);
+        }
+        // A letter that is tried again is counted when it leaves.
+        if taken_by.is_none() {
+            self.counters
+                .add(if has_no_target { Counter::DeadLettersDropped } else { Counter::DeadLettered }, 1);
+        }
+        targets.retain(|cell| taken_by.as_ref().is_none_or(|taken_by| !taken_by.contains(&cell.id())));
+        Attempt { targets, progress: Progress { incomplete: has_no_target, taken_by } }
+    }
+
+    /// Gives a queue of this node the dead letters with these indexes.
+    fn enqueue_dead_letters(
+        &self,
+        target: &Arc<QueueCell>,
+        indexes: &[usize],
+        (dead_letters, attempts): (&[QueuedDeadLetter], &mut [Attempt]),
+        scratch: &mut Scratch,
+        now: Time,
+    ) {
+        let mut entries: Vec<NewEntry<'_>> =
+            indexes.iter().map(|index| self.dead_letter_entry(&dead_letters[*index].1)).collect();
+        let refused = target.enter(self, scratch, now, |q| {
+            q.queue.publish(&mut entries, &mut q.turn).ok()?;
+            // With `reject-publish-dlx`, refused messages go on as dead letters of the target.
+            let go_on = q.turn.effects.dead_letters.iter().any(|it| it.sequence.is_none());
+            Some(if go_on { Vec::new() } else { q.turn.effects.refused.clone() })
+        });
+        let (mut lost, mut kept) = (0, 0);
+        for (at, index) in (0..).zip(indexes) {
+            let progress = &mut attempts[*index].progress;
+            let is_refused = refused.as_ref().is_some_and(|refused| refused.binary_search(&at).is_ok());
+            // A target that was deleted meanwhile has taken none.
+            progress.note(target.id(), refused.is_some() && !is_refused);
+            *(if progress.taken_by.is_some() { &mut kept } else { &mut lost }) += u64::from(is_refused);
+        }
+        if lost > 0 {
+            self.report_lost(target, lost, now);
+        }
+        if kept > 0
+            && let Some(withheld) = self.refused_dead_letters.pass(now)
+        {
+            let (queue, vhost) = (&*target.name, &**target.host.name());
+            tracing::warn!(
+                queue,
+                vhost,
+                kept,
+                withheld,
+                "dead letters stay in their source: the target queue is full"
+            );
+        }
+    }
+
+    #[cold]
+    fn report_unrouted(&self, source: &QueueCell, letter: &DeadLetter, is_cycle: bool, now: Time) {
+        // An alternate exchange without a matching binding is ordinary routing.
+        if letter.alternate.is_some() && !is_cycle {
+            return;
+        }
+        let Some(withheld) = self.refused_dead_letters.pass(now) else { return };
+        let (queue, vhost) = (&*source.name, &**source.host.name());
+        let (exchange, key) =
+            (letter.alternate.as_deref().unwrap_or(&letter.message.exchange), &*letter.message.routing_key);
+        let fate = if letter.taken_by.is_some() { "stays in its queue" } else { "is dropped" };
+        let cause =
+            if is_cycle { "it would circulate for ever" } else { "its exchange routes it to no queue" };
+        tracing::warn!(queue, vhost, exchange, key, withheld, "a dead letter {fate}: {cause}");
     }
 
     /// Report dead letters that a full queue has refused. They are lost, because no publisher waits for them
-    /// and could send them again. If their source kept them, it would stand still for as long as the target
-    /// is full, or for ever.
+    /// and could send them again, and their source does not ask for at-least-once delivery.
     #[cold]
     pub(crate) fn report_lost(&self, target: &QueueCell, lost: u64, now: Time) {
         self.counters.add(Counter::DeadLettersRefused, lost);
@@ -136,7 +229,7 @@ impl Broker {
         }
     }
 
-    /// The queues that a dead letter goes to, without those that would send it round in a circle.
+    /// The queues that a dead letter is routed to.
     fn dead_letter_targets(
         &self,
         source: &QueueCell,
@@ -153,12 +246,7 @@ impl Broker {
             _ => Vec::new(),
         };
         let exchange = dead_letter.alternate.as_deref().unwrap_or(&message.exchange);
-        let mut cells =
-            self.queues_reached_internally(&source.host.topology(), exchange, message, &extra, scratch);
-        if let Some(overlay) = &message.overlay {
-            cells.retain(|cell| !would_cycle(overlay, &cell.name));
-        }
-        cells
+        self.queues_reached_internally(&source.host.topology(), exchange, message, &extra, scratch)
     }
 
     /// The queues that a message reaches when the broker itself publishes it to an exchange, with its own key
@@ -187,30 +275,6 @@ impl Broker {
         let priority = self.readers.of(message.origin).priority(&message.head);
         NewEntry { message: Message::view(message), expires: dead_letter.expires, priority }
     }
-
-    /// Have the sources drop the dead letters that were sent.
-    fn drop_sent<'d>(
-        &self,
-        dead_letters: impl Iterator<Item = &'d QueuedDeadLetter>,
-        scratch: &mut Scratch,
-        now: Time,
-    ) {
-        type Departures<'a> = BTreeMap<(QueueId, DeathReason), (&'a Arc<QueueCell>, Vec<Sequence>)>;
-        let mut sources = Departures::new();
-        for (source, dead_letter) in dead_letters {
-            if let Some(sequence) = dead_letter.sequence {
-                let (_, sequences) =
-                    sources.entry((source.id(), dead_letter.reason)).or_insert_with(|| (source, Vec::new()));
-                sequences.push(sequence);
-            }
-        }
-        for ((_, reason), (source, sequences)) in sources {
-            source.enter(self, scratch, now, |q| {
-                // A source that is gone has dropped everything.
-                let _ = q.queue.departed(&sequences, drop_reason(reason), &mut q.turn);
-            });
-        }
-    }
 }
 
 /// Take at most `most` dead letters of each source. Sources that gave some are asked again in the next round.
@@ -228,13 +292,4 @@ pub(super) fn take_dead_letters(
         }
     }
     dead_letters
-}
-
-fn drop_reason(reason: DeathReason) -> DropReason {
-    match reason {
-        DeathReason::Expired => DropReason::Expired,
-        DeathReason::Rejected => DropReason::Rejected,
-        DeathReason::Displaced => DropReason::Displaced,
-        DeathReason::DeliveryLimit => DropReason::DeliveryLimit,
-    }
 }

@@ -18,6 +18,22 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The conditions of a deletion.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DeleteIf {
+    /// The queue has no consumers.
+    pub unused: bool,
+    /// The queue has no ready messages.
+    pub empty: bool,
+    /// The queue has no messages in any state, and no part of a transaction.
+    pub drained: bool,
+}
+
+impl DeleteIf {
+    /// No condition.
+    pub const ALWAYS: DeleteIf = DeleteIf { unused: false, empty: false, drained: false };
+}
+
 /// A deleted queue whose messages are still leaving.
 #[derive(Clone, Debug)]
 pub(crate) struct EmptyingQueue {
@@ -65,11 +81,11 @@ impl EmptyingQueues {
 }
 
 impl Broker {
-    /// Delete a queue on the conditions `(if_unused, if_empty)`. Returns how many ready messages go.
+    /// Delete a queue if it meets the conditions. Returns how many ready messages go.
     pub(crate) fn delete_cell(
         &self,
         cell: &Arc<QueueCell>,
-        conditions: (bool, bool),
+        conditions: DeleteIf,
         actor: Option<Actor>,
         now: Time,
     ) -> Result<u64, Refusal> {
@@ -84,7 +100,7 @@ impl Broker {
         &self,
         scratch: &mut Scratch,
         cell: &Arc<QueueCell>,
-        (if_unused, if_empty): (bool, bool),
+        conditions: DeleteIf,
         actor: Option<Actor>,
         now: Time,
     ) -> Result<u64, Refusal> {
@@ -94,7 +110,10 @@ impl Broker {
         let mut held = 0;
         let deleted = cell.enter(self, scratch, now, |q| {
             held = q.queue.depth().messages;
-            let deleted = q.queue.delete(if_unused, if_empty, &mut q.turn);
+            if conditions.drained && q.queue.holds_anything() {
+                return Err(Refusal::NotEmpty(cell.name.to_string()).into());
+            }
+            let deleted = q.queue.delete(conditions.unused, conditions.empty, &mut q.turn);
             let emptying = deleted.is_ok() && q.queue.is_emptying();
             if emptying {
                 // It is listed while it is locked, so that whoever removes its last message finds it in the
@@ -159,15 +178,23 @@ impl Broker {
             if self.emptying_queues.remove(cell.id()) {
                 self.remove_cell(&cell);
             } else if if_unused
-                && self.cluster.is_some()
-                && cell.with_log(|queue, _| queue.limits().expires.is_some() && queue.leaving().messages > 0)
+                && cell.with_log(|queue, _| {
+                    let may_wait = self.cluster.is_some() || queue.keeps_dead_letters();
+                    may_wait && queue.limits().expires.is_some() && queue.leaving().messages > 0
+                })
             {
-                // The queue has the only stored copy of dead letters that wait for another node, so it expires later.
+                // The queue has the only stored copy of dead letters that wait for their target, so it expires later.
                 self.janitor.schedule(cell.id(), &cell.deadline, now.after_milliseconds(100));
             } else {
                 // It may be in use again, or deleted by somebody else. Both are fine.
                 let if_empty = if_unused && cell.with_log(|queue, _| queue.spares_messages());
-                let deleted = self.try_delete(scratch, &cell, (if_unused, if_empty), None, now);
+                let deleted = self.try_delete(
+                    scratch,
+                    &cell,
+                    DeleteIf { unused: if_unused, empty: if_empty, drained: false },
+                    None,
+                    now,
+                );
                 if let (false, Ok(messages)) = (if_unused, deleted) {
                     tracing::info!(queue = &*cell.name, messages, "queue deleted itself at its limit");
                 }

@@ -16,6 +16,7 @@ const NONE_SERVED: u64 = u64::MAX - 1;
 pub(crate) struct Figures {
     pub(crate) ready: AtomicU64,
     pub(crate) ready_bytes: AtomicU64,
+    pub(crate) unstored_bytes: AtomicU64,
     pub(crate) unsettled: AtomicU64,
     pub(crate) unsettled_bytes: AtomicU64,
     pub(crate) consumers: AtomicU64,
@@ -116,6 +117,7 @@ impl Figures {
         let set = |figure: &AtomicU64, value: u64| figure.store(value, Ordering::Relaxed);
         set(&self.ready, ready.messages);
         set(&self.ready_bytes, ready.bytes);
+        set(&self.unstored_bytes, queue.unstored_bytes());
         set(&self.unsettled, unsettled.messages);
         set(&self.unsettled_bytes, unsettled.bytes);
         set(&self.consumers, queue.consumers() as u64);
@@ -159,7 +161,12 @@ impl Figures {
         let volumes = [&self.depth, &self.recovered, &rare.transacted_in, &rare.transacted_out];
         let volumes = volumes.into_iter().flat_map(|volume| [&volume.messages, &volume.bytes]);
         let rare = [&rare.replaced, &rare.moved, &rare.browsed, &rare.acquired, &self.served];
-        [held, sent, more, dropped].into_iter().flatten().chain(volumes).chain(rare)
+        [held, sent, more, dropped]
+            .into_iter()
+            .flatten()
+            .chain(volumes)
+            .chain(rare)
+            .chain([&self.unstored_bytes])
     }
 
     /// The figures for the queue's proxies.
@@ -220,5 +227,6 @@ mod tests {
         let found: Vec<u64> = format_1.concat().iter().map(|value| value.load(Ordering::Relaxed)).collect();
         assert_eq!(found, Vec::from_iter(1..=33));
         assert_eq!(all.values()[..33], found);
+        assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34, "added by format 2");
     }
 }

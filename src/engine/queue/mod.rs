@@ -13,6 +13,7 @@ pub(crate) mod dead_letters;
 pub(crate) mod deletion;
 pub(crate) mod figures;
 pub(crate) mod follow_up;
+pub(crate) mod leaving;
 pub(crate) mod owned;
 pub(crate) mod rates;
 pub(crate) mod registry;

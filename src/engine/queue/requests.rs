@@ -6,6 +6,7 @@ use crate::connection::requests::Answer;
 use crate::management::counters::Counter;
 use crate::management::events::Disposition;
 use crate::queue::cell::LockedQueue;
+use crate::queue::deletion::DeleteIf;
 use crate::store::ReadRequest;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::queue::Got;
@@ -44,6 +45,24 @@ impl QueueRequest<'_> {
                 topology.decide_declare_queue(name, Some(settings), connection, id)
             }
             None => topology.decide_declare_queue(name, None, connection, id),
+        }
+    }
+}
+
+impl crate::Broker {
+    /// The commands that a decision asks for, unless the virtual host has reached its `max-queues`.
+    pub(crate) fn commands_within_limit(
+        &self,
+        host: &VirtualHost,
+        topology: &Topology,
+        decision: QueueDecision,
+    ) -> Result<Vec<fairlead_kernel::topology::TopologyCommand>, Refusal> {
+        let QueueDecision::Create(command) = decision else { return Ok(Vec::new()) };
+        match self.limit(&host.holder(), Limit::Queues) {
+            limit if topology.queue_count() as u64 >= limit => {
+                Err(Refusal::TooMany { bound: Bound::Queues, limit })
+            }
+            _ => Ok(vec![command]),
         }
     }
 }
@@ -96,7 +115,14 @@ impl Connection {
         now: Time,
     ) -> Result<Option<(Reply, Disposition)>, Refusal> {
         let host = Arc::clone(self.opened_host()?);
+        let typed = request
+            .and_then(|it| self.broker.with_default_type(host.name(), &host.topology(), name, it.settings));
+        let request =
+            request.map(|it| QueueRequest { settings: typed.as_ref().unwrap_or(it.settings), ..it });
         let Some(id) = self.find_or_create_queue(&host, name, request, now)? else {
+            request.inspect(|it| {
+                self.broker.setting_warnings.of_queue((host.name(), name), it.settings, it.lenient, now)
+            });
             if request.is_some_and(|request| request.settings.kind == QueueKind::Quorum) {
                 warn_of_single_replica(name);
             }
@@ -123,19 +149,13 @@ impl Connection {
         now: Time,
     ) -> Result<Option<QueueId>, Refusal> {
         let (broker, mut found) = (&self.broker, None);
-        let mut decide =
-            |topology: &Topology, id| match QueueRequest::decide(request, topology, name, (self.id, id))? {
-                QueueDecision::Existing(id) => {
-                    found = Some(id);
-                    Ok(Vec::new())
-                }
-                QueueDecision::Create(command) => match broker.limit(&host.holder(), Limit::Queues) {
-                    limit if topology.queue_count() as u64 >= limit => {
-                        Err(Refusal::TooMany { bound: Bound::Queues, limit })
-                    }
-                    _ => Ok(vec![command]),
-                },
-            };
+        let mut decide = |topology: &Topology, id| {
+            let decision = QueueRequest::decide(request, topology, name, (self.id, id))?;
+            if let QueueDecision::Existing(id) = decision {
+                found = Some(id);
+            }
+            broker.commands_within_limit(host, topology, decision)
+        };
         if let Some(client) = &self.client {
             client.decide(host, |topology| decide(topology, broker.queues.next_id()))?;
             return Ok(found);
@@ -167,7 +187,7 @@ impl Connection {
         &mut self,
         session: SessionId,
         name: &str,
-        conditions: (bool, bool),
+        conditions: DeleteIf,
         now: Time,
     ) -> Answer {
         let topology = arc_swap::Guard::into_inner(self.opened_host()?.topology());

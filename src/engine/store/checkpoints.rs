@@ -236,6 +236,9 @@ impl Broker {
                 CatalogueItem::EmptyingQueue(it.cell.id(), Arc::clone(&it.cell.name), it.settings)
             }));
             items.extend(store.prepared.items_in(name));
+            items.extend(
+                store.node().filter(|_| **name == *crate::reload::DEFAULT_HOST).map(CatalogueItem::Node),
+            );
             for some in items.chunks(ITEMS_A_PART) {
                 // This cannot fail: it is plain data of known types.
                 parts.extend(rmp_serde::to_vec_named(&(head, name, some)));

@@ -6,7 +6,7 @@
 //!
 //! - `queue_log`, `shared_bodies`, `recorded_position`: how records are appended
 //! - `waiting_for_disk`: what clients are told once it is on disk
-//! - `paging`: how messages are read back that are only on disk
+//! - `paging`, `scan`: how messages are read back that are only on disk
 //! - `checkpoints`, `compaction`: what keeps starts short and the disk free
 //! - `records`: the bytes of records
 //! - `startup`, `stop`: how the store begins and ends
@@ -20,6 +20,7 @@ mod paging;
 mod queue_log;
 mod recorded_position;
 mod records;
+mod scan;
 mod shared_bodies;
 mod snapshot;
 mod startup;
@@ -31,15 +32,19 @@ pub(crate) use queue_log::Log;
 pub(crate) use recorded_position::{recorded_so_far, with_recorded_position};
 pub(crate) use records::catalogue::outlives_restart;
 pub use records::describe::{Described, Describer, Detail};
+pub use scan::Scan;
+pub(crate) use shared_bodies::with_shared_bodies;
 pub use snapshot::{Snapshot, SnapshotError};
+pub(crate) use startup::gate::StartupGate;
 pub use startup::open::{OpenError, Opened, Storage};
-pub use startup::recovery::missing;
 pub(crate) use startup::recovery::{Recovered, RecoveredQueues, TransactionOutcome, recover};
+pub use startup::recovery::{holds_data, missing};
 pub(crate) use waiting_for_disk::ConnectionWaits;
 
 use crate::connection::registry::Entry;
 use compaction::EmptyingSegments;
 use fairlead_journal::{Events, Journal, Need, Part, Position, ReadError, Record, Space, StreamId};
+use fairlead_kernel::cluster::NodeId;
 use fairlead_kernel::queue::{ReleasedPages, SavedEntry};
 use fairlead_kernel::session::Event;
 use fairlead_kernel::settings::QueueSettings;
@@ -115,6 +120,8 @@ mod kind {
     pub(super) const PART_MOVED: Kind = Kind(14);
     /// In a queue's stream: ranges of sequences. These deliveries were returned, and have not failed.
     pub(super) const RETURNED: Kind = Kind(15);
+    /// In a queue's stream: a number of failed deliveries, and the sequence of the entry that has them, twice.
+    pub(super) const REDELIVER: Kind = Kind(16);
 }
 
 /// The positions of a message's records: its own, and those of its body if that is stored apart.
@@ -127,6 +134,8 @@ pub(crate) struct Store {
     journal: Journal,
     /// The number of this process among those that have used the folder.
     epoch: u32,
+    /// The node that owns this journal, if it has ever belonged to one. Rank: leaf.
+    node: Mutex<Option<NodeId>>,
     /// The position of the catalogue's last record.
     changed: AtomicU64,
     durability_waits: Arc<DurabilityWaits>,
@@ -173,6 +182,7 @@ impl Store {
         Store {
             journal,
             epoch,
+            node: Mutex::default(),
             changed: AtomicU64::new(0),
             durability_waits,
             read_requests: ReadRequests::default(),
@@ -304,6 +314,21 @@ impl Store {
         let record = Record { stream: CATALOGUE, kind: kind::CHANGES, live: false, need: Need::Essential };
         let position = self.append_record(record, &[Part::Slice(&payload)]);
         self.changed.fetch_max(position.map_or(u64::MAX, |position| position.0), Ordering::Release);
+    }
+
+    /// The node that owns this journal. `None` if no node has recorded its identity here.
+    pub(crate) fn node(&self) -> Option<NodeId> {
+        *self.node.lock()
+    }
+
+    /// Records which node owns this journal.
+    pub(crate) fn record_node(&self, node: NodeId) {
+        if self.node.lock().replace(node) != Some(node) {
+            self.record_item(
+                &crate::reload::DEFAULT_HOST.into(),
+                &records::catalogue::CatalogueItem::Node(node),
+            );
+        }
     }
 
     /// Record that a transaction is committed in all its queues.

@@ -223,7 +223,7 @@ impl Broker {
     }
 
     /// Read messages and pass them to `take`, a group at a time. Returns those that cannot be read.
-    fn read_messages(
+    pub(super) fn read_messages(
         &self,
         store: &Store,
         cell: &Arc<QueueCell>,
@@ -303,7 +303,7 @@ impl Group {
 
 impl Store {
     /// Read a record, and try again if the disk refuses. Damage is not tried again.
-    fn read_with_retries(&self, position: Position) -> Result<Bytes, ReadError> {
+    pub(super) fn read_with_retries(&self, position: Position) -> Result<Bytes, ReadError> {
         let mut read = self.journal.read(position);
         for _ in 1..TRIES {
             if !matches!(read, Err(ReadError::Io { .. })) {

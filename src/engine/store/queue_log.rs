@@ -1,7 +1,7 @@
 //! The log of a durable queue: its commands as records of the queue's stream in the journal.
 //!
-//! Only persistent messages are recorded. A message's record is live until the queue releases it. Commands
-//! that concern no persistent message are not recorded, nor are limits, which come from the topology.
+//! A classic queue records persistent messages, and a quorum queue records all. A message's record is live until the queue
+//! releases it. Commands that concern no recorded message are not recorded, nor are limits, which come from the topology.
 
 use super::shared_bodies::{self, SHARE_FROM};
 use super::{Store, kind};
@@ -12,6 +12,7 @@ use fairlead_journal::{Kind, Part, Position, StreamId};
 use fairlead_kernel::command::{Apply, Attempt, Command, CommandLog, NewEntry, SequenceRange};
 use fairlead_kernel::message::Body;
 use fairlead_kernel::queue::Queue;
+use fairlead_kernel::settings::QueueKind;
 use fairlead_kernel::{QueueId, Sequence};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -33,6 +34,8 @@ pub(crate) enum Log {
 pub(crate) struct QueueLog {
     pub(super) store: Arc<Store>,
     pub(super) stream: StreamId,
+    /// Whether messages that are not persistent are recorded too.
+    records_all: bool,
     /// The positions of the last command's entries.
     positions: Vec<u64>,
     buffer: Vec<u8>,
@@ -102,7 +105,7 @@ impl CommandLog for Log {
 
 impl Log {
     /// Create the log of a new queue.
-    pub(crate) fn new(store: &Arc<Store>, queue: QueueId) -> Log {
+    pub(crate) fn new(store: &Arc<Store>, queue: &Queue) -> Log {
         Log::Journal(Box::new(QueueLog::new(Arc::clone(store), queue, JournaledRecords::default())))
     }
 
@@ -141,10 +144,11 @@ impl Log {
 }
 
 impl QueueLog {
-    pub(super) fn new(store: Arc<Store>, queue: QueueId, journaled: JournaledRecords) -> QueueLog {
+    pub(super) fn new(store: Arc<Store>, queue: &Queue, journaled: JournaledRecords) -> QueueLog {
         QueueLog {
             store,
-            stream: StreamId(queue.0),
+            stream: StreamId(queue.id().0),
+            records_all: queue.kind() == QueueKind::Quorum,
             positions: Vec::new(),
             buffer: Vec::new(),
             open_entries: HashMap::new(),
@@ -190,11 +194,19 @@ impl QueueLog {
                 self.write(kind::RETURNED, &[], ids);
             }
             Command::Delete => self.write(kind::DELETE, &[], &[]),
+            Command::Redeliver { sequence, failures } if self.journaled.messages > 0 => {
+                self.write(
+                    kind::REDELIVER,
+                    &u64::from(failures).to_le_bytes(),
+                    &[SequenceRange::one(sequence)],
+                );
+            }
             // After a start, what a consumer held is ready anyway. A start also decides what is suspect.
             Command::Settle { .. }
             | Command::Drop { .. }
             | Command::Requeue { .. }
             | Command::Suspect { .. }
+            | Command::Redeliver { .. }
             | Command::Configure { .. } => {}
         }
         self.positions.shrink_to(KEEP);
@@ -203,9 +215,9 @@ impl QueueLog {
 
     fn entries(&mut self, first: Sequence, transaction: u64, entries: &[NewEntry<'_>]) {
         for (entry, number) in entries.iter().zip(0..) {
-            let persistent = entry.message.persistent;
+            let is_recorded = entry.message.persistent || self.records_all;
             let position =
-                if persistent { self.entry(Sequence(first.0 + number), transaction, entry) } else { 0 };
+                if is_recorded { self.entry(Sequence(first.0 + number), transaction, entry) } else { 0 };
             self.journaled.messages += u64::from(position != 0);
             self.positions.push(position);
         }

@@ -42,7 +42,7 @@ impl Drop for RememberingGuard {
 }
 
 /// Run `f`, and remember until its end which bodies it has recorded.
-pub(super) fn with_shared_bodies<R>(f: impl FnOnce() -> R) -> R {
+pub(crate) fn with_shared_bodies<R>(f: impl FnOnce() -> R) -> R {
     let _remembering = RememberingGuard { outer: WANTED.replace(true) };
     f()
 }

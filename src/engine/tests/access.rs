@@ -78,9 +78,23 @@ fn others_log_in_at_once_while_guesses_wait() {
 struct Expiries;
 
 impl TokenVerifier for Expiries {
-    fn verify(&self, secret: &[u8], _: Time) -> Option<Result<Token, &'static str>> {
+    fn verify(&self, secret: &[u8], _: Time) -> Option<Result<Token, String>> {
         let expires = Time(str::from_utf8(secret).ok()?.parse().ok()?);
-        Some(Ok(Token { user: "app".into(), expires, scopes: Some(vec!["read:*/*".into()]) }))
+        Some(Ok(Token {
+            user: "app".into(),
+            issuer: String::new(),
+            audience: String::new(),
+            expires,
+            scopes: Some(vec!["read:*/*".into()]),
+        }))
+    }
+
+    fn trusts(&self, _: &Token) -> bool {
+        true
+    }
+
+    fn problems(&self) -> Vec<String> {
+        Vec::new()
     }
 }
 

@@ -31,7 +31,13 @@ pub(super) fn permission(vhost: &str, user: &str) -> Permission {
 }
 
 pub(super) fn put_host(name: &str) -> Command {
-    Command::PutVirtualHost { name: name.to_owned(), description: Some("for orders".into()), tags: None }
+    Command::PutVirtualHost {
+        name: name.to_owned(),
+        description: Some("for orders".into()),
+        tags: None,
+        default_queue_type: None,
+        protected: None,
+    }
 }
 
 fn declare_queue(vhost: &str, name: &str, settings: QueueSettings) -> Command {
@@ -40,7 +46,11 @@ fn declare_queue(vhost: &str, name: &str, settings: QueueSettings) -> Command {
 }
 
 fn delete_queue(name: &str, if_unused: bool, if_empty: bool) -> Command {
-    Command::DeleteQueue { vhost: "/".to_owned(), name: name.to_owned(), if_unused, if_empty }
+    Command::DeleteQueue {
+        vhost: "/".to_owned(),
+        name: name.to_owned(),
+        conditions: crate::administration::DeleteIf { unused: if_unused, empty: if_empty, drained: false },
+    }
 }
 
 /// The outcome of a command, or its fault in words.

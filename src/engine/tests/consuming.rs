@@ -266,7 +266,8 @@ fn consumers_of_a_deleted_queue_are_told() {
     let consumer = client.consume("q", acknowledging(None));
     fill(&mut client, "q", 1);
     let now = client.now;
-    let delete = Request::DeleteQueue { name: "q".to_owned(), if_unused: false, if_empty: false };
+    let delete =
+        Request::DeleteQueue { name: "q".to_owned(), if_unused: false, if_empty: false, if_drained: false };
     let reply = client.connection.execute(ONE, delete, now);
     assert_eq!(reply, Some(Event::Reply { session: ONE, result: Ok(Reply::Removed { messages: 0 }) }));
     let (deliveries, events) = client.receive();

@@ -182,7 +182,12 @@ fn messages_of_a_deleted_queue_that_a_full_one_refuses_are_lost_and_counted() {
     let alternate = Some("amq.fanout".to_owned());
     client.declare("source", QueueSettings { alternate, ..QueueSettings::default() }).unwrap();
     client.publish(&["1", "2", "3"].map(|body| publish("", "source", body)));
-    let delete = Request::DeleteQueue { name: "source".to_owned(), if_unused: false, if_empty: false };
+    let delete = Request::DeleteQueue {
+        name: "source".to_owned(),
+        if_unused: false,
+        if_empty: false,
+        if_drained: false,
+    };
     client.ask(delete).unwrap();
     assert_eq!(client.get("heir").unwrap().body, "1");
     assert_eq!(broker.counters().get(Counter::DeadLettersRefused), 2);

@@ -52,7 +52,8 @@ fn every_record_is_described_in_words_with_its_queue() {
         publish.message.persistent = true;
         client.publish(&[publish]);
     }
-    let delete = Request::DeleteQueue { name: "gone".to_owned(), if_unused: false, if_empty: false };
+    let name = "gone".to_owned();
+    let delete = Request::DeleteQueue { name, if_unused: false, if_empty: false, if_drained: false };
     client.connection.execute(ONE, delete, client.now);
     while matches!(opened.writer.step(), Step::Durable(_)) {}
 

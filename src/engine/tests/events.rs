@@ -99,7 +99,8 @@ fn actions_of_clients_raise_events_in_order() {
     client.ask(Request::Unsubscribe { consumer }).unwrap();
     client.declare("r", QueueSettings::default()).unwrap();
     client.consume("r", settled());
-    let delete = Request::DeleteQueue { name: "r".to_owned(), if_unused: false, if_empty: false };
+    let delete =
+        Request::DeleteQueue { name: "r".to_owned(), if_unused: false, if_empty: false, if_drained: false };
     client.ask(delete).unwrap();
     client.ask(Request::DeleteExchange { name: "none".to_owned(), if_unused: false }).unwrap();
     drop(client);

@@ -43,7 +43,12 @@ fn a_little_room_ends_the_alarm_only_after_a_second() {
     let began = client.now;
     assert!(broker.run_due(began).is_some_and(|next| next <= began.after_milliseconds(1000)));
     assert!(broker.blocked().is_some());
-    let delete = Request::DeleteQueue { name: "some".to_owned(), if_unused: false, if_empty: false };
+    let delete = Request::DeleteQueue {
+        name: "some".to_owned(),
+        if_unused: false,
+        if_empty: false,
+        if_drained: false,
+    };
     client.ask(delete).unwrap();
     assert!(!broker.memory.alarm(false), "{} bytes are left", broker.memory.used());
     broker.run_due(began.after_milliseconds(999));
@@ -65,7 +70,12 @@ fn publishers_wait_while_consumers_empty_the_memory_and_no_longer() {
         let began = client.now;
         broker.run_due(began);
         assert!(broker.blocked().is_some());
-        let delete = Request::DeleteQueue { name: "read".to_owned(), if_unused: false, if_empty: false };
+        let delete = Request::DeleteQueue {
+            name: "read".to_owned(),
+            if_unused: false,
+            if_empty: false,
+            if_drained: false,
+        };
         client.ask(delete).unwrap();
         assert!(broker.memory.has_much_room(), "{} bytes are left", broker.memory.used());
         let next = broker.run_due(began.after_milliseconds(50));
@@ -89,7 +99,12 @@ fn the_gauge_is_zero_when_all_queues_are_gone() {
     }
     assert!(broker.memory.used() > 0);
     for n in 0..50 {
-        let request = Request::DeleteQueue { name: format!("q{n}"), if_unused: false, if_empty: false };
+        let request = Request::DeleteQueue {
+            name: format!("q{n}"),
+            if_unused: false,
+            if_empty: false,
+            if_drained: false,
+        };
         client.ask(request).unwrap();
     }
     assert_eq!(broker.memory.used(), 0);

@@ -227,7 +227,14 @@ fn acknowledgement_timeouts_are_those_of_existing_queues() {
 
     broker.reload(declaring(host(&[], vec![]))).unwrap();
     assert_eq!(broker.shortest(), Some(9_000));
-    client.ask(Request::DeleteQueue { name: "own".to_owned(), if_unused: false, if_empty: false }).unwrap();
+    client
+        .ask(Request::DeleteQueue {
+            name: "own".to_owned(),
+            if_unused: false,
+            if_empty: false,
+            if_drained: false,
+        })
+        .unwrap();
     assert_eq!(broker.shortest(), None);
 }
 

@@ -4,6 +4,7 @@ use crate::connection::Connection;
 use crate::connection::requests::Answer;
 use crate::management::events::Disposition;
 use crate::topology::virtual_host::{TopologyPair, VirtualHost};
+use fairlead_arguments::compatibility::Place;
 use fairlead_kernel::refusal::{BadBinding, Resource};
 use fairlead_kernel::session::Reply;
 use fairlead_kernel::settings::{Binding, Destination, ExchangeKind, ExchangeSettings};
@@ -31,6 +32,18 @@ impl Connection {
     /// Tell of a new binding. In a cluster, the exchange's home sends the last message when it hears of it.
     fn note_bound(&self, host: &VirtualHost, binding: &Binding, (before, after): &TopologyPair) {
         self.emit_bound(host, binding);
+        // At a headers exchange, every argument names a header.
+        if !binding.arguments.is_empty()
+            && after.exchange(&binding.source).is_some_and(|it| it.settings().kind != ExchangeKind::Headers)
+        {
+            let names = binding.arguments.iter().map(|(name, _)| name);
+            self.broker.setting_warnings.check(
+                (host.name(), &binding.source),
+                Place::BindingArgument,
+                names,
+                self.broker.clock.now(),
+            );
+        }
         if self.client.is_none() {
             self.broker.send_last_message(host, &binding.source, before, after);
         }
@@ -42,6 +55,16 @@ impl Connection {
             self.change_topology(|topology| topology.decide_declare_exchange(name, settings))?.is_some();
         if settings.is_some() {
             self.emit_exchange_declared(name, disposition(created));
+        }
+        if let (true, Some(settings)) = (created, settings) {
+            let (host, names) =
+                (self.opened_host()?.name(), settings.arguments.iter().map(|argument| &argument.name));
+            self.broker.setting_warnings.check(
+                (host, name),
+                Place::ExchangeArgument,
+                names,
+                self.broker.clock.now(),
+            );
         }
         Ok(Reply::Done)
     }

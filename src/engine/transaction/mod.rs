@@ -122,10 +122,15 @@ impl Connection {
                 }
                 events.into_iter().for_each(|event| self.send_later(event));
             }
-            Err(_) => {
+            Err(refusal) => {
                 // The refusal ends the channel, and its adapter does not have these deliveries any more.
                 let deliveries = settlements.into_iter().flat_map(|(_, deliveries)| deliveries).collect();
-                self.settle_all(Outcome::Released { delivered: true }, deliveries, now);
+                let back = if refusal.is_outage() {
+                    Outcome::Returned
+                } else {
+                    Outcome::Released { delivered: true }
+                };
+                self.settle_all(back, deliveries, now);
             }
         }
         self.return_window_places(id, settled, now);

@@ -169,8 +169,8 @@ impl Backend for Folder {
             }
             Err(TryLockError::Error(source)) => return Err(Error::io("locking", LOCK)(source)),
         }
-        file.set_len(0).map_err(Error::io("writing", LOCK))?;
-        writeln!(file, "{}", std::process::id()).map_err(Error::io("writing", LOCK))?;
+        // The id is only a hint, and a full disk must not prevent the start that frees it.
+        let _ = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
         Ok(Box::new(file))
     }
 

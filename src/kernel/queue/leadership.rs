@@ -20,6 +20,7 @@ impl Queue {
         self.proposed = self.state.next;
         self.proposals = None;
         self.prepared = None;
+        self.kept_letters = None;
         self.deleting = false;
         self.state.contents.page_wanted = false;
         self.state.for_each(&EVERYTHING, |contents, entry_index| {

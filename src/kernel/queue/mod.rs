@@ -35,12 +35,14 @@ mod tests;
 
 pub use counters::{Counters, SeldomCounters};
 pub use dispatch::delivery_batch::{DeliveryBatch, DeliveryCursor, Run, Slot};
+pub use entries::cursor::{Ahead, Cursor, Seen};
 pub use entries::stored_pages::{ReleasedPages, StoredPage};
 pub use entries::volume::Volume;
 pub use features::group_state::{GROUPS_TOLD, GroupState};
 pub use snapshot::{SavedEntry, SavedMessage, Snapshot};
 pub use state::Part;
 pub use steps::backlog::Backlog;
+pub use steps::dead_letter::kept::KeptLetter;
 pub use steps::dead_letter::would_cycle;
 pub use steps::selection::Moving;
 pub use turn::{Attachment, Delivered, Got, NoWindows, QueueError, QueueGone, SharedWindows, Turn};
@@ -75,6 +77,7 @@ struct StepSettings {
     levels: u16,
     /// The highest priority that still belongs to the lowest level.
     lowest: u8,
+    kind: QueueKind,
     tell_delivery_count: bool,
     browse_only: bool,
     single_active: bool,
@@ -103,6 +106,10 @@ pub struct Queue {
     retry_parked: bool,
     /// Settlements of prepared transactions, if there are any.
     prepared: Option<Box<steps::transaction::PreparedSettlements>>,
+    /// Dead letters that wait for a target, if there are any.
+    kept_letters: Option<Box<steps::dead_letter::kept::KeptLetters>>,
+    /// See [`Queue::set_paused`].
+    paused: bool,
     /// When the queue last had a consumer, a Get or a declaration.
     last_used: Time,
     /// When an empty queue gives its memory back; `Time(0)` is never.
@@ -149,6 +156,7 @@ impl Queue {
             settings: StepSettings {
                 levels,
                 lowest: if centred { lowest_priority(levels) } else { 0 },
+                kind: settings.kind,
                 tell_delivery_count: settings.kind == QueueKind::Quorum,
                 browse_only: settings.browse_only,
                 single_active: settings.single_active_consumer,
@@ -167,6 +175,8 @@ impl Queue {
             extended: ExtensionState::new(settings),
             retry_parked: false,
             prepared: None,
+            kept_letters: None,
+            paused: false,
             last_used: now,
             trim_at: Time(0),
             deleting: false,
@@ -186,6 +196,18 @@ impl Queue {
     #[must_use]
     pub fn name(&self) -> &Arc<str> {
         &self.name
+    }
+
+    /// The queue's type.
+    #[must_use]
+    pub fn kind(&self) -> QueueKind {
+        self.settings.kind
+    }
+
+    /// Pauses or resumes the queue. A paused queue takes messages and settlements, but does not deliver, expire, displace
+    /// or delete anything by itself. Call [`Queue::tick`] after resuming it.
+    pub fn set_paused(&mut self, paused: bool) {
+        self.paused = paused;
     }
 
     /// Messages that wait for a consumer.
@@ -250,6 +272,12 @@ impl Queue {
     #[must_use]
     pub fn entered_bytes(&self) -> u64 {
         self.state.contents.entered_bytes
+    }
+
+    /// Bytes of the messages that a restart would lose.
+    #[must_use]
+    pub fn unstored_bytes(&self) -> u64 {
+        self.state.contents.unstored_bytes
     }
 
     /// The limits in force.
@@ -333,10 +361,12 @@ impl Queue {
                 self.groups = None;
                 self.keys = None;
                 self.prepared = None;
+                self.kept_letters = None;
             }
             Command::Enqueue { .. }
             | Command::Configure { .. }
             | Command::Suspect { .. }
+            | Command::Redeliver { .. }
             | Command::TxPart { .. }
             | Command::TxRollback { .. } => {}
         }

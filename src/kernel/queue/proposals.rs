@@ -39,6 +39,7 @@ fn transaction_of(command: &Command<'_>) -> Option<u64> {
         | Command::Drop { .. }
         | Command::Configure { .. }
         | Command::Suspect { .. }
+        | Command::Redeliver { .. }
         | Command::Delete => None,
     }
 }
@@ -71,7 +72,8 @@ impl Queue {
     }
 
     /// Whether the queue has messages or open transactions, or messages are proposed.
-    pub(super) fn holds_anything(&self) -> bool {
+    #[must_use]
+    pub fn holds_anything(&self) -> bool {
         !self.state.contents.is_empty() || !self.state.parts.is_empty() || self.proposed_volume().messages > 0
     }
 

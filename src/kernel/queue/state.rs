@@ -131,6 +131,7 @@ impl State {
                     contents.return_to_ready(entry_index, ACQUIRED);
                 });
             }
+            Command::Redeliver { sequence, failures } => self.redeliver(sequence, failures),
             Command::Suspect { below } => self.suspect(below),
             Command::Configure { limits } => self.limits.clone_from(limits),
             Command::Delete => {
@@ -186,6 +187,14 @@ impl State {
     #[inline]
     fn enqueue(&mut self, first: Sequence, entries: &[NewEntry<'_>], positions: &[u64]) {
         self.next = self.contents.enqueue(first.max(self.next), entries, positions);
+    }
+
+    fn redeliver(&mut self, sequence: Sequence, failures: u16) {
+        if let Some(entry_index) = self.contents.find(sequence) {
+            let entry = self.contents.at_mut(entry_index);
+            entry.delivery_count = failures;
+            entry.flags |= REDELIVERED;
+        }
     }
 
     fn suspect(&mut self, below: Sequence) {
@@ -266,6 +275,10 @@ fn hash_limits(hash: &mut Xxh3, limits: &Limits) {
     // Hashed only if set, so that older digests stay valid.
     if limits.consumer_timeout.is_some() {
         number(hash, limits.consumer_timeout);
+    }
+    if limits.dead_letters_at_least_once.is_some() || limits.requeue_at_tail.is_some() {
+        number(hash, limits.dead_letters_at_least_once.map(u64::from));
+        number(hash, limits.requeue_at_tail.map(u64::from));
     }
 }
 

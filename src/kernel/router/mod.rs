@@ -8,12 +8,15 @@ mod direct;
 mod fanout;
 mod hash;
 mod headers;
+mod jms_topic;
+mod modulus;
 mod multiset;
 mod random;
 mod topic;
 
 pub use hash::MAX_WEIGHT;
 pub(crate) use hash::{BINDINGS_PER_WEIGHT, weight};
+pub(crate) use jms_topic::binding_selector;
 pub(crate) use topic::nodes;
 
 use crate::ids::QueueId;
@@ -142,6 +145,8 @@ pub(crate) enum Router {
     Headers,
     Hash(hash::Ring),
     Random(random::Random),
+    Modulus(modulus::Modulus),
+    JmsTopic(jms_topic::JmsTopic),
 }
 
 impl Router {
@@ -153,6 +158,8 @@ impl Router {
             ExchangeKind::Headers => Router::Headers,
             ExchangeKind::ConsistentHash => Router::Hash(hash::Ring::new(settings.hash_header.as_deref())),
             ExchangeKind::Random => Router::Random(random::Random::default()),
+            ExchangeKind::ModulusHash => Router::Modulus(modulus::Modulus::default()),
+            ExchangeKind::JmsTopic => Router::JmsTopic(jms_topic::JmsTopic::default()),
         }
     }
 
@@ -164,6 +171,8 @@ impl Router {
             Router::Fanout | Router::Headers => {}
             Router::Hash(ring) => ring.insert(binding),
             Router::Random(random) => random.insert(&binding.target),
+            Router::Modulus(modulus) => modulus.insert(binding),
+            Router::JmsTopic(selectors) => selectors.insert(binding),
         }
     }
 
@@ -175,6 +184,8 @@ impl Router {
             Router::Fanout | Router::Headers => {}
             Router::Hash(ring) => ring.remove(binding),
             Router::Random(random) => random.remove(&binding.target),
+            Router::Modulus(modulus) => modulus.remove(binding),
+            Router::JmsTopic(selectors) => selectors.remove(binding),
         }
     }
 
@@ -193,6 +204,8 @@ impl Router {
             Router::Headers => headers::route(bindings, message, matches),
             Router::Hash(ring) => ring.route(message, matches),
             Router::Random(random) => random.route(exchange, message.seed, matches),
+            Router::Modulus(modulus) => modulus.route(message, matches),
+            Router::JmsTopic(selectors) => selectors.route(message, matches),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Splits a selector into tokens: literals, names and operators.
 //!
-//! The rules are in JMS 1.1, 3.8.1.1. Names are those of Java, and may also have dots. Keywords may be in
+//! The rules are in JMS 1.1, 3.8.1.1. Names are those of Java, and may also have dots. Any other name is
+//! written in double quotes, as in SQL. Keywords may be in
 //! capital or small letters. A quote within a text is written twice. Numbers are written as in Java.
 
 use super::SelectorError;
@@ -104,7 +105,9 @@ impl Lexer<'_> {
         let token = if begins_name(first) {
             self.name()
         } else if first == '\'' {
-            self.text()?
+            Token::Text(self.quoted(first)?)
+        } else if first == '"' {
+            Token::Name(self.quoted(first)?)
         } else if first.is_ascii_digit() || (first == '.' && self.peek(1).is_some_and(|c| c.is_ascii_digit()))
         {
             self.number()?
@@ -126,22 +129,23 @@ impl Lexer<'_> {
         }
     }
 
-    fn text(&mut self) -> Result<Token, SelectorError> {
+    /// Reads a string or a quoted name. A quote inside it is written twice.
+    fn quoted(&mut self, quote: char) -> Result<String, SelectorError> {
         let begin = self.at + 1;
         let mut text = String::new();
         loop {
             self.at += 1;
-            match (self.peek(0), self.peek(1)) {
-                (Some('\''), Some('\'')) => {
-                    text.push('\'');
+            match self.peek(0) {
+                Some(character) if character != quote => text.push(character),
+                Some(_) if self.peek(1) == Some(quote) => {
+                    text.push(quote);
                     self.at += 1;
                 }
-                (Some('\''), _) => {
+                Some(_) => {
                     self.at += 1;
-                    return Ok(Token::Text(text));
+                    return Ok(text);
                 }
-                (Some(character), _) => text.push(character),
-                (None, _) => return Err(fault(begin, "expected a quote at the end of this text")),
+                None => return Err(fault(begin, "expected a quote at the end of this text")),
             }
         }
     }

@@ -8,6 +8,7 @@
 //! only messages for which the result is true are selected. Where JMS leaves something open, this follows
 //! Apache qpidd: `ESCAPE`, any value in `IN`, and `amqp.` names.
 
+mod erlang_term;
 mod evaluate;
 mod lexer;
 mod like;
@@ -21,7 +22,9 @@ pub use evaluate::{Operand, Properties};
 pub use properties::MessageProperties;
 
 use parser::Expression;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+
+pub(crate) use properties::operand;
 
 /// The most bytes in a selector.
 pub const TEXT_MOST: usize = 8 * 1024;
@@ -89,6 +92,14 @@ impl Selector {
         Ok(Some(Selector { text: text.into(), tree }))
     }
 
+    /// Parses a selector that RabbitMQ's JMS client has compiled to an Erlang term.
+    ///
+    /// # Errors
+    /// What is wrong with the term, and what was expected.
+    pub fn from_erlang_term(term: &str) -> Result<Option<Selector>, String> {
+        Selector::parse(&erlang_term::to_selector_text(term)?).map_err(|error| error.fault)
+    }
+
     /// The only selector among those [`ARGUMENTS`] that a consumer has. Each argument comes with its text.
     ///
     /// # Errors
@@ -107,6 +118,23 @@ impl Selector {
             found = found.or(selector);
         }
         Ok(found)
+    }
+
+    /// Advice if the selector subtracts names that are surely meant as one header name, such as `x-first-death-reason`.
+    #[must_use]
+    pub fn hint(&self) -> Option<String> {
+        // Strings and quoted names are matched first, so that nothing inside them is.
+        static NAMES: LazyLock<Option<regex::Regex>> = LazyLock::new(|| {
+            regex::Regex::new(r#"(?i-u)'(?u:[^'])*'|"(?u:[^"])*"|\b(x-[a-z][\w-]+)|\b([a-z]\w*(?:-[a-z]\w*)+)\s*(?:=|<>|(?:not\s+)?(?:like|in\s*\())\s*'"#).ok()
+        });
+        let name = NAMES
+            .as_ref()?
+            .captures_iter(&self.text)
+            .find_map(|found| found.get(1).or(found.get(2)))?
+            .as_str();
+        Some(format!(
+            "the selector reads {name} as a subtraction; write \"{name}\" for a header of that name, or put spaces around the minus signs"
+        ))
     }
 
     /// The text of the selector.

@@ -106,7 +106,7 @@ fn address(exchange: &str, key: &str) -> String {
     }
 }
 
-fn operand(value: Value) -> Option<Operand<'static>> {
+pub(crate) fn operand(value: Value) -> Option<Operand<'static>> {
     Some(match value {
         Value::Boolean(boolean) => Operand::Boolean(boolean),
         Value::Float32(number) => Operand::Approximate(number.into()),

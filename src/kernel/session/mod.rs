@@ -46,11 +46,24 @@ pub enum Outcome {
 /// How a session ended, by itself or with its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionEnd {
-    /// The client closed or detached the session, or closed its connection.
+    /// The client closed the session or its connection, or the broker did so for a reason of its own: a shutdown, an
+    /// administrator's action, or the failure of another node.
     InOrder,
-    /// The connection was lost or closed for another reason, or a fault ended the session. A message that the
+    /// The connection was lost, or an error of the client ended the session. A message that the
     /// session held may be the cause, so each counts as a failed delivery.
     Broken,
+}
+
+impl SessionEnd {
+    /// How a session ends because of a request's result.
+    #[must_use]
+    pub fn after<T>(result: &Result<T, crate::Refusal>) -> SessionEnd {
+        if result.as_ref().is_err_and(crate::Refusal::is_outage) {
+            SessionEnd::InOrder
+        } else {
+            SessionEnd::Broken
+        }
+    }
 }
 
 /// A message on its way to a client, borrowed from the connection's outbox.

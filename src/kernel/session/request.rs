@@ -112,8 +112,11 @@ pub enum Request {
         name: String,
         /// Delete the queue only if it has no consumers.
         if_unused: bool,
-        /// Delete the queue only if it has no messages.
+        /// Delete the queue only if it has no ready messages.
         if_empty: bool,
+        /// Delete the queue only if it has no messages in any state, and no part of a transaction. Cluster format 2.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        if_drained: bool,
     },
     /// Drop the ready messages of a queue.
     PurgeQueue {

@@ -285,10 +285,10 @@ impl Topology {
                 .iter()
                 .find(|policy| policy.kind() == kind && policy.applies_to_queue(name, settings.kind))
         });
-        let merged = found
-            .iter()
-            .flatten()
-            .fold(settings.limits.clone(), |limits, it| policy::merge(&limits, &it.limits));
+        let merged = found.iter().flatten().fold(settings.declared_limits(), |limits, it| {
+            policy::merge(&limits, &it.limits)
+                .with_keys(it.other_keys.iter().map(|(key, value)| (key.as_str(), value)))
+        });
         let merged = (merged != settings.limits).then(|| Arc::new(merged));
         (found.map(|policy| policy.map(|it| it.name.as_str().into())), merged)
     }
@@ -316,6 +316,11 @@ pub(super) fn units(exchange: &ExchangeRecord, key: &str) -> Option<u64> {
     match exchange.settings.kind {
         ExchangeKind::ConsistentHash => weight(key).map(|weight| u64::from(weight) * BINDINGS_PER_WEIGHT),
         ExchangeKind::Topic => Some(nodes(key).max(1)),
-        ExchangeKind::Direct | ExchangeKind::Fanout | ExchangeKind::Headers | ExchangeKind::Random => Some(1),
+        ExchangeKind::Direct
+        | ExchangeKind::Fanout
+        | ExchangeKind::Headers
+        | ExchangeKind::Random
+        | ExchangeKind::ModulusHash
+        | ExchangeKind::JmsTopic => Some(1),
     }
 }

@@ -8,6 +8,7 @@ use super::{BindingRecord, PREDECLARED, Topology, TopologyCommand};
 use crate::ids::{ConnectionId, QueueId};
 use crate::refusal::{BadBinding, Bound, Difference, Refusal, Resource};
 use crate::settings::{Argument, Binding, Destination, ExchangeSettings, QueueSettings};
+use crate::value::Value;
 use std::sync::Arc;
 
 /// The decision about the declaration of a queue.
@@ -223,6 +224,10 @@ impl Topology {
         if self.existing(binding).is_some() {
             return Ok(None);
         }
+        if source.settings.kind == crate::settings::ExchangeKind::JmsTopic {
+            crate::router::binding_selector(&binding.arguments)
+                .map_err(|reason| Refusal::BadBinding(BadBinding::Selector(reason)))?;
+        }
         let Some(units) = units(source, &binding.key) else {
             return Err(Refusal::BadBinding(BadBinding::Weight(binding.key.clone())));
         };
@@ -291,6 +296,22 @@ fn queue_difference(wanted: &QueueSettings, current: &QueueSettings) -> Option<D
     flag_difference("durable", wanted.durable, current.durable)
         .or_else(|| flag_difference("auto_delete", wanted.auto_delete, current.auto_delete))
         .or_else(|| argument_difference(&wanted.arguments, &current.arguments))
+        .or_else(|| strategy_difference(&wanted.arguments, &current.arguments))
+}
+
+/// A client that asks for at-least-once dead letters must not be given a queue that drops them. The opposite is harmless.
+fn strategy_difference(wanted: &[Argument], current: &[Argument]) -> Option<Difference> {
+    const NAME: &str = "x-dead-letter-strategy";
+    let keeps =
+        |value: &&Value| value.as_bytes() == Some(crate::settings::DEAD_LETTER_STRATEGIES[1].as_bytes());
+    let [received, current] =
+        [wanted, current].map(|all| all.iter().find(|it| it.name == NAME).map(|it| &it.value));
+    let received = received.filter(keeps)?;
+    (!current.as_ref().is_some_and(keeps)).then(|| Difference::Argument {
+        name: NAME.to_owned(),
+        received: Some(received.clone()),
+        current: current.cloned(),
+    })
 }
 
 fn flag_difference(name: &'static str, received: bool, current: bool) -> Option<Difference> {

@@ -69,7 +69,7 @@ pub enum PolicyKind {
 }
 
 /// A policy as an operator defines it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PolicyDefinition {
     /// The name of the policy, unique in its virtual host.
     pub name: String,
@@ -84,6 +84,10 @@ pub struct PolicyDefinition {
     pub limits: Limits,
     /// For exchanges: the exchange that gets unroutable messages.
     pub alternate: Option<String>,
+    /// The keys that no other field holds, as they were given: those of [`Limits::with_keys`], and those without an
+    /// effect. Cluster format 2.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_keys: Vec<(String, crate::Value)>,
 }
 
 /// A policy's pattern is not a regular expression, or is too large.
@@ -221,6 +225,8 @@ pub(super) fn merge(declared: &Limits, policy: &Limits) -> Limits {
             .cloned(),
         dead_letter_key: declared.dead_letter_key.as_ref().or(policy.dead_letter_key.as_ref()).cloned(),
         delivery_limit: smaller(declared.delivery_limit, policy.delivery_limit),
+        dead_letters_at_least_once: declared.dead_letters_at_least_once,
+        requeue_at_tail: declared.requeue_at_tail,
         consumer_timeout: [declared.consumer_timeout, policy.consumer_timeout]
             .into_iter()
             .flatten()

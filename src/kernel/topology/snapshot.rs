@@ -85,13 +85,17 @@ impl Topology {
 }
 
 fn policy(out: &mut Vec<u8>, policy: &Policy) {
-    let PolicyDefinition { name, pattern, applies_to, priority, limits, alternate } = &**policy;
+    let PolicyDefinition { name, pattern, applies_to, priority, limits, alternate, other_keys } = &**policy;
     c::text(out, name);
     c::text(out, pattern);
     out.push(*applies_to as u8 | (policy.kind() as u8) << 7);
     out.extend_from_slice(&priority.to_le_bytes());
     c::limits(out, limits);
     c::option(out, alternate.as_deref(), c::text);
+    for (key, value) in other_keys {
+        c::text(out, key);
+        c::value(out, value);
+    }
 }
 
 fn exchange(out: &mut Vec<u8>, name: &str, settings: &ExchangeSettings) {
@@ -113,6 +117,8 @@ fn exchange(out: &mut Vec<u8>, name: &str, settings: &ExchangeSettings) {
         ExchangeKind::Headers => 3,
         ExchangeKind::ConsistentHash => 4,
         ExchangeKind::Random => 5,
+        ExchangeKind::ModulusHash => 6,
+        ExchangeKind::JmsTopic => 7,
     });
     [*durable, *auto_delete, *internal].iter().for_each(|flag| c::flag(out, *flag));
     c::option(out, alternate.as_deref(), c::text);

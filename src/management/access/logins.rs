@@ -112,7 +112,8 @@ impl Logins {
         match checked.await {
             Ok(Ok(identity)) => {
                 let (user, tls, token) = (&*identity.0.name, transport.encrypted, identity.1.token.is_some());
-                tracing::info!(target: "audit", audit = "login", %peer, user, tls, token, "logged in over HTTP");
+                let issuer = identity.1.token.as_ref().map(|token| token.issuer.as_str());
+                tracing::info!(target: "audit", audit = "login", %peer, user, tls, token, issuer, "logged in over HTTP");
                 let mut verified = self.verified();
                 if verified.len() >= MAX_VERIFIED {
                     verified.clear();
@@ -168,6 +169,8 @@ impl Logins {
         match fault {
             LoginFault::WithoutTls | LoginFault::GuestFromElsewhere => Fault::LoginNotFromThere(fault),
             LoginFault::TooManyFailures => Fault::TooManyFailedLogins,
+            // Only a Bearer login has no name.
+            _ if user.is_empty() => Fault::TokenRefused,
             _ => Fault::LoginRefused,
         }
     }

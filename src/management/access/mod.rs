@@ -14,7 +14,7 @@ mod logins;
 mod permissions;
 
 pub(crate) use logins::Logins;
-pub(crate) use permissions::{Manager, Visible, check_virtual_host};
+pub(crate) use permissions::{Manager, Monitor, Visible, check_virtual_host};
 
 use crate::answers::{Fault, ToAudit};
 use crate::{AppState, Trust};
@@ -108,6 +108,21 @@ impl Caller {
         Ok(self.actor(&identity.name))
     }
 
+    fn as_operator(&self) -> Result<Actor, Fault> {
+        match self.requester {
+            Requester::LocalMachine => Ok(self.actor("")),
+            Requester::User(..) | Requester::AnonymousReader(_) => self.tagged(&[ADMINISTRATOR]),
+        }
+    }
+
+    /// Checks that the caller may close connections of this user: an operator, or the user.
+    pub(crate) fn permit_closing(&self, user: Option<&str>) -> Result<Actor, Fault> {
+        match &self.requester {
+            Requester::User(identity, _) if Some(&*identity.name) == user => Ok(self.actor(&identity.name)),
+            _ => self.as_operator(),
+        }
+    }
+
     fn actor(&self, user: &str) -> Actor {
         Actor { peer: self.peer, local: self.local, user: user.into() }
     }
@@ -146,13 +161,7 @@ impl<S: Sync> FromRequestParts<S> for Operator {
     type Rejection = Fault;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Operator, Fault> {
-        let caller = Caller::of(parts)?;
-        match caller.requester {
-            Requester::LocalMachine => Ok(Operator(caller.actor(""))),
-            Requester::User(..) | Requester::AnonymousReader(_) => {
-                caller.tagged(&[ADMINISTRATOR]).map(Operator)
-            }
-        }
+        Caller::of(parts)?.as_operator().map(Operator)
     }
 }
 

@@ -15,6 +15,7 @@ use fairlead_engine::administration::Command;
 use fairlead_engine::auth::needs::{Need, Right};
 use fairlead_engine::events::Actor;
 use std::collections::HashSet;
+use std::sync::Arc;
 
 /// Users with one of these tags see all virtual hosts.
 const SEE_ALL: &[&str] = &[ADMINISTRATOR, MONITORING];
@@ -30,8 +31,21 @@ impl Caller {
         }
     }
 
+    /// The tags `policymaker` and `monitoring` include `management`, but only where the user has an explicit permission. A
+    /// configured user without entries may do everything over AMQP, and may be meant as a read-only login here.
+    fn as_manager(&self, state: &AppState, vhost: &str) -> Result<Actor, Fault> {
+        self.tagged(MANAGERS).or_else(|fault| match &self.requester {
+            Requester::User(identity, principal)
+                if state.administration.has_explicit_permission(principal, &vhost.into()) =>
+            {
+                Ok(self.actor(&identity.name))
+            }
+            _ => Err(fault),
+        })
+    }
+
     fn permit(&self, state: &AppState, vhost: &str, needs: &[Need<'_>]) -> Result<Actor, Fault> {
-        let by = self.tagged(MANAGERS)?;
+        let by = self.as_manager(state, vhost)?;
         if let Some(principal) = self.restricted(&[ADMINISTRATOR]) {
             state.administration.permit(principal, &by, vhost, needs)?;
         }
@@ -55,21 +69,33 @@ impl Caller {
 }
 
 /// A user who may use queues, exchanges, bindings and messages as far as their permissions go.
-pub(crate) struct Manager(Caller);
+pub(crate) struct Manager(Caller, Actor);
 
-impl<S: Sync> FromRequestParts<S> for Manager {
+impl FromRequestParts<AppState> for Manager {
     type Rejection = Fault;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Manager, Fault> {
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Manager, Fault> {
         let caller = Caller::of(parts)?;
-        caller.tagged(MANAGERS).map(|_| Manager(caller))
+        let by = caller.as_manager(state, &named_host(parts).await?.unwrap_or_default())?;
+        Ok(Manager(caller, by))
+    }
+}
+
+/// A client that may see what belongs to no virtual host, such as nodes and paths on the machine.
+pub(crate) struct Monitor;
+
+impl<S: Sync> FromRequestParts<S> for Monitor {
+    type Rejection = Fault;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Monitor, Fault> {
+        Caller::of(parts)?.check_sees_all().map(|()| Monitor)
     }
 }
 
 impl Manager {
     /// The user, and whose permissions they are held to, if any.
-    pub(crate) fn user(&self) -> Result<(Actor, Option<Principal>), Fault> {
-        Ok((self.0.tagged(MANAGERS)?, self.0.restricted(&[ADMINISTRATOR]).cloned()))
+    pub(crate) fn user(&self) -> (Actor, Option<Principal>) {
+        (self.1.clone(), self.0.restricted(&[ADMINISTRATOR]).cloned())
     }
 
     /// Checks that the user may give this command.
@@ -105,35 +131,55 @@ pub(crate) async fn check_virtual_host(
     Ok(next.run(Request::from_parts(parts, body)).await)
 }
 
-/// The virtual hosts that a list is about: the one that its address names, or those that the caller may see. `None`
-/// is all.
-pub(crate) struct Visible(Option<HashSet<std::sync::Arc<str>>>);
+/// What a list may show.
+pub(crate) struct Visible {
+    /// The virtual host that the address names, or those that the caller may see. `None` is all.
+    vhosts: Option<HashSet<Arc<str>>>,
+    /// The user, if only their own connections and channels are shown.
+    user: Option<Arc<str>>,
+}
 
 impl FromRequestParts<AppState> for Visible {
     type Rejection = Fault;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Visible, Fault> {
-        if let Some(vhost) = named_host(parts).await? {
-            check_vhost(state, &vhost)?;
-            return Ok(Visible(Some([vhost.into()].into())));
-        }
-        Ok(Visible(Caller::of(parts)?.restricted(SEE_ALL).map(|principal| {
-            state
-                .source
-                .vhosts()
-                .into_iter()
-                .filter(|vhost| state.administration.may_use(principal, vhost))
-                .collect()
-        })))
+        let caller = Caller::of(parts)?;
+        let restricted = caller.restricted(SEE_ALL);
+        let vhosts = match named_host(parts).await? {
+            Some(vhost) => {
+                check_vhost(state, &vhost)?;
+                Some([vhost.into()].into())
+            }
+            None => restricted.map(|principal| {
+                state
+                    .source
+                    .vhosts()
+                    .into_iter()
+                    .filter(|vhost| state.administration.may_use(principal, vhost))
+                    .collect()
+            }),
+        };
+        Ok(Visible { vhosts, user: restricted.map(|principal| Arc::clone(&principal.name)) })
     }
 }
 
 impl Visible {
-    /// Keeps what is in these virtual hosts.
+    pub(crate) fn includes(&self, vhost: &str) -> bool {
+        self.vhosts.as_ref().is_none_or(|vhosts| vhosts.contains(vhost))
+    }
+
+    /// Keeps what is in the visible virtual hosts.
     pub(crate) fn of<T>(&self, mut all: Vec<T>, vhost_of: impl Fn(&T) -> &str) -> Vec<T> {
-        if let Some(vhosts) = &self.0 {
-            all.retain(|one| vhosts.contains(vhost_of(one)));
-        }
+        all.retain(|one| self.includes(vhost_of(one)));
+        all
+    }
+
+    /// Keeps the visible connections or channels. `owner` gives the virtual host and the user of one.
+    pub(crate) fn of_user<T>(&self, mut all: Vec<T>, owner: impl Fn(&T) -> (&str, &str)) -> Vec<T> {
+        all.retain(|one| {
+            let (vhost, user) = owner(one);
+            self.includes(vhost) && self.user.as_deref().is_none_or(|own| own == user)
+        });
         all
     }
 }

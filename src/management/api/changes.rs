@@ -5,7 +5,10 @@ use crate::answers::{Answer, Fault};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use fairlead_engine::access::Holder;
-use fairlead_engine::administration::{self, Administration, Command, Done, Outcome, Thing, TopicPermission};
+use fairlead_engine::administration::{
+    self, Administration, Command, DeleteIf, Done, Outcome, Thing, TopicPermission,
+};
+use fairlead_engine::auth::{PasswordHash, Secret};
 use fairlead_engine::events::Actor;
 use fairlead_kernel::settings::Destination;
 use serde::Deserialize;
@@ -23,7 +26,8 @@ pub(crate) async fn carry_out(state: &AppState, command: Command, by: Actor) -> 
 pub(crate) async fn carry_out_all(state: &AppState, commands: Vec<Command>, by: Actor) -> Result<(), Fault> {
     let administration = Arc::clone(&state.administration);
     let last = tokio::task::spawn_blocking(move || {
-        administration.try_out(&commands).map_err(|(_, fault)| fault)?;
+        let trial = administration.trial();
+        commands.iter().try_for_each(|command| trial.try_out(command.clone()).map(drop))?;
         commands
             .into_iter()
             .try_fold(None, |_, command| administer(&*administration, command, Some(&by)).map(Some))
@@ -57,6 +61,8 @@ pub(crate) struct Conditions {
     unused: Option<String>,
     #[serde(rename = "if-empty")]
     empty: Option<String>,
+    #[serde(rename = "if-drained")]
+    drained: Option<String>,
 }
 
 impl Conditions {
@@ -65,9 +71,13 @@ impl Conditions {
         condition("if-unused", self.unused.as_deref())
     }
 
-    /// Whether to delete only what is empty.
-    pub(crate) fn if_empty(&self) -> Result<bool, Fault> {
-        condition("if-empty", self.empty.as_deref())
+    /// The conditions for a queue.
+    pub(crate) fn of_queue(&self) -> Result<DeleteIf, Fault> {
+        Ok(DeleteIf {
+            unused: self.if_unused()?,
+            empty: condition("if-empty", self.empty.as_deref())?,
+            drained: condition("if-drained", self.drained.as_deref())?,
+        })
     }
 }
 
@@ -87,7 +97,13 @@ pub(crate) fn administer(
     command: Command,
     by: Option<&Actor>,
 ) -> Result<Done, administration::Fault> {
-    let subject = Subject::of(&command);
+    let mut subject = Subject::of(&command);
+    if let (Command::PutUser { name, secret: Some(secret), .. }, Some(_)) = (&command, by)
+        && !administration.has_secret(name, secret)
+    {
+        subject.password =
+            Some(if *secret == Secret::Hash(PasswordHash::OF_NOTHING) { "removed" } else { "changed" });
+    }
     let done = administration.administer(command, by.cloned())?;
     if let Some(by) = by {
         subject.log(done.outcome(), by);
@@ -112,6 +128,8 @@ struct Subject {
     destination: Option<String>,
     /// The rights that it has afterwards.
     to: Option<String>,
+    /// What becomes of a user's password, if it changes.
+    password: Option<&'static str>,
 }
 
 impl Subject {
@@ -122,6 +140,7 @@ impl Subject {
             name: name.clone(),
             destination: None,
             to: new_rights(command),
+            password: None,
         };
         match command {
             Command::PutVirtualHost { name, .. } | Command::DeleteVirtualHost { name } => {
@@ -148,6 +167,11 @@ impl Subject {
                 subject(Thing::OperatorPolicy, Some(vhost), name)
             }
             Command::SetGlobalParameter { name, .. } => subject(Thing::Parameter, None, name),
+            Command::Annotate(changes) => {
+                let first =
+                    changes.first().map(|(key, _)| format!("{}/{}/{}", key.topic, key.vhost, key.name));
+                subject(Thing::Annotation, None, &first.unwrap_or_default())
+            }
             Command::DeletePolicy { vhost, name } => subject(Thing::Policy, Some(vhost), name),
             Command::DeclareExchange { vhost, name, .. } | Command::DeleteExchange { vhost, name, .. } => {
                 subject(Thing::Exchange, Some(vhost), name)
@@ -165,7 +189,8 @@ impl Subject {
 
     /// Logs the outcome. Names are log fields, so the entry stays on one line whatever they contain.
     fn log(&self, outcome: Outcome, by: &Actor) {
-        let Subject { thing, vhost, name, destination, to } = self;
+        let Subject { thing, vhost, name, destination, to, password } = self;
+        let password = password.filter(|_| outcome == Outcome::Changed);
         let (peer, user) = (by.peer, &*by.user);
         let (vhost, destination) = (vhost.as_deref(), destination.as_deref());
         let (done, messages) = match outcome {
@@ -180,13 +205,13 @@ impl Subject {
         }
         let thing = if *thing == Thing::Limit { "limit".to_owned() } else { thing.to_string() };
         tracing::info!(
-            target: "audit", audit = "change", %peer, user, vhost, name, destination, messages, to,
+            target: "audit", audit = "change", %peer, user, vhost, name, destination, messages, to, password,
             "{thing} {done} over HTTP"
         );
     }
 }
 
-/// The rights that a command gives, for the log. This never has a secret.
+/// The rights or settings that a command gives, for the log. This never has a secret.
 fn new_rights(command: &Command) -> Option<String> {
     Some(match command {
         Command::PutUser { tags: Some(tags), .. } => format!("tags [{}]", tags.join(", ")),
@@ -198,6 +223,9 @@ fn new_rights(command: &Command) -> Option<String> {
         }
         Command::SetLimit { limit, value: Some(value), .. } => format!("{} {value}", limit.name()),
         Command::SetLimit { limit, value: None, .. } => format!("no {}", limit.name()),
+        Command::PutPolicy { policy, .. } | Command::PutOperatorPolicy { policy, .. } => {
+            format!("pattern '{:.1024}', definition {}", policy.pattern, super::policies::definition(policy))
+        }
         _ => return None,
     })
 }

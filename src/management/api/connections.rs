@@ -1,7 +1,7 @@
 //! `/api/connections`, `/api/channels` and `/api/consumers`: what clients have open. Connections can be
 //! closed.
 
-use crate::access::{Operator, Visible};
+use crate::access::{Caller, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::pages::Paging;
 use crate::lists::object::Object;
@@ -18,7 +18,7 @@ use serde::Deserialize;
 use tracing::info;
 
 /// The reason that the client hears if the request gives none.
-const CLOSED_BY_OPERATOR: &str = "Closed via management";
+const CLOSED_BY_OPERATOR: &str = "Closed via management plugin";
 
 /// Lists all connections, or those of one virtual host.
 pub(crate) async fn all(
@@ -26,7 +26,7 @@ pub(crate) async fn all(
     visible: Visible,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    let connections = visible.of(state.source.connections(), |connection| &connection.vhost);
+    let connections = visible.of_user(state.source.connections(), |it| (&it.vhost, &it.user));
     paging.list(&connections, |one| &one.name, |one, object| put_connection(object, &state, one))
 }
 
@@ -37,13 +37,13 @@ pub(crate) async fn of_user(
     Path(name): Path<String>,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    let mut connections = visible.of(state.source.connections(), |connection| &connection.vhost);
+    let mut connections = visible.of_user(state.source.connections(), |it| (&it.vhost, &it.user));
     connections.retain(|connection| connection.user == name);
     paging.list(&connections, |one| &one.name, |one, object| put_connection(object, &state, one))
 }
 
 fn find(state: &AppState, visible: &Visible, name: String) -> Result<ConnectionReport, Fault> {
-    let connections = visible.of(state.source.connections(), |connection| &connection.vhost);
+    let connections = visible.of_user(state.source.connections(), |it| (&it.vhost, &it.user));
     connections.into_iter().find(|connection| connection.name == name).ok_or(Fault::NoConnection(name))
 }
 
@@ -70,7 +70,7 @@ pub(crate) async fn channels(
     visible: Visible,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    let channels = visible.of(state.source.channels(), |channel| &channel.vhost);
+    let channels = visible.of_user(state.source.channels(), |it| (&it.vhost, &it.user));
     answer_channels(&state, &paging, &channels)
 }
 
@@ -98,7 +98,7 @@ pub(crate) async fn channel(
     Path(name): Path<String>,
     Query(paging): Query<Paging>,
 ) -> Answer {
-    let channels = visible.of(state.source.channels(), |channel| &channel.vhost);
+    let channels = visible.of_user(state.source.channels(), |it| (&it.vhost, &it.user));
     let found = channels.iter().find(|one| to_json::channel_name(&one.connection, one.number) == name);
     let (channel, node) = (found.ok_or(Fault::NoChannel(name))?, &state.options.node);
     let mut consumers = state.source.consumers();
@@ -143,10 +143,12 @@ impl<S: Sync> FromRequestParts<S> for Reason {
 /// Closes a connection.
 pub(crate) async fn close(
     State(state): State<AppState>,
-    Operator(by): Operator,
+    caller: Caller,
     Path(name): Path<String>,
     Reason(reason): Reason,
 ) -> Answer {
+    let owner = || state.source.connections().into_iter().find(|it| it.name == name).map(|it| it.user);
+    let by = caller.permit_closing(None).or_else(|_| caller.permit_closing(owner().as_deref()))?;
     if !state.source.close_connection(&name, &reason) {
         return Err(Fault::NoConnection(name));
     }
@@ -157,14 +159,15 @@ pub(crate) async fn close(
 /// Closes all connections of a user.
 pub(crate) async fn close_of_user(
     State(state): State<AppState>,
-    Operator(by): Operator,
+    caller: Caller,
     Path(user): Path<String>,
     Reason(reason): Reason,
-) -> StatusCode {
+) -> Result<StatusCode, Fault> {
+    let by = caller.permit_closing(Some(&user))?;
     for name in state.source.close_connections_of(&user, &reason) {
         log_closed(&by, &name, &reason);
     }
-    StatusCode::NO_CONTENT
+    Ok(StatusCode::NO_CONTENT)
 }
 
 fn log_closed(by: &Actor, name: &str, reason: &str) {

@@ -72,19 +72,24 @@ pub(crate) async fn put(
     fields: Fields,
 ) -> Answer {
     check_vhost(&state, &vhost)?;
-    let command = declaration(vhost, name_of(name), &fields)?;
+    let command = declaration(vhost, name_of(name), fields.flag("durable")?, &fields)?;
     let by = manager.permit(&state, &command)?;
     changes::put(&state, command, by).await
 }
 
 /// The command that declares an exchange as an AMQP 0-9-1 client would.
-pub(crate) fn declaration(vhost: String, name: String, fields: &Fields) -> Result<Command, Fault> {
+pub(crate) fn declaration(
+    vhost: String,
+    name: String,
+    durable: bool,
+    fields: &Fields,
+) -> Result<Command, Fault> {
     let kind = fields.choice("type", &EXCHANGE_TYPES)?.unwrap_or(ExchangeKind::Direct);
     let arguments = fields.arguments()?;
     let declared = Declared {
         name: &name,
         vhost: &vhost,
-        durable: fields.flag("durable")?,
+        durable,
         auto_delete: fields.flag("auto_delete")?,
         arguments: &arguments,
     };

@@ -2,27 +2,26 @@
 //! object has a file.
 //!
 //! - `changes`: carries out all changes.
-//! - `fields`: reads the body of a request.
+//! - `fields`: reads the body of a request, within bounds.
 //! - `pages`: pages, order, columns and samples, as a request asks for them.
-//! - `properties_key`: the last segment of a binding's address.
 
 pub(crate) mod bindings;
 pub(crate) mod branches;
 pub(crate) mod changes;
 pub(crate) mod connections;
 pub(crate) mod exchanges;
-mod fields;
+pub(crate) mod fields;
 pub(crate) mod nodes;
+pub(crate) mod owners;
 pub(crate) mod pages;
 pub(crate) mod policies;
-pub(crate) mod properties_key;
 pub(crate) mod queues;
 pub(crate) mod restrictions;
 pub(crate) mod users;
 pub(crate) mod vhosts;
 
 pub(crate) use changes::{administer, subject};
-pub(crate) use fields::{BODY_BYTES, Fields, read_body};
+pub(crate) use fields::{BODY_BYTES, Fields, kind_of};
 
 use crate::AppState;
 use crate::access::Visible;
@@ -31,8 +30,10 @@ use crate::cluster::refresh_figures;
 use crate::lists::object::Object;
 use crate::lists::rates::{Figures, Kind, named};
 use crate::parameters::global::cluster_name;
+use axum::extract::Request;
 use axum::extract::{Query, State};
 use axum::http::{Method, Uri};
+use axum::middleware::Next;
 use fairlead_amqp_0_9_1::translate::EXCHANGE_TYPES;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::report::Overview;
@@ -59,14 +60,21 @@ pub(crate) fn check_vhost(state: &AppState, vhost: &str) -> Result<(), Fault> {
     if exists { Ok(()) } else { Err(Fault::NoVirtualHost(vhost.to_owned())) }
 }
 
-/// Lists the links of RabbitMQ's federation. There are none, but Telegraf reports an error without this list.
-pub(crate) async fn federation_links(_: Visible, Query(paging): Query<Paging>) -> Answer {
+/// Lists federation links or shovels. There are none, but Telegraf and the Java client fail without these lists.
+pub(crate) async fn empty_list(_: Visible, Query(paging): Query<Paging>) -> Answer {
     paging.list::<()>(&[], |()| "", |(), _| {})
 }
 
-/// Shows the broker's version and totals.
-pub(crate) async fn overview(State(state): State<AppState>, Query(paging): Query<Paging>) -> Answer {
+/// Shows the broker's version, and the totals of the virtual hosts that the caller may see.
+pub(crate) async fn overview(
+    State(state): State<AppState>,
+    visible: Visible,
+    Query(paging): Query<Paging>,
+) -> Answer {
     refresh_figures(&state).await;
+    if !state.source.vhosts().iter().all(|vhost| visible.includes(vhost)) {
+        return partial_overview(&state, &visible, &paging);
+    }
     let (overview, histories) = (state.source.overview(), state.samples.broker());
     let lengths =
         Figures::new([overview.messages_ready, overview.messages_unacknowledged], &histories.lengths);
@@ -80,6 +88,43 @@ pub(crate) async fn overview(State(state): State<AppState>, Query(paging): Query
     })
 }
 
+/// The overview for a user who may not see all virtual hosts.
+fn partial_overview(state: &AppState, visible: &Visible, paging: &Paging) -> Answer {
+    let queues = visible.of(state.source.queues(), |queue| &queue.vhost);
+    let overview = Overview {
+        connections: visible.of_user(state.source.connections(), |it| (&it.vhost, &it.user)).len() as u64,
+        channels: visible.of_user(state.source.channels(), |it| (&it.vhost, &it.user)).len() as u64,
+        exchanges: visible.of(state.source.exchanges(), |it| &it.vhost).len() as u64,
+        consumers: queues.iter().map(|queue| queue.consumers).sum(),
+        queues: queues.len() as u64,
+        ..state.source.overview()
+    };
+    let hosts = visible.of(state.source.vhosts(), |vhost| vhost);
+    let histories: Vec<_> = hosts.iter().map(|vhost| state.samples.host(vhost).messages).collect();
+    let mut figures = Figures::sum_of(&histories);
+    figures
+        .set_lengths(queues.iter().map(|it| it.ready).sum(), queues.iter().map(|it| it.unacknowledged).sum());
+    paging.one(|object| {
+        object.members(&summary(state, &overview));
+        object.object("queue_totals", |totals| figures.put_lengths(totals));
+        object.object("message_stats", |stats| figures.put_counts(stats));
+        object.object("churn_rates", |_| {});
+    })
+}
+
+/// Middleware that refuses a dry run of any change but an import. The change would be made for real.
+pub(crate) async fn refuse_dry_run(request: Request, next: Next) -> Answer {
+    let Query(parameters) = Query::<Vec<(String, String)>>::try_from_uri(request.uri()).unwrap_or_default();
+    let is_asked =
+        parameters.iter().any(|(name, value)| ["dry_run", "dry-run"].contains(&&**name) && value != "false");
+    if is_asked && !request.method().is_safe() && !request.uri().path().starts_with("/api/definitions") {
+        return Err(Fault::Address(
+            "dry_run is only supported for an import of definitions; nothing was changed".to_owned(),
+        ));
+    }
+    Ok(next.run(request).await)
+}
+
 /// The part of the overview that has no rates.
 fn summary(state: &AppState, overview: &Overview) -> Value {
     let journal = state.source.journal();
@@ -91,6 +136,7 @@ fn summary(state: &AppState, overview: &Overview) -> Value {
         "management_version": RABBITMQ_VERSION,
         "node": &*state.options.node,
         "listeners": nodes::listeners(state),
+        "contexts": [],
         "cluster_name": cluster_name(state),
         "exchange_types": EXCHANGE_TYPES.map(|(name, _)| json!({ "name": name, "enabled": true })),
         "rates_mode": "basic",

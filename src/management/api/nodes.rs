@@ -1,5 +1,6 @@
 //! `/api/nodes`: this broker, and the other nodes of its cluster. RabbitMQ's tools ask for this first.
 
+use crate::access::Monitor;
 use crate::answers::{Answer, Fault};
 use crate::api::pages::Paging;
 use crate::lists::object::Object;
@@ -21,7 +22,7 @@ fn others(state: &AppState) -> Vec<Value> {
 }
 
 /// Lists all nodes, this one first.
-pub(crate) async fn all(State(state): State<AppState>, Query(paging): Query<Paging>) -> Answer {
+pub(crate) async fn all(State(state): State<AppState>, _: Monitor, Query(paging): Query<Paging>) -> Answer {
     let own = json!({ "name": &*state.options.node });
     let nodes = [vec![own.clone()], others(&state)].concat();
     paging.list(
@@ -38,6 +39,7 @@ fn check_node(state: &AppState, name: String) -> Result<(), Fault> {
 /// Shows one node.
 pub(crate) async fn one(
     State(state): State<AppState>,
+    _: Monitor,
     Path(name): Path<String>,
     Query(paging): Query<Paging>,
 ) -> Answer {
@@ -51,6 +53,7 @@ pub(crate) async fn one(
 /// Shows what a node's resident memory is used for: messages, code, and the rest.
 pub(crate) async fn memory(
     State(state): State<AppState>,
+    _: Monitor,
     Path(name): Path<String>,
     Query(paging): Query<Paging>,
 ) -> Answer {

@@ -10,7 +10,8 @@ use crate::api::pages::Paging;
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::response::IntoResponse;
-use fairlead_arguments::{OVERFLOWS, QUEUE_ARGUMENTS, Values, policy_range};
+use fairlead_arguments::compatibility::Place;
+use fairlead_arguments::{OVERFLOWS, QUEUE_ARGUMENTS, Values, is_kept_as_given, policy_range};
 use fairlead_engine::administration::{Command, PolicyReport};
 use fairlead_kernel::settings::{Limits, QueueSettings};
 use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind};
@@ -38,7 +39,7 @@ pub(crate) fn policy(report: &PolicyReport) -> Value {
 }
 
 /// The keys of a definition that are set.
-fn definition(policy: &PolicyDefinition) -> Value {
+pub(super) fn definition(policy: &PolicyDefinition) -> Value {
     let Limits {
         max_messages,
         max_bytes,
@@ -49,6 +50,9 @@ fn definition(policy: &PolicyDefinition) -> Value {
         dead_letter_key,
         delivery_limit,
         consumer_timeout,
+        // These are in `other_keys`.
+        dead_letters_at_least_once: _,
+        requeue_at_tail: _,
     } = &policy.limits;
     let keys = [
         ("max-length", json!(max_messages)),
@@ -63,7 +67,8 @@ fn definition(policy: &PolicyDefinition) -> Value {
         (ALTERNATE, json!(policy.alternate)),
     ];
     let said = keys.into_iter().filter(|(_, value)| !value.is_null());
-    Value::Object(said.map(|(key, value)| (key.to_owned(), value)).collect::<Map<_, _>>())
+    let others = policy.other_keys.iter().map(|(key, value)| (key.clone(), crate::to_json::value(value)));
+    Value::Object(said.map(|(key, value)| (key.to_owned(), value)).chain(others).collect::<Map<_, _>>())
 }
 
 /// Lists all policies, or those of one virtual host.
@@ -115,8 +120,9 @@ pub(crate) async fn delete(
 pub(crate) fn read(kind: PolicyKind, name: String, fields: &Fields) -> Result<PolicyDefinition, Fault> {
     if let Some(unknown) = unknown_keys(kind, fields)?.first() {
         let known = known_keys(kind).collect::<Vec<_>>().join(", ");
+        let what = if Place::PolicyKey.treatment(unknown).is_some() { "unsupported" } else { "unknown" };
         return Err(Fault::Body(format!(
-            "definition has the unknown key {unknown:?}, expected some of {known}"
+            "definition has the {what} key {unknown:?}, expected some of {known}"
         )));
     }
     checked(read_known(kind, name, fields)?)
@@ -127,10 +133,12 @@ fn known_keys(kind: PolicyKind) -> impl Iterator<Item = &'static str> {
     all.filter(move |key| kind == PolicyKind::Regular || OPERATOR_KEYS.contains(key))
 }
 
-/// The keys of a definition that have no meaning here.
+/// The keys of a definition that neither work nor may be ignored.
 pub(crate) fn unknown_keys(kind: PolicyKind, fields: &Fields) -> Result<Vec<String>, Fault> {
     let given = fields.object("definition")?;
-    let unknown = given.names().filter(|name| !known_keys(kind).any(|key| key == *name));
+    let unknown = given
+        .names()
+        .filter(|name| !known_keys(kind).any(|key| key == *name) && !Place::PolicyKey.is_inert(name));
     Ok(unknown.map(str::to_owned).collect())
 }
 
@@ -143,14 +151,15 @@ pub(crate) fn read_known(kind: PolicyKind, name: String, fields: &Fields) -> Res
         applies_to: fields.choice("apply-to", &AppliesTo::NAMES)?.unwrap_or_default(),
         priority: fields.integer("priority", i32::MIN.into(), i32::MAX.into())?.unwrap_or(0) as i32,
         limits: limits(kind, &given)?,
+        other_keys: other_keys(kind, &given)?,
         alternate: given.text(ALTERNATE)?.filter(|_| kind == PolicyKind::Regular),
     })
 }
 
 /// Refuses a policy that has no keys, or some that could never apply.
-pub(crate) fn checked(policy: PolicyDefinition) -> Result<PolicyDefinition, Fault> {
+fn checked(policy: PolicyDefinition) -> Result<PolicyDefinition, Fault> {
     let for_queues = policy.limits != Limits::default();
-    let contradiction = if !for_queues && policy.alternate.is_none() {
+    let contradiction = if !for_queues && policy.alternate.is_none() && policy.other_keys.is_empty() {
         "definition is empty, expected at least one key"
     } else if policy.alternate.is_some() && !policy.applies_to.has_exchanges() {
         "definition has alternate-exchange, which is for exchanges, but apply-to is queues"
@@ -169,12 +178,19 @@ fn limits(kind: PolicyKind, given: &Fields) -> Result<Limits, Fault> {
             limit(given, key, argument.values, &mut queue)?;
         }
     }
-    let limits = queue.limits;
-    if limits.dead_letter_key.is_some() && limits.dead_letter_exchange.is_none() {
-        let why = "definition has dead-letter-routing-key without dead-letter-exchange, expected both";
-        return Err(Fault::Body(why.to_owned()));
-    }
-    Ok(limits)
+    Ok(queue.limits)
+}
+
+/// The keys that are stored as they were given: see [`PolicyDefinition::other_keys`].
+fn other_keys(kind: PolicyKind, given: &Fields) -> Result<Vec<(String, fairlead_kernel::Value)>, Fault> {
+    let is_kept = |name: &&str| {
+        let is_no_limit = given.integer(name, -1, -1).is_ok();
+        let is_known = known_keys(kind).any(|key| key == *name);
+        !given.json(name).is_null()
+            && (Place::PolicyKey.is_inert(name)
+                || is_known && (is_kept_as_given(name) || *name == "delivery-limit" && is_no_limit))
+    };
+    given.names().filter(is_kept).map(|name| Ok((name.to_owned(), given.value(name)?))).collect()
 }
 
 fn limit(given: &Fields, key: &str, values: Values, queue: &mut QueueSettings) -> Result<(), Fault> {
@@ -182,7 +198,11 @@ fn limit(given: &Fields, key: &str, values: Values, queue: &mut QueueSettings) -
         Values::Number(least, most, set) => {
             let range = policy_range(least, most);
             let number = given.integer(key, *range.start(), *range.end())?;
-            number.into_iter().for_each(|number| set(queue, number.unsigned_abs()));
+            // A limit of -1 is none.
+            number
+                .and_then(|number| u64::try_from(number).ok())
+                .into_iter()
+                .for_each(|number| set(queue, number));
         }
         Values::Text(set) | Values::Name(set) => {
             given.text(key)?.into_iter().for_each(|text| set(queue, text));
@@ -236,7 +256,6 @@ mod tests {
                 "apply-to is \"streams\", expected one of queues, exchanges, all",
             ),
             ("all", json!({ "expires": 0 }), "expires is 0, expected a whole number from 1"),
-            ("all", json!({ "dead-letter-routing-key": "k" }), "without dead-letter-exchange"),
         ] {
             let fault = parsed(&json!({ "pattern": "", "apply-to": apply_to, "definition": definition }));
             let fault = fault.unwrap_err();

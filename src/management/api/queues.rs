@@ -79,13 +79,18 @@ pub(crate) async fn put(
     fields: Fields,
 ) -> Answer {
     check_vhost(&state, &vhost)?;
-    let command = declaration(vhost, name, &fields)?;
+    let command = declaration(vhost, name, fields.flag("durable")?, &fields)?;
     let by = manager.permit(&state, &command)?;
     changes::put(&state, command, by).await
 }
 
 /// The command that declares a queue as an AMQP 0-9-1 client would.
-pub(crate) fn declaration(vhost: String, name: String, fields: &Fields) -> Result<Command, Fault> {
+pub(crate) fn declaration(
+    vhost: String,
+    name: String,
+    durable: bool,
+    fields: &Fields,
+) -> Result<Command, Fault> {
     if fields.flag("exclusive")? {
         let why = "exclusive is true, expected false: an exclusive queue belongs to an AMQP connection";
         return Err(Fault::Body(why.to_owned()));
@@ -94,7 +99,7 @@ pub(crate) fn declaration(vhost: String, name: String, fields: &Fields) -> Resul
     let declared = Declared {
         name: &name,
         vhost: &vhost,
-        durable: fields.flag("durable")?,
+        durable,
         auto_delete: fields.flag("auto_delete")?,
         arguments: &arguments,
     };
@@ -109,8 +114,7 @@ pub(crate) async fn delete(
     Path((vhost, name)): Path<(String, String)>,
     Query(conditions): Query<Conditions>,
 ) -> Answer {
-    let (if_unused, if_empty) = (conditions.if_unused()?, conditions.if_empty()?);
-    let command = Command::DeleteQueue { vhost, name, if_unused, if_empty };
+    let command = Command::DeleteQueue { vhost, name, conditions: conditions.of_queue()? };
     let by = manager.permit(&state, &command)?;
     changes::delete(&state, command, by).await
 }

@@ -14,21 +14,21 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use fairlead_engine::access::{Holder, Principal};
 use fairlead_engine::administration::{Command, Permission, UserReport};
-use fairlead_engine::auth::{PasswordHash, Secret};
+use fairlead_engine::auth::{HashAlgorithm, PasswordHash, Secret};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The only password hash that RabbitMQ still enables by default.
-pub(crate) const HASHING: &str = "rabbit_password_hashing_sha256";
-
 pub(crate) fn user(user: &UserReport, limits: &BTreeMap<Holder, Value>) -> Value {
-    let hash = user.password_hash.map(|hash| hash.to_string());
+    // RabbitMQ shows an empty hash for a user without a password.
+    let hash = user
+        .password_hash
+        .map(|hash| if hash == PasswordHash::OF_NOTHING { String::new() } else { hash.to_string() });
     json!({
         "name": &*user.name,
         "tags": &*user.tags,
         "password_hash": hash,
-        "hashing_algorithm": hash.as_ref().map(|_| HASHING),
+        "hashing_algorithm": user.password_hash.map(|hash| hash.algorithm().name()),
         "limits": limits.get(&Holder::User(Arc::clone(&user.name))).unwrap_or(&json!({})),
     })
 }
@@ -80,24 +80,29 @@ pub(crate) async fn put(
     changes::put(&state, Command::PutUser { name, secret, tags }, by).await
 }
 
+/// Reads a password or its hash. An empty one removes the password, and `None` keeps it.
 pub(crate) fn secret(fields: &Fields) -> Result<Option<Secret>, Fault> {
     let (password, hash) = (fields.secret("password")?, fields.secret("password_hash")?);
-    // RabbitMQ shows an empty hash for a user without a password.
-    let hash = hash.filter(|hash| !hash.is_empty());
-    fields.choice("hashing_algorithm", &[(HASHING, ())])?;
-    match (password, hash) {
+    let is_given = password.is_some() || hash.is_some();
+    match (password.filter(|it| !it.is_empty()), hash.filter(|it| !it.trim().is_empty())) {
         (Some(_), Some(_)) => {
             Err(Fault::Body("there are a password and a password_hash, expected one of them".to_owned()))
         }
-        (Some(password), None) if password.is_empty() => {
-            Err(Fault::Body("password is empty, expected at least one character".to_owned()))
-        }
         (Some(password), None) => Ok(Some(Secret::Password(password.into_bytes()))),
-        (None, Some(hash)) => match hash.parse::<PasswordHash>() {
-            Ok(hash) => Ok(Some(Secret::Hash(hash))),
-            Err(error) => Err(Fault::Body(format!("password_hash is {error}"))),
-        },
-        (None, None) => Ok(None),
+        (None, Some(hash)) => {
+            let named = fields.choice("hashing_algorithm", &HashAlgorithm::ALL.map(|it| (it.name(), it)))?;
+            let hash: PasswordHash =
+                hash.parse().map_err(|error| Fault::Body(format!("password_hash is {error}")))?;
+            match named.filter(|named| *named != hash.algorithm()) {
+                Some(named) => Err(Fault::Body(format!(
+                    "password_hash has the length of {}, expected that of {}",
+                    hash.algorithm().name(),
+                    named.name()
+                ))),
+                None => Ok(Some(Secret::Hash(hash))),
+            }
+        }
+        (None, None) => Ok(is_given.then_some(Secret::Hash(PasswordHash::OF_NOTHING))),
     }
 }
 

@@ -12,9 +12,11 @@ use crate::lists::rates::Figures;
 use crate::{AppState, to_json};
 use axum::Json;
 use axum::extract::{Path, Query, State};
+use axum::http::Method;
 use axum::response::IntoResponse;
 use fairlead_engine::administration::{Command, VirtualHostReport};
 use fairlead_engine::report::QueueReport;
+use fairlead_kernel::settings::QueueKind;
 use serde_json::json;
 use std::collections::HashMap;
 
@@ -69,9 +71,8 @@ pub(crate) async fn one(
 fn put_host(object: &mut Object<'_>, state: &AppState, host: &VirtualHostReport, messages: Messages) {
     object.members(&to_json::vhost(host, &state.options.node));
     let histories = state.samples.host(&host.name);
-    let mut now = histories.messages.newest();
-    now[..2].copy_from_slice(&[messages.ready, messages.unacknowledged]);
-    let figures = Figures::new(now, &histories.messages);
+    let mut figures = Figures::new(histories.messages.newest(), &histories.messages);
+    figures.set_lengths(messages.ready, messages.unacknowledged);
     figures.put_lengths(object);
     object.object("message_stats", |stats| figures.put_counts(stats));
     Figures::new(histories.bytes.newest(), &histories.bytes).put_bytes(object);
@@ -84,15 +85,52 @@ pub(crate) async fn is_alive(State(state): State<AppState>, Path(name): Path<Str
     Ok(Json(json!({ "status": "ok" })).into_response())
 }
 
-/// Creates a virtual host, or changes its description and tags.
+/// Creates a virtual host, or changes its settings.
 pub(crate) async fn put(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path(name): Path<String>,
     fields: Fields,
 ) -> Answer {
+    if fields.flag("tracing")? {
+        tracing::warn!(vhost = name, "tracing has no effect: there is no firehose; use OpenTelemetry traces");
+    }
+    let default_queue_type = queue_type(&fields)?;
     let (description, tags) = (fields.text("description")?, fields.words("tags")?);
-    changes::put(&state, Command::PutVirtualHost { name, description, tags }, by).await
+    let protected = fields.optional_flag("protected_from_deletion")?;
+    changes::put(
+        &state,
+        Command::PutVirtualHost { name, description, tags, default_queue_type, protected },
+        by,
+    )
+    .await
+}
+
+/// Reads `default_queue_type`.
+pub(crate) fn queue_type(fields: &Fields) -> Result<Option<QueueKind>, Fault> {
+    if fields.json("default_queue_type") == "" {
+        return Ok(None);
+    }
+    let types =
+        [("classic", QueueKind::Classic), ("quorum", QueueKind::Quorum), ("undefined", QueueKind::Classic)];
+    fields.choice("default_queue_type", &types)
+}
+
+/// Protects a virtual host from deletion (POST), or lifts the protection (DELETE).
+pub(crate) async fn protect(
+    State(state): State<AppState>,
+    Administrator(by): Administrator,
+    Path(name): Path<String>,
+    method: Method,
+) -> Answer {
+    check_vhost(&state, &name)?;
+    let protected = Some(method == Method::POST);
+    changes::put(
+        &state,
+        Command::PutVirtualHost { name, description: None, tags: None, default_queue_type: None, protected },
+        by,
+    )
+    .await
 }
 
 /// Deletes a virtual host with everything in it.

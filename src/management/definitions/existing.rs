@@ -2,12 +2,10 @@
 
 use fairlead_engine::access::{DeclaredAccess, Holder, Limit, Principal};
 use fairlead_engine::administration::{
-    Administration, Command, Permission, PolicyReport, TopicPermission, UserReport, VirtualHostReport,
+    Administration, Command, Permission, PolicyReport, TopicPermission, Trial, UserReport, VirtualHostReport,
 };
-use fairlead_engine::auth::Secret;
-use fairlead_engine::report::Source;
-use fairlead_kernel::settings::Destination;
-use fairlead_kernel::settings::{Binding, ExchangeSettings, QueueSettings};
+use fairlead_kernel::ConnectionId;
+use fairlead_kernel::settings::{ExchangeSettings, QueueSettings};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -29,7 +27,8 @@ pub(super) enum Difference {
     OfConfiguration,
 }
 
-/// Everything that definitions can name.
+/// The virtual hosts, users and settings before an import. Topologies are compared as the import changes them, so that the
+/// first of two declarations wins.
 pub(super) struct Existing {
     hosts: HashMap<Arc<str>, VirtualHostReport>,
     users: HashMap<Arc<str>, UserReport>,
@@ -41,10 +40,6 @@ pub(super) struct Existing {
     policies: HashMap<Key, PolicyReport>,
     operator_policies: HashMap<Key, PolicyReport>,
     global_parameters: BTreeMap<Arc<str>, Arc<str>>,
-    exchanges: HashMap<Key, Arc<ExchangeSettings>>,
-    queues: HashMap<Key, Arc<QueueSettings>>,
-    /// Bindings by their virtual host, source, destination and key.
-    bindings: HashMap<[Key; 2], Vec<Binding>>,
 }
 
 fn key(vhost: &str, name: &str) -> Key {
@@ -53,11 +48,6 @@ fn key(vhost: &str, name: &str) -> Key {
 
 fn topic_key(topic: &TopicPermission) -> (Key, String) {
     (key(&topic.vhost, &topic.user), topic.exchange.clone())
-}
-
-fn binding_key(vhost: &str, binding: &Binding) -> [Key; 2] {
-    let (Destination::Queue(destination) | Destination::Exchange(destination)) = &binding.destination;
-    [key(vhost, &binding.source), key(destination, &binding.key)]
 }
 
 fn compared<T>(before: Option<&T>, same: impl FnOnce(&T) -> bool, other: Difference) -> Difference {
@@ -69,30 +59,18 @@ fn compared<T>(before: Option<&T>, same: impl FnOnce(&T) -> bool, other: Differe
 }
 
 /// Whether two queues behave alike. The same arguments may have been given by other types of numbers.
-fn alike(left: &QueueSettings, right: &QueueSettings) -> bool {
+pub(super) fn alike(left: &QueueSettings, right: &QueueSettings) -> bool {
     let bare = |settings: &QueueSettings| QueueSettings { arguments: Vec::new(), ..settings.clone() };
     bare(left) == bare(right)
 }
 
-fn alike_exchanges(left: &ExchangeSettings, right: &ExchangeSettings) -> bool {
+pub(super) fn alike_exchanges(left: &ExchangeSettings, right: &ExchangeSettings) -> bool {
     let bare = |settings: &ExchangeSettings| ExchangeSettings { arguments: Vec::new(), ..settings.clone() };
     bare(left) == bare(right)
 }
 
-fn keeps_secret(user: &UserReport, secret: Option<&Secret>) -> bool {
-    match secret {
-        None => true,
-        Some(Secret::Hash(hash)) => user.password_hash.as_ref() == Some(hash),
-        Some(Secret::Password(_)) => false,
-    }
-}
-
 impl Existing {
-    pub(super) fn of(source: &dyn Source, administration: &dyn Administration) -> Existing {
-        let mut bindings: HashMap<[Key; 2], Vec<Binding>> = HashMap::new();
-        for report in source.bindings() {
-            bindings.entry(binding_key(&report.vhost, &report.binding)).or_default().push(report.binding);
-        }
+    pub(super) fn of(administration: &dyn Administration) -> Existing {
         let permissions = administration.permissions().into_iter();
         let by_name = |policies: Vec<PolicyReport>| {
             policies.into_iter().map(|it| (key(&it.vhost, &it.definition.name), it)).collect()
@@ -104,9 +82,7 @@ impl Existing {
             policies: by_name(administration.policies()),
             operator_policies: by_name(administration.operator_policies()),
             global_parameters: administration.global_parameters(),
-            exchanges: source.exchanges().into_iter().map(|it| ((it.vhost, it.name), it.settings)).collect(),
-            queues: source.queues().into_iter().map(|it| ((it.vhost, it.name), it.settings)).collect(),
-            bindings,
+
             configured: administration.configured_access(),
             topics: administration.topic_permissions().into_iter().map(|it| (topic_key(&it), it)).collect(),
             limits: administration.limits(),
@@ -114,7 +90,12 @@ impl Existing {
     }
 
     /// What a command would change.
-    pub(super) fn difference(&self, command: &Command) -> Difference {
+    pub(super) fn difference(
+        &self,
+        command: &Command,
+        administration: &dyn Administration,
+        trial: &Trial,
+    ) -> Difference {
         let DeclaredAccess { permissions, topics, limits } = &self.configured;
         let is_configured = match command {
             Command::PutPermission(permission) => permissions.contains_key(&permission.user),
@@ -128,7 +109,7 @@ impl Existing {
             }
             _ => false,
         };
-        match self.compare(command) {
+        match self.compare(command, administration, trial) {
             Difference::New | Difference::Changed if is_configured => Difference::OfConfiguration,
             difference => difference,
         }
@@ -141,18 +122,21 @@ impl Existing {
             .is_some_and(|vhost| administration.may_use(&Principal { name: user.into(), token: None }, vhost))
     }
 
-    fn compare(&self, command: &Command) -> Difference {
+    fn compare(&self, command: &Command, administration: &dyn Administration, trial: &Trial) -> Difference {
         match command {
-            Command::PutVirtualHost { name, description, tags } => {
+            Command::PutVirtualHost { name, description, tags, default_queue_type, protected } => {
                 let same = |host: &VirtualHostReport| {
                     description.as_ref().is_none_or(|it| *it == host.description)
                         && tags.as_ref().is_none_or(|it| *it == host.tags)
+                        && default_queue_type.is_none_or(|it| it == host.default_queue_type)
+                        && protected.is_none_or(|it| it == host.protected)
                 };
                 compared(self.hosts.get(name.as_str()), same, Difference::Changed)
             }
             Command::PutUser { name, secret, tags } => {
                 let same = |user: &UserReport| {
-                    tags.as_ref().is_none_or(|it| **it == *user.tags) && keeps_secret(user, secret.as_ref())
+                    tags.as_ref().is_none_or(|it| **it == *user.tags)
+                        && secret.as_ref().is_none_or(|secret| administration.has_secret(name, secret))
                 };
                 compared(self.users.get(name.as_str()), same, Difference::Changed)
             }
@@ -176,19 +160,19 @@ impl Existing {
                 Difference::Changed,
             ),
             Command::DeclareExchange { vhost, name, settings } => {
-                let before = self.exchanges.get(&key(vhost, name));
-                compared(before, |before| alike_exchanges(before, settings), Difference::Fixed)
+                let before = trial.topology(vhost).and_then(|topology| topology.exchange(name).cloned());
+                compared(
+                    before.as_ref(),
+                    |before| alike_exchanges(before.settings(), settings),
+                    Difference::Fixed,
+                )
             }
-            Command::DeclareQueue { vhost, name, settings } => {
-                let before = self.queues.get(&key(vhost, name));
-                compared(before, |before| alike(before, settings), Difference::Fixed)
-            }
+            Command::DeclareQueue { vhost, name, settings } => compare_queue(trial, vhost, name, settings),
             Command::Bind { vhost, binding } => {
-                let there = self
-                    .bindings
-                    .get(&binding_key(vhost, binding))
-                    .is_some_and(|bindings| bindings.contains(binding));
-                if there { Difference::None } else { Difference::New }
+                match trial.topology(vhost).map(|it| it.decide_bind(binding, ConnectionId(0))) {
+                    Some(Ok(None)) => Difference::None,
+                    _ => Difference::New,
+                }
             }
             Command::PutTopicPermission(topic) => {
                 compared(self.topics.get(&topic_key(topic)), |before| before == topic, Difference::Changed)
@@ -207,7 +191,28 @@ impl Existing {
             | Command::DeleteOperatorPolicy { .. }
             | Command::DeleteExchange { .. }
             | Command::DeleteQueue { .. }
+            | Command::Annotate(_)
             | Command::Unbind { .. } => Difference::None,
         }
     }
+}
+
+fn compare_queue(trial: &Trial, vhost: &str, name: &str, settings: &QueueSettings) -> Difference {
+    let before =
+        trial.topology(vhost).and_then(|topology| topology.queue(name).map(|it| Arc::clone(it.settings())));
+    // The declaration may get its type from the virtual host. Trying it changes nothing, because the queue exists.
+    let is_accepted = || {
+        trial
+            .try_out(Command::DeclareQueue {
+                vhost: vhost.into(),
+                name: name.into(),
+                settings: Box::new(settings.clone()),
+            })
+            .is_ok()
+    };
+    let same = |before: &Arc<QueueSettings>| {
+        alike(before, &QueueSettings { kind: before.kind, ..settings.clone() })
+            && (before.kind == settings.kind || is_accepted())
+    };
+    compared(before.as_ref(), same, Difference::Fixed)
 }

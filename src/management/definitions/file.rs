@@ -9,8 +9,8 @@ const DELIMITER_BYTES: usize = 72;
 /// Decodes UTF-8, or UTF-16 with a byte-order mark, which `>` writes in Windows PowerShell.
 pub(super) fn text(file: &[u8]) -> Result<Cow<'_, str>, Fault> {
     let utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16(&units).map(Cow::Owned).map_err(|error| error.to_string())
+        let characters = char::decode_utf16(bytes.as_chunks().0.iter().copied().map(unit));
+        characters.collect::<Result<String, _>>().map(Cow::Owned).map_err(|error| error.to_string())
     };
     let text = match file {
         [0xff, 0xfe, rest @ ..] => utf_16(rest, u16::from_le_bytes),
@@ -20,6 +20,11 @@ pub(super) fn text(file: &[u8]) -> Result<Cow<'_, str>, Fault> {
         }
     };
     text.map_err(|error| Fault::Body(format!("{error}, expected a file that is saved as UTF-8")))
+}
+
+/// The memory that [`text`] takes beside the file, at most.
+pub(super) fn text_bytes(file: &[u8]) -> usize {
+    if matches!(file, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) { 3 * file.len() } else { 0 }
 }
 
 /// The file in a request's body. RabbitMQ also takes it as the field `file` of a form, as `curl -F` sends it.

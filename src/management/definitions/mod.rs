@@ -1,28 +1,35 @@
 //! `/api/definitions`: everything that is declared and administered, in one file that RabbitMQ writes and reads.
 //!
-//! - `file`: its text.
-//! - `read`: turns the file into commands.
+//! - `file`, `sections`: its text, and its objects one at a time.
+//! - `read`: turns objects into commands.
 //! - `existing`: what these would change.
+//! - `plan`: tries the commands, and carries them out.
+//! - `startup`: the rules for the configured file.
 //! - `export`: writes the file.
 
 mod existing;
 mod export;
 mod file;
+mod plan;
 mod read;
+mod sections;
+mod startup;
 
 use crate::AppState;
 use crate::access::Administrator;
 use crate::answers::{Answer, Fault};
-use crate::api::{administer, check_vhost, read_body, subject};
+use crate::api::{Fields, check_vhost};
+use crate::port::request_body::RequestBody;
 use axum::Json;
-use axum::extract::{Path, Query, Request, State};
+use axum::extract::{Path, Query, State};
+use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
-use existing::{Difference, Existing};
-use fairlead_engine::administration::{Administration, Command, Done};
-use fairlead_engine::events::Actor;
-use fairlead_engine::report::Source;
-use read::Definitions;
+use fairlead_arguments::compatibility;
+use fairlead_engine::administration::{Administration, Command};
+use plan::{Plan, Rules, Step};
+use read::{Definitions, Place};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The largest file, in bytes.
@@ -41,6 +48,9 @@ pub struct Imported {
     pub left_out: Vec<String>,
     /// How many things were there already.
     pub unchanged: usize,
+    /// What could not be created or changed at startup, and why.
+    #[serde(skip)]
+    pub failed: Vec<String>,
 }
 
 /// Why a file of definitions was not imported.
@@ -48,8 +58,8 @@ pub struct Imported {
 #[error(transparent)]
 pub struct DefinitionsError(#[from] Fault);
 
-fn read_file(file: &std::path::Path) -> Result<Definitions, Fault> {
-    Definitions::read(&std::fs::read(file).map_err(|error| Fault::Body(error.to_string()))?, None)
+fn read_file(file: &std::path::Path) -> Result<Vec<u8>, Fault> {
+    std::fs::read(file).map_err(|error| Fault::Body(error.to_string()))
 }
 
 /// The text of a file of definitions, without a byte-order mark.
@@ -60,83 +70,77 @@ pub fn definitions_text(bytes: &[u8]) -> Result<std::borrow::Cow<'_, str>, Defin
     Ok(file::text(bytes)?)
 }
 
-/// Checks the form of a file, without a broker.
+/// Checks the form of a file, without a broker. Returns warnings about settings that have no effect.
 ///
 /// # Errors
 /// It cannot be read, or something in it is wrong.
-pub fn check_definitions(file: &std::path::Path) -> Result<(), DefinitionsError> {
-    Ok(read_file(file).map(drop)?)
+pub fn check_definitions(file: &std::path::Path) -> Result<Vec<String>, DefinitionsError> {
+    let mut warnings = BTreeSet::new();
+    Definitions::parse(&file::text(&read_file(file)?)?, None)?.for_each(|entry| {
+        for command in &entry.commands {
+            let (place, names): (_, Vec<&String>) = match command {
+                Command::PutUser { tags, .. } => {
+                    (compatibility::Place::UserTag, tags.iter().flatten().collect())
+                }
+                Command::DeclareQueue { settings, .. } => (
+                    compatibility::Place::QueueArgument,
+                    settings.arguments.iter().map(|it| &it.name).collect(),
+                ),
+                Command::DeclareExchange { settings, .. } => (
+                    compatibility::Place::ExchangeArgument,
+                    settings.arguments.iter().map(|it| &it.name).collect(),
+                ),
+                _ => continue,
+            };
+            warnings.extend(names.into_iter().filter_map(|name| place.warning(name)));
+        }
+        Ok(())
+    })?;
+    Ok(warnings.into_iter().collect())
 }
 
-/// Makes what a file has and the broker has not. What exists stays, or each start would bring back an old password.
+/// Creates what a file has and the broker has not, and applies what the file has changed since `node` last imported it.
+/// `node` is empty for a single broker.
 ///
 /// # Errors
-/// Something in it cannot be made. Nothing has changed then.
-pub fn import_at_start<B: Source + Administration>(
-    broker: &B,
+/// The file is wrong in itself. Nothing has changed then.
+pub fn import_at_start(
+    broker: &dyn Administration,
     file: &std::path::Path,
+    node: &str,
 ) -> Result<Imported, DefinitionsError> {
-    let (imported, commands) = plan(broker, broker, read_file(file)?, false)?;
-    carry_out(broker, commands, None)?;
-    Ok(imported)
+    Ok(startup::import(broker, &file::text(&read_file(file)?)?, node)?)
 }
 
-/// Finds the commands that change something, and tries them on a copy of the broker.
-fn plan(
-    source: &dyn Source,
-    administration: &dyn Administration,
-    definitions: Definitions,
-    overwrite: bool,
-) -> Result<(Imported, Vec<Command>), Fault> {
-    let existing = Existing::of(source, administration);
-    let mut imported = Imported { left_out: definitions.left_out, ..Imported::default() };
-    let (mut commands, mut places) = (Vec::new(), Vec::new());
-    for (command, place) in definitions.commands.into_iter().zip(definitions.places) {
-        match existing.difference(&command) {
-            Difference::New => imported.made.push(subject(&command)),
-            Difference::Changed if overwrite => imported.changed.push(subject(&command)),
-            Difference::None => {
-                imported.unchanged += 1;
-                continue;
-            }
-            Difference::Changed | Difference::Fixed | Difference::OfConfiguration => {
-                imported.differing.push(subject(&command));
-                continue;
-            }
-        }
-        commands.push(command);
-        places.push(place);
+/// An import over HTTP overwrites what exists, and is all or nothing.
+impl Rules for RequestBody {
+    fn overwrite(&mut self, _: &Command, _: &Fields) -> Step {
+        Step::Apply
     }
-    if !commands.is_empty() {
-        administration.try_out(&commands).map_err(|(index, fault)| places[index].fault(&fault))?;
-    }
-    Ok((imported, commands))
-}
 
-/// Carries out commands that were tried. Returns the last one: when it is on disk, all are.
-fn carry_out(
-    administration: &dyn Administration,
-    commands: Vec<Command>,
-    by: Option<&Actor>,
-) -> Result<Option<Done>, Fault> {
-    let last =
-        commands.into_iter().try_fold(None, |_, command| administer(administration, command, by).map(Some));
-    last.map_err(|fault| {
-        Fault::Body(format!("only a part was imported, because a client is in the way: {fault}"))
-    })
+    fn failed(&mut self, place: Place, fault: String) -> Result<(), Fault> {
+        Err(place.fault(&fault))
+    }
+
+    fn reserve(&mut self, bytes: usize) -> Result<(), Fault> {
+        RequestBody::reserve(self, bytes)
+    }
 }
 
 /// Shows all definitions, or those of one virtual host.
 pub(crate) async fn show(
     State(state): State<AppState>,
-    _: Administrator,
+    Administrator(by): Administrator,
     vhost: Option<Path<String>>,
 ) -> Answer {
-    if let Some(Path(vhost)) = &vhost {
+    let vhost = vhost.map(|Path(vhost)| vhost);
+    if let Some(vhost) = &vhost {
         check_vhost(&state, vhost)?;
     }
-    let vhost = vhost.as_ref().map(|Path(vhost)| vhost.as_str());
-    Ok(Json(export::export(&*state.source, &*state.administration, vhost)).into_response())
+    let (peer, user) = (by.peer, &*by.user);
+    tracing::info!(target: "audit", audit = "change", %peer, user, vhost, "definitions exported over HTTP");
+    let json = export::export(&*state.source, &*state.administration, vhost.as_deref());
+    Ok(([(CONTENT_TYPE, "application/json")], json).into_response())
 }
 
 /// The parameters of an import. A misspelt `dry_run` must not import.
@@ -154,19 +158,21 @@ pub(crate) async fn take(
     Administrator(by): Administrator,
     vhost: Option<Path<String>>,
     Query(Parameters { dry_run }): Query<Parameters>,
-    request: Request,
+    mut body: RequestBody,
 ) -> Answer {
     if let Some(Path(vhost)) = &vhost {
         check_vhost(&state, vhost)?;
     }
-    let body = read_body(request, MOST_BYTES).await?;
-    let (source, administration) = (Arc::clone(&state.source), Arc::clone(&state.administration));
+    let bytes = body.read(MOST_BYTES, 1).await?;
+    let administration = Arc::clone(&state.administration);
     let work = move || {
-        let definitions =
-            Definitions::read(file::of_request(&body)?, vhost.as_ref().map(|Path(vhost)| vhost.as_str()))?;
-        let (imported, commands) = plan(&*source, &*administration, definitions, true)?;
-        let last = if dry_run { None } else { carry_out(&*administration, commands, Some(&by))? };
-        Ok::<_, Fault>((imported, last))
+        let file = file::of_request(&bytes)?;
+        body.reserve(file::text_bytes(file))?;
+        let text = file::text(file)?;
+        let definitions = Definitions::parse(&text, vhost.as_ref().map(|Path(vhost)| vhost.as_str()))?;
+        let plan = Plan::new(&*administration, &definitions, &mut body)?;
+        let last = if dry_run { None } else { plan.carry_out(&*administration, &definitions, Some(&by))? };
+        Ok::<_, Fault>((plan.report, last))
     };
     let (imported, last) = tokio::task::spawn_blocking(work).await.map_err(|_| Fault::Ending)??;
     if let Some(last) = last {

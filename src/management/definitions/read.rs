@@ -1,35 +1,60 @@
 //! Reads definitions in the form that RabbitMQ exports, and turns them into commands.
 
+use super::sections::{Sections, parse_object, wrong_kind};
 use crate::answers::Fault;
-use crate::api::{Fields, exchanges, policies, queues, restrictions, users};
+use crate::api::fields::json_size::JsonSize;
+use crate::api::{Fields, exchanges, policies, queues, restrictions, users, vhosts};
 use crate::parameters::{HOST_LIMITS, OPERATOR_POLICY, global};
 use fairlead_amqp_0_9_1::translate::{EXCHANGE_TYPES, declared_binding};
+use fairlead_arguments::compatibility;
 use fairlead_engine::access::Holder;
 use fairlead_engine::administration::{Command, Permission, Thing};
+use fairlead_engine::auth::{HashAlgorithm, PasswordHash, Secret};
+use fairlead_kernel::router::MAX_WEIGHT;
 use fairlead_kernel::settings::{Destination, Limits};
-use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind};
+use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind, is_predeclared};
 use std::collections::HashSet;
 
 /// The field for limits that RabbitMQ does not have.
 pub(super) const OWN_LIMITS: &str = "fairlead_limits";
-/// RabbitMQ's other hashes of passwords.
-const OTHER_HASHING: [&str; 2] = ["rabbit_password_hashing_sha512", "rabbit_password_hashing_md5"];
+/// Exports of Fairlead have this field since an empty hash means "no password" in them.
+pub(super) const OWN_FORMAT: &str = "fairlead_format";
+/// The most objects that are listed of an unknown section.
+const MAX_LISTED: usize = 1000;
 
-/// What definitions ask for.
-#[derive(Debug, Default)]
-pub(super) struct Definitions {
+/// A definitions file. It is read again for each pass over it.
+pub(super) struct Definitions<'t> {
+    sections: Sections<'t>,
+    /// The virtual host of definitions that are for one only.
+    only: Option<&'t str>,
+}
+
+/// What one object of the file asks for.
+pub(super) struct Entry<'f> {
+    pub(super) place: Place,
+    pub(super) fields: &'f Fields,
+    pub(super) size: JsonSize,
     /// The commands that bring it about, in their order.
     pub(super) commands: Vec<Command>,
-    /// Where each command comes from.
-    pub(super) places: Vec<Place>,
     /// What has no counterpart here.
     pub(super) left_out: Vec<String>,
-    /// The streams and exchanges among that, with their virtual hosts. Their bindings are left out too.
+}
+
+/// The state of one pass over a file.
+#[derive(Default)]
+struct Reader {
+    commands: Vec<Command>,
+    left_out: Vec<String>,
+    /// The queues and exchanges that were left out, with their virtual hosts. Their bindings are left out too.
     missing: HashSet<(String, Destination)>,
+    /// The consistent-hash exchanges, whose binding keys are weights.
+    weighted: HashSet<(String, String)>,
+    /// Earlier exports of Fairlead have an empty hash for each password that they cannot export.
+    empty_hash_keeps_password: bool,
 }
 
 /// A section, and the index of an object in it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place(&'static str, usize);
 
 impl Place {
@@ -40,6 +65,9 @@ impl Place {
 
 /// The sections of definitions that are for one virtual host.
 const OF_ONE_HOST: [&str; 5] = ["exchanges", "queues", "bindings", "policies", "parameters"];
+
+/// The prefix of names that only the broker may give.
+pub(super) const RESERVED: &str = "amq.";
 
 /// Whether RabbitMQ has made this queue or exchange for itself, or for one connection.
 fn is_internal(name: &str) -> bool {
@@ -56,21 +84,21 @@ fn remove_idle_keys(policy: &mut PolicyDefinition) -> Option<&'static str> {
 }
 
 /// What an object of a section becomes.
-type Read = fn(&mut Definitions, &Object<'_>) -> Result<(), Fault>;
+type Read = fn(&mut Reader, &Object<'_>) -> Result<(), Fault>;
 
 /// The sections, in an order in which nothing is wanted before it is there.
 const SECTIONS: [(&str, Read); 10] = [
-    ("vhosts", Definitions::vhost),
-    ("exchanges", Definitions::exchange),
-    ("queues", Definitions::queue),
-    ("bindings", Definitions::binding),
-    ("policies", Definitions::policy),
-    ("users", Definitions::user),
+    ("vhosts", Reader::vhost),
+    ("exchanges", Reader::exchange),
+    ("queues", Reader::queue),
+    ("bindings", Reader::binding),
+    ("policies", Reader::policy),
+    ("users", Reader::user),
     // Before the permissions, so that no user has more for a moment.
-    ("topic_permissions", Definitions::topic_permission),
-    ("permissions", Definitions::permission),
-    ("parameters", Definitions::parameter),
-    ("global_parameters", Definitions::global_parameter),
+    ("topic_permissions", Reader::topic_permission),
+    ("permissions", Reader::permission),
+    ("parameters", Reader::parameter),
+    ("global_parameters", Reader::global_parameter),
 ];
 
 /// One object of a section.
@@ -81,6 +109,11 @@ struct Object<'f> {
 }
 
 impl Object<'_> {
+    /// Unlike `PUT`, definitions are durable by default, as in RabbitMQ.
+    fn is_durable(&self) -> Result<bool, Fault> {
+        Ok(self.fields.optional_flag("durable")?.unwrap_or(true))
+    }
+
     fn vhost(&self) -> Result<String, Fault> {
         match self.only {
             Some(vhost) => Ok(vhost.to_owned()),
@@ -92,36 +125,83 @@ impl Object<'_> {
     }
 }
 
-impl Definitions {
-    /// Reads a whole file, or that of one virtual host.
-    ///
-    /// # Errors
-    /// Something in it cannot be made. The error names its place.
-    pub(super) fn read(file: &[u8], only: Option<&str>) -> Result<Definitions, Fault> {
-        let file = Fields::parse(super::file::text(file)?.as_bytes())?;
-        if !file.names().any(|name| SECTIONS.iter().any(|(section, _)| *section == name)) {
+impl<'t> Definitions<'t> {
+    /// Finds the sections of a whole file, or of that of one virtual host.
+    pub(super) fn parse(text: &'t str, only: Option<&'t str>) -> Result<Definitions<'t>, Fault> {
+        let sections = Sections::parse(text)?;
+        if !sections.names().any(|name| SECTIONS.iter().any(|(section, _)| *section == name)) {
             let known = SECTIONS.map(|(section, _)| section).join(", ");
             return Err(Fault::Body(format!("these are no definitions, expected some of {known}")));
         }
-        let mut definitions = Definitions::default();
+        Ok(Definitions { sections, only })
+    }
+
+    /// Reads the objects in the order in which they can be created.
+    ///
+    /// # Errors
+    /// One of `visit`, or an object is wrong. That error names its place.
+    pub(super) fn for_each(
+        &self,
+        mut visit: impl FnMut(Entry<'_>) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let is_own = self.sections.get("product_name") == Some("\"Fairlead\"");
+        let mut reader = Reader {
+            empty_hash_keeps_password: is_own && self.sections.get(OWN_FORMAT).is_none(),
+            ..Reader::default()
+        };
         for (section, read) in SECTIONS {
-            for (fields, number) in file.objects(section)?.iter().zip(0..) {
-                let place = Place(section, number);
-                if only.is_some() && !OF_ONE_HOST.contains(&section) {
+            self.sections.for_each(section, |index, json| {
+                let place = Place(section, index);
+                if !json.starts_with('{') {
+                    return Err(wrong_kind(&format!("{section}[{index}]"), json, "an object"));
+                }
+                if self.only.is_some() && !OF_ONE_HOST.contains(&section) {
                     return Err(place
                         .fault(&"this is the export of a whole broker, expected that of one virtual host"));
                 }
-                read(&mut definitions, &Object { fields, only }).map_err(|fault| place.fault(&fault))?;
-                definitions.places.resize(definitions.commands.len(), place);
+                let (fields, size) = parse_object(json).map_err(|fault| place.fault(&fault))?;
+                read(&mut reader, &Object { fields: &fields, only: self.only })
+                    .map_err(|fault| place.fault(&fault))?;
+                let (commands, left_out) =
+                    (std::mem::take(&mut reader.commands), std::mem::take(&mut reader.left_out));
+                visit(Entry { place, fields: &fields, size, commands, left_out })
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The objects of sections that are not known, such as those of plugins.
+    pub(super) fn unknown_objects(&self) -> Vec<String> {
+        let mut found = Vec::new();
+        for section in self
+            .sections
+            .names()
+            .filter(|name| compatibility::Place::DefinitionsSection.treatment(name).is_none())
+        {
+            let mut count = 0;
+            // A section that is no list has no objects.
+            let _ = self.sections.for_each(section, |_, json| {
+                count += usize::from(json.starts_with('{'));
+                if json.starts_with('{') && found.len() < MAX_LISTED {
+                    let name = parse_object(json).ok().and_then(|(fields, _)| fields.text("name").ok()?);
+                    found.push(format!("{section} '{:.255}'", name.unwrap_or_default()));
+                }
+                Ok(())
+            });
+            if found.len() >= MAX_LISTED && count > 0 {
+                found.push(format!("all {count} objects of {section}"));
             }
         }
-        for section in file.names().filter(|name| SECTIONS.iter().all(|(known, _)| known != name)) {
-            for object in file.objects(section).unwrap_or_default() {
-                let name = object.text("name")?.unwrap_or_default();
-                definitions.left_out.push(format!("{section} '{name}'"));
-            }
-        }
-        Ok(definitions)
+        found
+    }
+}
+
+impl Reader {
+    /// Leaves out a queue or an exchange, and later its bindings.
+    fn leave_out_with_bindings(&mut self, what: &str, vhost: String, end: Destination) -> Result<(), Fault> {
+        self.left_out.push(format!("{what} in virtual host '{vhost}'"));
+        self.missing.insert((vhost, end));
+        Ok(())
     }
 
     fn leave_out(&mut self, what: String) -> Result<(), Fault> {
@@ -178,11 +258,21 @@ impl Definitions {
         let metadata = fields.object("metadata")?;
         let description = fields.text("description")?.or(metadata.text("description")?);
         let tags = fields.words("tags")?.or(metadata.words("tags")?);
-        let queue_type = metadata.text("default_queue_type")?.or(fields.text("default_queue_type")?);
-        if queue_type.is_some_and(|kind| !["classic", "undefined"].contains(&&*kind)) {
+        let default_queue_type =
+            vhosts::queue_type(&metadata).and_then(|found| Ok(found.or(vhosts::queue_type(fields)?)));
+        if default_queue_type.is_err() {
             self.left_out.push(format!("default_queue_type of virtual host '{name}'"));
         }
-        self.commands.push(Command::PutVirtualHost { name, description, tags });
+        const PROTECTED: &str = "protected_from_deletion";
+        let protected = metadata.optional_flag(PROTECTED)?.or(fields.optional_flag(PROTECTED)?);
+        let default_queue_type = default_queue_type.unwrap_or_default();
+        self.commands.push(Command::PutVirtualHost {
+            name,
+            description,
+            tags,
+            default_queue_type,
+            protected,
+        });
         Ok(())
     }
 
@@ -191,15 +281,26 @@ impl Definitions {
         if is_internal(&name) {
             return self.leave_out(format!("exchange '{name}'"));
         }
-        let kind = object.fields.text("type")?.unwrap_or_default();
+        let (kind, vhost) = (object.fields.text("type")?.unwrap_or_default(), object.vhost()?);
         // The types of plugins begin so. Any other unknown type is a mistake.
         if kind.starts_with("x-") && EXCHANGE_TYPES.iter().all(|(known, _)| *known != kind) {
-            let vhost = object.vhost()?;
-            self.left_out.push(format!("exchange '{name}' of type {kind} in virtual host '{vhost}'"));
-            self.missing.insert((vhost, Destination::Exchange(name)));
-            return Ok(());
+            return self.leave_out_with_bindings(
+                &format!("exchange '{name}' of type {kind}"),
+                vhost,
+                Destination::Exchange(name),
+            );
         }
-        self.commands.push(exchanges::declaration(object.vhost()?, name, object.fields)?);
+        if name.starts_with(RESERVED) && !is_predeclared(&name) {
+            return self.leave_out_with_bindings(
+                &format!("exchange '{name}' with a reserved name"),
+                vhost,
+                Destination::Exchange(name),
+            );
+        }
+        if kind == "x-consistent-hash" {
+            self.weighted.insert((vhost.clone(), name.clone()));
+        }
+        self.commands.push(exchanges::declaration(vhost, name, object.is_durable()?, object.fields)?);
         Ok(())
     }
 
@@ -208,14 +309,18 @@ impl Definitions {
         if is_internal(&name) {
             return self.leave_out(format!("queue '{name}'"));
         }
-        if object.fields.json("arguments")["x-queue-type"] == "stream" {
-            let vhost = object.vhost()?;
-            self.left_out.push(format!("stream '{name}' in virtual host '{vhost}'"));
-            self.missing.insert((vhost, Destination::Queue(name)));
+        let vhost = object.vhost()?;
+        let what = if object.fields.json("arguments")["x-queue-type"] == "stream" {
+            format!("stream '{name}'")
+        } else if object.fields.flag("exclusive")? {
+            format!("exclusive queue '{name}'")
+        } else if name.starts_with(RESERVED) {
+            format!("queue '{name}' with a reserved name")
+        } else {
+            self.commands.push(queues::declaration(vhost, name, object.is_durable()?, object.fields)?);
             return Ok(());
-        }
-        self.commands.push(queues::declaration(object.vhost()?, name, object.fields)?);
-        Ok(())
+        };
+        self.leave_out_with_bindings(&what, vhost, Destination::Queue(name))
     }
 
     fn binding(&mut self, object: &Object<'_>) -> Result<(), Fault> {
@@ -236,8 +341,13 @@ impl Definitions {
             return self
                 .leave_out(format!("binding '{source}' to '{destination}' in virtual host '{vhost}'"));
         }
-        let destination = kind(destination);
         let key = fields.text("routing_key")?.unwrap_or_default();
+        if key.parse::<u64>().is_ok_and(|weight| weight > MAX_WEIGHT.into())
+            && self.weighted.contains(&(vhost.clone(), source.clone()))
+        {
+            return self.leave_out(format!("binding '{source}' to '{destination}' in virtual host '{vhost}', whose weight is above {MAX_WEIGHT}"));
+        }
+        let destination = kind(destination);
         let binding = declared_binding(&source, &destination, &key, &fields.arguments()?);
         let binding = binding.map_err(Fault::Body)?;
         self.commands.push(Command::Bind { vhost, binding });
@@ -248,45 +358,53 @@ impl Definitions {
         self.any_policy(PolicyKind::Regular, object, object.fields)
     }
 
-    /// A policy without the keys that have no meaning here, such as those for mirrored queues.
+    /// A policy without the keys that are unknown here. It stays even if no key is left, because it hides lower policies.
     fn any_policy(&mut self, kind: PolicyKind, object: &Object<'_>, fields: &Fields) -> Result<(), Fault> {
         let (name, vhost) = (object.fields.needed_text("name")?, object.vhost()?);
         let unknown = policies::unknown_keys(kind, fields)?;
-        let all = fields.object("definition")?.names().count();
+
         let thing = if kind == PolicyKind::Operator { Thing::OperatorPolicy } else { Thing::Policy };
         let of = format!("{thing} '{name}' in virtual host '{vhost}'");
         if fields.text("apply-to")?.as_deref() == Some("streams") {
             return self.leave_out(format!("{of}, which applies to streams"));
         }
         self.left_out.extend(unknown.iter().map(|key| format!("{key} of {of}")));
-        if unknown.len() < all || all == 0 {
-            let mut policy = policies::read_known(kind, name, fields)?;
-            if let Some(keys) = remove_idle_keys(&mut policy) {
-                self.left_out.push(format!("the keys for {keys} of {of}, which applies to no {keys}"));
-                if policy.alternate.is_none() && policy.limits == Limits::default() {
-                    return Ok(());
-                }
-            }
-            let policy = policies::checked(policy)?;
-            self.commands.push(match kind {
-                PolicyKind::Regular => Command::PutPolicy { vhost, policy },
-                PolicyKind::Operator => Command::PutOperatorPolicy { vhost, policy },
-            });
+        let mut policy = policies::read_known(kind, name, fields)?;
+        if let Some(keys) = remove_idle_keys(&mut policy) {
+            self.left_out.push(format!("the keys for {keys} of {of}, which applies to no {keys}"));
         }
+        let planned = policy
+            .other_keys
+            .iter()
+            .filter(|(key, _)| compatibility::Place::PolicyKey.warning(key).is_some());
+        self.left_out
+            .extend(planned.map(|(key, _)| format!("{key} of {of}, which is stored and has no effect")));
+        self.commands.push(match kind {
+            PolicyKind::Regular => Command::PutPolicy { vhost, policy },
+            PolicyKind::Operator => Command::PutOperatorPolicy { vhost, policy },
+        });
         Ok(())
     }
 
     fn user(&mut self, object: &Object<'_>) -> Result<(), Fault> {
         let fields = object.fields;
         let name = fields.needed_text("name")?;
-        let secret = match fields.text("hashing_algorithm")? {
-            Some(other) if OTHER_HASHING.contains(&other.as_str()) => {
-                self.left_out.push(format!("the password of user '{name}', which is hashed by {other}"));
-                None
+        let none = Some(Secret::Hash(PasswordHash::OF_NOTHING));
+        let algorithm = fields.text("hashing_algorithm")?.filter(|it| it != HashAlgorithm::Sha256.name());
+        let secret = match (users::secret(fields), algorithm) {
+            (Ok(secret), _) if secret == none && self.empty_hash_keeps_password => None,
+            // The previous password must not stay valid.
+            (Err(_), Some(algorithm)) => {
+                self.left_out.push(format!(
+                    "the password of user '{name}', which is no valid hash by {algorithm}; the user has none"
+                ));
+                none
             }
-            _ => users::secret(fields)?,
+            (secret, _) => secret?,
         };
-        let tags = fields.words("tags")?;
+        // RabbitMQ had this field before it had tags.
+        let old_tag = fields.flag("administrator")?.then(|| vec!["administrator".to_owned()]);
+        let tags = fields.words("tags")?.or(old_tag);
         let holder = Holder::User(name.as_str().into());
         self.commands.push(Command::PutUser { name, secret, tags });
         self.limits(&holder, &fields.object("limits")?)?;

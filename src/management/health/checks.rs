@@ -86,6 +86,22 @@ pub(crate) async fn in_service(State(state): State<AppState>) -> Response {
     }
 }
 
+/// Fails while the node has as many connections as it may.
+pub(crate) async fn below_connection_limit(State(state): State<AppState>) -> Response {
+    let overview = state.source.overview();
+    if overview.connections < overview.connections_limit {
+        passed(json!({}))
+    } else {
+        failed("the node has reached its connection limit", json!({}))
+    }
+}
+
+/// Fails while clients are turned away, for any reason.
+pub(crate) async fn ready_to_serve(state: State<AppState>) -> Response {
+    let answer = in_service(state.clone()).await;
+    if answer.status().is_success() { below_connection_limit(state).await } else { answer }
+}
+
 /// Fails if the others need this node for their majority. For a single broker, RabbitMQ answers the same.
 pub(crate) async fn not_critical(State(state): State<AppState>) -> Response {
     match &state.options.cluster {

@@ -108,9 +108,10 @@ impl<'a> QueueWriter<'a> {
                         .unwrap_or(&Value::Null)
                 },
             );
+        // A limit of -1 is none.
+        let bound = |value: &Value| value.as_u64().unwrap_or(u64::MAX);
         for (key, value) in regular.as_object().into_iter().flatten() {
-            object
-                .member(key, upper.get(key).filter(|limit| limit.as_u64() < value.as_u64()).unwrap_or(value));
+            object.member(key, upper.get(key).filter(|limit| bound(limit) < bound(value)).unwrap_or(value));
         }
         let others = upper.as_object().into_iter().flatten().filter(|(key, _)| regular.get(key).is_none());
         others.for_each(|(key, value)| object.member(key, value));
@@ -131,6 +132,8 @@ impl<'a> QueueWriter<'a> {
         object.put("message_bytes", queue.bytes);
         object.put("message_bytes_ready", queue.ready_bytes);
         object.put("message_bytes_unacknowledged", queue.bytes.saturating_sub(queue.ready_bytes));
+        object.put("message_bytes_persistent", queue.bytes.saturating_sub(queue.unstored_bytes));
+        object.put("messages_dlx", queue.leaving);
         object.put("memory", queue.memory);
         object.put("consumers", queue.consumers);
         let active = self.consumers(queue).iter().find(|one| one.active).map(|one| &one.settings);

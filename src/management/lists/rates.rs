@@ -4,7 +4,9 @@ use super::object::Object;
 use fairlead_engine::report::Source;
 use fairlead_engine::samples::{History, Samples};
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
@@ -68,12 +70,27 @@ struct Sample {
 pub(crate) struct Figures<'a, const N: usize> {
     now: [u64; N],
     rates: [f64; N],
-    history: &'a History<N>,
+    histories: &'a [History<N>],
 }
 
 impl<'a, const N: usize> Figures<'a, N> {
     pub(crate) fn new(now: [u64; N], history: &'a History<N>) -> Self {
-        Figures { now, rates: history.rates(), history }
+        Figures { now, rates: history.rates(), histories: std::slice::from_ref(history) }
+    }
+
+    /// The sums of the newest figures of several histories.
+    pub(crate) fn sum_of(histories: &'a [History<N>]) -> Self {
+        let (mut now, mut rates) = ([0; N], [0.0; N]);
+        for history in histories {
+            now.iter_mut().zip(history.newest()).for_each(|(sum, value)| *sum += value);
+            rates.iter_mut().zip(history.rates()).for_each(|(sum, rate)| *sum += rate);
+        }
+        Figures { now, rates, histories }
+    }
+
+    /// Replaces the first two figures by the current numbers of ready and unacknowledged messages.
+    pub(crate) fn set_lengths(&mut self, ready: u64, unacknowledged: u64) {
+        self.now[..2].copy_from_slice(&[ready, unacknowledged]);
     }
 
     /// Writes the sum of the figures at these places, and its details.
@@ -90,8 +107,17 @@ impl<'a, const N: usize> Figures<'a, N> {
             // A sum of fifths is not exact.
             details.put("rate", (rate * 1000.0).round() / 1000.0);
             if let Some((age, step)) = range {
-                let samples = self.history.samples(age, step).into_iter();
-                let samples = samples.map(|(timestamp, values)| Sample { sample: sum(&values), timestamp });
+                let mut sums = BTreeMap::new();
+                for (timestamp, values) in
+                    self.histories.iter().flat_map(|history| history.samples(age, step))
+                {
+                    *sums.entry(timestamp).or_default() += sum(&values);
+                }
+                // Clients take the first sample without a check, also of an object that was not sampled yet.
+                if sums.is_empty() {
+                    sums.insert(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64, sum(&self.now));
+                }
+                let samples = sums.into_iter().rev().map(|(timestamp, sample)| Sample { sample, timestamp });
                 put_samples(details, &samples.collect::<Vec<_>>());
             }
         });

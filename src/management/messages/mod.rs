@@ -16,8 +16,9 @@ use crate::AppState;
 use crate::access::Manager;
 use crate::answers::Fault;
 use crate::api::Fields;
-use axum::extract::{FromRequest, Path, Request};
+use axum::extract::{FromRequestParts, Path};
 use axum::http::StatusCode;
+use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use fairlead_engine::administration::{self, Thing};
@@ -107,15 +108,13 @@ pub(crate) struct QueueRequest {
     fields: Fields,
 }
 
-impl FromRequest<AppState> for QueueRequest {
+impl FromRequestParts<AppState> for QueueRequest {
     type Rejection = Response;
 
-    async fn from_request(request: Request, state: &AppState) -> Result<QueueRequest, Response> {
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<QueueRequest, Response> {
         let (manager, Extension(slots), Path((vhost, queue)), fields) =
-            <(Manager, Extension<Slots>, Path<(String, String)>, Fields) as FromRequest<_>>::from_request(
-                request, state,
-            )
-            .await?;
+            <(Manager, Extension<Slots>, Path<(String, String)>, Fields)>::from_request_parts(parts, state)
+                .await?;
         Ok(QueueRequest { state: state.clone(), manager, slots, vhost, queue, fields })
     }
 }
@@ -131,6 +130,7 @@ fn check_names(fields: &Fields, known: &[&str]) -> Result<(), Fault> {
 }
 
 fn selector(fields: &Fields) -> Result<Option<Selector>, Fault> {
-    Selector::parse(&fields.text("selector")?.unwrap_or_default())
-        .map_err(|error| Fault::Body(error.to_string()))
+    let selector = Selector::parse(&fields.text("selector")?.unwrap_or_default())
+        .map_err(|error| Fault::Body(error.to_string()))?;
+    selector.as_ref().and_then(Selector::hint).map_or(Ok(selector), |hint| Err(Fault::Body(hint)))
 }

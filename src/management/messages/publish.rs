@@ -6,9 +6,9 @@ use crate::AppState;
 use crate::access::Manager;
 use crate::answers::Fault;
 use crate::api::exchanges::name_of;
-use crate::api::{BODY_BYTES, Fields, read_body};
-use axum::body::HttpBody;
-use axum::extract::{Path, Request, State};
+use crate::api::{BODY_BYTES, Fields};
+use crate::port::request_body::RequestBody;
+use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -21,30 +21,6 @@ use serde_json::{Value, json};
 
 /// The largest request to publish, in bytes. It holds the largest payload that `get` shows, in base64.
 const REQUEST_BYTES: usize = 12 << 20;
-
-/// The bytes of JSON that are not in its longest text.
-fn bytes_beside_longest_text(json: &[u8]) -> usize {
-    let (mut bytes, mut opened, mut longest) = (json.iter().enumerate(), None, 0);
-    while let Some((index, byte)) = bytes.next() {
-        match (byte, opened) {
-            (b'\\', Some(_)) => _ = bytes.next(),
-            (b'"', Some(start)) => (opened, longest) = (None, longest.max(index - start)),
-            (b'"', None) => opened = Some(index),
-            _ => {}
-        }
-    }
-    json.len() - longest
-}
-
-/// Only one text of a request may be large: parsed lists and objects take many times their bytes.
-fn parse(json: &[u8]) -> Result<Fields, Fault> {
-    match bytes_beside_longest_text(json) {
-        ..=BODY_BYTES => Fields::parse(json),
-        rest => Err(Fault::Body(format!(
-            "the body has {rest} bytes beside the payload, expected {BODY_BYTES} at most"
-        ))),
-    }
-}
 
 fn payload(fields: &Fields, most: u64) -> Result<Vec<u8>, Fault> {
     let mut body = fields.needed_text("payload")?.into_bytes();
@@ -76,12 +52,12 @@ pub(crate) async fn publish(
     manager: Manager,
     Path((vhost, name)): Path<(String, String)>,
     Extension(slots): Extension<Slots>,
-    request: Request,
+    body: RequestBody,
 ) -> Result<Json<Value>, Failure> {
-    let is_large = request.body().size_hint().lower() > BODY_BYTES as u64;
+    let is_large = body.announced_bytes() > BODY_BYTES;
     let (_slot, most) =
         if is_large { (Some(slots.take().await?), REQUEST_BYTES) } else { (None, BODY_BYTES) };
-    let fields = parse(&read_body(request, most).await?)?;
+    let fields = Fields::read(&body, most).await?;
     let (exchange, key) = (name_of(name), fields.needed_text("routing_key")?);
     let head = properties::encode(&fields.object("properties")?)?;
     let body = payload(&fields, state.options.configuration.message_size())?;

@@ -1,5 +1,8 @@
 //! Shows messages: `get` takes them as a consumer does, and `browse` only looks.
 
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
 use super::session::{Received, Session};
 use super::{Failure, QueueRequest, check_names, properties, selector};
 use crate::answers::Fault;
@@ -9,8 +12,14 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use fairlead_amqp_0_9_1::translate::shown_head;
+use fairlead_engine::auth::needs::Right;
+use fairlead_engine::{Broker, Scan};
+use fairlead_kernel::Sequence;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::session::Outcome;
+use fairlead_kernel::queue::Cursor;
+use fairlead_kernel::selector::Selector;
+use fairlead_kernel::session::{Outcome, Unsettled};
+use fairlead_kernel::settings::QueueKind;
 use serde_json::json;
 
 /// Most messages of an answer.
@@ -19,6 +28,10 @@ const MESSAGES: u64 = 10_000;
 const ANSWER_BYTES: usize = 8 << 20;
 /// The same for whole bodies. Those that are cut short were in memory all the same.
 const READ_BYTES: usize = 64 << 20;
+
+/// How long a browse searches for one page, and for a whole answer.
+const PAGE_TIME: Duration = Duration::from_secs(1);
+const SCAN_TIME: Duration = Duration::from_secs(25);
 
 /// What a get does with its messages. To look at one is no failed delivery, or looking could dead-letter it.
 const ACK_MODES: [(&str, Outcome); 4] = [
@@ -57,7 +70,7 @@ impl Listing {
         if self.text.len() < ANSWER_BYTES && self.read < READ_BYTES { self.wanted - self.count } else { 0 }
     }
 
-    fn add(&mut self, session: &Session, received: &Received, remaining: u64) -> Result<(), Fault> {
+    fn add(&mut self, broker: &Broker, received: &Received, remaining: u64) -> Result<(), Fault> {
         let message = Message::view(&received.message);
         let length = message.body.len();
         if length.min(self.truncate) > ANSWER_BYTES {
@@ -73,7 +86,7 @@ impl Listing {
             Ok(text) if !self.always_base64 => (text.to_owned(), "string"),
             _ => (BASE64.encode(&body), "base64"),
         };
-        let head = shown_head(&message, session.broker.readers(), received.delivery_count);
+        let head = shown_head(&message, broker.readers(), received.delivery_count);
         let shown = json!({
             "exchange": message.exchange,
             "routing_key": message.routing_key,
@@ -111,7 +124,7 @@ pub(crate) async fn get(request: QueueRequest) -> Result<Response, Failure> {
     while listing.room() > 0
         && let Some(received) = session.get(&queue).await?
     {
-        listing.add(&session, &received, received.remaining)?;
+        listing.add(&session.broker, &received, received.remaining)?;
     }
     session.settle(outcome, |_| true);
     session.audit(if outcome == Outcome::Returned { "read" } else { "taken" }, &queue, None, listing.count);
@@ -121,22 +134,102 @@ pub(crate) async fn get(request: QueueRequest) -> Result<Response, Failure> {
 /// Shows ready messages. They stay ready, and are not marked as redelivered.
 pub(crate) async fn browse(request: QueueRequest) -> Result<Response, Failure> {
     let QueueRequest { state, manager, slots, vhost, queue, fields } = request;
-    check_names(&fields, &["count", "selector", "encoding", "truncate"])?;
+    check_names(&fields, &["count", "selector", "encoding", "truncate", "paged", "after"])?;
     let (mut listing, selector) = (Listing::new(&fields)?, selector(&fields)?);
-    let _slot = slots.take().await?;
+    let (is_paged, after) = (fields.flag("paged")?, fields.text("after")?);
+    let slot = slots.take().await?;
     let mut session = Session::open(&state, &manager, vhost)?;
-    let ready = session.begin_browsing(&queue, selector).await?;
+    session.connection.permit(&[Right::Read.queue(&queue)])?;
+    let Some(mut scan) = Scan::open(&session.connection, &queue, selector.clone())? else {
+        if is_paged || after.is_some() {
+            return Err(Fault::Body(
+                "paged and after need a request to the node that has the queue".to_owned(),
+            )
+            .into());
+        }
+        browse_on_other_node(&mut session, &queue, selector, &mut listing).await?;
+        session.audit("read", &queue, None, listing.count);
+        return Ok(listing.answer());
+    };
+    // Sequences of messages that are not stored begin anew with the process.
+    let scope = format!("{:x}.{:x}", session.broker.clock().started().0, scan.queue().0.0);
+    if let Some(after) = after {
+        scan.seek(parse_cursor(&after, &scope).ok_or(Fault::StaleCursor)?);
+    }
+    let (broker, limit) = (Arc::clone(&session.broker), if is_paged { PAGE_TIME } else { SCAN_TIME });
+    let work = move || {
+        let _slot = slot;
+        fill(&mut listing, &mut scan, &broker, limit).map(|next| (listing, next, scan.scanned))
+    };
+    let (listing, next, scanned) = tokio::task::spawn_blocking(work).await.map_err(|_| Fault::Ending)??;
+    session.audit("read", &queue, None, listing.count);
+    if is_paged {
+        let next =
+            json!(next.map(|Cursor { level, sequence }| format!("{scope}.{level:x}.{:x}", sequence.0)));
+        let page = format!(r#"{{"items":[{}],"next":{next},"scanned":{scanned}}}"#, listing.text);
+        return Ok(([(CONTENT_TYPE, "application/json")], page).into_response());
+    }
+    if next.is_some() && listing.room() > 0 {
+        return Err(Failure::Unavailable(format!(
+            "the queue was not searched within {} s: use paged and after",
+            limit.as_secs()
+        )));
+    }
+    Ok(listing.answer())
+}
+
+fn parse_cursor(text: &str, scope: &str) -> Option<Cursor> {
+    let (level, sequence) = text.strip_prefix(scope)?.strip_prefix('.')?.split_once('.')?;
+    Some(Cursor {
+        level: u8::from_str_radix(level, 16).ok()?,
+        sequence: Sequence(u64::from_str_radix(sequence, 16).ok()?),
+    })
+}
+
+/// Adds messages until the listing is full or the time is over. Returns where to go on, unless the queue has ended.
+fn fill(
+    listing: &mut Listing,
+    scan: &mut Scan,
+    broker: &Broker,
+    limit: Duration,
+) -> Result<Option<Cursor>, Fault> {
+    let (began, (queue, kind, ready)) = (Instant::now(), scan.queue());
+    while listing.room() > 0 && began.elapsed() < limit {
+        let Some(selected) = scan.step() else { return Ok(None) };
+        for (seen, message) in selected {
+            if listing.room() == 0 {
+                return Ok(Some(seen.cursor));
+            }
+            let received = Received {
+                message,
+                delivery: Unsettled { queue, sequence: seen.cursor.sequence, consumer: None },
+                redelivered: seen.redelivered,
+                delivery_count: (kind == QueueKind::Quorum).then_some(seen.delivery_count),
+                remaining: ready,
+            };
+            listing.add(broker, &received, ready)?;
+        }
+    }
+    Ok(Some(scan.cursor))
+}
+
+/// A queue of another node is read through a browsing consumer.
+async fn browse_on_other_node(
+    session: &mut Session,
+    queue: &str,
+    selector: Option<Selector>,
+    listing: &mut Listing,
+) -> Result<(), Failure> {
+    let ready = session.begin_browsing(queue, selector).await?;
     loop {
         let batch = session.browse(listing.room()).await?;
         if batch.is_empty() {
-            break;
+            return Ok(());
         }
         for received in batch {
             if listing.room() > 0 {
-                listing.add(&session, &received, ready)?;
+                listing.add(&session.broker, &received, ready)?;
             }
         }
     }
-    session.audit("read", &queue, None, listing.count);
-    Ok(listing.answer())
 }

@@ -65,7 +65,7 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn open(state: &AppState, manager: &Manager, vhost: String) -> Result<Session, Failure> {
-        let (by, principal) = manager.user()?;
+        let (by, principal) = manager.user();
         let (broker, connection) = state.administration.connect_for(&by, principal, &vhost)?;
         let (deadline, (events, received, held)) = (Instant::now() + PATIENCE, Default::default());
         let mut session =

@@ -32,6 +32,11 @@ pub(crate) async fn metrics(State(state): State<AppState>) -> Response {
     let source = &state.source;
     let mut families = source.journal().as_ref().map(journal::families).unwrap_or_default();
     families.extend(state.options.configuration.families());
+    families.push(journal::counter(
+        "spans_lost",
+        "Spans that the trace receiver did not get or take.",
+        (state.options.lost_spans)() as f64,
+    ));
     match state.options.cluster.as_ref().map(|cluster| cluster.families()).transpose() {
         Ok(of_cluster) => families.extend(of_cluster.into_iter().flatten()),
         Err(error) => return respond(Err(error)),
@@ -257,6 +262,8 @@ mod tests {
             ready,
             unacknowledged: 1,
             bytes: 0,
+            unstored_bytes: 0,
+            leaving: 0,
             ready_bytes: 0,
             memory: 0,
             consumers: 0,

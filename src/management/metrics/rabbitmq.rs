@@ -8,8 +8,8 @@ use crate::{AppState, open_files};
 use axum::extract::State;
 use axum::response::Response;
 use fairlead_engine::counters::Counter;
-use fairlead_engine::report::{JournalReport, Overview};
-use prometheus::{Encoder, IntCounter, IntGauge, Opts, Registry, TextEncoder};
+use fairlead_engine::report::{JournalReport, Overview, QueueReport};
+use prometheus::{Encoder, IntCounter, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
 
 /// Our counters with their names. Newer dashboards read those with `global`, older ones those with `channel`.
 const COUNTERS: &[(Counter, &[&str])] = &[
@@ -49,10 +49,49 @@ type Series = (&'static str, &'static str, u64);
 
 /// Answers `/metrics/rabbitmq`.
 pub(crate) async fn metrics(State(state): State<AppState>) -> Response {
-    respond(render(&state))
+    respond(render(&state, false))
 }
 
-fn render(state: &AppState) -> Result<Vec<u8>, MetricsError> {
+/// Answers `/metrics/per-object`: the same, with the gauges of queues for each queue.
+pub(crate) async fn per_object(State(state): State<AppState>) -> Response {
+    respond(render(&state, true))
+}
+
+/// Answers `/metrics/detailed`: the gauges of each queue, whatever families are asked for.
+pub(crate) async fn detailed(State(state): State<AppState>) -> Response {
+    let registry = Registry::new();
+    respond(register_queues(&registry, &state, "rabbitmq_detailed").and_then(|()| encode(&registry)))
+}
+
+/// The gauges of a queue: name, help text and value.
+type QueueGauge = (&'static str, &'static str, fn(&QueueReport) -> u64);
+const QUEUE_GAUGES: [QueueGauge; 5] = [
+    ("queue_messages", "Ready and unacknowledged messages.", |it| it.ready + it.unacknowledged),
+    ("queue_messages_ready", "Messages that wait for a consumer.", |it| it.ready),
+    ("queue_messages_unacked", "Messages that were delivered and not acknowledged.", |it| it.unacknowledged),
+    ("queue_messages_bytes", "Bytes of their bodies.", |it| it.bytes),
+    ("queue_consumers", "Consumers.", |it| it.consumers),
+];
+
+/// Adds series for this node's longest queues, as many as `metrics.queues_in_detail` allows.
+fn register_queues(registry: &Registry, state: &AppState, prefix: &str) -> Result<(), MetricsError> {
+    let mut queues = state.source.queues();
+    queues.retain(|queue| queue.node.is_none());
+    queues.sort_by_key(|queue| std::cmp::Reverse(queue.ready + queue.unacknowledged));
+    queues.truncate(state.options.queue_metrics);
+    for (name, help, value) in QUEUE_GAUGES {
+        let gauges = IntGaugeVec::new(Opts::new(format!("{prefix}_{name}"), help), &["vhost", "queue"])?;
+        for queue in &queues {
+            gauges
+                .with_label_values(&[&*queue.vhost, &*queue.name])
+                .set(i64::try_from(value(queue)).unwrap_or(i64::MAX));
+        }
+        registry.register(Box::new(gauges))?;
+    }
+    Ok(())
+}
+
+fn render(state: &AppState, per_queue: bool) -> Result<Vec<u8>, MetricsError> {
     let (overview, journal) = (state.source.own_overview(), state.source.journal());
     let registry = Registry::new();
     for (name, help, value) in counters(&overview, journal.as_ref()) {
@@ -63,18 +102,26 @@ fn render(state: &AppState) -> Result<Vec<u8>, MetricsError> {
     let identity = Opts::new("rabbitmq_identity_info", "The names of the node and its cluster.")
         .const_label("rabbitmq_node", &*state.options.node)
         .const_label("rabbitmq_cluster", cluster_name(state))
-        .const_label("rabbitmq_endpoint", "aggregated");
+        .const_label("rabbitmq_endpoint", if per_queue { "per-object" } else { "aggregated" });
     let build = Opts::new("rabbitmq_build_info", "The product, and the RabbitMQ whose names these are.")
         .const_label("rabbitmq_version", RABBITMQ_VERSION)
         .const_label("product_name", "Fairlead")
         .const_label("product_version", env!("CARGO_PKG_VERSION"));
     let gauges = gauges(&overview).into_iter().chain(resources(&overview, journal.as_ref()));
+    let gauges = gauges.filter(|(name, ..)| !per_queue || QUEUE_GAUGES.iter().all(|it| it.0 != *name));
     let gauges = gauges.map(|(name, help, value)| (Opts::new(format!("rabbitmq_{name}"), help), value));
     for (options, value) in gauges.chain([(identity, 1), (build, 1)]) {
         let metric = IntGauge::with_opts(options)?;
         metric.set(i64::try_from(value).unwrap_or(i64::MAX));
         registry.register(Box::new(metric))?;
     }
+    if per_queue {
+        register_queues(&registry, state, "rabbitmq")?;
+    }
+    encode(&registry)
+}
+
+fn encode(registry: &Registry) -> Result<Vec<u8>, MetricsError> {
     let mut text = Vec::new();
     TextEncoder::new().encode(&registry.gather(), &mut text)?;
     Ok(text)

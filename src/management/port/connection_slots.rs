@@ -34,6 +34,38 @@ struct Occupant {
     _keep_open: oneshot::Sender<()>,
 }
 
+impl Occupants {
+    /// Since when the longest idle connection is so, and its id.
+    fn longest_idle(&self) -> Option<(Instant, u64)> {
+        self.by_id.iter().filter_map(|(id, occupant)| Some((occupant.idle_since?, *id))).min()
+    }
+}
+
+/// The slots of all HTTP ports, which share the process's file descriptors.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AllSlots {
+    ports: Arc<Mutex<Vec<ConnectionSlots>>>,
+    /// Notified when a connection's socket has closed.
+    pub(super) socket_closed: Arc<Notify>,
+}
+
+impl AllSlots {
+    pub(crate) fn add_port(&self, limit: usize) -> ConnectionSlots {
+        let slots = ConnectionSlots::new(limit);
+        self.ports.lock().unwrap_or_else(PoisonError::into_inner).push(slots.clone());
+        slots
+    }
+
+    /// Closes the connection that has been idle longest. Returns false if none is idle.
+    pub(crate) fn evict_idle(&self) -> bool {
+        let ports = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        let idle = ports.iter().filter_map(|port| Some((port.0.occupants().longest_idle()?, port)));
+        let Some(((_, id), port)) = idle.min_by_key(|(longest, _)| *longest) else { return false };
+        port.0.occupants().by_id.remove(&id);
+        true
+    }
+}
+
 impl ConnectionSlots {
     pub(crate) fn new(limit: usize) -> ConnectionSlots {
         ConnectionSlots(Arc::new(Shared {
@@ -57,8 +89,7 @@ impl ConnectionSlots {
     fn try_acquire(&self) -> Option<(ConnectionSlot, oneshot::Receiver<()>)> {
         let mut occupants = self.0.occupants();
         if occupants.by_id.len() >= self.0.limit {
-            let idle = occupants.by_id.iter().filter_map(|(id, occupant)| Some((occupant.idle_since?, *id)));
-            let (_, longest) = idle.min()?;
+            let (_, longest) = occupants.longest_idle()?;
             occupants.by_id.remove(&longest);
         }
         let id = occupants.next_id;

@@ -1,16 +1,18 @@
 //! Accepts HTTP connections. Each gets a slot and a time limit, and its requests go to the routes.
 //!
 //! - `connection_slots`: limits the number of connections.
+//! - `request_body`: limits the memory of requests.
 //! - `startup`: answers requests while the broker still starts.
 //! - `unread`: limits the memory of answers that clients have not read.
 
 pub(crate) mod connection_slots;
+pub(crate) mod request_body;
 pub(crate) mod startup;
 pub(crate) mod unread;
 
 use crate::access::LocalAddress;
 use crate::open_files;
-use crate::port::connection_slots::{ConnectionSlot, ConnectionSlots};
+use crate::port::connection_slots::{AllSlots, ConnectionSlot};
 use axum::extract::ConnectInfo;
 use axum::http::uri::PathAndQuery;
 use axum::http::{Request, Uri};
@@ -23,11 +25,12 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::timeout;
 
 /// The number of HTTP connections at a time. One more replaces the connection that has been idle longest.
@@ -42,16 +45,23 @@ const HEADER_TIME: Duration = Duration::from_secs(30);
 const CONNECTION_TIME: Duration = Duration::from_secs(300);
 /// How long to wait after the system had no socket for a new connection.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// How long a new connection waits for the descriptor of an evicted one.
+const EVICTION_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Answers requests for as long as the future is polled.
-pub(crate) async fn serve(listener: TcpListener, router: Router, tls: Option<Arc<Acceptor>>) {
-    let slots = ConnectionSlots::new(CONNECTIONS);
+pub(crate) async fn serve(
+    listener: TcpListener,
+    all_slots: AllSlots,
+    router: Router,
+    tls: Option<Arc<Acceptor>>,
+) {
+    let slots = all_slots.add_port(CONNECTIONS);
     let sockets = Arc::new(Semaphore::new(CONNECTIONS + CLOSING_CONNECTIONS));
     loop {
         // The semaphore is never closed.
         let Ok(socket) = Arc::clone(&sockets).acquire_owned().await else { return };
         match listener.accept().await {
-            Ok((stream, _)) if !open_files::are_left(&stream, open_files::FOR_THE_JOURNAL) => {
+            Ok((stream, _)) if !make_room(&stream, &all_slots) => {
                 tracing::debug!("an HTTP connection was turned away: too many files are open");
             }
             Ok((stream, peer)) => {
@@ -64,11 +74,14 @@ pub(crate) async fn serve(listener: TcpListener, router: Router, tls: Option<Arc
                     Transport { encrypted: tls.is_some(), ..Transport::plain(peer.ip().is_loopback()) };
                 let (router, tls) = (router.layer(Extension(transport)), tls.clone());
                 let (slot, mut evicted) = slots.acquire().await;
+                let socket_closed = Arc::clone(&all_slots.socket_closed);
                 tokio::spawn(async move {
+                    let stream = return_borrowed_descriptor(stream, &socket_closed).await;
                     if let Some(stream) = shake_hands(stream, tls, &mut evicted).await {
                         answer(stream, router, slot, evicted).await;
                     }
                     drop(socket);
+                    socket_closed.notify_waiters();
                 });
             }
             Err(error) => {
@@ -77,6 +90,34 @@ pub(crate) async fn serve(listener: TcpListener, router: Router, tls: Option<Arc
             }
         }
     }
+}
+
+/// Whether a new connection may keep its file descriptor. When these are short it takes the place of an idle connection, and
+/// borrows from the journal's reserve until that one has closed.
+fn make_room(stream: &TcpStream, all_slots: &AllSlots) -> bool {
+    open_files::are_left(stream, open_files::FOR_THE_JOURNAL)
+        || (open_files::are_left(stream, open_files::FOR_THE_JOURNAL * 3 / 4) && all_slots.evict_idle())
+}
+
+/// Moves a socket from the journal's reserve to the descriptor that its evicted predecessor frees. Otherwise the next
+/// connection would take that descriptor, and the reserve would fill up with long-lived sockets.
+async fn return_borrowed_descriptor(stream: TcpStream, socket_closed: &Notify) -> TcpStream {
+    let is_low = |socket: &TcpStream| open_files::are_left(socket, open_files::FOR_THE_JOURNAL);
+    if is_low(&stream) {
+        return stream;
+    }
+    let moved = async {
+        loop {
+            let closed = socket_closed.notified();
+            let copy = stream.as_fd().try_clone_to_owned().and_then(|fd| TcpStream::from_std(fd.into()));
+            match copy.ok().filter(is_low) {
+                Some(copy) => return copy,
+                None => closed.await,
+            }
+        }
+    };
+    let moved = tokio::time::timeout(EVICTION_TIMEOUT, moved).await;
+    moved.unwrap_or(stream)
 }
 
 /// Begins TLS if the port has it. `None` if that fails, takes too long, or the slot is given to another.

@@ -4,7 +4,9 @@
 //! is. After [`StartupServer::serve_broker`], all requests go to the broker's routes, also those of
 //! connections that were opened before.
 
+use super::connection_slots::AllSlots;
 use crate::{Listeners, Options, router};
+use axum::body::HttpBody;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -31,6 +33,7 @@ pub struct StartupServer {
     routes: OnceLock<Router>,
     /// The ports of the process, for health checks.
     pub listeners: Listeners,
+    pub(crate) all_slots: AllSlots,
 }
 
 impl StartupServer {
@@ -40,6 +43,7 @@ impl StartupServer {
             recovery: Box::new(recovery),
             routes: OnceLock::new(),
             listeners: Listeners::default(),
+            all_slots: AllSlots::default(),
         })
     }
 
@@ -80,7 +84,9 @@ async fn dispatch(State(startup): State<Arc<StartupServer>>, request: Request) -
             Ok(answer) => answer,
             Err(never) => match never {},
         },
-        None => startup.answer(request.uri().path()),
+        None if request.body().is_end_stream() => startup.answer(request.uri().path()),
+        // The unread body ends the connection.
+        None => ([(header::CONNECTION, "close")], startup.answer(request.uri().path())).into_response(),
     }
 }
 

@@ -40,7 +40,7 @@ fn an_export_of_rabbitmq_is_imported_whole_and_comes_back() {
     let port = Port::new(|_, _| {});
     let file = of_rabbitmq().to_string();
     let looked = port.ask_as_guest("POST /api/definitions?dry_run=true", &file);
-    assert_eq!(looked.json["made"].as_array().unwrap().len(), 10, "{looked:?}");
+    assert_eq!(looked.json["made"].as_array().unwrap().len(), 11, "{looked:?}");
     assert_eq!(export(&port)["queues"], json!([]), "nothing is made by looking");
     let imported = port.ask_as_guest("POST /api/definitions", &file);
     assert_eq!((imported.status, &imported.json), (200, &looked.json));
@@ -55,7 +55,7 @@ fn an_export_of_rabbitmq_is_imported_whole_and_comes_back() {
     {
         assert_eq!(exported[section], wanted[section], "{section}");
     }
-    assert_eq!(exported["policies"][0]["definition"], json!({ "max-length": 1000 }));
+    assert_eq!(exported["policies"][0]["definition"], json!({ "max-length": 1000, "ha-mode": "all" }));
     let again = port.ask_as_guest("POST /api/definitions", &exported.to_string()).json;
     assert_eq!(
         (&again["made"], &again["changed"], &again["differing"]),

@@ -65,6 +65,8 @@ impl Port {
             ..Authentication::default()
         };
         let mut options = Options {
+            request_memory: 256 << 20,
+            lost_spans: || 0,
             node: "fairlead@mq1".into(),
             amqp: Some(HERE.parse().unwrap()),
             queue_metrics: 10,

@@ -60,7 +60,12 @@ impl Client {
         let name = name.to_owned();
         let request = match context.bug {
             Bug::DeletionForgotten => Request::PurgeQueue { name: name.clone() },
-            _ => Request::DeleteQueue { name: name.clone(), if_unused: false, if_empty: false },
+            _ => Request::DeleteQueue {
+                name: name.clone(),
+                if_unused: false,
+                if_empty: false,
+                if_drained: false,
+            },
         };
         self.ask(request, Ask::Declared(Entity::Queue(key, name)), context)
     }
@@ -72,7 +77,12 @@ impl Client {
             Some(key) => Ask::Declared(Entity::Queue(key, name.to_owned())),
             None => Ask::Anything,
         };
-        let request = Request::DeleteQueue { name: name.to_owned(), if_unused: false, if_empty: false };
+        let request = Request::DeleteQueue {
+            name: name.to_owned(),
+            if_unused: false,
+            if_empty: false,
+            if_drained: false,
+        };
         self.ask(request, ask, context)
     }
 

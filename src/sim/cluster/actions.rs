@@ -8,7 +8,9 @@ use crate::client::{SESSION, send_batch};
 use crate::message::Message;
 use crate::oracle::Checked;
 use fairlead_kernel::ConsumerId;
+use fairlead_kernel::Value;
 use fairlead_kernel::session::{Outcome, Request, Unsettled};
+use fairlead_kernel::settings::{Argument, QueueKind};
 use fairlead_kernel::settings::{
     Binding, ConsumerSettings, Destination, Limits, MatchMode, Overflow, QueueSettings,
 };
@@ -63,7 +65,8 @@ impl Client {
             9 => {
                 let existence = &mut context.model.queues[queue].existence;
                 let was_there = std::mem::replace(existence, Existence::Unknown) == Existence::There;
-                let request = Request::DeleteQueue { name, if_unused: false, if_empty: false };
+                let request =
+                    Request::DeleteQueue { name, if_unused: false, if_empty: false, if_drained: false };
                 self.ask(Ask::Delete(queue, was_there), request, context)
             }
             10..19 => self.change_binding(queue, context),
@@ -124,8 +127,10 @@ impl Client {
         if queues.iter().filter(|queue| queue.is_there()).count() >= QUEUES_MOST {
             return Ok(());
         }
-        let takes_letters =
-            |queue: &Queue| queue.is_there() && queue.dead_letters_to.is_none() && !queue.limited;
+        let at_least_once = random.one_in(3);
+        let takes_letters = |queue: &Queue| {
+            queue.is_there() && queue.dead_letters_to.is_none() && (at_least_once || !queue.limited)
+        };
         let target = pick(random, (0..queues.len()).filter(|queue| takes_letters(&queues[*queue])));
         // The target may also be declared later, when the node of this queue is perhaps cut off.
         let target =
@@ -135,8 +140,10 @@ impl Client {
             durable: !random.one_in(3),
             owner: random.one_in(5).then_some(self.number),
             dead_letters_to: target.filter(|_| !is_target && !random.one_in(4)),
-            limited: !is_target && random.one_in(10),
+            limited: !is_target && random.one_in(6),
             lossy: random.one_in(8),
+            quorum: random.one_in(4),
+            at_least_once,
             ..Queue::default()
         });
         context.witness.note("queue", format_args!("{}, {:?}", queues.len() - 1, queues.last()));
@@ -158,8 +165,21 @@ impl Client {
             ..Limits::default()
         };
         let exclusive = queue.owner.map(|_| self.connection.id());
-        let settings =
-            QueueSettings { durable: queue.durable, exclusive, limits, ..QueueSettings::default() };
+        let kind = if queue.quorum { QueueKind::Quorum } else { QueueKind::Classic };
+        let strategy = Argument {
+            name: "x-dead-letter-strategy".into(),
+            value: Value::Text("at-least-once".into()),
+            compared: false,
+        };
+        let arguments = Vec::from_iter(queue.at_least_once.then_some(strategy));
+        let settings = QueueSettings {
+            kind,
+            durable: queue.durable,
+            exclusive,
+            limits,
+            arguments,
+            ..QueueSettings::default()
+        };
         let request = Request::DeclareQueue { name: queue_name(number), settings: Some(Box::new(settings)) };
         self.ask(Ask::Declare(number), request, context)
     }

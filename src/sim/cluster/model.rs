@@ -39,6 +39,10 @@ pub(crate) struct Queue {
     pub dead_letters_to: Option<usize>,
     /// It refuses messages when it has a few.
     pub limited: bool,
+    /// It stores transient messages too.
+    pub quorum: bool,
+    /// Its dead letters stay until their target takes them, so the target may be limited.
+    pub at_least_once: bool,
     /// Clients take from it without acknowledgements, so messages get lost with those clients.
     pub lossy: bool,
     /// The nodes where it may live.

@@ -103,6 +103,10 @@ impl WatchedEngine {
 }
 
 impl Application for WatchedEngine {
+    fn check_identity(&self, node: fairlead_cluster::NodeId, is_member: bool) -> Result<(), String> {
+        self.engine.check_identity(node, is_member)
+    }
+
     fn apply(&self, index: u64, agreed: Agreed<'_>) -> Result<(), Unreadable> {
         let (node, witness) = (self.node, &self.witness);
         let place = self.applied.fetch_add(1, Relaxed);
@@ -127,7 +131,9 @@ impl Application for WatchedEngine {
                     witness.check(placed::run_ended(node, home, &Source::queues(&*self.broker)));
                 }
             }
-            Agreed::RunBegan(..) | Agreed::NodeForgotten(_) => self.engine.apply(index, agreed)?,
+            Agreed::RunBegan(..) | Agreed::NodeForgotten(_) | Agreed::FormatRaised(_) => {
+                self.engine.apply(index, agreed)?
+            }
         }
         self.check_state();
         if witness.bug == Bug::AnswersEarly {

@@ -93,7 +93,7 @@ impl Queue {
             op,
             sure: !refuses,
             durable: false,
-            persistent: message.persistent,
+            persistent: self.stores(message),
             left: None,
             may_be_gone: self.drained,
             may_be_dead: false,

@@ -12,7 +12,7 @@ pub use copies::{Copy, How, Left};
 pub use topology::{Entity, Exchange, History};
 
 use crate::message::Message;
-use fairlead_kernel::settings::QueueSettings;
+use fairlead_kernel::settings::{QueueKind, QueueSettings};
 use fairlead_kernel::{Sequence, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -143,11 +143,11 @@ impl Model {
     /// How many records of a message must be on the disk when it is confirmed.
     #[must_use]
     pub fn records_of(&self, id: u64) -> usize {
-        if !self.messages.get(&id).is_some_and(|message| message.persistent) {
-            return 0;
-        }
+        let Some(message) = self.messages.get(&id) else { return 0 };
         let targets = self.targets.get(&id).into_iter().flatten();
-        let kept = |key: &&QueueKey| self.queues.get(key).is_some_and(|queue| queue.settings.durable);
+        let kept = |key: &&QueueKey| {
+            self.queues.get(key).is_some_and(|queue| queue.settings.durable && queue.stores(message))
+        };
         targets.filter(kept).count()
     }
 
@@ -166,6 +166,11 @@ impl Queue {
     #[must_use]
     pub fn is_kept(&self) -> bool {
         self.settings.durable && self.settings.exclusive.is_none()
+    }
+
+    /// Whether it keeps this message over a restart, if it is durable.
+    pub fn stores(&self, message: &Message) -> bool {
+        message.persistent || self.settings.kind == QueueKind::Quorum
     }
 
     /// Where its dead letters go, by name.

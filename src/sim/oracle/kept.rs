@@ -64,6 +64,10 @@ fn is_buried(model: &Model, found: &Found, queue: &Queue, (message, copy): (u64,
     let Some(name) = queue.graveyard_of() else { return true };
     let Some(key) = model.latest(name) else { return true };
     let Some(graveyard) = model.queues.get(&key) else { return true };
+    // A classic graveyard does not store the transient dead letters of a quorum queue.
+    if model.messages.get(&message).is_some_and(|message| !graveyard.stores(message)) {
+        return true;
+    }
     // It was not there all the time.
     if graveyard.deleted.is_some() || graveyard.drained || graveyard.born > copy.op {
         return true;

@@ -70,7 +70,12 @@ pub fn found(model: &Model, found: &Found) -> Checked {
         let mut seen = BTreeSet::new();
         for entry in entries {
             delivered(model, key, entry.message, entry.dead_letter)?;
-            if !model.messages.get(&entry.message).is_some_and(|message| message.persistent) {
+            // A dead letter may have left a quorum queue after the restart.
+            let sources =
+                model.targets.get(&entry.message).into_iter().flatten().filter(|_| entry.dead_letter);
+            let mut holders = sources.chain([&key]).filter_map(|key| model.queues.get(key));
+            let message = model.messages.get(&entry.message);
+            if !message.is_some_and(|message| holders.any(|queue| queue.stores(message))) {
                 return Err(violated(
                     "phantom",
                     format!("transient message {} is in {name} after a restart", entry.message),

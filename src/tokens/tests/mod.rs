@@ -72,8 +72,9 @@ fn issuer(keys: KeySource) -> Issuer {
         audience: "fairlead".into(),
         keys,
         algorithms: DEFAULT_ALGORITHMS.into(),
-        user_claim: "sub".into(),
-        scope_claim: "scope".into(),
+        user_claims: vec!["sub".into()],
+        scope_claims: vec!["scope".into()],
+        scope_aliases: Vec::new(),
         scope_prefix: "fairlead.".into(),
     }
 }

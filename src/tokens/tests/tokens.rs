@@ -21,7 +21,11 @@ fn every_algorithm_checks_foreign_signatures_if_it_is_allowed() {
         assert_eq!(only.verify(token.as_bytes(), NOW).unwrap().user, "ann", "{name}");
         let forged =
             unsigned(json!({ "alg": name }), json!({ "sub": "bob" })) + &token[token.rfind('.').unwrap()..];
-        assert_eq!(only.verify(forged.as_bytes(), NOW), Err("the token's signature is wrong"), "{name}");
+        assert_eq!(
+            only.verify(forged.as_bytes(), NOW),
+            Err("the token's signature is wrong".into()),
+            "{name}"
+        );
         let by_default = verifier(keys.clone()).verify(token.as_bytes(), NOW);
         assert_eq!(by_default.is_ok(), DEFAULT_ALGORITHMS.contains(&algorithm), "{name}");
     }
@@ -33,7 +37,14 @@ fn a_token_tells_its_user_its_end_and_our_scopes() {
     for scope in [json!("openid fairlead.a  fairlead.b"), json!(["fairlead.a", 1, "other.c", "fairlead.b"])] {
         let claims = json!({ "scope": scope, "aud": ["other", "fairlead"], "exp": 1001.5, "nbf": NOW + 60 });
         let scopes = vec!["a".into(), "b".into()];
-        let expected = Token { user: "ann".into(), kind: Kind::OAuth2, expires: 1001, scopes };
+        let expected = Token {
+            issuer: "shop".into(),
+            audience: "fairlead".into(),
+            user: "ann".into(),
+            kind: Kind::OAuth2,
+            expires: 1001,
+            scopes,
+        };
         assert_eq!(verifier.verify(&signer.token(claims), NOW), Ok(expected));
     }
 }
@@ -104,8 +115,15 @@ fn kubernetes_speaks_only_for_service_accounts_and_only_with_its_own_keys() {
         verifier.verify(&signer.token(json!({ "iss": "cluster", "sub": user, "scope": "fairlead.a" })), NOW)
     };
     let user = "system:serviceaccount:shop:app";
-    let expected = Token { user: user.into(), kind: Kind::Kubernetes, expires: 2000, scopes: vec![] };
+    let expected = Token {
+        issuer: "cluster".into(),
+        audience: "fairlead".into(),
+        user: user.into(),
+        kind: Kind::Kubernetes,
+        expires: 2000,
+        scopes: vec![],
+    };
     assert_eq!(verify(&cluster, user), Ok(expected));
-    assert_eq!(verify(&cluster, "admin"), Err("the token is not that of a service account"));
-    assert_eq!(verify(&shop, user), Err("the token's signature is wrong"));
+    assert_eq!(verify(&cluster, "admin"), Err("the token is not that of a service account".into()));
+    assert_eq!(verify(&shop, user), Err("the token's signature is wrong".into()));
 }

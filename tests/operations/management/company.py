@@ -58,7 +58,6 @@ LEFT_OUT = [
     "exchange 'recent' of type x-recent-history in virtual host 'team0'",
     "parameters 'up' of shovel in virtual host 'team0'",
     "stream 'log' in virtual host 'team0'",
-    "the password of user 'strong', which is hashed by rabbit_password_hashing_sha512",
 ]
 
 

@@ -68,7 +68,7 @@ def test_parameters_are_stored_or_refused(node, api, end):
     for path, value, reason in [
         ("parameters/shovel/%2F/s", {}, 'cannot carry out the component "shovel"'),
         ("parameters/vhost-limits/%2F/limits", {"max-bytes": 1, "max-publish-rate": 0}, "1 at least"),
-        ("parameters/operator_policy/%2F/p", {"pattern": "", "definition": {"dead-letter-exchange": "x"}}, "unknown key"),
+        ("parameters/operator_policy/%2F/p", {"pattern": "", "definition": {"dead-letter-exchange": "x"}}, "unsupported key"),
         ("global-parameters/owner", "x" * 20_000, "16384 at most"),
         ("global-parameters/owner", json.loads("[" * 20 + "]" * 20), "too deep"),
         ("global-parameters/cluster_name", 1, "expected a text"),

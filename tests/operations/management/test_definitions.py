@@ -41,7 +41,7 @@ def test_what_has_no_counterpart_is_listed_and_the_rest_is_made(node, api):
     assert (sorted(planned["left_out"]), api.get("definitions")) == (company.LEFT_OUT, before)
     assert api.post("definitions", **file) == planned
     assert company.missing(company.definitions(1, 5), api.get("definitions")) == []
-    assert Client(node, "strong:").request("GET", "whoami")[0] == 401
+    assert Client(node, "strong:strong").get("whoami")["name"] == "strong"
     again = api.post("definitions", **file)
     assert again["made"] == again["changed"] == again["differing"] == []
 
@@ -76,6 +76,6 @@ def test_settings_that_would_do_nothing_are_listed_and_fail_no_import(api):
     length, alternate = {"max-length": 5}, {"alternate-exchange": "x"}
     given = {"queues": length | alternate, "exchanges": length | alternate, "quorum_queues": alternate}
     policies = [{"vhost": "v", "name": to, "pattern": "", "apply-to": to, "definition": keys} for to, keys in given.items()]
-    left_out = api.post("definitions", vhosts=[{"name": "v", "default_queue_type": "quorum"}], policies=policies)["left_out"]
+    left_out = api.post("definitions", vhosts=[{"name": "v", "default_queue_type": "stream"}], policies=policies)["left_out"]
     assert [line.split(" of ")[0].split()[-1] for line in left_out] == ["default_queue_type", "exchanges", "queues", "exchanges"]
-    assert {policy["name"]: policy["definition"] for policy in api.get("policies")} == {"queues": length, "exchanges": alternate}
+    assert {policy["name"]: policy["definition"] for policy in api.get("policies")} == {"queues": length, "exchanges": alternate, "quorum_queues": {}}

@@ -114,7 +114,7 @@ def test_channels_and_connections_are_found_only_by_who_may_see_them(node, api):
     assert api.get(one)["consumer_details"] == [consumer]
     assert [one["number"] for one in api.get(of_connection)] == [7]
     assert stranger.refused(404, "GET", one) and stranger.refused(404, "GET", of_connection)
-    assert [one["vhost"] for one in stranger.get("connections/username/guest")] == ["/"]
+    assert stranger.get("connections/username/guest") == []
     assert stranger.get("queues/detailed") == []
     assert stranger.refused(403, "DELETE", "connections/username/guest")
     api.delete("connections/username/stranger?reason=another")
@@ -136,14 +136,16 @@ def await_round(api, meanwhile=lambda: None, pause=0.05):
 
     def newest():
         meanwhile()
-        return sampled(api, "exchanges/%2F/amq.fanout", "message_stats.publish_in")[1]["samples"][:1]
+        samples = sampled(api, "exchanges/%2F/amq.fanout", "message_stats.publish_in")[1]["samples"]
+        # Before its first round, an object has one sample of the present moment.
+        return samples[0] if len(samples) > 1 else None
 
     before = newest()
     until(lambda: newest() != before, "a round of samples", pause=pause)
 
 
 def test_samples_and_rates_follow_what_clients_do(node, api):
-    until(lambda: sampled(api, "overview", "queue_totals.messages")[1]["samples"], "the first round")
+    until(lambda: len(sampled(api, "overview", "queue_totals.messages")[1]["samples"]) > 1, "the first rounds")
     channel = node.channel()
     for name in "ab":
         channel.queue_declare(name)

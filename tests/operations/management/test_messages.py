@@ -194,7 +194,7 @@ def test_each_request_needs_a_login_its_tag_its_permissions_and_this_site(node, 
     fill(node, "a", 3)
     fill(node, "b")
     lacking = {"read": api.add_user("writer", read=""), "write": api.add_user("reader", write="")}
-    watcher, allowed = api.add_user("watcher", tags="monitoring"), api.add_user("worker", configure="", read="^a$", write="^amq.default$")
+    watcher, allowed = api.add_user("watcher", tags=""), api.add_user("worker", configure="", read="^a$", write="^amq.default$")
     for path, body, rights in [
         (PUBLISH, {"routing_key": "b", "payload": "7"}, ["write"]),
         ("exchanges/%2F/amq.default/route", {}, ["write"]),

@@ -286,7 +286,7 @@ def test_http_forgets_tags_passwords_and_users_at_once(broker, connect, name):
     broker.add_user(name)
     old, new = connect(Http, broker, name), connect(Http, broker, name, "a new one")
     old.declare_queue(name)
-    broker.admin("PUT", "users", name, tags="monitoring")
+    broker.admin("PUT", "users", name, tags="")
     assert outcome(old.declare_queue, name) == Http.FORBIDDEN
     broker.admin("PUT", "users", name, password="a new one", tags="management")
     assert (outcome(old.declare_queue, name), outcome(new.declare_queue, name)) == (Http.NO_LOGIN, DONE)

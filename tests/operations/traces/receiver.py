@@ -47,7 +47,7 @@ class Span:
         self.failed = fields(span[15][0])[3] == [2]
         self.step = self.attributes["messaging.operation.name"]
         self.outcome = self.attributes.get("messaging.fairlead.outcome")
-        self.service = resource["service.name"]
+        self.resource, self.service = resource, resource["service.name"]
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -56,12 +56,16 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         assert (self.path, self.headers["Content-Type"]) == ("/v1/traces", "application/x-protobuf")
         request = fields(self.rfile.read(int(self.headers["Content-Length"])))
-        for group in map(fields, request[1]):
+        status = self.server.status
+        self.server.refusals += status != 200
+        for group in map(fields, request[1] if status == 200 else []):
             resource = attributes(fields(group[1][0])[1])
             self.server.spans += [Span(span, resource) for scope in group[2] for span in fields(scope)[2]]
-        self.send_response(self.server.status)
-        self.send_header("Content-Length", "0")
+        self.send_response(status)
+        self.send_header("Retry-After", "1")
+        self.send_header("Content-Length", len(self.server.answer))
         self.end_headers()
+        self.wfile.write(self.server.answer)
 
     def log_message(self, *_):
         pass
@@ -71,7 +75,7 @@ class Receiver(ThreadingHTTPServer):
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
         self.spans = []
-        self.status = 200
+        self.status, self.answer, self.refusals = 200, b"", 0
         threading.Thread(target=self.serve_forever, args=[0.02], daemon=True).start()
 
     def of(self, step):

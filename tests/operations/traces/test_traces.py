@@ -6,6 +6,7 @@ import random
 import socket
 import subprocess
 import time
+import urllib.request
 from functools import partial
 from pathlib import Path
 
@@ -222,14 +223,40 @@ def test_a_dead_receiver_disturbs_nobody(start, listens):
         assert node.log().count("spans are lost") == 1 + listens
 
 
-def test_spans_are_sent_again_when_the_receiver_is_back(start, receiver):
-    receiver.status = 503
+@pytest.mark.parametrize("status", [429, 502, 503, 504])
+def test_spans_are_sent_again_when_the_receiver_is_back(start, receiver, status):
+    receiver.status = status
     node = start()
     publish(node.channel())
-    until(lambda: "http status: 503" in node.log())
+    until(lambda: receiver.refusals)
     receiver.status = 200
     take(node.channel())
-    assert receiver.one("deliver").trace == TRACE
+    assert receiver.one("publish").trace == receiver.one("deliver").trace == TRACE
+    assert lost(node) == 0
+
+
+def lost(node):
+    with urllib.request.urlopen(node.http + "/metrics") as answer:
+        return next(int(line.split()[1]) for line in answer if line.startswith(b"fairlead_spans_lost_total "))
+
+
+# The second answer is a partial success with one rejected span.
+@pytest.mark.parametrize(("status", "answer", "reason"), [(400, b"", "http status: 400"), (200, b"\x0a\x09\x08\x01\x12\x05quota", "quota")])
+def test_rejected_spans_are_counted_and_logged(start, receiver, status, answer, reason):
+    receiver.status, receiver.answer = status, answer
+    node = start()
+    publish(node.channel())
+    until(lambda: reason in node.log())
+    assert lost(node) > 0
+
+
+def test_variables_of_opentelemetry_are_read_or_named_as_ignored(start, receiver, monkeypatch):
+    monkeypatch.setenv("OTEL_RESOURCE_ATTRIBUTES", "team=the%20shop")
+    monkeypatch.setenv("OTEL_SERVICE_NAME", "other")
+    node = start()
+    publish(node.channel())
+    assert receiver.one("publish").resource.items() >= {"team": "the shop", "service.name": "fairlead"}.items()
+    assert 'variables="OTEL_SERVICE_NAME"' in node.log()
 
 
 @pytest.mark.parametrize("on", [False, True])

@@ -5,7 +5,9 @@ An observation must not depend on timing, or contain generated names.
 
 import pika
 
-from support.steps import depth, get_one
+from operations.management import company
+from support.client import Client
+from support.steps import depth, get_bodies, get_one
 from support.waiting import until
 
 SCENARIOS = []
@@ -111,3 +113,64 @@ def users_and_permissions(broker):
     yield "forged user_id", broker.amqp(lambda channel: channel.basic_publish("", "own", b"", forged), *login)
     yield "delete", broker.status("DELETE", "users/ann")
     yield "login after the deletion", broker.amqp(lambda _: None, *login)
+
+
+@scenario
+def recover_in_a_transaction(broker):
+    broker.channel().queue_declare("q", durable=True)
+    channel = broker.connections[-1].channel()
+    channel.tx_select()
+    for body in (b"1", b"2", b"3"):
+        channel.basic_publish("", "q", body)
+    channel.tx_commit()
+    tags = [get_one(channel, "q", auto_ack=False).method.delivery_tag for _ in range(3)]
+    channel.basic_ack(tags[0])
+    channel.basic_recover(requeue=True)
+    yield "come again", get_bodies(broker.channel(), "q", 2)
+
+
+@scenario
+def passwords(broker):
+    def logs_in(password):
+        return Client(broker.server, f"bob:{password}").request("GET", "whoami")[0]
+
+    changes = {
+        "sha512": company.user("new", "sha512"),
+        "md5": company.user("new", "md5"),
+        "empty hash": {"password_hash": ""},
+        "empty": {"password": ""},
+    }
+    for name, fields in changes.items():
+        broker.api.put("users/bob", password="old", tags="management")
+        yield f"set {name}", broker.status("PUT", "users/bob", fields | {"name": "bob", "tags": "management"})
+        yield f"logins after {name}", [logs_in(password) for password in ("old", "new", "")]
+    broker.api.delete("users/bob")
+
+
+@scenario
+def imports(broker):
+    policies = [
+        {"name": "all", "pattern": ".*", "definition": {"max-length": 0}},
+        {"name": "keep", "pattern": "^keep", "priority": 9, "definition": {"queue-mode": "lazy"}},
+    ]
+    broker.api.post(f"definitions/{broker.vhost}", queues=[{"name": "keep"}], exchanges=[{"name": "x", "type": "topic"}], policies=policies)
+    until(lambda: broker.fields("queues/{}/keep", "policy")["policy"], "a policy applies", pause=0.1)
+    yield "queue", broker.fields("queues/{}/keep", "durable policy")
+    yield "exchange", broker.fields("exchanges/{}/x", "durable")
+    yield "policy", broker.fields("policies/{}/keep", "definition")
+    broker.api.post(f"bindings/{broker.vhost}/e/x/q/keep", routing_key="a.#")
+    yield "binding at its location", broker.fields("bindings/{}/e/x/q/keep/a.%2523", "routing_key properties_key")
+
+
+@scenario
+def tags(broker):
+    for tag in ("management", "policymaker", "monitoring"):
+        broker.api.put("users/eve", password="secret", tags=tag)
+        broker.api.put(f"permissions/{broker.vhost}/eve", configure=".*", write=".*", read=".*")
+        user = Client(broker.server, "eve:secret")
+        yield f"{tag} declares", user.request("PUT", f"queues/{broker.vhost}/{tag}", {"durable": True})[0]
+        yield f"{tag} sees nodes", user.request("GET", "nodes")[0] == 200
+    broker.api.put("users/eve", password="secret", tags="impersonator")
+    forged = pika.BasicProperties(user_id="guest")
+    yield "impersonator", broker.amqp(lambda channel: channel.basic_publish("", "monitoring", b"", forged), "eve", "secret")
+    broker.api.delete("users/eve")

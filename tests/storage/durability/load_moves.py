@@ -71,10 +71,10 @@ class Mover(Client):
             connection.process_data_events()
         connection.close()
 
-    def publish(self, channel, queue):
+    def publish(self, channel, queue, properties=PERSISTENT):
         number = len(self.ledger.kills_before)
         self.ledger.kills_before.append(self.shared.kills.value)
-        channel.basic_publish("", queue, b"%d" % number, PERSISTENT)
+        channel.basic_publish("", queue, b"%d" % number, properties)
         return number
 
     def delivered(self, channel, method, _properties, body):

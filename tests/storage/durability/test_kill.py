@@ -24,6 +24,7 @@ from storage.durability.load_branches import Brancher
 from storage.durability.load_catalogue import Cataloguer
 from storage.durability.load_moves import Bequests, ChainByArguments, ChainByPolicies
 from storage.durability.load_queues import Expiry, Groups, LastValues, Limits, Priorities
+from storage.durability.load_quorum import AtLeastOnce, NotPersistent
 from storage.durability.routes import QUEUES
 from support.node import Node
 from support.waiting import TIMEOUT, until
@@ -39,7 +40,7 @@ IN_RECOVERY, RECOVERY = 0.1, 0.03
 # One end in so many is a clean shutdown.
 CLEAN = 6
 # The clients that have a kind of fault and a count under the name of their queue.
-FEATURES = (Expiry, Limits, Priorities, Groups, LastValues, ChainByArguments, ChainByPolicies, Bequests)
+FEATURES = (Expiry, Limits, Priorities, Groups, LastValues, ChainByArguments, ChainByPolicies, Bequests, NotPersistent, AtLeastOnce)
 COUNTS = [
     *(feature.QUEUE for feature in FEATURES),
     "queues declared in bursts",
@@ -69,7 +70,10 @@ pytestmark = pytest.mark.timeout(900 + KILLS * 3)
 def configuration(folder):
     """The smallest segments, and a checkpoint every 16 MiB in place of 64, as on a disk that is within four times its alarm's mark."""
     mark = min(shutil.disk_usage(folder).free * 3 // 10 >> 20, 16 << 20)
+    (folder / "definitions.json").write_text(AtLeastOnce.definitions())
     return f"""
+definitions: {folder / "definitions.json"}
+users: [{{name: guest, password: guest, tags: [administrator]}}]
 journal: {{segment_size: 8 MiB, stop_publishers_below: {mark} MiB}}
 logging: {{level: "info,fairlead_engine::store::checkpoints=debug"}}
 """

@@ -20,6 +20,7 @@ impl Connection {
     pub(super) fn queue_delete(&mut self, context: CommandContext, command: &Delete<'_>) -> CommandResult {
         let name = queue_name(command.queue)?;
         let request = Request::DeleteQueue {
+            if_drained: false,
             name: name.to_owned(),
             if_unused: command.if_unused,
             if_empty: command.if_empty,

@@ -33,6 +33,17 @@ impl Connection {
         if let Mode::Transaction(_) = channel.mode {
             return settle_in_transaction(channel, tag, multiple, outcome);
         }
+        self.settle_at_once(number, tag, multiple, outcome)
+    }
+
+    fn settle_at_once(
+        &mut self,
+        number: u16,
+        tag: u64,
+        multiple: bool,
+        outcome: Outcome,
+    ) -> Result<(), Fault> {
+        let Some(channel) = self.channels.get_mut(number) else { return Ok(()) };
         // Spec: basic.ack, field delivery-tag: zero with multiple means all deliveries, even if there are
         // none.
         let all = multiple && tag == 0;
@@ -58,7 +69,8 @@ impl Connection {
         if !requeue {
             return Err(not_implemented("requeue=false"));
         }
-        self.settle(number, 0, true, REQUEUED)
+        // A recover is not part of a transaction. Settlements that wait for the commit stay there.
+        self.settle_at_once(number, 0, true, REQUEUED)
     }
 }
 

@@ -104,7 +104,12 @@ impl Connection {
         method: &queue::Delete<'_>,
     ) -> Result<(), Fault> {
         let name = self.queue_or_last(context.channel, &without_line_ends(method.queue))?;
-        let request = Request::DeleteQueue { name, if_unused: method.if_unused, if_empty: method.if_empty };
+        let request = Request::DeleteQueue {
+            name,
+            if_unused: method.if_unused,
+            if_empty: method.if_empty,
+            if_drained: false,
+        };
         self.ask_for(context, request, OnReply::QueueDeleted { no_wait: method.no_wait });
         Ok(())
     }

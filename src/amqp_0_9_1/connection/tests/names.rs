@@ -40,7 +40,12 @@ fn an_empty_queue_name_is_the_last_one_declared() {
             Request::Bind(bound("k")),
             Request::Unbind(bound("")),
             Request::PurgeQueue { name: "last".to_owned() },
-            Request::DeleteQueue { name: "last".to_owned(), if_unused: false, if_empty: false },
+            Request::DeleteQueue {
+                name: "last".to_owned(),
+                if_unused: false,
+                if_empty: false,
+                if_drained: false
+            },
         ]
     );
 }
@@ -91,7 +96,7 @@ fn line_ends_do_not_count_where_names_are_declared() {
     );
     assert_eq!(
         requests(&|client| client.send(1, &queue::Delete { queue: exchange, ..Default::default() })),
-        Request::DeleteQueue { name: name(), if_unused: false, if_empty: false }
+        Request::DeleteQueue { name: name(), if_unused: false, if_empty: false, if_drained: false }
     );
 }
 

@@ -153,6 +153,7 @@ fn queue_arguments_become_settings() {
             dead_letter_key: Some("key".to_owned()),
             delivery_limit: None,
             consumer_timeout: Some(70_000),
+            ..Limits::default()
         }
     );
     assert_eq!(settings.order, Order::Priority { levels: 10 });

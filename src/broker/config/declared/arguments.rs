@@ -76,6 +76,11 @@ fn check_binding(name: &str, value: &Yaml) -> Parsed<()> {
     }
 }
 
+/// Converts a YAML value to an AMQP value, within the limit on nesting.
+pub(super) fn any_value(value: &Yaml) -> Parsed<Value> {
+    to_value(value, DEPTH)
+}
+
 /// Converts a YAML value to an AMQP value. Whole numbers become 64 bits wide.
 fn to_value(value: &Yaml, depth: usize) -> Parsed<Value> {
     if depth == 0 {

@@ -1,9 +1,12 @@
 //! Reads policies. Their keys have RabbitMQ's names.
 
+use crate::config::declared::arguments::any_value;
 use crate::config::declared::{UniqueNames, vhost};
 use crate::config::yaml::section::Section;
 use crate::config::yaml::values::{boolean, choice, integer, key, name, text, word};
-use fairlead_arguments::{QUEUE_ARGUMENTS, Values, policy_range};
+use fairlead_arguments::compatibility::{Place, Treatment};
+use fairlead_arguments::{QUEUE_ARGUMENTS, Values, is_kept_as_given, policy_range};
+use fairlead_kernel::Value;
 use fairlead_kernel::settings::{Limits, QueueSettings};
 use fairlead_kernel::topology::{AppliesTo, Policy, PolicyDefinition};
 
@@ -21,7 +24,7 @@ pub(crate) fn read_policies(root: &Section, vhosts: &[String]) -> Vec<VhostPolic
     root.items("policies", &["vhost", "name"], |section| {
         let vhost = vhost(section, vhosts);
         let applies_to = section.optional("apply_to", choice(&AppliesTo::NAMES)).unwrap_or_default();
-        let (limits, alternate, given) = section.section("definition", |definition| {
+        let ((limits, other_keys), alternate, given) = section.section("definition", |definition| {
             let (limits, alternate) =
                 (read_limits(definition), definition.optional("alternate-exchange", name));
             (limits, alternate, !definition.is_empty())
@@ -33,6 +36,7 @@ pub(crate) fn read_policies(root: &Section, vhosts: &[String]) -> Vec<VhostPolic
             priority: section.optional("priority", integer(i32::MIN..=i32::MAX)).unwrap_or_default(),
             limits,
             alternate,
+            other_keys,
         };
         once.check(section, "policy", (&vhost, &definition.name));
         check_definition(section, &definition, given);
@@ -40,35 +44,52 @@ pub(crate) fn read_policies(root: &Section, vhosts: &[String]) -> Vec<VhostPolic
     })
 }
 
-fn read_limits(definition: &Section) -> Limits {
-    let mut queue = QueueSettings::default();
+/// Reads the limits, and the keys that are kept as they were given.
+fn read_limits(definition: &Section) -> (Limits, Vec<(String, Value)>) {
+    let (mut queue, mut other_keys) = (QueueSettings::default(), Vec::new());
     for argument in &QUEUE_ARGUMENTS {
         if let Some(key) = argument.policy_key {
-            read_limit(definition, key, argument.values, &mut queue);
+            other_keys.extend(
+                read_limit(definition, key, argument.values, &mut queue).map(|value| (key.to_owned(), value)),
+            );
         }
     }
-    let limits = queue.limits;
-    // A wrong or misspelt key was reported already.
-    let exchange_is_given = definition.has("dead-letter-exchange") || !definition.has_only_known_keys();
-    if limits.dead_letter_key.is_some() && !exchange_is_given {
-        definition.fault("dead-letter-routing-key", "without dead-letter-exchange, expected both");
+    // Keys without an effect are not asked for unless they are there, so that errors do not offer them.
+    let inert =
+        [Treatment::Harmless, Treatment::Planned].into_iter().flat_map(|it| Place::PolicyKey.names(it));
+    for key in inert.filter(|key| definition.names(key)) {
+        other_keys.extend(definition.optional(key, any_value).map(|value| (key.to_owned(), value)));
     }
-    limits
+    other_keys.sort_by(|left, right| left.0.cmp(&right.0));
+    (queue.limits, other_keys)
 }
 
-fn read_limit(definition: &Section, name: &'static str, values: Values, queue: &mut QueueSettings) {
+/// Stores one key in `queue`. Returns its value if no limit holds it.
+fn read_limit(
+    definition: &Section,
+    name: &'static str,
+    values: Values,
+    queue: &mut QueueSettings,
+) -> Option<Value> {
     match values {
         Values::Number(least, most, set) => {
-            let number = definition.optional(name, integer(policy_range(least, most)));
-            number.into_iter().for_each(|number| set(queue, number.unsigned_abs()));
+            let number = definition.optional(name, integer(policy_range(least, most)))?;
+            match u64::try_from(number) {
+                Ok(number) => set(queue, number),
+                // A limit of -1 is none.
+                Err(_) => return Some(Value::Int64(number)),
+            }
         }
-        Values::Text(set) => definition.optional(name, text).into_iter().for_each(|text| set(queue, text)),
-        Values::Name(set) => definition.optional(name, key).into_iter().for_each(|text| set(queue, text)),
-        Values::Flag(set) => definition.optional(name, boolean).into_iter().for_each(|flag| set(queue, flag)),
+        Values::Text(set) => set(queue, definition.optional(name, text)?),
+        Values::Name(set) => set(queue, definition.optional(name, key)?),
+        Values::Flag(set) => set(queue, definition.optional(name, boolean)?),
         Values::Word(words, set) => {
-            definition.optional(name, word(words)).into_iter().for_each(|word| set(queue, word));
+            let index = definition.optional(name, word(words))?;
+            set(queue, index);
+            return is_kept_as_given(name).then(|| Value::Text(words[index].to_owned()));
         }
     }
+    None
 }
 
 fn check_definition(section: &Section, definition: &PolicyDefinition, given: bool) {

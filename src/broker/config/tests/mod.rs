@@ -209,11 +209,9 @@ fn values_are_checked_against_each_other() {
             "broker.yaml:2:26: memory.page_out_above: page_out_above is 60% and stop_publishers_above 50%, expected at most as much",
         ],
     );
-    check(
-        "memory:\n  stop_publishers_above: 1 GiB\n",
-        &[
-            "broker.yaml:2:26: memory.stop_publishers_above: one mark is a size and one a percentage, expected two of a kind",
-        ],
+    assert!(
+        read("memory:\n  stop_publishers_above: 1 GiB\n").is_ok(),
+        "a size and a percentage can be mixed"
     );
     check(
         "authentication: {mechanisms: []}",
@@ -345,8 +343,7 @@ fn a_hash_stands_in_place_of_a_password() {
         ),
         &[
             "broker.yaml:2:30: users[0].password_hash: a hash beside a password, expected one of them",
-            "broker.yaml:3:30: users[1].password_hash: a text that is no such hash, expected the base64 of 36 bytes: \
-             4 of salt, and SHA-256 over salt and password",
+            "broker.yaml:3:30: users[1].password_hash: a text that is no such hash, expected the base64 of 4 bytes of salt, and SHA-256, SHA-512 or MD5 over salt and password",
         ],
     );
 }

@@ -216,11 +216,6 @@ impl Section<'_> {
         self.entries.iter().all(|entry| known.contains(&entry.key.as_str()))
     }
 
-    /// Whether all given keys were read by now.
-    pub fn has_only_known_keys(&self) -> bool {
-        self.has_only(&self.asked.borrow())
-    }
-
     /// Reports an error in the value of `key`, or in the section if the key is missing.
     pub fn fault(&self, key: &'static str, message: impl Into<String>) {
         if !self.is_mapping {

@@ -1,7 +1,7 @@
-//! Reads the PROXY protocol header, version 2, in which a load balancer names the real client.
+//! Reads the PROXY protocol header, in which a load balancer names the real client.
 //!
-//! Source: the PROXY protocol specification, section 2.2. Only version 2 is accepted. Addresses of TCP over
-//! IPv4 and IPv6 are used; everything else (LOCAL, UNIX, type-length-values) is read and ignored.
+//! Source: the PROXY protocol specification, sections 2.1 (version 1, text) and 2.2 (version 2, binary). Addresses of TCP
+//! over IPv4 and IPv6 are used; everything else (LOCAL, UNKNOWN, UNIX, type-length-values) is read and ignored.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -9,8 +9,12 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
 const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
-/// The longest address block that is accepted, in bytes: addresses and a few extensions.
-const LONGEST: usize = 1024;
+const TEXT_SIGNATURE: &[u8] = b"PROXY ";
+/// The shortest and the longest header of version 1, with its line end.
+const MIN_TEXT_BYTES: usize = 15;
+const MAX_TEXT_BYTES: usize = 107;
+/// The bytes of two IPv6 addresses with their ports.
+const ADDRESS_BYTES: u64 = 36;
 
 /// Reads the header. Returns the client that it names, or `None` if the load balancer speaks for itself.
 ///
@@ -20,7 +24,7 @@ const LONGEST: usize = 1024;
 /// # Errors
 /// `InvalidData` says what is wrong with the header. Other errors are the socket's.
 pub async fn read(stream: &mut TcpStream) -> io::Result<Option<SocketAddr>> {
-    let mut head = [0u8; 16];
+    let mut head = [0u8; MIN_TEXT_BYTES];
     let mut filled = 0;
     while filled < head.len() {
         let count = stream.read(&mut head[filled..]).await?;
@@ -28,24 +32,54 @@ pub async fn read(stream: &mut TcpStream) -> io::Result<Option<SocketAddr>> {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         filled += count;
-        let seen = filled.min(SIGNATURE.len());
-        if head[..seen] != SIGNATURE[..seen] {
+        let fits =
+            |signature: &[u8]| head[..filled].iter().zip(signature).all(|(sent, wanted)| sent == wanted);
+        if !fits(&SIGNATURE) && !fits(TEXT_SIGNATURE) {
             let sent = head[..filled].escape_ascii();
             return Err(invalid(&format!(
-                "listeners.proxy_protocol is true, and \"{sent}\" is no PROXY protocol version 2 header"
+                "listeners.proxy_protocol is true, and \"{sent}\" is no PROXY protocol header"
             )));
         }
     }
+    if head.starts_with(TEXT_SIGNATURE) {
+        return read_text(stream, head.to_vec()).await;
+    }
     if head[12] >> 4 != 2 {
-        return Err(invalid("the PROXY protocol header is not of version 2"));
+        return Err(invalid("the binary PROXY protocol header is not of version 2"));
     }
-    let length = usize::from(u16::from_be_bytes([head[14], head[15]]));
-    if length > LONGEST {
-        return Err(invalid("the PROXY protocol address block is longer than 1024 bytes"));
-    }
-    let mut block = vec![0u8; length];
+    let length = u64::from(u16::from_be_bytes([head[14], stream.read_u8().await?]));
+    let mut block = vec![0u8; length.min(ADDRESS_BYTES) as usize];
     stream.read_exact(&mut block).await?;
+    let extensions = length.saturating_sub(ADDRESS_BYTES);
+    if tokio::io::copy(&mut stream.take(extensions), &mut tokio::io::sink()).await? < extensions {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
     address(head[12] & 0x0f, head[13], &block)
+}
+
+/// Reads the rest of a header of version 1, byte by byte, because what follows belongs to the client.
+async fn read_text(stream: &mut TcpStream, mut line: Vec<u8>) -> io::Result<Option<SocketAddr>> {
+    while !line.ends_with(b"\n") && line.len() < MAX_TEXT_BYTES {
+        line.push(stream.read_u8().await?);
+    }
+    let words: Vec<&str> = str::from_utf8(&line)
+        .ok()
+        .and_then(|text| text.strip_suffix("\r\n"))
+        .unwrap_or_default()
+        .split(' ')
+        .collect();
+    let client = match words[..] {
+        [_, "UNKNOWN", ..] => return Ok(None),
+        [_, "TCP4" | "TCP6", source, _, port, _] => source.parse::<IpAddr>().ok().zip(port.parse().ok()),
+        _ => None,
+    };
+    let expected = || {
+        invalid(&format!(
+            "the PROXY protocol header is \"{}\", expected PROXY TCP4|TCP6 SOURCE DESTINATION PORT PORT",
+            line.escape_ascii()
+        ))
+    };
+    client.map(|client| Some(client.into())).ok_or_else(expected)
 }
 
 fn address(command: u8, family: u8, block: &[u8]) -> io::Result<Option<SocketAddr>> {

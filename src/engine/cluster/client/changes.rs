@@ -72,6 +72,7 @@ impl Client {
         if commands.is_empty() {
             return Ok(None);
         }
+        self.cluster.check_commands(&commands)?;
         self.cluster.proposals.check_room()?;
         self.state.lock().decision = Decision::Wanted(Arc::clone(host.name()), commands);
         Err(Unavailable::Majority.into())

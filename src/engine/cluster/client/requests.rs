@@ -133,6 +133,10 @@ impl Client {
                     proposals.wait_behind(index, waiter);
                     return self.wait(asked, Wait::Map);
                 }
+                let is_strict = matches!(asked.request, Request::DeleteQueue { if_drained: true, .. });
+                if let Err(reason) = self.cluster.check_feature(is_strict.then(|| "if-drained".to_owned())) {
+                    return asked.reply(Err(reason.into()));
+                }
                 if let Request::Subscribe { consumer, settings, .. } = &asked.request {
                     let Some(cell) = connection.broker.queues.get(queue.id()) else {
                         return self.execute_here(connection, asked, now);

@@ -142,8 +142,7 @@ impl Client {
 
     /// End all guests. They return what they have delivered.
     pub(crate) fn end_visits(&self, connection: &Connection, end: SessionEnd) {
-        // When this node stops, the deliveries are not at fault.
-        let end = if connection.broker.is_draining() { SessionEnd::InOrder } else { end };
+        let end = connection.excuse(end);
         let mut state = self.state.lock();
         for (node, Visit { peer, .. }) in std::mem::take(&mut state.visits) {
             peer.remove_client(connection.id);

@@ -13,6 +13,8 @@ const BUFFERS: usize = 32;
 
 #[derive(Debug, Default)]
 pub(super) struct Frames {
+    /// The cluster format in which records are written.
+    pub(super) format: u32,
     open: BytesMut,
     full: VecDeque<Bytes>,
     full_bytes: usize,
@@ -25,7 +27,7 @@ pub(super) struct Frames {
 impl Frames {
     /// Append a record. Returns the bytes of its messages.
     pub(super) fn write<'m>(&mut self, write: impl FnOnce(&mut Writer<'_, 'm>) -> Record) -> u64 {
-        let bytes = write_record(&mut self.open, write);
+        let bytes = write_record(&mut self.open, self.format, write);
         if self.open.len() >= FRAME {
             let frame = self.cut();
             self.full_bytes += frame.len();

@@ -1,7 +1,7 @@
 //! The bytes of every record of a link, and of the messages in records.
 
 use super::wire::{Reader, Record, Writer, write_record};
-use crate::tests::formats::{check, hex, samples, unhex};
+use crate::tests::formats::{CURRENT, check, hex, samples, unhex};
 use bytes::BytesMut;
 use fairlead_kernel::effect::Run;
 use fairlead_kernel::message::{Body, Overlay};
@@ -24,9 +24,9 @@ const LABEL: &str = "01 01 0900000000000000 0100000000000000 78 0100000000000000
 const CONTENT: &str = "0100000000000000 68 0100000000000000 62";
 
 /// The bytes of a record's messages.
-fn messages<'m>(write: impl FnOnce(&mut Writer<'_, 'm>)) -> Vec<u8> {
+fn messages<'m>(format: u32, write: impl FnOnce(&mut Writer<'_, 'm>)) -> Vec<u8> {
     let mut frame = BytesMut::new();
-    write_record(&mut frame, |writer| {
+    write_record(&mut frame, format, |writer| {
         write(writer);
         Record::Ping
     });
@@ -35,11 +35,11 @@ fn messages<'m>(write: impl FnOnce(&mut Writer<'_, 'm>)) -> Vec<u8> {
 
 #[test]
 fn every_record_keeps_its_bytes() {
-    let write = |record: &Record| {
+    let write = |format, record: &Record| {
         // `write_record` consumes its record.
         let copy = rmp_serde::from_slice(&rmp_serde::to_vec_named(record).unwrap()).unwrap();
         let mut frame = BytesMut::new();
-        write_record(&mut frame, |_| copy);
+        write_record(&mut frame, format, |_| copy);
         frame.to_vec()
     };
     check("records.txt", &samples::<Record>(), write, |frame| Reader::new(frame).record().unwrap().0);
@@ -47,8 +47,8 @@ fn every_record_keeps_its_bytes() {
 
 #[test]
 fn a_message_with_an_overlay_keeps_its_bytes() {
-    let write = |overlay: &Overlay| {
-        messages(|writer| writer.message(&MessageView { overlay: Some(overlay), ..MESSAGE }))
+    let write = |format, overlay: &Overlay| {
+        messages(format, |writer| writer.message(&MessageView { overlay: Some(overlay), ..MESSAGE }))
     };
     let read = |bytes: &[u8]| Reader::new(bytes).message().unwrap().view().overlay.unwrap().clone();
     check("overlays.txt", &samples::<Overlay>(), write, read);
@@ -71,7 +71,7 @@ fn publishes_keep_their_bytes() {
          {none} {none} 00 00 00 00 00 00 00 {names} {CONTENT} \
          {none} {none} 00 00 00 00 00 02 00 {names} {CONTENT}"
     ));
-    assert_eq!(hex(&messages(|writer| sent.iter().for_each(|it| writer.publish(it)))), hex(&golden));
+    assert_eq!(hex(&messages(CURRENT, |writer| sent.iter().for_each(|it| writer.publish(it)))), hex(&golden));
     let read = Reader::new(&golden).publishes(SessionId(1), false, |read| format!("{read:?}"));
     assert_eq!(read.unwrap(), format!("{sent:?}"));
 }
@@ -89,7 +89,7 @@ fn a_delivery_keeps_its_bytes() {
         ..run.delivery()
     };
     let golden = unhex(&format!("0100000000000000 0200000000000000 0300 01 00 00 {LABEL} {CONTENT}"));
-    assert_eq!(hex(&messages(|writer| writer.delivery(&sent, now))), hex(&golden));
+    assert_eq!(hex(&messages(CURRENT, |writer| writer.delivery(&sent, now))), hex(&golden));
     let mut read = String::new();
     Reader::new(&golden).delivery(&run, now, |delivery| read = format!("{delivery:?}")).unwrap();
     assert_eq!(read, format!("{sent:?}"));

@@ -89,7 +89,7 @@ impl Guest {
                     let why = begun.err().unwrap_or(BranchFault::NotAssociated.into());
                     // What follows would be done outside the branch.
                     self.tell(FromGuest::Failed(why));
-                    self.end(SessionEnd::Broken, now);
+                    self.end(SessionEnd::InOrder, now);
                 }
             }
             ToGuest::Credit(consumer, bytes) => {

@@ -74,6 +74,7 @@ impl OpenLink {
         // A link is opened only to a run that the map has.
         let node = nodes.runs.get(&run).copied().unwrap_or(NodeId(0));
         let peer = Arc::new(Peer::new(node, nodes.names.get(&node).cloned().unwrap_or_default()));
+        peer.set_format(nodes.format);
         cluster.change_nodes(|nodes| drop(nodes.peers.insert(node, Arc::clone(&peer))));
         let serving = Serving {
             intake: Intake::new(broker),
@@ -241,7 +242,8 @@ impl Link for OpenLink {
         let now = broker.clock.now();
         // What the first guest returns must not go to the second.
         serving.guests.values_mut().for_each(Guest::leave);
-        serving.guests.values_mut().for_each(|guest| guest.end(SessionEnd::Broken, now));
+        // The failure of a node or a link is not a failed delivery.
+        serving.guests.values_mut().for_each(|guest| guest.end(SessionEnd::InOrder, now));
         cluster.conclude(broker, state.unconfirmed.into_values().collect(), Fate::Unknown(end), now);
         state.clients.values().for_each(|mailbox| mailbox.lose(peer.node, &peer.away()));
         state.pings.iter().for_each(|mailbox| mailbox.put(Outcome::Lost));

@@ -5,6 +5,7 @@
 //! left of them, because the clocks of nodes differ.
 
 use super::calls::{Call, Returned};
+use crate::cluster::format::SECOND_FORMAT;
 use crate::connection::requests::Answer;
 use crate::management::events::Actor;
 use crate::management::traffic::TotalTraffic;
@@ -105,17 +106,30 @@ pub(crate) enum FromGuest {
 }
 
 /// Append a record. `write` writes its messages. Returns their bytes.
-pub(super) fn write_record<'m>(out: &mut BytesMut, write: impl FnOnce(&mut Writer<'_, 'm>) -> Record) -> u64 {
+pub(super) fn write_record<'m>(
+    out: &mut BytesMut,
+    format: u32,
+    write: impl FnOnce(&mut Writer<'_, 'm>) -> Record,
+) -> u64 {
     let start = out.len();
     out.put_bytes(0, 12);
-    let record = write(&mut Writer { out, last: None });
+    let record = write(&mut Writer { out, format, last: None });
     let middle = out.len();
-    // This cannot fail: it is plain data of known types, written to memory.
-    let _ = rmp_serde::encode::write(&mut out.writer(), &record);
+    encode(&mut out.writer(), format, &record);
     let (messages, rest) = ((middle - start - 12) as u64, (out.len() - middle) as u32);
     out[start..start + 8].copy_from_slice(&messages.to_le_bytes());
     out[start + 8..start + 12].copy_from_slice(&rest.to_le_bytes());
     messages
+}
+
+/// Writes MessagePack: fields by position in format 1, and by name from format 2 on. Readers accept both.
+fn encode(out: &mut impl std::io::Write, format: u32, value: &impl Serialize) {
+    // This cannot fail: it is plain data of known types, written to memory.
+    let _ = if format < SECOND_FORMAT {
+        rmp_serde::encode::write(out, value)
+    } else {
+        rmp_serde::encode::write_named(out, value)
+    };
 }
 
 /// Milliseconds until an expiry; `None` if there is none.
@@ -129,6 +143,7 @@ const NONE: u64 = u64::MAX;
 /// Writes the messages of a record.
 pub(crate) struct Writer<'o, 'm> {
     out: &'o mut BytesMut,
+    format: u32,
     /// The last message that was written with its names. The next ones mostly have the same.
     last: Option<MessageView<'m>>,
 }
@@ -168,7 +183,9 @@ impl<'m> Writer<'_, 'm> {
             Body::Segments(segments) => segments.iter().for_each(|segment| self.out.put_slice(segment)),
         }
         if let Some(overlay) = message.overlay {
-            self.bytes(&rmp_serde::to_vec(overlay).unwrap_or_default());
+            let mut bytes = Vec::new();
+            encode(&mut bytes, self.format, overlay);
+            self.bytes(&bytes);
         }
     }
 
@@ -323,7 +340,7 @@ mod tests {
         let other = MessageView { routing_key: "k", persistent: true, origin: Origin::Amqp010, ..first };
         let sent = [first.to_shared(), first.with_header("n", HeaderValue::Number(7)), other.to_shared()];
         let mut frame = BytesMut::new();
-        write_record(&mut frame, |writer| {
+        write_record(&mut frame, SECOND_FORMAT, |writer| {
             sent.iter().for_each(|message| writer.message(&Message::view(message)));
             Record::Room(1)
         });

@@ -4,6 +4,7 @@ use super::Map;
 use crate::Broker;
 use crate::cluster::Cluster;
 use crate::cluster::link::OpenLink;
+use fairlead_kernel::cluster::NodeId;
 use fairlead_kernel::cluster::{Agreed, AgreedLog, Application, Link, RunId, Unreadable};
 use fairlead_kernel::session::{CloseReason, Event};
 use std::sync::Arc;
@@ -47,7 +48,9 @@ impl Node {
             map.head.runs.range(known..).for_each(|(run, node)| nodes.runs.insert_mut(*run, *node));
             nodes.names.clone_from(&map.head.names);
             nodes.oldest_run = oldest_run;
+            nodes.format = map.head.format();
         });
+        self.cluster.nodes.load().peers.values().for_each(|peer| peer.set_format(map.head.format()));
         if self.own_run() != oldest_run {
             self.broker.clear_histories();
         }
@@ -73,6 +76,25 @@ impl Node {
 }
 
 impl Application for Node {
+    fn check_identity(&self, node: NodeId, is_member: bool) -> Result<(), String> {
+        let recorded = self.broker.store.as_ref().and_then(|store| store.node());
+        let recovered = self.cluster.recovered.lock();
+        let mut queues = recovered.iter().flat_map(|recovered| recovered.queues.keys());
+        let owner = match recorded {
+            Some(owner) if owner == node => return Ok(()),
+            Some(NodeId(0)) => "a single broker".to_owned(),
+            Some(NodeId(owner)) => format!("node {owner:016x}"),
+            // Earlier releases recorded no identity. A single broker numbers its queues from 1.
+            None if !queues.any(|id| !is_member || RunId::of_number(id.0) == RunId(0)) => return Ok(()),
+            None => "a single broker or another node".to_owned(),
+        };
+        Err(format!(
+            "the journal belongs to {owner}, and the directory `cluster` beside it to node {:016x}; no message was changed: \
+   restore both directories from one copy, or empty the data directory to join as a new node",
+            node.0
+        ))
+    }
+
     fn apply(&self, index: u64, agreed: Agreed<'_>) -> Result<(), Unreadable> {
         let Node { broker, cluster } = self;
         let mut map = cluster.map.lock();
@@ -80,6 +102,9 @@ impl Application for Node {
         cluster.proposals.applying(index);
         if !matches!(agreed, Agreed::Change(..)) {
             self.follow_runs(&map);
+        }
+        if matches!(agreed, Agreed::FormatRaised(_)) && cluster.is_following() {
+            cluster.declare_soon(broker);
         }
         let mut last = None;
         for change in changes.into_iter().filter(|_| cluster.is_following()) {
@@ -121,6 +146,9 @@ impl Application for Node {
             nodes.run = Some((run, Arc::clone(&log)));
         });
         cluster.proposals.set_log(Some(log));
+        if let (Some(store), Some(node)) = (&broker.store, map.head.runs.get(&run)) {
+            store.record_node(*node);
+        }
         let recovered = cluster.recovered.lock().take();
         if let Some(recovered) = recovered {
             cluster.align(broker, &map);

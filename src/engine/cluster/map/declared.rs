@@ -36,6 +36,7 @@ impl Cluster {
             changes.push(Change::Administered(broker.administered.load().records().collect()));
         }
         for (host, mut commands) in broker.missing_declarations() {
+            self.fit_declarations(&mut commands);
             commands.truncate(COMMANDS);
             if !commands.is_empty() || !map.hosts.contains_key(&host) {
                 changes.push(Change::Topology(host, commands));
@@ -70,7 +71,8 @@ impl Cluster {
         let mailbox = Arc::new(Mailbox::default());
         while broker.clock.now() < until && self.proposals.check_room().is_ok() {
             let (basis, waiter) = (self.proposals.basis(), (Arc::clone(&mailbox), until));
-            let (outcome, records) = broker.decide_on_copy(command.clone())?;
+            let (outcome, records) = broker.decide_on_copy(self.fit_command(command.clone()))?;
+            self.check_changes(&records).map_err(Fault::Unavailable)?;
             if !records.is_empty() {
                 self.proposals.propose(&Proposal::new(basis, Change::Administered(records)), Some(waiter));
             } else if !self.proposals.wait_until_known(false, waiter) {

@@ -7,6 +7,7 @@ use super::{Change, Map, Proposal};
 use crate::administration::AdministeredChange;
 use crate::cluster::{Cluster, Home};
 use crate::queue::cell::QueueCell;
+use crate::queue::deletion::DeleteIf;
 use crate::reload::DEFAULT_HOST;
 use crate::store::outlives_restart;
 use crate::topology::virtual_host::{TopologyPair, VirtualHost};
@@ -98,7 +99,7 @@ impl Cluster {
         gone.into_iter().for_each(|queue| self.remove_queue(broker, queue));
         for cell in ownerless {
             // This cannot be refused: there are no conditions.
-            let _ = broker.delete_cell(&cell, (false, false), None, now);
+            let _ = broker.delete_cell(&cell, DeleteIf::ALWAYS, None, now);
         }
         if after.exchange_count() < before.exchange_count() {
             broker.forget_histories(host);
@@ -219,6 +220,7 @@ fn follow_administered(broker: &Broker, record: &AdministeredChange) {
         | AdministeredChange::NoPermission(..)
         | AdministeredChange::Topics(..)
         | AdministeredChange::GlobalParameter(..)
+        | AdministeredChange::Annotation(..)
         | AdministeredChange::Limit(..) => {}
     }
 }

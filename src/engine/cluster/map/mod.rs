@@ -17,8 +17,10 @@ pub(crate) mod proposals;
 mod tests;
 
 use crate::administration::{AdministeredChange, AdministeredState};
+use crate::cluster::format::SECOND_FORMAT;
 use crate::store::outlives_restart;
 use fairlead_kernel::QueueId;
+use fairlead_kernel::cluster::FIRST_FORMAT;
 use fairlead_kernel::cluster::{Agreed, NodeId, RunId, Unreadable};
 use fairlead_kernel::settings::Destination;
 use fairlead_kernel::topology::{Topology, TopologyBounds, TopologyCommand};
@@ -142,6 +144,15 @@ struct Head {
     /// The runs that have not ended, with the number of their last proposal.
     living: BTreeMap<RunId, u64>,
     names: BTreeMap<NodeId, Arc<str>>,
+    /// The cluster format, once it was raised.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    format: Option<u32>,
+}
+
+impl Head {
+    fn format(&self) -> u32 {
+        self.format.unwrap_or(FIRST_FORMAT)
+    }
 }
 
 impl Map {
@@ -163,6 +174,10 @@ impl Map {
                 self.head.names.remove(&node);
                 self.deletions(|of, _| self.head.runs.get(&of) == Some(&node))
             }
+            Agreed::FormatRaised(format) => {
+                self.head.format = Some(format);
+                Vec::new()
+            }
             Agreed::Change(run, number, bytes) => {
                 let proposal = rmp_serde::from_slice(bytes)
                     .map_err(|error| Unreadable(format!("a change of the map: {error}")))?;
@@ -171,8 +186,38 @@ impl Map {
                 self.accept(proposal).into_iter().collect()
             }
         };
-        changes.iter().for_each(|change| self.change(change));
+        // A proposal has got its version already.
+        let is_proposal = matches!(agreed, Agreed::Change(..));
+        for change in &changes {
+            let before = match change {
+                Change::Topology(host, _) if self.head.format() >= SECOND_FORMAT => {
+                    self.hosts.get(host).cloned()
+                }
+                _ => None,
+            };
+            self.change(change);
+            if let (Some(before), Change::Topology(host, commands)) = (before, change) {
+                self.head.version += u64::from(!is_proposal);
+                self.mark_deletions(host, &before, commands);
+            }
+        }
         Ok(changes)
+    }
+
+    /// Counts deletions as writes even if no proposal has named them: auto-delete exchanges that lose their last binding,
+    /// and queues that end with their node. Nodes of format 1 do not do this, and all nodes must skip the same proposals.
+    fn mark_deletions(&mut self, host: &str, before: &Topology, commands: &[TopologyCommand]) {
+        let Some(after) = self.hosts.get(host) else { return };
+        let Head { version, changed, .. } = &mut self.head;
+        if after.exchange_count() < before.exchange_count() {
+            let gone = before.exchanges().filter(|exchange| after.exchange(exchange.name()).is_none());
+            changed.extend(gone.map(|exchange| (part(&[host, "exchange", exchange.name()]), *version)));
+        }
+        for command in commands {
+            if let TopologyCommand::DeleteQueue { name, .. } = command {
+                changed.insert(part(&[host, "queue", name]), *version);
+            }
+        }
     }
 
     /// The change of a proposal, unless that is out of date.

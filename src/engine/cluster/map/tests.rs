@@ -70,11 +70,55 @@ fn stored_snapshots_and_changes_are_read_and_unknown_ones_are_refused() {
 #[test]
 fn every_proposal_keeps_its_bytes() {
     let proposals: Vec<_> = samples().into_iter().map(|change| Proposal::new(7, change)).collect();
-    check("proposals.txt", &proposals, Proposal::encode, |bytes| rmp_serde::from_slice(bytes).unwrap());
+    check(
+        "proposals.txt",
+        &proposals,
+        |_, proposal| proposal.encode(),
+        |bytes| rmp_serde::from_slice(bytes).unwrap(),
+    );
 }
 
 #[test]
 fn the_head_of_a_snapshot_keeps_its_bytes() {
-    let write = |head: &Head| Map { head: head.clone(), ..Map::default() }.snapshot();
+    let write = |_, head: &Head| Map { head: head.clone(), ..Map::default() }.snapshot();
     check("snapshots.txt", &samples(), write, |bytes| Map::restore(bytes).unwrap().head);
+}
+
+/// A node unbinds the last queue of an auto-delete exchange, and another one binds a queue without having seen that.
+#[test]
+fn a_binding_conflicts_with_the_implicit_deletion_of_its_exchange() {
+    use fairlead_kernel::settings::{Binding, ExchangeKind, ExchangeSettings, MatchMode};
+    let mut map = two_runs();
+    map.apply(3, Agreed::FormatRaised(2)).unwrap();
+    assert!(declare(&mut map, 1, 0, "a", true) && declare(&mut map, 2, 0, "b", false));
+    let propose = |map: &mut Map, basis, command| {
+        let (index, bytes) =
+            (map.head.index + 1, Proposal::new(basis, Change::Topology("/".into(), vec![command])).encode());
+        !map.apply(index, Agreed::Change(RunId(1), index, &bytes)).unwrap().is_empty()
+    };
+    let binding = |source: &str, queue: &str| Binding {
+        source: source.into(),
+        destination: Destination::Queue(queue.into()),
+        key: String::new(),
+        match_mode: MatchMode::All,
+        arguments: Vec::new(),
+    };
+    let settings = ExchangeSettings {
+        kind: ExchangeKind::Fanout,
+        auto_delete: true,
+        ..samples::<ExchangeSettings>().pop().unwrap()
+    };
+    assert!(propose(
+        &mut map,
+        2,
+        TopologyCommand::DeclareExchange { name: "x".into(), settings: Arc::new(settings) }
+    ));
+    assert!(propose(&mut map, 3, TopologyCommand::Bind(binding("x", "a"))));
+    assert!(propose(&mut map, 4, TopologyCommand::Unbind(binding("x", "a"))));
+    assert!(!propose(&mut map, 4, TopologyCommand::Bind(binding("x", "b"))));
+
+    // A queue that ends with its node's incarnation is an implicit deletion too.
+    let basis = map.head.version;
+    map.apply(20, Agreed::RunEnded(RunId(2))).unwrap();
+    assert!(!propose(&mut map, basis, TopologyCommand::Bind(binding("amq.fanout", "b"))));
 }

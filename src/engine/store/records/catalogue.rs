@@ -39,6 +39,8 @@ pub(crate) enum CatalogueItem {
     /// What was in a queue before its time to live was set, or `None` if no such time to live is in force any
     /// more. The queue itself keeps it.
     Backlog(QueueId, Option<Backlog>),
+    /// The journal belongs to this node of a cluster. Node 0 means that a single broker has taken it over.
+    Node(fairlead_kernel::cluster::NodeId),
 }
 
 /// The effects on durable things of `commands`, which changed the topology from `before` to `after`.
@@ -164,7 +166,10 @@ impl HostCatalogue {
             }
             CatalogueItem::Binding(binding) => self.bind(binding),
             CatalogueItem::NoBinding(binding) => self.unbind(&key(&binding)),
-            CatalogueItem::Prepared(..) | CatalogueItem::Undone(_) | CatalogueItem::Backlog(..) => {}
+            CatalogueItem::Prepared(..)
+            | CatalogueItem::Undone(_)
+            | CatalogueItem::Backlog(..)
+            | CatalogueItem::Node(_) => {}
         }
     }
 

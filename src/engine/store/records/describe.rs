@@ -131,6 +131,7 @@ fn describe_item(item: &CatalogueItem) -> (&'static str, Details) {
             let time = Detail::Number(backlog.time_to_live);
             ("time to live begun", vec![("number", Detail::Number(id.0)), ("milliseconds", time)])
         }
+        CatalogueItem::Node(node) => ("node", vec![("id", Detail::Text(format!("{:016x}", node.0)))]),
         CatalogueItem::Backlog(id, None) => ("time to live ended", vec![("number", Detail::Number(id.0))]),
     }
 }
@@ -143,6 +144,10 @@ fn describe_administered(record: &Stored<'_>) -> Option<Described> {
     let change = crate::store::records::administration::read(record.payload).ok()?;
     let of = |host: &str, name: &'static str, what: &str| vec![("vhost", text(host)), (name, text(what))];
     let (kind, details) = match &change {
+        administration::AdministeredChange::Annotation(key, _) => (
+            "annotation",
+            vec![("topic", text(&key.topic)), ("vhost", text(&key.vhost)), ("name", text(&key.name))],
+        ),
         administration::AdministeredChange::Basis(_) => ("beginning of users", Vec::new()),
         administration::AdministeredChange::VirtualHost(name, _) => {
             ("virtual host made", vec![("name", text(name))])
@@ -216,6 +221,11 @@ fn queue_record_details(record: &Stored<'_>) -> Option<(&'static str, Details)> 
         kind::REMOVE => ("removed", ranges(fields)?),
         kind::REQUEUE => ("requeued", ranges(fields)?),
         kind::RETURNED => ("returned", ranges(fields)?),
+        kind::REDELIVER => {
+            let mut details = vec![("failures", Detail::Number(fields.long()?))];
+            details.extend(ranges(fields)?);
+            ("moved to the tail", details)
+        }
         kind::PART_ACCEPTED => {
             let mut details = vec![transaction(&mut fields)?];
             details.extend(ranges(fields)?);

@@ -12,7 +12,7 @@
 //!
 //! Bit 2: the body was recorded with another queue's copy of the message. The parts say where: that message's
 //! record, or the parts of its body if that is above [`WHOLE_BODY`]. The body's length follows them, in 8
-//! bytes.
+//! bytes. Bit 3: the message is not persistent.
 
 use super::fields::{Fields, word};
 use bytes::Bytes;
@@ -26,6 +26,9 @@ pub(crate) const WHOLE_BODY: usize = 1 << 20;
 
 /// The flag of a body that was recorded with another queue's copy of the message.
 const SHARED: u8 = 4;
+
+/// The flag of a message that is not persistent, and was recorded by a quorum queue.
+const TRANSIENT: u8 = 8;
 
 /// The place of a message's body.
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +64,9 @@ pub(crate) fn encode(
     for number in [sequence.0, transaction, entry.expires.0, message.publisher.0] {
         out.extend_from_slice(&number.to_le_bytes());
     }
-    let flags = message.origin as u8 | if shared.is_some() { SHARED } else { 0 };
+    let flags = message.origin as u8
+        | if shared.is_some() { SHARED } else { 0 }
+        | if message.persistent { 0 } else { TRANSIENT };
     out.extend_from_slice(&[entry.priority, flags]);
     // These lengths fit: names and keys came as short strings, or their adapter has bounded them.
     out.extend_from_slice(&(message.exchange.len() as u16).to_le_bytes());
@@ -94,6 +99,7 @@ pub(crate) struct StoredMessage<'a> {
     /// The length of a body that was recorded with another queue's copy. `parts` says where it is.
     pub(crate) shared: Option<u64>,
     origin: Origin,
+    persistent: bool,
     publisher: ConnectionId,
     exchange: &'a str,
     routing_key: &'a str,
@@ -109,7 +115,7 @@ impl<'a> StoredMessage<'a> {
         let [sequence, transaction, expires, publisher] =
             [fields.long()?, fields.long()?, fields.long()?, fields.long()?];
         let (priority, flags) = (fields.byte()?, fields.byte()?);
-        let origin = origin(flags & !SHARED)?;
+        let origin = origin(flags & !(SHARED | TRANSIENT))?;
         let (exchange, routing_key) = (fields.short()?, fields.short()?);
         let [head, overlay, parts] = [fields.word()?, fields.word()?, fields.word()?];
         let exchange = fields.text(exchange.into())?;
@@ -131,6 +137,7 @@ impl<'a> StoredMessage<'a> {
             parts,
             shared,
             origin,
+            persistent: flags & TRANSIENT == 0,
             publisher: ConnectionId(publisher),
             exchange,
             routing_key,
@@ -206,7 +213,7 @@ impl<'a> StoredMessage<'a> {
     pub(crate) fn bare_view(&self) -> MessageView<'a> {
         MessageView {
             origin: self.origin,
-            persistent: true,
+            persistent: self.persistent,
             publisher: self.publisher,
             exchange: self.exchange,
             routing_key: self.routing_key,

@@ -2,14 +2,14 @@
 //!
 //! [`Broker::open`] reads everything, and then sets up virtual hosts, policies and what the settings declare.
 //! Queues follow, with the limits in force and the messages that they cannot work without. Then transactions
-//! end. Only now do queues take their first steps, so that messages that expire, are displaced or leave for
-//! an alternate exchange find everything that they may touch.
+//! end. The queues stay paused until `gate` resumes them.
 
 use super::recovered_queue::RecoveredQueue;
 use crate::Broker;
 use crate::administration::AdministeredState;
 use crate::cluster::{Cluster, NodeSettings};
 use crate::queue::cell::QueueCell;
+use crate::queue::deletion::DeleteIf;
 use crate::queue::deletion::EmptyingQueue;
 use crate::runtime::scratch::Scratch;
 use crate::settings::Settings;
@@ -20,6 +20,7 @@ use crate::transaction::OVERHEAD;
 use crate::{SettingsError, broker::Hosts};
 use bytes::Bytes;
 use fairlead_journal::{Backend, Keeper, Options, Writer};
+use fairlead_kernel::cluster::NodeId;
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::Queue;
 use fairlead_kernel::settings::{Limits, QueueSettings};
@@ -115,6 +116,11 @@ impl Broker {
         // There are no queues yet that could act by limits without the policies.
         broker.take_first_settings(settings)?;
         broker.register_queues(queues);
+        if store.node().is_some() {
+            // The cluster does not know what happens here from now on, so the node must not come back with this journal.
+            store.record_node(NodeId(0));
+        }
+        broker.startup_gate.open_if_ready(&broker, broker.clock.now());
         Ok(Opened { broker, writer, keeper, found })
     }
 
@@ -145,7 +151,7 @@ impl Broker {
         Ok(Opened { broker, writer, keeper, found })
     }
 
-    /// Register the recovered queues, end their transactions, and let them take their first steps.
+    /// Registers the recovered queues in the paused state, and ends their transactions.
     pub(crate) fn register_queues(&self, recovered: RecoveredQueues) {
         let RecoveredQueues { mut queues, emptying_queues, recorded, transactions, prepared } = recovered;
         let Some(store) = &self.store else { return };
@@ -173,6 +179,8 @@ impl Broker {
             self.emptying_queues.insert(EmptyingQueue { cell: Arc::clone(&cell), settings });
             left.push(cell);
         }
+        self.startup_gate
+            .hold(found_queues.iter().map(|(cell, ..)| cell).chain(&left).chain(&deleted).cloned());
         self.end_open_transactions(transactions, prepared, now);
         for (cell, settings, unreadable) in found_queues {
             self.continue_without(&cell, &unreadable, now);
@@ -186,7 +194,7 @@ impl Broker {
                 "the cluster has deleted this queue"
             );
             // This cannot be refused: there are no conditions.
-            let _ = self.delete_cell(&cell, (false, false), None, now);
+            let _ = self.delete_cell(&cell, DeleteIf::ALWAYS, None, now);
         }
     }
 
@@ -201,6 +209,7 @@ impl Broker {
     ) -> Arc<QueueCell> {
         let noted = queue.backlog;
         let (mut queue, log) = queue.into_parts(store);
+        queue.set_paused(true);
         store.resume(&mut queue, noted, limits, host, now);
         self.add_cell(queue, log, host, now)
     }

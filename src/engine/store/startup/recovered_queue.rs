@@ -49,7 +49,7 @@ struct PartEntry {
 impl RecoveredQueue {
     /// The queue, and the log with which it goes on.
     pub(crate) fn into_parts(self, store: &Arc<Store>) -> (Queue, Log) {
-        let log = QueueLog::new(Arc::clone(store), self.queue.id(), self.journaled);
+        let log = QueueLog::new(Arc::clone(store), &self.queue, self.journaled);
         (self.queue, Log::Journal(Box::new(log)))
     }
 
@@ -151,7 +151,9 @@ impl RecoveredQueue {
     pub(crate) fn replay(&mut self, record: Stored<'_>, live: &mut LiveCounts) -> Result<u64, Rejected> {
         let named = match record.kind {
             kind::REMOVE | kind::REQUEUE | kind::RETURNED => ranges(Fields(record.payload)),
-            kind::PART_ACCEPTED => record.payload.get(8..).and_then(|ids| ranges(Fields(ids))),
+            kind::PART_ACCEPTED | kind::REDELIVER => {
+                record.payload.get(8..).and_then(|ids| ranges(Fields(ids)))
+            }
             kind::MOVED => {
                 StoredMessage::decode(record.payload).map(|it| vec![SequenceRange::one(it.sequence)])
             }
@@ -263,6 +265,11 @@ impl RecoveredQueue {
             kind::REQUEUE | kind::RETURNED => {
                 let attempt = if record.kind == kind::REQUEUE { Attempt::Failed } else { Attempt::Open };
                 self.queue.apply(&Command::Requeue { ids: &ranges(fields)?, attempt }, &[]);
+            }
+            kind::REDELIVER => {
+                let failures = u16::try_from(fields.long()?).ok()?;
+                self.queue
+                    .apply(&Command::Redeliver { sequence: ranges(fields)?.first()?.first, failures }, &[]);
             }
             kind::PART_ACCEPTED => {
                 let transaction = fields.long()?;

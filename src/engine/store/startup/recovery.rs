@@ -84,6 +84,7 @@ pub(crate) fn recover(
     let epoch = opened.recovered.epoch;
     let prepared = PreparedBranches::of(recovery.prepared.clone());
     let store = Arc::new(Store::new(opened.journal, epoch, durability_waits, checkpoint_at, prepared));
+    *store.node.lock() = recovery.node;
     recovery.hand_over_parts(&store)?;
     store.release_after_checkpoint(std::mem::take(&mut recovery.old_pages), []);
     if recovery.ended.checked_add(1) != Some(epoch) {
@@ -132,6 +133,17 @@ pub fn missing(stopped: &Stopped, readers: HeadReaders) -> Vec<fairlead_journal:
     stopped.missing(&mut Recovery::new(readers, Time(0)))
 }
 
+/// Whether a stopped journal has anything that a new node would discard: queues, exchanges, users or a node's identity.
+/// A journal that cannot be read counts as having data. Nothing is changed.
+#[must_use]
+pub fn holds_data(stopped: &Stopped, readers: HeadReaders) -> bool {
+    let mut recovery = Recovery::new(readers, Time(0));
+    !stopped.missing(&mut recovery).is_empty()
+        || recovery.node.is_some()
+        || recovery.hosts.values().any(|host| !host.is_empty())
+        || recovery.administered.users.values().any(|user| !user.built_in)
+}
+
 struct Recovery {
     readers: HeadReaders,
     now: Time,
@@ -150,6 +162,8 @@ struct Recovery {
     ended: u32,
     /// Pages of deleted queues that the newest checkpoint names.
     old_pages: Vec<u64>,
+    /// The node that owns the journal.
+    node: Option<fairlead_kernel::cluster::NodeId>,
 }
 
 impl Recovery {
@@ -167,6 +181,7 @@ impl Recovery {
             last_transaction: 0,
             ended: 0,
             old_pages: Vec::new(),
+            node: None,
         }
     }
 }
@@ -201,6 +216,7 @@ impl Replay for Recovery {
             }
             self.note_branch(&host, item);
             self.note_backlog(item);
+            self.note_node(item);
         }
         let catalogue = self.hosts.entry(host).or_default();
         items.into_iter().for_each(|item| catalogue.apply(item));
@@ -277,8 +293,9 @@ impl Recovery {
                         // They do not belong to the virtual host, which may be deleted.
                         return Ok(());
                     }
-                    CatalogueItem::Backlog(..) => {
+                    CatalogueItem::Backlog(..) | CatalogueItem::Node(_) => {
                         self.note_backlog(&item);
+                        self.note_node(&item);
                         return Ok(());
                     }
                 }
@@ -334,7 +351,8 @@ impl Recovery {
             | CatalogueItem::Binding(_)
             | CatalogueItem::NoBinding(_)
             | CatalogueItem::EmptyingQueue(..)
-            | CatalogueItem::Backlog(..) => {}
+            | CatalogueItem::Backlog(..)
+            | CatalogueItem::Node(_) => {}
         }
     }
 
@@ -343,6 +361,12 @@ impl Recovery {
             && let Some(queue) = self.queues.get_mut(id)
         {
             queue.backlog = *backlog;
+        }
+    }
+
+    fn note_node(&mut self, item: &CatalogueItem) {
+        if let CatalogueItem::Node(node) = item {
+            self.node = Some(*node);
         }
     }
 

@@ -96,7 +96,12 @@ fn a_queue_is_deleted_only_on_its_conditions() {
     let mut client = Client::new(&broker);
     client.declare("q", QueueSettings::default()).unwrap();
     client.publish(&[publish("", "q", "x")]);
-    let delete = |if_unused, if_empty| Request::DeleteQueue { name: "q".to_owned(), if_unused, if_empty };
+    let delete = |if_unused, if_empty| Request::DeleteQueue {
+        name: "q".to_owned(),
+        if_unused,
+        if_empty,
+        if_drained: false,
+    };
     assert_eq!(client.ask(delete(false, true)), Err(Refusal::NotEmpty("q".to_owned())));
     client.consume("q", acknowledging(None));
     assert!(matches!(client.ask(delete(true, false)), Err(Refusal::InUse(..))));
@@ -113,7 +118,14 @@ fn a_new_queue_of_the_old_name_is_another_queue() {
         client.declare("q", QueueSettings::default()).unwrap();
         assert_eq!(publisher.publish(&[publish("", "q", "x")]), [], "round {round}");
         assert_eq!(client.counts("q"), (1, 0));
-        client.ask(Request::DeleteQueue { name: "q".to_owned(), if_unused: false, if_empty: false }).unwrap();
+        client
+            .ask(Request::DeleteQueue {
+                name: "q".to_owned(),
+                if_unused: false,
+                if_empty: false,
+                if_drained: false,
+            })
+            .unwrap();
     }
 }
 
@@ -169,7 +181,7 @@ fn others_may_browse_an_owned_queue_and_publish_to_it_and_nothing_else() {
         Request::UnbindKey { source: "amq.direct".to_owned(), queue: name(), key: "k".to_owned() },
         Request::PurgeQueue { name: name() },
         Request::Get { queue: name(), acknowledge: true },
-        Request::DeleteQueue { name: name(), if_unused: false, if_empty: false },
+        Request::DeleteQueue { name: name(), if_unused: false, if_empty: false, if_drained: false },
     ];
     for request in refused {
         assert_eq!(other.ask(request.clone()), Err(Refusal::Locked(name())), "{request:?}");

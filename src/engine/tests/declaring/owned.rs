@@ -41,7 +41,8 @@ fn an_owned_queue_goes_with_its_session_only_if_it_deletes_itself() {
     end(&mut client);
     assert!(there_is(&mut client), "it is not auto-delete");
     ensure(&mut client, SessionId(2), true, QueueSettings::default()).unwrap();
-    let delete = Request::DeleteQueue { name: "q".to_owned(), if_unused: false, if_empty: false };
+    let delete =
+        Request::DeleteQueue { name: "q".to_owned(), if_unused: false, if_empty: false, if_drained: false };
     client.ask_on(SessionId(2), delete).unwrap();
     ensure(&mut client, ONE, true, auto_delete(Extensions::default())).unwrap();
     let consumer = client.consume("q", settled());

@@ -10,8 +10,8 @@ pub(crate) use sampler::samples;
 use serde::Serialize;
 use std::path::Path;
 
-/// The directory of the format that this build writes. The files of a released format never change.
-const CURRENT: &str = "tests/fixtures/cluster-format-1";
+/// The newest cluster format. The files of a released format never change.
+pub(crate) const CURRENT: u32 = 2;
 
 const ADVICE: &str = "nodes of an earlier release would misread this; see docs/internals/cluster-layer.md, \"Changing the format\"";
 
@@ -24,25 +24,38 @@ pub(crate) fn unhex(text: &str) -> Vec<u8> {
     (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap()).collect()
 }
 
-/// Checks that the samples are written as the golden file `name` has them, and that its bytes are read as its values.
+/// Checks that the golden file `name` of every format is read as its values and written back unchanged, and that the file of
+/// the newest format has exactly these samples. `write` gets the format.
 pub(crate) fn check<T: Serialize>(
     name: &str,
     samples: &[T],
-    write: impl Fn(&T) -> Vec<u8>,
+    write: impl Fn(u32, &T) -> Vec<u8>,
     read: impl Fn(&[u8]) -> T,
 ) {
-    let line = |value: &T| format!("{} {}", hex(&write(value)), serde_json::to_string(value).unwrap());
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(CURRENT).join(name);
-    let written: Vec<String> = samples.iter().map(line).collect();
+    let line = |format, value: &T| {
+        format!("{} {}", hex(&write(format, value)), serde_json::to_string(value).unwrap())
+    };
+    let path = |format| {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/cluster-format-{format}/{name}"))
+    };
+    let written: Vec<String> = samples.iter().map(|value| line(CURRENT, value)).collect();
     // Only a missing file is written, so this cannot overwrite a released format by accident.
-    if !path.exists() && std::env::var("FAIRLEAD_SNAPSHOTS").is_ok_and(|value| value == "write") {
-        std::fs::write(&path, written.join("\n") + "\n").unwrap();
+    if !path(CURRENT).exists() && std::env::var("FAIRLEAD_SNAPSHOTS").is_ok_and(|value| value == "write") {
+        std::fs::write(path(CURRENT), written.join("\n") + "\n").unwrap();
     }
-    let golden = std::fs::read_to_string(&path).unwrap();
+    for format in 1..=CURRENT {
+        for (number, golden) in (1..).zip(std::fs::read_to_string(path(format)).unwrap().lines()) {
+            let (bytes, _) = golden.split_once(' ').unwrap();
+            assert_eq!(
+                line(format, &read(&unhex(bytes))),
+                golden,
+                "format {format}, {name}:{number} is read differently: {ADVICE}"
+            );
+        }
+    }
+    let golden = std::fs::read_to_string(path(CURRENT)).unwrap();
     for (number, (golden, written)) in (1..).zip(golden.lines().zip(&written)) {
         assert_eq!(written, golden, "{name}:{number} is written differently: {ADVICE}");
-        let (bytes, _) = golden.split_once(' ').unwrap();
-        assert_eq!(line(&read(&unhex(bytes))), golden, "{name}:{number} is read differently: {ADVICE}");
     }
     assert_eq!(written.len(), golden.lines().count(), "{name} has other variants: {ADVICE}");
 }

@@ -58,7 +58,8 @@ fn all_queues_of_a_message_have_to_have_room() {
     assert_eq!(confirmed(&client.publish(&batch)), [(1, 1)]);
     client.ask(Request::PurgeQueue { name: "a".to_owned() }).unwrap();
     assert_eq!(confirmed(&client.receive().1), []);
-    let delete = Request::DeleteQueue { name: "b".to_owned(), if_unused: false, if_empty: false };
+    let delete =
+        Request::DeleteQueue { name: "b".to_owned(), if_unused: false, if_empty: false, if_drained: false };
     client.ask(delete).unwrap();
     assert_eq!(confirmed(&client.receive().1), [(2, 2)], "the other one has gone");
 }

@@ -148,8 +148,12 @@ fn a_route_is_found_anew_when_the_topology_changes() {
     client.ask(Request::Unbind(binding("amq.topic", "a", "k.*"))).unwrap();
     client.publish(&batch);
     assert_eq!((client.counts("a"), client.counts("b")), ((2, 0), (2, 0)));
-    let delete =
-        |name: &str| Request::DeleteQueue { name: name.to_owned(), if_unused: false, if_empty: false };
+    let delete = |name: &str| Request::DeleteQueue {
+        name: name.to_owned(),
+        if_unused: false,
+        if_empty: false,
+        if_drained: false,
+    };
     assert_eq!(client.ask(delete("b")), Ok(Reply::Removed { messages: 2 }));
     let events = client.publish(&[Publish { mandatory: true, ..batch[0] }]);
     assert!(matches!(events[..], [Event::Returned { .. }]), "{events:?}");

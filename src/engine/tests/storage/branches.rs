@@ -183,7 +183,8 @@ fn queues_that_go_take_their_part_with_them() {
     prepare(&mut opened);
     let mut client = Client::new(&opened.broker);
     maintain(&mut opened, &mut client.now);
-    let delete = Request::DeleteQueue { name: "to".to_owned(), if_unused: false, if_empty: false };
+    let delete =
+        Request::DeleteQueue { name: "to".to_owned(), if_unused: false, if_empty: false, if_drained: false };
     ask(&mut opened, &mut client, delete);
     maintain(&mut opened, &mut client.now);
     drop(client);

@@ -35,7 +35,12 @@ fn what_is_declared_or_deleted_while_a_checkpoint_begins_is_so_after_a_crash() {
     let mut after = open(&disk.crash(1));
     assert_eq!(drain(&mut after, "orders"), ["1"]);
     declare(&mut opened, &mut client, "kept");
-    let delete = Request::DeleteQueue { name: "orders".to_owned(), if_unused: false, if_empty: false };
+    let delete = Request::DeleteQueue {
+        name: "orders".to_owned(),
+        if_unused: false,
+        if_empty: false,
+        if_drained: false,
+    };
     ask(&mut opened, &mut client, delete);
     assert_eq!(queues(&open(&disk.crash(2))), ["/kept"]);
 }

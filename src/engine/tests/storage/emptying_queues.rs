@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 const MESSAGES: usize = 1500;
 
 fn delete(client: &mut Client, name: &str) -> Option<Event> {
-    let request = Request::DeleteQueue { name: name.to_owned(), if_unused: false, if_empty: false };
+    let request =
+        Request::DeleteQueue { name: name.to_owned(), if_unused: false, if_empty: false, if_drained: false };
     client.connection.execute(ONE, request, client.now)
 }
 

@@ -101,7 +101,8 @@ fn get_purge_and_delete_reach_what_is_in_pages() {
     for body in &bodies {
         client.publish(&[persistent("", "q", body)]);
     }
-    let request = Request::DeleteQueue { name: "q".to_owned(), if_unused: false, if_empty: false };
+    let request =
+        Request::DeleteQueue { name: "q".to_owned(), if_unused: false, if_empty: false, if_drained: false };
     ask(&mut opened, &mut client, request);
     maintain(&mut opened, &mut client.now);
     let opened = open(&disk.crash(2));
@@ -160,7 +161,8 @@ fn a_page_that_a_checkpoint_names_outlives_its_queue_until_the_next_checkpoint()
         client.connection.execute(ONE, get, client.now);
         client.receive();
     }
-    let request = Request::DeleteQueue { name: "q".to_owned(), if_unused: false, if_empty: false };
+    let request =
+        Request::DeleteQueue { name: "q".to_owned(), if_unused: false, if_empty: false, if_drained: false };
     ask(&mut opened, &mut client, request);
     for _ in 0..3 {
         sync(&mut opened);
@@ -212,7 +214,7 @@ fn a_message_that_cannot_be_understood_is_lost_and_counted_and_those_behind_it_c
     let mut bodies = filled(&mut opened, &mut client, 20);
     let lost = bodies.remove(18);
     // The byte after the priority is the origin, which has three values.
-    rewrite(&disk, |_, payload| payload.ends_with(lost.as_bytes()), |payload| payload[33] = 9);
+    rewrite(&disk, |_, payload| payload.ends_with(lost.as_bytes()), |payload| payload[33] = 3);
     assert_eq!(drain(&mut opened, "q"), bodies);
     assert_eq!(opened.broker.counters().get(Counter::MessagesUnreadable), 1);
     let get = Request::Get { queue: "q".to_owned(), acknowledge: false };

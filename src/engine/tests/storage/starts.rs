@@ -114,7 +114,12 @@ fn a_client_that_declares_a_configured_queue_otherwise_does_not_keep_the_broker_
     let mut opened = open_with(&disk, with(ExchangeKind::Direct)).unwrap();
     let mut client = Client::new(&opened.broker);
     for name in ["jobs", "others"] {
-        let request = Request::DeleteQueue { name: name.to_owned(), if_unused: false, if_empty: false };
+        let request = Request::DeleteQueue {
+            name: name.to_owned(),
+            if_unused: false,
+            if_empty: false,
+            if_drained: false,
+        };
         ask(&mut opened, &mut client, request);
     }
     let other = QueueSettings { auto_delete: true, ..durable() };

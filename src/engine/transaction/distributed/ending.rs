@@ -153,11 +153,16 @@ impl Broker {
         self.counters.add(Counter::BranchesCommitted, 1);
     }
 
-    /// Roll a branch back, prepared or not.
+    /// Roll a branch back, prepared or not. `back` is the outcome of the deliveries that it had accepted.
     ///
     /// # Errors
     /// A session works on the branch, or somebody else is ending it.
-    pub(crate) fn roll_back_branch(&self, cell: &Arc<BranchCell>, now: Time) -> Result<Standing, Refusal> {
+    pub(crate) fn roll_back_branch(
+        &self,
+        cell: &Arc<BranchCell>,
+        back: Outcome,
+        now: Time,
+    ) -> Result<Standing, Refusal> {
         let (next, prepared) = {
             let mut state = cell.state.lock();
             let prepared = state.branch.is_prepared();
@@ -166,11 +171,11 @@ impl Broker {
         let standing = match next {
             Next::Answer(standing) => standing,
             Next::Work if prepared => {
-                self.undo_prepared(cell, now);
+                self.undo_prepared(cell, back, now);
                 Standing::Sound
             }
             Next::Work => {
-                self.undo_open(cell, FAILED, now);
+                self.undo_open(cell, back, now);
                 Standing::Sound
             }
         };
@@ -178,7 +183,7 @@ impl Broker {
         Ok(standing)
     }
 
-    fn undo_prepared(&self, cell: &Arc<BranchCell>, now: Time) {
+    fn undo_prepared(&self, cell: &Arc<BranchCell>, back: Outcome, now: Time) {
         if let Some(store) = &self.store {
             store.record_branch_rollback(cell.host.name(), cell.number);
         }
@@ -187,7 +192,7 @@ impl Broker {
             for queue in prepared_parts.cells.values() {
                 queue.enter(self, scratch, now, |q| {
                     // If the queue was deleted, its part went with it.
-                    let _ = q.queue.undo_transaction(prepared_parts.number, &mut q.turn);
+                    let _ = q.queue.undo_transaction(prepared_parts.number, back, &mut q.turn);
                 });
             }
             self.follow_up(scratch, now);
@@ -260,7 +265,7 @@ impl Broker {
         for cell in self.branches.all().into_iter().filter(|cell| Arc::ptr_eq(&cell.host, host)) {
             self.fail_branch(&cell, false, FAILED, now);
             // A branch that was not prepared is undone by now. This fails if a session still works on it.
-            let _ = self.roll_back_branch(&cell, now);
+            let _ = self.roll_back_branch(&cell, FAILED, now);
             self.branches.forget(&cell);
         }
     }

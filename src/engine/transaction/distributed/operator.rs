@@ -40,7 +40,7 @@ impl Broker {
         }
         let (ended, recorded) = with_recorded_position(|| match commit {
             true => self.commit_prepared(&cell, now),
-            false => self.roll_back_branch(&cell, now),
+            false => self.roll_back_branch(&cell, fairlead_kernel::session::Outcome::Returned, now),
         });
         ended?;
         let waits = recorded.zip(self.store.as_ref());

@@ -42,7 +42,7 @@ impl Connection {
             }
             BranchStep::RollBack => {
                 let cell = self.known_branch(xid)?;
-                self.broker.roll_back_branch(&cell, now)?
+                self.broker.roll_back_branch(&cell, super::ending::FAILED, now)?
             }
             // The broker never decides without the transaction manager. Only an operator may, and answers for
             // it.

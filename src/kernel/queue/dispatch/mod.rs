@@ -37,6 +37,9 @@ use std::sync::Arc;
 impl Queue {
     /// Deliver ready entries until there are no more, or no consumer has credit.
     pub(super) fn dispatch<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
+        if self.paused {
+            return;
+        }
         self.dispatch_ready(turn);
         if self.consumers.flushing > 0 {
             self.finish_flushes(turn);

@@ -57,6 +57,8 @@ pub(crate) struct Contents {
     /// Bytes of all messages that were let in, including those that went to a consumer without becoming an
     /// entry.
     pub(crate) entered_bytes: u64,
+    /// Bytes of the messages that the store does not have.
+    pub(crate) unstored_bytes: u64,
     /// The number of living entries that have an expiry.
     pub(crate) expiring: u64,
     /// Store positions of removed messages, since this was last asked for.
@@ -121,6 +123,7 @@ impl Contents {
                     size = whole_size(readers, &entry.message);
                 }
                 self.expiring += u64::from(entry.expires.0 != 0);
+                self.unstored_bytes += if position == 0 { u64::from(size) } else { 0 };
                 bytes += u64::from(size);
                 self.levels[level_index].push(Entry {
                     location,
@@ -167,6 +170,7 @@ impl Contents {
             }
         }
         self.expiring += u64::from(entry.expires.0 != 0);
+        self.unstored_bytes += if entry.position == 0 { u64::from(entry.size) } else { 0 };
         self.ready.add_one(entry.size);
         // The tail stays when all pages have been read, and new entries go to it.
         let behind = self.stored_pages.back().is_none_or(|stored_page| stored_page.last < entry.sequence);
@@ -354,8 +358,18 @@ impl Contents {
     pub(crate) fn remove(&mut self, ids: &[SequenceRange], wanted: u8) -> u64 {
         let mut dead = Dead::default();
         let mut removed = 0;
-        let Contents { levels, chunks, ready, unsettled, leaving, expiring, released, shared_bytes, .. } =
-            self;
+        let Contents {
+            levels,
+            chunks,
+            ready,
+            unsettled,
+            leaving,
+            expiring,
+            released,
+            shared_bytes,
+            unstored_bytes,
+            ..
+        } = self;
         for level in levels {
             for range in ids {
                 level.remove(*range, wanted, |entry, location| {
@@ -371,6 +385,8 @@ impl Contents {
                     *expiring -= u64::from(entry.expires.0 != 0);
                     if entry.position != 0 {
                         released.push(entry.position);
+                    } else {
+                        *unstored_bytes -= u64::from(entry.size);
                     }
                     match location {
                         MessageLocation::Inline { chunk, .. } if chunk == dead.chunk => dead.messages += 1,

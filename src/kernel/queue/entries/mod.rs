@@ -12,6 +12,7 @@
 pub(crate) mod block;
 pub(crate) mod chunk;
 pub(crate) mod contents;
+pub(crate) mod cursor;
 pub(crate) mod entry;
 pub(crate) mod labels;
 pub(crate) mod message_memory;

@@ -339,6 +339,9 @@ impl Queue {
             Command::Requeue { ids, .. } | Command::TxPart { accepted: ids, .. } => {
                 self.load_touched_pages(ids, false, read)
             }
+            Command::Redeliver { sequence, .. } => {
+                self.load_touched_pages(&[SequenceRange::one(sequence)], false, read)
+            }
             Command::Suspect { below } => {
                 // A whole page is marked as it is removed: without being read.
                 let last = Sequence(below.0.saturating_sub(1));

@@ -165,8 +165,8 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<u64, QueueGone> {
         self.check_usable()?;
-        let mut ids = Vec::new();
-        let mut purged = 0;
+        let mut ids = self.take_kept_letters();
+        let mut purged = crate::command::count_of(&ids);
         for level_index in 0..self.state.contents.levels.len() {
             while let Some(place) = self.state.contents.levels[level_index].next_ready() {
                 let entry_index = crate::queue::entries::contents::EntryIndex { level_index, place };

@@ -21,6 +21,10 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
+        if self.paused {
+            return Ok(());
+        }
+        self.retry_kept_letters(turn);
         if self.trim_at.0 != 0 && self.trim_at <= turn.now {
             self.trim_at = Time(0);
             self.state.contents.trim();

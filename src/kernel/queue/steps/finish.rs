@@ -14,6 +14,9 @@ impl Queue {
     /// deadline.
     pub(crate) fn finish<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         self.drop_replaced(turn);
+        if self.paused {
+            return self.flush_drops(turn);
+        }
         self.expire_heads(turn);
         if self.enforce_limits(turn) > 0 {
             // An entry that is the first now may have expired already.
@@ -59,6 +62,9 @@ impl Queue {
                     next = earlier(next, level.at(place).expires);
                 }
             }
+        }
+        if let Some(kept) = &self.kept_letters {
+            next = earlier(next, kept.retry_at);
         }
         if let Some(end) = self.idle_end() {
             next = earlier(next, end);

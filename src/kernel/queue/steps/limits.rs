@@ -17,7 +17,9 @@ impl Queue {
 
     /// What counts against the limit of a queue that refuses messages or deletes itself.
     fn counted(&self) -> Volume {
-        if self.limits_count_held() { self.ready_and_unsettled() } else { self.state.contents.ready }
+        let waiting =
+            if self.limits_count_held() { self.ready_and_unsettled() } else { self.state.contents.ready };
+        if self.keeps_dead_letters() { waiting + self.state.contents.leaving } else { waiting }
     }
 
     fn limits_count_held(&self) -> bool {
@@ -46,7 +48,7 @@ impl Queue {
     /// if nothing were ready. If the limit also counts what consumers hold, this is the same as
     /// [`Queue::room`].
     pub(crate) fn room_for_direct_delivery(&self, entries: &[NewEntry<'_>]) -> usize {
-        if self.limits_count_held() {
+        if self.limits_count_held() || self.kept_letters.is_some() {
             return self.room(entries);
         }
         let limits = &self.state.limits;

@@ -143,6 +143,7 @@ impl Queue {
                     alternate: None,
                     message,
                     expires: Time(0),
+                    taken_by: None,
                 });
             }
         }

@@ -1,8 +1,11 @@
 //! Deliveries are settled: accepted, rejected or returned.
 
 use crate::command::{Attempt, Command, CommandLog, DropReason, Settled, count_of, push_sequence};
+use crate::command::{NewEntry, SequenceRange};
 use crate::ids::Sequence;
 use crate::message::DeathReason;
+use crate::message::Message;
+use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::ACQUIRED;
 use crate::queue::{BROWSED, Delivered, Queue, QueueGone, SharedWindows, Slot, Turn};
 use crate::session::Outcome;
@@ -125,7 +128,9 @@ impl Queue {
                     self.state.contents.mark_leaving(entry_index);
                 } else if !has_failed || self.state.limits.delivery_limit.is_none_or(|limit| failed <= limit)
                 {
-                    push_sequence(&mut turn.effects.scratch.returned, sequence);
+                    if !(has_failed && self.requeue_at_tail(entry_index, turn)) {
+                        push_sequence(&mut turn.effects.scratch.returned, sequence);
+                    }
                 } else {
                     self.counters.exhausted += 1;
                     if dead_letter {
@@ -137,6 +142,34 @@ impl Queue {
                 }
             }
         }
+    }
+
+    /// Replaces a failed delivery by a copy at the tail, if the queue is configured so. Returns false if the entry has to
+    /// keep its place, as it must in message groups and last-value queues.
+    fn requeue_at_tail<L: CommandLog, W>(
+        &mut self,
+        entry_index: EntryIndex,
+        turn: &mut Turn<'_, L, W>,
+    ) -> bool {
+        let contents = &mut self.state.contents;
+        if self.state.limits.requeue_at_tail != Some(true) || self.keys.is_some() || self.groups.is_some() {
+            return false;
+        }
+        let Some(message) = contents.message(entry_index).map(|message| message.to_shared()) else {
+            return false;
+        };
+        let entry = contents.at(entry_index);
+        let (old, failures) = (SequenceRange::one(entry.sequence), entry.delivery_count.saturating_add(1));
+        let priority = contents.levels[entry_index.level_index].number;
+        let copy = NewEntry { message: Message::view(&message), expires: entry.expires, priority };
+        contents.mark_leaving(entry_index);
+        let sequence = self.proposed;
+        self.proposed = Sequence(sequence.0 + 1);
+        // The copy is recorded first, so a crash in between duplicates the message and does not lose it.
+        self.commit(&Command::Enqueue { first: sequence, entries: &[copy] }, turn);
+        self.commit(&Command::Redeliver { sequence, failures }, turn);
+        self.commit(&Command::Drop { ids: &[old], reason: DropReason::Moved }, turn);
+        true
     }
 
     /// Give window credit back for settled deliveries, in one sum for each run of the same consumer.
@@ -176,6 +209,7 @@ impl Queue {
             if reason == DropReason::Moved {
                 self.seldom_counters.get_or_insert_default().moved += count_of(&ids);
             }
+            self.note_departure();
             // Expired entries may have waited for these to leave, and consumers for the entries behind.
             turn.effects.more |= !self.may_expire(1);
             self.commit(&Command::Drop { ids: &ids, reason }, turn);

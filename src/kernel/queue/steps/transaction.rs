@@ -127,13 +127,14 @@ impl Queue {
     }
 
     /// Undo a prepared transaction. Its entries are forgotten, and the deliveries that it would have accepted
-    /// come back as failed ones.
+    /// come back with the outcome `returned`.
     ///
     /// # Errors
     /// [`QueueGone`] if the queue is deleted.
     pub fn undo_transaction<L: CommandLog, W: SharedWindows>(
         &mut self,
         transaction: u64,
+        returned: Outcome,
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
@@ -142,7 +143,7 @@ impl Queue {
         self.commit(&Command::TxRollback { transaction }, turn);
         let sequences = accepted.iter().flat_map(|range| range.first.0..=range.last.0);
         let back: Vec<Delivered> = sequences.map(|sequence| (Sequence(sequence), None)).collect();
-        self.settle_without_dispatch(&back, Outcome::Released { delivered: true }, turn);
+        self.settle_without_dispatch(&back, returned, turn);
         held.iter().for_each(|(_, deliveries)| self.return_credit(deliveries));
         self.dispatch(turn);
         self.finish(turn);

@@ -122,7 +122,9 @@ impl Model {
         match settings.kind {
             ExchangeKind::Direct => by(&|binding| keys.contains(&binding.key.as_str())),
             ExchangeKind::Topic => by(&|binding| keys.iter().any(|key| topic_matches(&binding.key, key))),
-            ExchangeKind::Fanout => by(&|_| true),
+            // The model's bindings have no selectors.
+            ExchangeKind::Fanout | ExchangeKind::JmsTopic => by(&|_| true),
+            ExchangeKind::ModulusHash => unreachable!("the model declares no such exchange"),
             ExchangeKind::Headers => by(&|binding| headers_match(binding, head)),
             ExchangeKind::ConsistentHash => {
                 let hashed = match &settings.hash_header {

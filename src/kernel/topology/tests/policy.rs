@@ -71,6 +71,7 @@ fn the_smaller_limit_counts_and_otherwise_the_declared_value() {
         dead_letter_key: Some("key".to_owned()),
         delivery_limit: Some(3),
         consumer_timeout: Some(0),
+        ..Limits::default()
     };
     put(&mut bench, policy("p", "q", 0, theirs));
     let expected = Limits {

@@ -97,7 +97,13 @@ impl AgentTask {
                     return Err(Fault::failed(format!("no queue '{name}'")));
                 }
                 let (if_unused, if_empty) = (options.flag("if_unused"), options.flag("if_empty"));
-                self.ask(Request::DeleteQueue { name: name.to_owned(), if_unused, if_empty }).await?;
+                self.ask(Request::DeleteQueue {
+                    name: name.to_owned(),
+                    if_unused,
+                    if_empty,
+                    if_drained: false,
+                })
+                .await?;
             }
             "exchange" | "topic" => self.delete_exchange(name, options.flag("if_unused")).await?,
             "binding" => {

@@ -21,7 +21,9 @@ pub(crate) struct Log {
 pub(crate) fn describe(agreed: Agreed<'_>) -> String {
     match agreed {
         Agreed::Change(run, number, _) => format!("change {number} of {run:?}"),
-        Agreed::RunBegan(..) | Agreed::RunEnded(_) | Agreed::NodeForgotten(_) => format!("{agreed:?}"),
+        Agreed::RunBegan(..) | Agreed::RunEnded(_) | Agreed::NodeForgotten(_) | Agreed::FormatRaised(_) => {
+            format!("{agreed:?}")
+        }
     }
 }
 
@@ -66,7 +68,7 @@ impl Log {
             Agreed::Change(run, number, _) => {
                 self.living.insert(run, number).is_some_and(|last| last + 1 == number)
             }
-            Agreed::NodeForgotten(_) => true,
+            Agreed::NodeForgotten(_) | Agreed::FormatRaised(_) => true,
         };
         let rises = self.entries.last().is_none_or(|last| last.0 <= index);
         demand("agreed", follows && rises, format_args!("{} at index {index} is out of order", entry.1))?;

@@ -6,7 +6,7 @@ use crate::cluster::model::{CopyId, Loss, Model, Queue};
 /// Whether a client has taken a message for good, or nobody has promised to keep it.
 fn is_done(model: &Model, id: CopyId, checked: fn(&Queue) -> bool) -> bool {
     let queue = &model.queues[id.queue];
-    let in_memory = !model.published(id.message).message.persistent;
+    let in_memory = !model.published(id.message).message.persistent && !queue.quorum;
     let forgotten = in_memory && model.losses_since(id.queue, id.message).any(|loss| loss == Loss::Process);
     if !checked(queue) || !queue.is_there() || queue.lossy || forgotten {
         return true;

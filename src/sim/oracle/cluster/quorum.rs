@@ -18,7 +18,10 @@ pub(crate) fn applied(disks: &[Arc<Mutex<Seen>>], index: u64, mark: u64) -> Chec
 
 pub(crate) fn confirmed(model: &Model, disks: &[Arc<Mutex<Seen>>], message: u64) -> Checked {
     let published = model.published(message);
-    let stores = |queue: &&usize| published.message.persistent && model.queues[**queue].outlives_its_run();
+    let stores = |queue: &&usize| {
+        (published.message.persistent || model.queues[**queue].quorum)
+            && model.queues[**queue].outlives_its_run()
+    };
     published.targets.iter().filter(stores).try_for_each(|queue| {
         let synced = model.queues[*queue].homes.iter().any(|node| disks[*node].lock().synced(message) > 0);
         demand(

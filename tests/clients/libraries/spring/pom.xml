@@ -1,6 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- What Shop.java stands on. It is run from its source, so nothing is built here: cargo xtask test copies the archives into
-     target/test-spring. -->
+<!-- What Shop.java and Jms.java need. They are run from their sources, so nothing is built here: cargo xtask test copies the
+     archives into target/test-tools. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>fairlead.tests</groupId>
@@ -15,6 +15,11 @@
       <groupId>org.springframework.amqp</groupId>
       <artifactId>spring-rabbit</artifactId>
       <version>${client}</version>
+    </dependency>
+    <dependency>
+      <groupId>com.rabbitmq.jms</groupId>
+      <artifactId>rabbitmq-jms</artifactId>
+      <version>3.4.0</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>

@@ -34,8 +34,8 @@ DEFINITIONS = {
         {**IT, "component": "vhost-limits", "name": "limits", "value": {"max-connections": 9}},
     ],
     "global_parameters": [{**IT, "value": 1}],
-    "exchanges": [IT],
-    "queues": [IT, {**IT, "name": "other", "durable": True, "arguments": {"x-queue-type": "quorum"}}],
+    "exchanges": [{**IT, "durable": False}],
+    "queues": [{**IT, "durable": False}, {**IT, "name": "other", "durable": True, "arguments": {"x-queue-type": "quorum"}}],
     "bindings": [{**IT, "source": "it", "destination": "it", "destination_type": "queue", "routing_key": "it"}],
 }
 BODIES = {
@@ -50,9 +50,11 @@ BODIES = {
     "Definitions": {"queues": [IT]},
     "Publish": {"routing_key": "it", "payload": "text", "properties": {"headers": {"n": 1}, "priority": 1}},
     "Get": {"ackmode": "ack_requeue_true"},
+    "NewMark": {"owner": "it"},
     "Move": {"destination": "other"},
 }
 SEGMENTS = {"kind": "q", "limit": "max-connections", "component": "operator_policy", "within": 1, "unit": "days", "protocol": "amqp"}
+SEGMENTS |= {"object_kind": "queues"}
 # It takes a transaction manager to prepare a branch, and this broker has no cluster.
 CANNOT_SUCCEED = {"DELETE /api/branches/{vhost}/{xid}", "GET /api/cluster", "POST /api/cluster/forget", "POST /api/cluster/found"}
 # A generated folder could be anywhere on this machine.
@@ -126,6 +128,7 @@ def main():
     for operation in operations:
         print(operation.label, flush=True)
         if changed:
+            SESSION.delete(f"{URL}/api/vhosts/it/deletion/protection", headers=LOGIN, timeout=30)
             SESSION.delete(f"{URL}/api/vhosts/it", headers=LOGIN, timeout=30)
             ask("definitions", DEFINITIONS)
             ask("exchanges/it/it/publish", BODIES["Publish"])

@@ -96,7 +96,9 @@ fn a_cycle_without_a_rejection_ends() {
         (&[("b", DeliveryLimit), ("a", Expired), ("c", Rejected)], "a", true),
     ];
     for (deaths, queue, cycles) in cases {
-        assert_eq!(would_cycle(&overlay(deaths), queue), cycles, "{deaths:?} into {queue}");
+        assert_eq!(would_cycle(&overlay(deaths), queue, Default::default), cycles, "{deaths:?} into {queue}");
+        let published = || crate::message::History { deaths: overlay(deaths).deaths, ..Default::default() };
+        assert!(!would_cycle(&overlay(deaths), queue, published), "{deaths:?} came with the publish");
     }
 }
 

@@ -143,7 +143,7 @@ fn entries_of_a_prepared_transaction_wait_for_its_end() {
         assert!(bench.queue.is_emptying(), "the other may be settled yet");
         let ended = bench.step(|queue, turn| match commit {
             true => queue.commit_transaction(1, turn),
-            false => queue.undo_transaction(1, turn),
+            false => queue.undo_transaction(1, Outcome::Released { delivered: true }, turn),
         });
         assert_eq!(ended, Ok(()));
         assert_eq!(bench.queue.is_gone(), commit, "nothing is left then");

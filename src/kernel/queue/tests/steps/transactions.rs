@@ -92,7 +92,9 @@ fn an_undone_transaction_returns_its_deliveries() {
     let gone = bench.slots[&1];
     bench.step(|queue, turn| queue.detach(gone, turn)).expect("it exists");
     assert_eq!((bench.queue.ready().messages, bench.queue.unsettled().messages), (0, 2));
-    bench.step(|queue, turn| queue.undo_transaction(5, turn)).expect("it exists");
+    bench
+        .step(|queue, turn| queue.undo_transaction(5, Outcome::Released { delivered: true }, turn))
+        .expect("it exists");
     assert_eq!((bench.queue.ready().messages, bench.queue.unsettled().messages), (1, 1));
     assert_eq!(bench.queue.open_transactions().count(), 0);
     assert!(bench.queue.snapshot().entries[0].redelivered, "it may have been seen");
@@ -115,7 +117,9 @@ fn after_a_start_entries_of_a_prepared_transaction_stay_delivered() {
         if commit {
             self::commit(&mut bench, 5);
         } else {
-            bench.step(|queue, turn| queue.undo_transaction(5, turn)).expect("it exists");
+            bench
+                .step(|queue, turn| queue.undo_transaction(5, Outcome::Released { delivered: true }, turn))
+                .expect("it exists");
         }
         let got: Vec<_> = std::iter::from_fn(|| bench.get(false)).map(|got| got.1).collect();
         got

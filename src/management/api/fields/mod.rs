@@ -3,18 +3,20 @@
 //! An error names the field, its value and what was expected. As with RabbitMQ, booleans and numbers may be
 //! given as text, an empty body counts as an empty object, and unknown fields are ignored.
 
+pub(crate) mod json_size;
+
+use self::json_size::JsonSize;
 use crate::answers::Fault;
-use axum::body::{Bytes, to_bytes};
-use axum::extract::{FromRequest, Request};
+use crate::port::request_body::RequestBody;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
 use fairlead_kernel::Value;
 use serde_json::{Map, Value as Json};
-use std::time::Duration;
-use tokio::time::timeout;
 
 /// The largest body that is read, in bytes.
 pub(crate) const BODY_BYTES: usize = 1 << 20;
-/// How long a client may take to send a body.
-const BODY_TIME: Duration = Duration::from_secs(10);
+/// A string of a request is in memory this often: as sent, parsed, and twice converted.
+const COPIES: usize = 4;
 /// How deep objects and lists may be nested in arguments. The limit for AMQP clients is the same.
 const DEPTH: usize = 16;
 /// At most this many characters of a wrong value are repeated in an error.
@@ -24,23 +26,31 @@ const SHOWN: usize = 200;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Fields(Map<String, Json>);
 
-impl<S: Sync> FromRequest<S> for Fields {
+impl<S: Sync> FromRequestParts<S> for Fields {
     type Rejection = Fault;
 
-    async fn from_request(request: Request, _: &S) -> Result<Fields, Fault> {
-        Fields::parse(&read_body(request, BODY_BYTES).await?)
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Fields, Fault> {
+        Fields::read(&RequestBody::from_request_parts(parts, state).await?, BODY_BYTES).await
     }
 }
 
-/// Reads the body of a request, which has at most this many bytes.
-pub(crate) async fn read_body(request: Request, most: usize) -> Result<Bytes, Fault> {
-    let body = timeout(BODY_TIME, to_bytes(request.into_body(), most)).await;
-    let body =
-        body.map_err(|_| Fault::Body(format!("the body was not there after {} s", BODY_TIME.as_secs())))?;
-    body.map_err(|_| Fault::Body(format!("the body did not come whole, or has more than {most} bytes")))
-}
-
 impl Fields {
+    /// Reads a request of at most `max_bytes`. Only one string in it may exceed [`BODY_BYTES`].
+    pub(crate) async fn read(body: &RequestBody, max_bytes: usize) -> Result<Fields, Fault> {
+        let json = body.read(max_bytes, COPIES).await?;
+        let size = JsonSize::of(&json);
+        let rest = size.bytes - size.longest_string;
+        if rest > BODY_BYTES {
+            return Err(Fault::Body(format!(
+                "the body has {rest} bytes beside the payload, expected {BODY_BYTES} at most"
+            )));
+        }
+        size.check()?;
+        body.reserve(size.structure_bytes())?;
+        Fields::parse(&json)
+    }
+
+    /// Parses JSON whose [`JsonSize`] was checked.
     pub(crate) fn parse(body: &[u8]) -> Result<Fields, Fault> {
         let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
         if body.is_empty() {
@@ -48,7 +58,7 @@ impl Fields {
         }
         match serde_json::from_slice(body) {
             Ok(Json::Object(fields)) => Ok(Fields(fields)),
-            Ok(other) => Err(wrong("the body", &other, "an object")),
+            Ok(other) => Err(Fault::Body(format!("the body is {}, expected an object", kind_of(&other)))),
             Err(error) => Err(Fault::Body(format!("the body is no JSON: {error}"))),
         }
     }
@@ -89,11 +99,16 @@ impl Fields {
 
     /// Reads a boolean; false if it is missing.
     pub(crate) fn flag(&self, name: &str) -> Result<bool, Fault> {
+        Ok(self.optional_flag(name)?.unwrap_or(false))
+    }
+
+    /// Reads a boolean that may be missing.
+    pub(crate) fn optional_flag(&self, name: &str) -> Result<Option<bool>, Fault> {
         match self.get(name) {
-            None => Ok(false),
-            Some(Json::Bool(flag)) => Ok(*flag),
-            Some(Json::String(text)) if text == "true" => Ok(true),
-            Some(Json::String(text)) if text == "false" => Ok(false),
+            None => Ok(None),
+            Some(Json::Bool(flag)) => Ok(Some(*flag)),
+            Some(Json::String(text)) if text == "true" => Ok(Some(true)),
+            Some(Json::String(text)) if text == "false" => Ok(Some(false)),
             Some(other) => Err(wrong(name, other, "true or false")),
         }
     }
@@ -148,17 +163,14 @@ impl Fields {
         }
     }
 
-    /// Reads a list of objects; an empty one if it is missing.
-    pub(crate) fn objects(&self, name: &str) -> Result<Vec<Fields>, Fault> {
-        let object = |(value, number): (&Json, usize)| match value {
-            Json::Object(fields) => Ok(Fields(fields.clone())),
-            other => Err(wrong(&format!("{name}[{number}]"), other, "an object")),
-        };
-        match self.get(name) {
-            None => Ok(Vec::new()),
-            Some(Json::Array(items)) => items.iter().zip(0..).map(object).collect(),
-            Some(other) => Err(wrong(name, other, "a list of objects")),
-        }
+    /// Reads a field as an AMQP value.
+    pub(crate) fn value(&self, name: &str) -> Result<Value, Fault> {
+        to_value(name, self.json(name), DEPTH)
+    }
+
+    /// The object as JSON, with its fields sorted by name.
+    pub(crate) fn canonical(&self) -> String {
+        serde_json::to_string(&self.0).unwrap_or_default()
     }
 
     /// Reads the arguments of a declaration, as an AMQP 0-9-1 client would send them.
@@ -200,9 +212,22 @@ fn to_value(name: &str, value: &Json, depth: usize) -> Result<Value, Fault> {
     }
 }
 
-/// An error that says what is wrong with a field.
+/// The kind of a value, for errors that must not repeat it.
+pub(crate) fn kind_of(value: &Json) -> &'static str {
+    match value {
+        Json::Null => "null",
+        Json::Bool(_) => "a boolean",
+        Json::Number(_) => "a number",
+        Json::String(_) => "a string",
+        Json::Array(_) => "a list",
+        Json::Object(_) => "an object",
+    }
+}
+
+/// An error that says what is wrong with a field. Lists and objects are not repeated, because they may contain passwords.
 pub(crate) fn wrong(name: &str, value: &Json, expected: &str) -> Fault {
-    let mut shown = value.to_string();
+    let mut shown =
+        if value.is_array() || value.is_object() { kind_of(value).to_owned() } else { value.to_string() };
     if let Some((end, _)) = shown.char_indices().nth(SHOWN) {
         shown.truncate(end);
         shown.push_str("...");
@@ -242,12 +267,12 @@ mod tests {
     fn a_wrong_field_is_reported_with_what_was_expected() {
         let given = fields(json!({ "a": [1], "n": 10, "long": "x".repeat(1000) }));
         let faults = [
-            (given.flag("a").unwrap_err(), "a is [1], expected true or false"),
+            (given.flag("a").unwrap_err(), "a is a list, expected true or false"),
             (given.integer("n", 0, 9).unwrap_err(), "n is 10, expected a whole number from 0 to 9"),
-            (given.text("a").unwrap_err(), "a is [1], expected a text"),
+            (given.text("a").unwrap_err(), "a is a list, expected a text"),
             (given.needed_text("b").unwrap_err(), "b is missing, expected a text"),
             (given.choice("n", &[("x", 1), ("y", 2)]).unwrap_err(), "n is 10, expected one of x, y"),
-            (Fields::parse(b"[]").unwrap_err(), "the body is [], expected an object"),
+            (Fields::parse(b"[]").unwrap_err(), "the body is a list, expected an object"),
         ];
         for (fault, expected) in faults {
             assert_eq!(fault.to_string(), expected);

@@ -1,5 +1,7 @@
 //! Dead letters: messages that leave a queue for its dead-letter exchange or its alternate exchange.
 
+pub(crate) mod kept;
+
 use crate::effect::DeadLetter;
 use crate::ids::Time;
 use crate::message::{Death, DeathReason, HeadReader, History, Message, MessageView, Overlay};
@@ -41,7 +43,8 @@ pub(crate) fn to_dead_letter(
     let death = match at {
         Some(at) => {
             let mut death = overlay.deaths.remove(at);
-            death.count += 1;
+            // The count may come from a publisher. It must change, because cycle detection compares it.
+            death.count = death.count.wrapping_add(1);
             death
         }
         None => first_such_death(message, &overlay, reader, origin),
@@ -101,17 +104,20 @@ fn to_alternate(message: &MessageView<'_>, queue: &str, reason: DeathReason) -> 
     Arc::new(message)
 }
 
-/// Whether a dead letter is about to enter `queue` again without a consumer having rejected it on the way.
-/// Such a message is dropped, because it would go round for ever.
-#[must_use]
-pub fn would_cycle(overlay: &Overlay, queue: &str) -> bool {
+/// Whether a dead letter is about to enter `queue` again although no client has rejected or published it on the way.
+/// Such a message would circulate for ever. `published` reads the history that came with the last publish.
+pub fn would_cycle(overlay: &Overlay, queue: &str, published: impl FnOnce() -> History) -> bool {
     if overlay.displaced_from.iter().any(|from| **from == *queue) {
         return true;
     }
-    match overlay.deaths.iter().position(|death| *death.queue == *queue) {
-        Some(at) => overlay.deaths[..=at].iter().all(|death| death.reason != DeathReason::Rejected),
-        None => false,
+    let Some(at) = overlay.deaths.iter().position(|death| *death.queue == *queue) else { return false };
+    if overlay.deaths[..=at].iter().any(|death| death.reason == DeathReason::Rejected) {
+        return false;
     }
+    // A death whose count has not risen since the publish happened before it.
+    let Death { count, reason, .. } = overlay.deaths[at];
+    let is_same = |death: &&Death| *death.queue == *queue && death.reason == reason;
+    published().deaths.iter().find(is_same).is_none_or(|before| before.count != count)
 }
 
 impl Contents {
@@ -175,7 +181,9 @@ impl Queue {
                 None => (self.dead_message(&message, reason, turn.now), Time(0)),
             };
             let sequence = Some(entry.sequence);
-            let letter = DeadLetter { queue: self.id, sequence, reason, alternate, message, expires };
+            let taken_by = (alternate.is_none() && self.keeps_dead_letters()).then(Vec::new);
+            let letter =
+                DeadLetter { queue: self.id, sequence, reason, alternate, message, expires, taken_by };
             turn.effects.dead_letters.push(letter);
             self.counters.dead_lettered += 1;
         }

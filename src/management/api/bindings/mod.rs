@@ -1,10 +1,11 @@
 //! `/api/bindings/VHOST/e/SOURCE/q/QUEUE` and `/e/SOURCE/e/EXCHANGE`: the bindings between an exchange and
 //! its destination. Each binding has an address of its own, which ends with its `properties_key`.
 
+pub(crate) mod properties_key;
+
 use super::changes;
 use super::exchanges::name_of;
 use super::fields::Fields;
-use super::properties_key;
 use crate::access::{Manager, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
@@ -17,7 +18,7 @@ use fairlead_amqp_0_9_1::translate::declared_binding;
 use fairlead_engine::administration::Command;
 use fairlead_engine::report::BindingReport;
 use fairlead_kernel::settings::Destination;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
 /// The kind of a binding's destination, by its letter in addresses.
@@ -108,14 +109,8 @@ pub(crate) async fn bind(
     let key = fields.text("routing_key")?.unwrap_or_default();
     let binding = declared_binding(&ends.source(), &ends.destination(), &key, &fields.arguments()?);
     let binding = binding.map_err(Fault::Body)?;
-    let properties_key = properties_key::of(&binding);
-    let letter = match ends.kind {
-        Kind::Queue => "q",
-        Kind::Exchange => "e",
-    };
-    let [vhost, source, destination] =
-        [&ends.vhost, &ends.source, &ends.destination].map(|text| segment(text));
-    let location = format!("/api/bindings/{vhost}/e/{source}/{letter}/{destination}/{properties_key}");
+    // As in RabbitMQ, the address is relative to the request's, and the key is encoded once more: clients decode it once.
+    let location = format!("{}/{}", segment(&ends.destination), segment(&properties_key::of(&binding)));
     let command = Command::Bind { vhost: ends.vhost, binding };
     let by = manager.permit(&state, &command)?;
     changes::carry_out(&state, command, by).await?;
@@ -124,7 +119,8 @@ pub(crate) async fn bind(
 
 /// Encodes a name as one segment of an address.
 fn segment(name: &str) -> String {
-    utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_').remove(b'~');
+    utf8_percent_encode(name, ENCODED).to_string()
 }
 
 /// The address of one binding.

@@ -1,0 +1,209 @@
+//! What Fairlead does with each setting of RabbitMQ: it works, is accepted without an effect, or is refused.
+//!
+//! The table decides which policy keys are accepted and which warnings are given, and it generates
+//! docs/reference/rabbitmq-settings.md.
+
+mod table;
+
+use std::fmt;
+use table::TABLE;
+
+/// Where a setting is given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Place {
+    /// An argument of a queue.
+    QueueArgument,
+    /// The type of an exchange.
+    ExchangeType,
+    /// An argument of an exchange.
+    ExchangeArgument,
+    /// An argument of a binding.
+    BindingArgument,
+    /// An argument of a consumer.
+    ConsumerArgument,
+    /// A key in the definition of a policy.
+    PolicyKey,
+    /// A tag of a user.
+    UserTag,
+    /// A field of a virtual host.
+    VhostField,
+    /// A top-level field of a definitions file.
+    DefinitionsSection,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Place::QueueArgument => "queue argument",
+            Place::ExchangeType => "exchange type",
+            Place::ExchangeArgument => "exchange argument",
+            Place::BindingArgument => "binding argument",
+            Place::ConsumerArgument => "consumer argument",
+            Place::PolicyKey => "policy key",
+            Place::UserTag => "user tag",
+            Place::VhostField => "virtual host field",
+            Place::DefinitionsSection => "definitions section",
+        })
+    }
+}
+
+/// What Fairlead does with a setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Treatment {
+    /// It has its effect.
+    Works,
+    /// It is accepted, and ignoring it changes nothing that an application relies on.
+    Harmless,
+    /// It is stored and has no effect yet. The broker warns about it.
+    Planned,
+    /// It is refused by name.
+    Refused,
+}
+
+/// The longest name that a warning repeats or compares, in characters.
+const MAX_NAME: usize = 64;
+
+impl Place {
+    fn rows(self) -> impl Iterator<Item = (&'static str, Treatment, &'static str)> {
+        let rows = TABLE.iter().filter(move |(place, _)| *place == self).flat_map(|(_, rows)| *rows);
+        rows.flat_map(|(treatment, names, note)| names.split(' ').map(|name| (name, *treatment, *note)))
+    }
+
+    /// The names that get this treatment here.
+    pub fn names(self, wanted: Treatment) -> impl Iterator<Item = &'static str> {
+        self.rows().filter(move |(_, treatment, _)| *treatment == wanted).map(|(name, ..)| name)
+    }
+
+    /// What Fairlead does with the setting. `None` if RabbitMQ does not know it either.
+    #[must_use]
+    pub fn treatment(self, name: &str) -> Option<Treatment> {
+        self.rows().find(|(known, ..)| *known == name).map(|(_, treatment, _)| treatment)
+    }
+
+    /// Whether the setting is accepted although it has no effect.
+    #[must_use]
+    pub fn is_inert(self, name: &str) -> bool {
+        matches!(self.treatment(name), Some(Treatment::Harmless | Treatment::Planned))
+    }
+
+    /// The known name that an unknown one is probably a misspelling of.
+    #[must_use]
+    pub fn nearest(self, name: &str) -> Option<&'static str> {
+        let name: String = name.chars().take(MAX_NAME).flat_map(char::to_lowercase).collect();
+        let distances = self.rows().map(|(known, ..)| (strsim::osa_distance(known, &name), known));
+        distances
+            .min()
+            .filter(|(distance, known)| *distance <= (known.len() / 4).max(1))
+            .map(|(_, known)| known)
+    }
+
+    /// The warning for an accepted setting that has no effect, if the user should know about it.
+    #[must_use]
+    pub fn warning(self, name: &str) -> Option<String> {
+        let shown: String = name.chars().take(MAX_NAME).collect();
+        match self.rows().find(|(known, ..)| *known == name) {
+            Some((_, Treatment::Works | Treatment::Harmless, _)) => None,
+            Some((_, Treatment::Planned | Treatment::Refused, note)) => {
+                Some(format!("the {self} {shown:?} has no effect. {note}"))
+            }
+            None => match self.nearest(name) {
+                Some(known) => Some(format!(
+                    "the {self} {shown:?} is unknown and has no effect; did you mean {known:?}?"
+                )),
+                // Applications use arguments without the prefix as labels, and Qpid has its own.
+                None if self.is_argument() && (!name.starts_with("x-") || name.starts_with("x-qpid")) => None,
+                None => Some(format!("the {self} {shown:?} is unknown and has no effect")),
+            },
+        }
+    }
+
+    fn is_argument(self) -> bool {
+        matches!(
+            self,
+            Place::QueueArgument | Place::ExchangeArgument | Place::BindingArgument | Place::ConsumerArgument
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::QUEUE_ARGUMENTS;
+
+    const INTRODUCTION: &str = "# RabbitMQ's settings
+
+<!-- Generated from src/arguments/compatibility/table.rs by `FAIRLEAD_SNAPSHOTS=write cargo test -p fairlead-arguments`. -->
+
+This page lists what Fairlead does with each setting that RabbitMQ 3.13 or 4.2 knows.
+
+| Treatment | Meaning |
+|---|---|
+| Works | The setting has its effect. |
+| Harmless | It is accepted, and ignoring it changes nothing that an application relies on. |
+| Planned | It is stored and has no effect yet. The broker logs a warning. |
+| Refused | The request fails with an error that names the setting. An import lists a refused policy key in `left_out`. |
+
+An unknown `x-` argument or user tag is accepted, and logged with the nearest known name. An unknown policy key is refused.
+";
+
+    fn reference_page() -> String {
+        let mut page = INTRODUCTION.to_owned();
+        for (place, rows) in TABLE {
+            let title = place.to_string();
+            let (first, rest) = title.split_at(1);
+            page += &format!(
+                "\n## {}{rest}s\n\n| Name | Treatment | Note |\n|---|---|---|\n",
+                first.to_uppercase()
+            );
+            for (treatment, names, note) in *rows {
+                page += &format!("| `{}` | {treatment:?} | {note} |\n", names.replace(' ', "`, `"));
+            }
+        }
+        page
+    }
+
+    #[test]
+    fn the_reference_page_is_generated_from_the_table() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/rabbitmq-settings.md");
+        if std::env::var("FAIRLEAD_SNAPSHOTS").is_ok_and(|value| value == "write") {
+            std::fs::write(path, reference_page()).unwrap();
+        }
+        assert_eq!(
+            std::fs::read_to_string(path).unwrap(),
+            reference_page(),
+            "run with FAIRLEAD_SNAPSHOTS=write"
+        );
+    }
+
+    #[test]
+    fn what_is_said_to_work_is_what_is_implemented() {
+        let sorted = |mut names: Vec<&'static str>| {
+            names.sort_unstable();
+            names
+        };
+        let implemented = QUEUE_ARGUMENTS.iter().map(|it| it.name).filter(|name| *name != "x-queue-mode");
+        assert_eq!(
+            sorted(Place::QueueArgument.names(Treatment::Works).collect()),
+            sorted(implemented.collect())
+        );
+        let keys = QUEUE_ARGUMENTS.iter().filter_map(|it| it.policy_key).chain(["alternate-exchange"]);
+        assert_eq!(sorted(Place::PolicyKey.names(Treatment::Works).collect()), sorted(keys.collect()));
+    }
+
+    #[test]
+    fn misspellings_are_named_with_the_nearest_known_name() {
+        for (place, given, known) in [
+            (Place::QueueArgument, "x-max-lenght", "x-max-length"),
+            (Place::QueueArgument, "max-length", "x-max-length"),
+            (Place::QueueArgument, "x-message_ttl", "x-message-ttl"),
+            (Place::UserTag, "adminstrator", "administrator"),
+        ] {
+            assert!(place.warning(given).unwrap().ends_with(&format!("did you mean {known:?}?")), "{given}");
+        }
+        assert!(Place::QueueArgument.warning("x-colour").unwrap().ends_with("is unknown and has no effect"));
+        assert!(Place::PolicyKey.warning("ha-mode").unwrap().contains("not replicated"));
+        for quiet in ["x-max-length", "x-queue-mode", "team", "x-qpid-priorities"] {
+            assert_eq!(Place::QueueArgument.warning(quiet), None);
+        }
+    }
+}

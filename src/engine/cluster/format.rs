@@ -1,0 +1,104 @@
+//! What needs cluster format 2. A node of format 1 stops on an unknown variant and drops an unknown field, so these changes
+//! are refused until every member is upgraded.
+
+use super::Cluster;
+use crate::administration::{AdministeredChange, Command};
+use fairlead_auth::HashAlgorithm;
+use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::settings::{Destination, ExchangeKind, Limits};
+use fairlead_kernel::topology::{PolicyDefinition, TopologyCommand};
+use std::collections::BTreeSet;
+
+/// The format from which link records carry field names, and implicit metadata changes count as writes.
+pub(crate) const SECOND_FORMAT: u32 = 2;
+
+fn is_new_exchange(command: &TopologyCommand) -> bool {
+    matches!(command, TopologyCommand::DeclareExchange { settings, .. }
+        if matches!(settings.kind, ExchangeKind::ModulusHash | ExchangeKind::JmsTopic))
+}
+
+/// The feature of a change that format 1 cannot hold.
+fn new_feature_of(change: &AdministeredChange) -> Option<String> {
+    let of_policy =
+        |policy: &PolicyDefinition| Some(format!("the policy key '{}'", policy.other_keys.first()?.0));
+    match change {
+        AdministeredChange::Policy(_, policy) | AdministeredChange::OperatorPolicy(_, _, Some(policy)) => {
+            of_policy(policy)
+        }
+        AdministeredChange::User(_, user) => {
+            let algorithm = user.hash?.algorithm();
+            (algorithm != HashAlgorithm::Sha256).then(|| algorithm.name().to_owned())
+        }
+        AdministeredChange::VirtualHost(_, host) if host.protected => {
+            Some("protected_from_deletion".to_owned())
+        }
+        AdministeredChange::VirtualHost(_, host) => {
+            host.quorum_by_default.then(|| "default_queue_type".to_owned())
+        }
+        AdministeredChange::Annotation(..) => Some("an annotation".to_owned()),
+        AdministeredChange::Basis(_)
+        | AdministeredChange::NoVirtualHost(..)
+        | AdministeredChange::NoUser(_)
+        | AdministeredChange::Permission(..)
+        | AdministeredChange::NoPermission(..)
+        | AdministeredChange::NoPolicy(..)
+        | AdministeredChange::Topics(..)
+        | AdministeredChange::Limit(..)
+        | AdministeredChange::OperatorPolicy(_, _, None)
+        | AdministeredChange::GlobalParameter(..) => None,
+    }
+}
+
+impl Cluster {
+    fn has_first_format(&self) -> bool {
+        self.nodes.load().format < SECOND_FORMAT
+    }
+
+    /// Refuses the feature, if there is one and the cluster has format 1.
+    pub(crate) fn check_feature(&self, feature: Option<String>) -> Result<(), Unavailable> {
+        feature
+            .filter(|_| self.has_first_format())
+            .map_or(Ok(()), |feature| Err(Unavailable::Format(feature)))
+    }
+
+    pub(crate) fn check_commands(&self, commands: &[TopologyCommand]) -> Result<(), Unavailable> {
+        self.check_feature(commands.iter().any(is_new_exchange).then(|| "this exchange type".to_owned()))
+    }
+
+    pub(crate) fn check_changes(&self, changes: &[AdministeredChange]) -> Result<(), Unavailable> {
+        self.check_feature(changes.iter().find_map(new_feature_of))
+    }
+
+    /// In format 1, removes the keys without an effect from a policy, so that the rest of it can be set.
+    pub(crate) fn fit_command(&self, mut command: Command) -> Command {
+        if let Command::PutPolicy { policy, .. } | Command::PutOperatorPolicy { policy, .. } = &mut command
+            && self.has_first_format()
+        {
+            policy.other_keys.retain(|(key, value)| {
+                let limits = Limits::default().with_keys([(key.as_str(), value)]);
+                limits.dead_letters_at_least_once == Some(true) || limits.requeue_at_tail == Some(true)
+            });
+        }
+        command
+    }
+
+    /// In format 1, removes the configured exchanges that need format 2, with their bindings. They are declared when the
+    /// format rises.
+    pub(crate) fn fit_declarations(&self, commands: &mut Vec<TopologyCommand>) {
+        let Err(reason) = self.check_commands(commands) else { return };
+        let mut postponed = BTreeSet::new();
+        commands.retain(|command| match command {
+            TopologyCommand::DeclareExchange { name, .. } if is_new_exchange(command) => {
+                tracing::warn!(exchange = &**name, "a configured exchange is not declared yet: {reason}");
+                postponed.insert(name.to_string());
+                false
+            }
+            TopologyCommand::Bind(binding) => {
+                let leads_there =
+                    matches!(&binding.destination, Destination::Exchange(name) if postponed.contains(name));
+                !leads_there && !postponed.contains(&binding.source)
+            }
+            _ => true,
+        });
+    }
+}

@@ -1,0 +1,81 @@
+//! Warnings about arguments, policy keys and tags that are accepted and have no effect.
+
+use crate::administration::Command;
+use crate::runtime::log_limit::LogLimit;
+use fairlead_arguments::compatibility::Place;
+use fairlead_arguments::{is_kept_as_given, queue_argument};
+use fairlead_kernel::Time;
+use fairlead_kernel::settings::QueueSettings;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The most names that are checked per object. Finding the nearest known name takes some microseconds.
+const MAX_NAMES: usize = 32;
+
+/// Logs the warnings, at a limited rate.
+#[derive(Debug, Default)]
+pub(crate) struct SettingWarnings {
+    limit: LogLimit,
+    muted: AtomicBool,
+}
+
+impl SettingWarnings {
+    /// Logs nothing from now on. This is for a copy of the broker that only tries commands.
+    pub(crate) fn mute(&self) {
+        self.muted.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn log(&self, (vhost, name): (&str, &str), text: &str, now: Time) {
+        if !self.muted.load(Ordering::Relaxed)
+            && let Some(withheld) = self.limit.pass(now)
+        {
+            tracing::warn!(vhost, name, withheld, "{text}");
+        }
+    }
+
+    /// Warns about the settings of the object with this virtual host and name.
+    pub(crate) fn check<'n>(
+        &self,
+        object: (&str, &str),
+        place: Place,
+        names: impl Iterator<Item = &'n String>,
+        now: Time,
+    ) {
+        names
+            .take(MAX_NAMES)
+            .filter_map(|name| place.warning(name))
+            .for_each(|text| self.log(object, &text, now));
+    }
+
+    /// Warns about the arguments of a new queue. AMQP 0-10 has its own names for most of them.
+    pub(crate) fn of_queue(&self, object: (&str, &str), settings: &QueueSettings, is_0_10: bool, now: Time) {
+        let names = || settings.arguments.iter().map(|argument| &argument.name);
+        if !is_0_10 {
+            return self.check(object, Place::QueueArgument, names(), now);
+        }
+        self.check(object, Place::QueueArgument, names().filter(|name| name.starts_with("x-")), now);
+        let known = names().take(MAX_NAMES).filter_map(|name| queue_argument(name));
+        for argument in known.filter(|it| !it.policy_key.is_some_and(is_kept_as_given)) {
+            self.log(
+                object,
+                &format!("the queue argument {:?} has no effect over AMQP 0-10", argument.name),
+                now,
+            );
+        }
+    }
+}
+
+/// The warnings about a user or a policy: virtual host, name and text.
+pub(crate) fn of_command(command: &Command) -> Vec<(String, String, String)> {
+    let (vhost, name, texts): (&str, &str, Vec<String>) = match command {
+        Command::PutUser { name, tags: Some(tags), .. } => {
+            ("", name, tags.iter().take(MAX_NAMES).filter_map(|tag| Place::UserTag.warning(tag)).collect())
+        }
+        Command::PutPolicy { vhost, policy } | Command::PutOperatorPolicy { vhost, policy } => (
+            vhost,
+            &policy.name,
+            policy.other_keys.iter().filter_map(|(key, _)| Place::PolicyKey.warning(key)).collect(),
+        ),
+        _ => return Vec::new(),
+    };
+    texts.into_iter().map(|text| (vhost.to_owned(), name.to_owned(), text)).collect()
+}

@@ -1,0 +1,125 @@
+//! A read-only walk over the ready entries, in the order of delivery. Unlike a browser it changes nothing: stored pages and
+//! messages stay in the store, and the caller reads them.
+
+use super::contents::EntryIndex;
+use crate::ids::{Sequence, Time};
+use crate::message::Message;
+use crate::queue::{Queue, STEP_LIMIT};
+use std::sync::Arc;
+
+/// A step ends when its entries have this many bytes.
+const STEP_BYTES: u64 = 4 << 20;
+
+/// A position in a queue: the walk goes on at this sequence of this priority level, and then with the lower levels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Cursor {
+    /// The number of the level.
+    pub level: u8,
+    /// The first sequence that was not passed yet.
+    pub sequence: Sequence,
+}
+
+impl Cursor {
+    /// The position before all entries.
+    pub const START: Cursor = Cursor { level: u8::MAX, sequence: Sequence(0) };
+
+    /// The position behind the entry at this one.
+    #[must_use]
+    pub fn next(self) -> Cursor {
+        Cursor { sequence: Sequence(self.sequence.0.saturating_add(1)), ..self }
+    }
+}
+
+/// A ready entry.
+#[derive(Clone, Debug)]
+pub struct Seen {
+    /// The entry's position in the queue.
+    pub cursor: Cursor,
+    /// `None` if only the store has the message.
+    pub message: Option<Arc<Message>>,
+    /// Where the store has the message.
+    pub position: u64,
+    /// Whether the message may have been delivered before.
+    pub redelivered: bool,
+    /// The number of failed deliveries.
+    pub delivery_count: u16,
+    /// When the message expires; `Time(0)` is never.
+    pub expires: Time,
+}
+
+/// What follows a cursor.
+#[derive(Clone, Debug)]
+pub enum Ahead {
+    /// These ready entries, perhaps none, and the position behind them.
+    Entries(Vec<Seen>, Cursor),
+    /// The entries of a stored page, as far as the cursor has not passed them.
+    Page {
+        /// Where the store has the page.
+        position: u64,
+        /// Whether all its messages may have been delivered before.
+        redelivered: bool,
+        /// The cursor, at the page's level.
+        from: Cursor,
+        /// The last sequence in the page.
+        last: Sequence,
+    },
+    /// Nothing.
+    End,
+}
+
+impl Queue {
+    /// Looks at what follows the cursor, in one bounded step.
+    #[must_use]
+    pub fn look_ahead(&self, cursor: Cursor, now: Time) -> Ahead {
+        let contents = &self.state.contents;
+        for (level_index, level) in
+            contents.levels.iter().enumerate().filter(|(_, it)| it.number <= cursor.level)
+        {
+            let sequence = if level.number == cursor.level { cursor.sequence } else { Sequence(0) };
+            let from = Cursor { level: level.number, sequence };
+            // Stored pages lie between the two parts of a split level.
+            let pages = &contents.stored_pages;
+            if let (1, Some(page)) =
+                (level_index, pages.get(pages.partition_point(|page| page.last < sequence)))
+            {
+                return Ahead::Page {
+                    position: page.page,
+                    redelivered: page.redelivered,
+                    from,
+                    last: page.last,
+                };
+            }
+            if let Some(place) = level.find_from(sequence) {
+                return self.entries_from(EntryIndex { level_index, place }, from, now);
+            }
+        }
+        Ahead::End
+    }
+
+    fn entries_from(&self, first: EntryIndex, mut cursor: Cursor, now: Time) -> Ahead {
+        let (contents, expiry) = (&self.state.contents, self.expiry_check(now));
+        let level = &contents.levels[first.level_index];
+        let (mut seen, mut bytes, mut next) = (Vec::new(), 0, Some(first.place));
+        for _ in 0..STEP_LIMIT {
+            let Some(place) = next.filter(|_| bytes < STEP_BYTES) else { break };
+            let entry = level.at(place);
+            let at = Cursor { sequence: entry.sequence, ..cursor };
+            if entry.is_ready() && !entry.expired_before(expiry) {
+                bytes += u64::from(entry.size);
+                seen.push(Seen {
+                    cursor: at,
+                    message: contents
+                        .message(EntryIndex { place, ..first })
+                        .map(|message| message.to_shared()),
+                    position: entry.position,
+                    redelivered: entry.has(super::entry::REDELIVERED),
+                    delivery_count: entry.delivery_count,
+                    expires: entry.expires,
+                });
+            }
+            cursor = at.next();
+            next = level.find_from(cursor.sequence);
+        }
+        Ahead::Entries(seen, cursor)
+    }
+}

@@ -1,0 +1,120 @@
+//! At-least-once dead letters: a letter that no target has taken stays in its queue, and is sent again.
+//!
+//! Its entry remains in the state *leaving*, so the log still has it. Each attempt builds the letter again, which lets a
+//! corrected policy redirect it.
+
+use crate::command::{Command, CommandLog, DropReason, SequenceRange, push_sequence};
+use crate::effect::DeadLetter;
+use crate::message::DeathReason;
+use crate::queue::{Queue, STEP_LIMIT, Turn};
+use crate::{QueueId, Sequence, Time};
+use std::collections::VecDeque;
+
+/// The pause between attempts, in milliseconds. It doubles while no letter leaves.
+const MIN_PAUSE: u64 = 50;
+const MAX_PAUSE: u64 = 1000;
+
+/// A dead letter that a target has refused, or that has found no target.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeptLetter {
+    /// The entry in the source queue.
+    pub sequence: Sequence,
+    /// Why the message leaves.
+    pub reason: DeathReason,
+    /// The targets that have the message already, and must not get it again.
+    pub taken_by: Vec<QueueId>,
+}
+
+/// The letters that wait for their next attempt.
+#[derive(Debug, Default)]
+pub(crate) struct KeptLetters {
+    letters: VecDeque<KeptLetter>,
+    pub(crate) retry_at: Time,
+    pause: u64,
+}
+
+impl From<DeathReason> for DropReason {
+    fn from(reason: DeathReason) -> DropReason {
+        match reason {
+            DeathReason::Expired => DropReason::Expired,
+            DeathReason::Rejected => DropReason::Rejected,
+            DeathReason::Displaced => DropReason::Displaced,
+            DeathReason::DeliveryLimit => DropReason::DeliveryLimit,
+        }
+    }
+}
+
+impl Queue {
+    /// Whether dead letters stay in this queue until a target has taken them.
+    #[must_use]
+    pub fn keeps_dead_letters(&self) -> bool {
+        self.state.limits.dead_letters_at_least_once == Some(true) && !self.emptying
+    }
+
+    /// Takes back dead letters that have not reached all their targets. A later [`Queue::tick`] sends them again.
+    pub fn keep_dead_letters<L: CommandLog, W>(
+        &mut self,
+        letters: Vec<KeptLetter>,
+        turn: &mut Turn<'_, L, W>,
+    ) {
+        if self.is_gone() {
+            return;
+        }
+        let kept = self.kept_letters.get_or_insert_default();
+        if kept.letters.is_empty() {
+            kept.retry_at = turn.now.after_milliseconds(kept.pause.max(MIN_PAUSE));
+        }
+        kept.letters.extend(letters);
+        self.finish(turn);
+    }
+
+    /// Shortens the pause, because a target takes letters again.
+    pub(crate) fn note_departure(&mut self) {
+        if let Some(kept) = &mut self.kept_letters {
+            kept.pause = MIN_PAUSE;
+        }
+    }
+
+    /// Removes all waiting letters from the list, and returns their entries.
+    pub(crate) fn take_kept_letters(&mut self) -> Vec<SequenceRange> {
+        let mut ids = Vec::new();
+        let letters = self.kept_letters.take().into_iter().flat_map(|kept| kept.letters);
+        letters.for_each(|letter| push_sequence(&mut ids, letter.sequence));
+        ids
+    }
+
+    /// Sends the oldest waiting letters again, if their pause is over.
+    pub(crate) fn retry_kept_letters<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+        let Some(kept) = self.kept_letters.as_mut().filter(|kept| kept.retry_at <= turn.now) else { return };
+        if kept.letters.is_empty() {
+            self.kept_letters = None;
+            return;
+        }
+        kept.pause = (kept.pause * 2).clamp(MIN_PAUSE, MAX_PAUSE);
+        kept.retry_at = turn.now.after_milliseconds(kept.pause);
+        let due: Vec<KeptLetter> = kept.letters.drain(..kept.letters.len().min(STEP_LIMIT)).collect();
+        due.into_iter().for_each(|letter| self.send_again(letter, turn));
+    }
+
+    fn send_again<L: CommandLog, W>(&mut self, letter: KeptLetter, turn: &mut Turn<'_, L, W>) {
+        let KeptLetter { sequence, reason, taken_by } = letter;
+        let Some(entry_index) = self.state.contents.find(sequence) else { return };
+        let has_exchange = self.state.limits.dead_letter_exchange.is_some();
+        let Some(message) = self.state.contents.message(entry_index).filter(|_| has_exchange) else {
+            // The policy with the dead-letter exchange was removed, so the queue drops its dead messages again.
+            return self.commit(
+                &Command::Drop { ids: &[SequenceRange::one(sequence)], reason: reason.into() },
+                turn,
+            );
+        };
+        turn.effects.dead_letters.push(DeadLetter {
+            queue: self.id,
+            sequence: Some(sequence),
+            reason,
+            alternate: None,
+            message: self.dead_message(&message, reason, turn.now),
+            expires: Time(0),
+            taken_by: self.keeps_dead_letters().then_some(taken_by),
+        });
+    }
+}

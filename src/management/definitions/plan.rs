@@ -1,0 +1,133 @@
+//! An import has two passes over its file. The first tries every command on a copy of the broker, and the second carries out
+//! those that change something. Only one object is in memory at a time.
+
+use super::Imported;
+use super::existing::{Difference, Existing};
+use super::read::{Definitions, Entry, Place};
+use crate::answers::Fault;
+use crate::api::{Fields, administer, subject};
+use fairlead_engine::administration::{Administration, Command, Done, Trial};
+use fairlead_engine::events::Actor;
+
+/// The memory of one queue, exchange or binding in the copy, with its line in the report and without its arguments.
+const OBJECT_BYTES: usize = 800;
+
+/// What the second pass does with a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Skip,
+    Apply,
+    /// Set a user's password, and leave the tags.
+    OnlySecret,
+    /// Set a user's tags, and leave the password.
+    OnlyTags,
+}
+
+impl Step {
+    fn of(self, command: Command) -> Option<Command> {
+        match (self, command) {
+            (Step::Skip, _) => None,
+            (Step::OnlySecret, Command::PutUser { name, secret, .. }) => {
+                Some(Command::PutUser { name, secret, tags: None })
+            }
+            (Step::OnlyTags, Command::PutUser { name, tags, .. }) => {
+                Some(Command::PutUser { name, secret: None, tags })
+            }
+            (_, command) => Some(command),
+        }
+    }
+}
+
+/// What differs between an import over HTTP and one at startup.
+pub(super) trait Rules {
+    /// How much of a command may overwrite an existing object. This is called for every command.
+    fn overwrite(&mut self, command: &Command, object: &Fields) -> Step;
+
+    /// Decides whether the import goes on without the last command, which cannot be carried out.
+    fn failed(&mut self, place: Place, fault: String) -> Result<(), Fault>;
+
+    /// Accounts for memory that the plan holds.
+    fn reserve(&mut self, bytes: usize) -> Result<(), Fault>;
+}
+
+/// The result of the first pass.
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) report: Imported,
+    /// One for each command of the file.
+    steps: Vec<Step>,
+}
+
+impl Plan {
+    pub(super) fn new(
+        administration: &dyn Administration,
+        definitions: &Definitions<'_>,
+        rules: &mut dyn Rules,
+    ) -> Result<Plan, Fault> {
+        let (existing, trial) = (Existing::of(administration), administration.trial());
+        let mut plan = Plan::default();
+        definitions.for_each(|Entry { place, fields, size, commands, left_out }| {
+            let mut bytes = left_out.iter().map(|line| 200 + 4 * line.len()).sum::<usize>() + commands.len();
+            plan.report.left_out.extend(left_out);
+            for command in commands {
+                let difference = existing.difference(&command, administration, &trial);
+                if difference != Difference::None {
+                    bytes += OBJECT_BYTES + 2 * size.bytes + 48 * size.values;
+                }
+                let overwrite = rules.overwrite(&command, fields);
+                plan.add(command, difference, overwrite, &trial)
+                    .or_else(|fault| rules.failed(place, fault))?;
+            }
+            rules.reserve(bytes)
+        })?;
+        plan.report.left_out.extend(definitions.unknown_objects());
+        Ok(plan)
+    }
+
+    fn add(
+        &mut self,
+        command: Command,
+        difference: Difference,
+        overwrite: Step,
+        trial: &Trial,
+    ) -> Result<(), String> {
+        let Imported { made, changed, differing, unchanged, .. } = &mut self.report;
+        let (list, step) = match difference {
+            Difference::None => (None, Step::Skip),
+            Difference::New => (Some(made), Step::Apply),
+            Difference::Changed if overwrite != Step::Skip => (Some(changed), overwrite),
+            Difference::Changed | Difference::Fixed | Difference::OfConfiguration => {
+                (Some(differing), Step::Skip)
+            }
+        };
+        let line = list.is_some().then(|| subject(&command));
+        let tried = step.of(command).map(|command| trial.try_out(command)).transpose();
+        self.steps.push(if tried.is_ok() { step } else { Step::Skip });
+        tried.map_err(|fault| fault.to_string())?;
+        match list {
+            Some(list) => list.extend(line),
+            None => *unchanged += 1,
+        }
+        Ok(())
+    }
+
+    /// The second pass. Returns the last change: when it is on disk, all are.
+    pub(super) fn carry_out(
+        &self,
+        administration: &dyn Administration,
+        definitions: &Definitions<'_>,
+        by: Option<&Actor>,
+    ) -> Result<Option<Done>, Fault> {
+        let (mut steps, mut last) = (self.steps.iter(), None);
+        definitions.for_each(|entry| {
+            for command in entry.commands.into_iter().filter_map(|command| steps.next()?.of(command)) {
+                let partial = |fault| {
+                    Fault::Body(format!("only a part was imported, because a client is in the way: {fault}"))
+                };
+                last = Some(administer(administration, command, by).map_err(partial)?);
+            }
+            Ok(())
+        })?;
+        Ok(last)
+    }
+}

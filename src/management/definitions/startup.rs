@@ -1,0 +1,160 @@
+//! The import of the configured file at startup.
+//!
+//! It creates what is missing, and applies what the file has changed since its last import. An object that was changed over
+//! HTTP, and not in the file, stays as it is. For this, a digest of each entry is stored as an annotation. Every node has its
+//! own digests, so that a node with an older file does not undo a newer one.
+
+use super::Imported;
+use super::plan::{Plan, Rules, Step};
+use super::read::{Definitions, Place};
+use crate::answers::Fault;
+use crate::api::bindings::properties_key::fnv_1a;
+use crate::api::{Fields, subject};
+use fairlead_engine::administration::{self, Administration, AnnotationKey, Command};
+use fairlead_engine::auth::Secret;
+use fairlead_kernel::refusal::Unavailable;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The name of the digest of the whole file.
+const WHOLE_FILE: &str = "file";
+
+/// Digests by the names of entries.
+type Digests = BTreeMap<Arc<str>, Arc<str>>;
+
+struct AtStartup<'a> {
+    administration: &'a dyn Administration,
+    /// Empty if no import was recorded.
+    before: Digests,
+    now: Digests,
+    /// The entries of the last command.
+    last: Vec<Arc<str>>,
+    failures: Vec<(Place, String)>,
+}
+
+impl AtStartup<'_> {
+    /// Records an entry, and returns whether the file has changed it.
+    fn note(&mut self, name: String, digest: String) -> bool {
+        let name: Arc<str> = name.into();
+        let is_changed =
+            !self.before.is_empty() && self.before.get(&name).is_none_or(|before| **before != *digest);
+        self.last.push(Arc::clone(&name));
+        self.now.insert(name, digest.into());
+        is_changed
+    }
+}
+
+impl Rules for AtStartup<'_> {
+    fn overwrite(&mut self, command: &Command, object: &Fields) -> Step {
+        self.last.clear();
+        let digest = |text: String| format!("{:016x}", fnv_1a(text.as_bytes()));
+        let (detail, digest) = match command {
+            // These are never overwritten.
+            Command::DeclareExchange { .. } | Command::DeclareQueue { .. } | Command::Bind { .. } => {
+                return Step::Skip;
+            }
+            Command::PutUser { name, secret, tags } => {
+                let secret = match secret {
+                    Some(Secret::Password(password)) => {
+                        self.administration.fingerprint(&[name.as_bytes(), b":", password].concat())
+                    }
+                    Some(Secret::Hash(hash)) => digest(hash.to_string()),
+                    None => String::new(),
+                };
+                let tags = digest(tags.iter().flatten().map(|tag| format!("{tag},")).collect());
+                return match (
+                    self.note(format!("password of {name}"), secret),
+                    self.note(format!("tags of {name}"), tags),
+                ) {
+                    (true, true) => Step::Apply,
+                    (true, false) => Step::OnlySecret,
+                    (false, true) => Step::OnlyTags,
+                    (false, false) => Step::Skip,
+                };
+            }
+            Command::SetLimit { limit, value, .. } => (limit.name(), value.unwrap_or(u64::MAX).to_string()),
+            Command::PutTopicPermission(topic) => (topic.exchange.as_str(), digest(object.canonical())),
+            _ => ("", digest(object.canonical())),
+        };
+        if self.note(format!("{} {detail}", subject(command)), digest) { Step::Apply } else { Step::Skip }
+    }
+
+    fn failed(&mut self, place: Place, fault: String) -> Result<(), Fault> {
+        // The next startup tries the change again.
+        for name in self.last.drain(..) {
+            self.now.remove(&name);
+        }
+        self.failures.push((place, fault));
+        Ok(())
+    }
+
+    fn reserve(&mut self, _: usize) -> Result<(), Fault> {
+        Ok(())
+    }
+}
+
+pub(super) fn import(administration: &dyn Administration, text: &str, node: &str) -> Result<Imported, Fault> {
+    let topic: Arc<str> = format!("definitions/{node}/").into();
+    let before: Digests =
+        administration.annotations(&topic).into_iter().map(|(key, digest)| (key.name, digest)).collect();
+    let mut rules =
+        AtStartup { administration, before, now: Digests::new(), last: Vec::new(), failures: Vec::new() };
+    let definitions = Definitions::parse(text, None)?;
+    let mut plan = Plan::new(administration, &definitions, &mut rules)?;
+    let whole: Arc<str> = administration.fingerprint(text.as_bytes()).into();
+    // A file that was imported before cannot be wrong in itself.
+    if !rules.failures.is_empty() && rules.before.get(WHOLE_FILE) != Some(&whole) {
+        check_on_empty_broker(administration, &definitions, &rules.failures)?;
+    }
+    plan.carry_out(administration, &definitions, None)?;
+    plan.report.failed = rules.failures.iter().map(|(place, fault)| place.fault(fault).to_string()).collect();
+    rules.now.insert(WHOLE_FILE.into(), whole);
+    record(administration, &topic, &rules.before, &rules.now)?;
+    Ok(plan.report)
+}
+
+/// Fails if one of the failures also occurs on a broker without queues and exchanges. Clients have not caused it then.
+fn check_on_empty_broker(
+    administration: &dyn Administration,
+    definitions: &Definitions<'_>,
+    failures: &[(Place, String)],
+) -> Result<(), Fault> {
+    let trial = administration.trial().without_topologies();
+    definitions.for_each(|entry| {
+        for fault in entry.commands.into_iter().filter_map(|command| trial.try_out(command).err()) {
+            if failures.contains(&(entry.place, fault.to_string())) {
+                return Err(entry.place.fault(&fault));
+            }
+        }
+        Ok(())
+    })
+}
+
+fn record(
+    administration: &dyn Administration,
+    topic: &Arc<str>,
+    before: &Digests,
+    now: &Digests,
+) -> Result<(), Fault> {
+    let changed = now
+        .iter()
+        .filter(|(name, digest)| before.get(*name) != Some(digest))
+        .map(|(name, digest)| (name, Some(Arc::clone(digest))));
+    let removed = before.keys().filter(|name| !now.contains_key(*name)).map(|name| (name, None));
+    let key = |name: &Arc<str>| AnnotationKey {
+        topic: Arc::clone(topic),
+        vhost: Arc::default(),
+        name: Arc::clone(name),
+    };
+    let changes: Vec<_> = changed.chain(removed).map(|(name, digest)| (key(name), digest)).collect();
+    // A cluster takes changes of a limited size.
+    for some in changes.chunks(500) {
+        match administration.administer(Command::Annotate(some.to_vec()), None) {
+            Ok(_) => {}
+            // During an upgrade, the first startup after the format has risen records the file.
+            Err(administration::Fault::Unavailable(Unavailable::Format(_))) => break,
+            Err(fault) => return Err(fault.into()),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,143 @@
+"""Dead letters are not lost to a full or missing target, to the order of the startup, or to the search for cycles."""
+
+import json
+import signal
+import time
+import urllib.request
+
+import pika
+import pytest
+
+from storage.durability.bodies import PERSISTENT
+from support.client import Client
+from support.node import after
+from support.steps import channel_refused, depth, get_bodies, get_one, wait_depth
+from support.waiting import until
+
+TO_DUE = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "due"}
+AT_LEAST_ONCE = {"x-queue-type": "quorum", "x-overflow": "reject-publish", "x-dead-letter-strategy": "at-least-once", **TO_DUE}
+
+
+def publish(channel, queue, count):
+    bodies = [b"%d" % number for number in range(count)]
+    for body in bodies:
+        channel.basic_publish("", queue, body, PERSISTENT)
+    return bodies
+
+
+def kept(node, count):
+    until(lambda: node.queue("wait")["messages_dlx"] == count, f"{count} kept dead letters")
+
+
+@pytest.mark.parametrize("given", ["argument", "policy"])
+def test_at_least_once_dead_letters_wait_for_a_full_target(node, given):
+    channel, arguments = node.channel(), AT_LEAST_ONCE | {"x-message-ttl": 0}
+    if given == "policy":
+        node.put("/api/policies/%2F/safe", {"pattern": "wait", "definition": {"dead-letter-strategy": arguments.pop("x-dead-letter-strategy")}})
+    channel.queue_declare("due", durable=True, arguments={"x-overflow": "reject-publish", "x-max-length": 10})
+    channel.queue_declare("wait", durable=True, arguments=arguments)
+    bodies = publish(channel, "wait", 100)
+    kept(node, 90)
+    assert sorted(get_bodies(channel, "due", 100)) == sorted(bodies)
+    kept(node, 0)
+
+
+def test_at_least_once_dead_letters_wait_for_a_missing_target_and_count_for_the_limit(node, how):
+    channel = node.channel()
+    channel.queue_declare("wait", durable=True, arguments=AT_LEAST_ONCE | {"x-message-ttl": 1, "x-max-length": 20})
+    bodies = publish(channel, "wait", 20)
+    kept(node, 20)
+    with pytest.raises(pika.exceptions.NackError):
+        publish(channel, "wait", 1)
+    assert "has 20 messages" in Client(node).refused(400, "DELETE", "queues/%2F/wait?if-drained=true")
+    until(lambda: "a dead letter stays in its queue" in node.log())
+    node.restart(how)
+    channel = node.channel()
+    channel.queue_declare("due", durable=True)
+    assert sorted(get_bodies(channel, "due", 20)) == sorted(bodies)
+
+
+def test_a_target_that_has_taken_a_letter_does_not_get_it_again(node):
+    channel = node.channel()
+    channel.queue_declare("wait", durable=True, arguments=AT_LEAST_ONCE | {"x-message-ttl": 0, "x-dead-letter-exchange": "amq.fanout"})
+    for name, arguments in (("open", {}), ("full", {"x-max-length": 1, "x-overflow": "reject-publish"})):
+        channel.queue_declare(name, durable=True, arguments=arguments)
+        channel.queue_bind(name, "amq.fanout")
+    bodies = publish(channel, "wait", 5)
+    assert sorted(get_bodies(channel, "full", 5)) == bodies
+    kept(node, 0)
+    assert depth(channel, "open") == 5
+
+
+def test_a_queue_that_drops_its_dead_letters_is_not_given_for_one_that_keeps_them(node):
+    node.channel().queue_declare("wait", durable=True, arguments=TO_DUE)
+    with channel_refused(406):
+        node.channel().queue_declare("wait", durable=True, arguments=TO_DUE | {"x-dead-letter-strategy": "at-least-once"})
+
+
+@pytest.mark.parametrize("brings", ["an exchange", "a policy", "a fault first"])
+def test_nothing_expires_before_the_definitions_are_applied(make_node, tmp_path, brings):
+    file, by_policy = tmp_path / "definitions.json", brings == "a policy"
+    definitions = {
+        "exchanges": [{"vhost": "/", "name": "dlx", "type": "fanout", "durable": False}],
+        "queues": [
+            {"vhost": "/", "name": "dead"},
+            {"vhost": "/", "name": "work", "arguments": {} if by_policy else {"x-dead-letter-exchange": "dlx"}},
+        ],
+        "bindings": [{"vhost": "/", "source": "dlx", "destination": "dead"}],
+    }
+    file.write_text(json.dumps(definitions))
+    node = make_node(f"definitions: {file}\nusers: [{{name: guest, password: guest}}]\n").start()
+    channel = node.channel(confirms=False)
+    channel.tx_select()
+    for _ in range(1500):
+        channel.basic_publish("", "work", b"job", pika.BasicProperties(delivery_mode=2, expiration="3000"))
+    channel.tx_commit()
+    expiry = time.time() + 3
+    node.terminate()
+    if by_policy:
+        definitions["policies"] = [{"vhost": "/", "name": "p", "pattern": "work", "definition": {"dead-letter-exchange": "dlx"}}]
+    after(expiry)
+    if brings == "a fault first":
+        file.write_text(json.dumps(definitions | {"permissions": [{"vhost": "/", "user": "nobody", "configure": "", "write": "", "read": ""}]}))
+        node.spawn()
+        assert node.ended() == 2
+    file.write_text(json.dumps(definitions))
+    wait_depth(node.start().channel(), "dead", 1500)
+
+
+def test_a_publish_breaks_a_cycle(node):
+    channel = node.channel()
+    channel.queue_declare("work")
+    for name, target in (("wait-2", "wait-1"), ("wait-1", "work")):
+        channel.queue_declare(name, arguments={"x-message-ttl": 10, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": target})
+    properties = None
+    for _ in range(5):
+        channel.basic_publish("", "wait-2", b"job", properties)
+        properties = get_one(channel, "work").properties
+    assert [death["count"] for death in properties.headers["x-death"]] == [5, 5]
+
+
+@pytest.mark.parametrize(("target", "cause"), [("lonely", "it would circulate"), ("nowhere", "routes it to no queue")])
+def test_a_dropped_dead_letter_is_logged_with_its_queue(node, target, cause):
+    channel = node.channel()
+    channel.queue_declare("lonely", arguments={"x-message-ttl": 1, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": target})
+    channel.basic_publish("", "lonely", b"job")
+    until(lambda: any(cause in line and 'queue="lonely"' in line for line in node.log().splitlines()))
+
+
+def test_a_dead_letter_for_many_queues_is_stored_once(node):
+    channel = node.channel()
+    for number in range(40):
+        channel.queue_declare(f"q{number}", durable=True)
+        channel.queue_bind(f"q{number}", "amq.fanout")
+    channel.queue_declare("delay", durable=True, arguments={"x-message-ttl": 200, "x-dead-letter-exchange": "amq.fanout"})
+    for _ in range(4):
+        channel.basic_publish("", "delay", b"x" * 500_000, PERSISTENT)
+    wait_depth(channel, "q39", 4)
+    channel.queue_declare("barrier", durable=True)
+    with urllib.request.urlopen(node.http + "/metrics") as answer:
+        [written] = [float(line.split()[1]) for line in answer if line.startswith(b"fairlead_journal_written_bytes_total ")]
+    assert written < 8_000_000
+    node.restart(signal.SIGKILL)
+    assert get_bodies(node.channel(), "q17", 4) == [b"x" * 500_000] * 4
