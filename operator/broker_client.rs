@@ -2,6 +2,7 @@
 
 use crate::crd::Arguments;
 use crate::error::Error;
+use crate::silence::Silence;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -17,22 +18,29 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The longest time for a request and its answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// A request that fails after so long has met silence, and not a refusal.
+const SILENT_AFTER: Duration = Duration::from_secs(2);
 /// The largest answer, in bytes. If a list is longer, its objects are read one by one.
 const ANSWER_BYTES: usize = 4 << 20;
 /// The characters that are not escaped in an address. All others are, even the `/` in a name.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// A client of a broker's HTTP API, with its login.
+#[derive(Clone)]
 pub struct BrokerClient {
+    silence: Arc<Silence>,
     transport: Transport,
     address: String,
     login: HeaderValue,
 }
 
+#[derive(Clone)]
 enum Transport {
     Plain(Client<HttpConnector, Full<Bytes>>),
     Tls(Client<HttpsConnector<HttpConnector>, Full<Bytes>>),
@@ -134,6 +142,15 @@ pub struct FoundPermission {
     pub read: String,
 }
 
+/// The mark of an object that a tool manages.
+#[derive(Clone, Debug, Deserialize)]
+pub struct FoundMark {
+    pub kind: String,
+    pub vhost: String,
+    pub name: String,
+    pub owner: String,
+}
+
 /// The configuration of the broker.
 #[derive(Clone, Debug, Deserialize)]
 pub struct FoundConfiguration {
@@ -188,7 +205,17 @@ impl BrokerClient {
         let login = format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")));
         let mut login = HeaderValue::try_from(login).map_err(|error| Error::Login(error.to_string()))?;
         login.set_sensitive(true);
-        Ok(Self { transport: Transport::Plain(pool().build(connector())), address, login })
+        Ok(Self {
+            transport: Transport::Plain(pool().build(connector())),
+            address,
+            login,
+            silence: Arc::default(),
+        })
+    }
+
+    /// Shares what is known about its address with earlier clients.
+    pub fn with_silence(self, silence: Arc<Silence>) -> Self {
+        Self { silence, ..self }
     }
 
     /// Lets it speak https.
@@ -250,8 +277,34 @@ impl BrokerClient {
         self.check_status(status, &body)
     }
 
-    /// Sends a request and reads the answer; `None` if the answer is too long.
+    /// Sends a request, unless the broker is known to be silent.
     async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Option<(StatusCode, Bytes)>, Error> {
+        if let Some(reason) = self.silence.reason() {
+            return Err(self.unreachable(reason));
+        }
+        let began = Instant::now();
+        let answer = self.exchange(method, path, body).await;
+        if let Err(Error::Unreachable { words, .. }) = &answer
+            && began.elapsed() >= SILENT_AFTER
+        {
+            let client = self.clone();
+            self.silence.begin(words.clone(), move || client.clone().times_out());
+        }
+        answer
+    }
+
+    async fn times_out(self) -> bool {
+        let began = Instant::now();
+        self.exchange(Method::GET, "/health/live", None).await.is_err() && began.elapsed() >= SILENT_AFTER
+    }
+
+    /// Sends a request and reads the answer; `None` if the answer is too long.
+    async fn exchange(
         &self,
         method: Method,
         path: &str,

@@ -2,12 +2,13 @@
 //! brokers have.
 
 use crate::broker_client::{
-    BrokerClient, FoundBinding, FoundExchange, FoundPermission, FoundPolicy, FoundQueue, FoundUser,
-    FoundVhost, ReadResult,
+    BrokerClient, FoundBinding, FoundExchange, FoundMark, FoundPermission, FoundPolicy, FoundQueue,
+    FoundUser, FoundVhost, ReadResult,
 };
 use crate::error::Error;
 use crate::resources::{HTTP_PORT, HTTPS_PORT, admin_secret, client_service, labels, stateful_set};
 use crate::secrets;
+use crate::silence::Silence;
 use crate::tls::Certificates;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::Client;
@@ -15,7 +16,7 @@ use kube::api::{Api, ListParams};
 use serde::de::DeserializeOwned;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
@@ -33,6 +34,8 @@ type ClusterKey = (String, String);
 pub struct Brokers {
     kubernetes: Client,
     known: Mutex<HashMap<ClusterKey, Arc<Search>>>,
+    /// These outlive a search, for as long as a broker is probed.
+    silences: Mutex<HashMap<SocketAddr, Weak<Silence>>>,
 }
 
 /// A search for a broker, and its result: the broker, or what is still missing.
@@ -66,6 +69,7 @@ pub struct Lists {
     pub policies: SharedList<FoundPolicy>,
     pub users: SharedList<FoundUser>,
     pub permissions: SharedList<FoundPermission>,
+    pub marks: SharedList<FoundMark>,
 }
 
 /// A cached list with the time when it was read, or `None` inside if it is too long. If the broker did not
@@ -117,7 +121,8 @@ impl<T: Clone + DeserializeOwned> SharedList<T> {
         })
     }
 
-    async fn read(&self, client: &BrokerClient) -> Result<Option<Arc<Vec<T>>>, Error> {
+    /// Returns the list, unless it is too long or the broker does not have it.
+    pub async fn read(&self, client: &BrokerClient) -> Result<Option<Arc<Vec<T>>>, Error> {
         let mut cached = self.cached.lock().await;
         let fresh = cached.take().filter(|(read_at, _)| read_at.elapsed() < SHARED_FOR);
         let (read_at, list) = match fresh {
@@ -148,6 +153,7 @@ impl Broker {
             policies: SharedList::new("/api/policies"),
             users: SharedList::new("/api/users"),
             permissions: SharedList::new("/api/permissions"),
+            marks: SharedList::new("/api/owners"),
         };
         Self { client, lists, tls: None }
     }
@@ -156,7 +162,7 @@ impl Broker {
 impl Brokers {
     /// Creates this without any broker.
     pub fn new(kubernetes: Client) -> Self {
-        Self { kubernetes, known: Mutex::default() }
+        Self { kubernetes, known: Mutex::default(), silences: Mutex::default() }
     }
 
     /// Returns the broker of a cluster.
@@ -206,6 +212,14 @@ impl Brokers {
         }
     }
 
+    async fn silence(&self, address: SocketAddr) -> Arc<Silence> {
+        let mut silences = self.silences.lock().await;
+        silences.retain(|_, silence| silence.strong_count() > 0);
+        let silence = silences.get(&address).and_then(Weak::upgrade).unwrap_or_default();
+        silences.insert(address, Arc::downgrade(&silence));
+        silence
+    }
+
     async fn find(&self, namespace: &str, cluster: &str) -> Result<Arc<Broker>, Error> {
         let pods: Api<Pod> = Api::namespaced(self.kubernetes.clone(), namespace);
         let pods = pods.list(&ListParams::default().labels(&labels::selector(cluster))).await?;
@@ -217,7 +231,8 @@ impl Brokers {
         let login = secret.as_ref().and_then(admin_secret::login).ok_or_else(|| {
             Error::Waiting(format!("Secret '{}' is not there yet", admin_secret::name(cluster)))
         })?;
-        let client = BrokerClient::new(address.to_string(), &login.user, &login.password)?;
+        let client = BrokerClient::new(address.to_string(), &login.user, &login.password)?
+            .with_silence(self.silence(address).await);
         let Some(secret) = stateful_set::tls_secret(pod) else { return Ok(Arc::new(Broker::new(client))) };
         let tls = Certificates::read(&self.kubernetes, namespace, secret).await?;
         let client = client.with_tls(tls.client_config(&client_service::host(namespace, cluster))?);

@@ -70,7 +70,7 @@ fn event(
     let hash: String = Sha256::digest(said).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
     Event {
         metadata: ObjectMeta {
-            name: Some(format!("{name}.{hash}")),
+            name: Some(crate::resources::with_suffix(&name, &format!(".{hash}"))),
             namespace: regarding.namespace.clone(),
             ..ObjectMeta::default()
         },

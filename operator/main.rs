@@ -3,9 +3,9 @@
 //!
 //! - `controllers`: one controller for each kind. `crd`: the kinds themselves.
 //! - `resources`: the Kubernetes objects that a cluster needs.
-//! - `broker_client`, `brokers`, `tls`: access to the brokers.
+//! - `broker_client`, `brokers`, `silence`, `tls`: access to the brokers.
 //! - `lease`: decides which replica works.
-//! - `release`: the command that removes finalizers.
+//! - `release`, `prune`: commands for the chart's hooks.
 //! - `status`, `events`, `metrics`, `error`: what the operator reports.
 //! - `server`: the operator's own HTTP port.
 
@@ -19,10 +19,12 @@ mod events;
 mod kubernetes;
 mod lease;
 mod metrics;
+mod prune;
 mod release;
 mod resources;
 mod secrets;
 mod server;
+mod silence;
 mod status;
 mod tls;
 
@@ -66,6 +68,10 @@ enum Command {
     Crds,
     /// Take Fairlead's finalizers off all objects, so that they can be deleted without the operator.
     Release,
+    /// Delete the objects of a Helm release that have left its values.
+    Prune(prune::Prune),
+    /// Print the specs of the kinds as JSON Schema for the chart's values.
+    ValuesSchema,
 }
 
 #[tokio::main(worker_threads = 2)]
@@ -76,6 +82,11 @@ async fn main() -> ExitCode {
         None | Some(Command::Run) => run(arguments).await,
         Some(Command::Crds) => print_kinds(),
         Some(Command::Release) => release::run().await,
+        Some(Command::Prune(prune)) => prune.run().await,
+        Some(Command::ValuesSchema) => {
+            println!("{}", serde_json::Value::from(crd::values_schema::schemas()));
+            Ok(())
+        }
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

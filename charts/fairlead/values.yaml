@@ -57,7 +57,7 @@ cluster:
   spec: {}
   # An export of RabbitMQ, imported after each install and upgrade that has it: --set-file cluster.definitions=FILE
   definitions: ""
-  # Each by the name of its object, with the spec of its kind; the cluster is filled in.
+  # Each by the name of its object, with the spec of its kind; the cluster is filled in. An upgrade deletes those that are gone.
   vhosts: {}
   exchanges: {}             # stocks: {type: topic}
   queues: {}                # usa: {bindings: [{source: stocks, routingKey: "usa.#"}]}

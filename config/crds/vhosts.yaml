@@ -90,6 +90,15 @@ spec:
             description: How something that a broker has is.
             nullable: true
             properties:
+              access:
+                description: What a user may do.
+                enum:
+                - All
+                - Listed
+                - None
+                - Adopted
+                nullable: true
+                type: string
               binding:
                 description: The Secret that clients take address, name and password from (users only).
                 nullable: true
@@ -186,7 +195,7 @@ spec:
               created:
                 default: false
                 description: >-
-                  Whether this object made it in the broker. What was there before is never
+                  Whether the operator made it in the broker. What was there before is never
                   deleted.
                 type: boolean
               observedGeneration:
@@ -199,6 +208,42 @@ spec:
                   Whether its spec has ever listed permissions. An empty list then means none,
                   not all (users only).
                 type: boolean
+              savedBindings:
+                description: >-
+                  Bindings that are still to be restored, after the queue or exchange was created
+                  again.
+                items:
+                  description: A binding of a queue or an exchange that is created again.
+                  properties:
+                    arguments:
+                      description: The arguments.
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    destination:
+                      description: The queue or exchange that they go to.
+                      type: string
+                    routingKey:
+                      description: The routing key.
+                      type: string
+                    source:
+                      description: The exchange that messages come from.
+                      type: string
+                    toExchange:
+                      description: Whether the destination is an exchange.
+                      type: boolean
+                  required:
+                  - arguments
+                  - destination
+                  - routingKey
+                  - source
+                  - toExchange
+                  type: object
+                type: array
+              warnings:
+                description: What is accepted, but is probably not meant so.
+                items:
+                  type: string
+                type: array
             type: object
         required:
         - spec

@@ -92,6 +92,10 @@ impl Destination<'_> {
         };
         for binding in wanted {
             if there.iter().any(|found| is(found, binding)) {
+                // After a lost status, the bindings in the spec of what the operator has created are its own again.
+                if status.created && !status.bindings.contains(binding) {
+                    status.bindings.push(binding.clone());
+                }
                 continue;
             }
             let body = json!({ "routing_key": binding.routing_key, "arguments": binding.arguments });

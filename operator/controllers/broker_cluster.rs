@@ -5,7 +5,7 @@ use super::apply::{apply, apply_over, find, remove};
 use super::configuration::{self, ConfigurationState, WantedFile};
 use super::pods::{self, PodState};
 use super::watched::{self, Changes};
-use super::{Stop, live, missing, refused_configuration, reports, service_accounts};
+use super::{Stop, live, missing, preflight, refused_configuration, reports, service_accounts};
 use crate::broker_client::{Overview, ReadResult};
 use crate::brokers::Broker;
 use crate::context::{Context, Guarded};
@@ -28,7 +28,7 @@ use kube::runtime::controller::{self, Action};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::{Controller, watcher};
 use kube::{Client, Resource, ResourceExt};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::warn;
@@ -106,18 +106,27 @@ async fn apply_spec(
     let (client, name) = (&context.client, cluster.name_any());
     let set = find(client, cluster, &kind::<StatefulSet>(), &name).await?;
     let image = image(cluster, set.as_ref(), context.broker_image.as_deref())?;
-    status.image = Some(image.clone());
-    status.endpoints = Some(endpoints(cluster));
-
-    let files = objects(context, cluster, &image, status).await;
     let pods: Api<Pod> = Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
     let pods = pods.list(&ListParams::default().labels(&labels::selector(&name))).await?.items;
-    match pods::find_state(&pods, &image) {
+    let is_running = |pod: &&Pod| {
+        pod.metadata.deletion_timestamp.is_none()
+            && pods::container(pod)
+                .and_then(|it| it.state.as_ref())
+                .is_some_and(|state| state.running.is_some())
+    };
+    let files = objects(context, cluster, &image, status, (json!(set), pods.iter().find(is_running))).await;
+    let set = json!(find(client, cluster, &kind::<StatefulSet>(), &name).await?);
+    let image = set["spec"]["template"]["spec"]["containers"][0]["image"].as_str().unwrap_or(&image);
+    status.image = Some(image.to_owned());
+    status.endpoints = Some(endpoints(cluster));
+    match pods::find_state(&pods, &set, image) {
         PodState::Ready(pod) => {
             *serves = true;
             let files = files?;
+            // Somebody who waits for Ready after a change expects the new pod.
+            *serves = !(files.is_held && matches!(files.fault, Some(Error::Waiting(_))));
             // The old pod may refuse a configuration that is right for the new one, so it is not asked.
-            if stateful_set::tls_secret(pod) != cluster.spec.tls_secret() {
+            if !files.is_held && stateful_set::tls_secret(pod) != cluster.spec.tls_secret() {
                 *serves = false;
                 return Err(Error::Waiting(format!("pod '{}' is replaced for spec.tls", pod.name_any())));
             }
@@ -126,7 +135,11 @@ async fn apply_spec(
         PodState::Not(error) => {
             // The next pod will have another address.
             context.brokers.forget(&cluster.namespace().unwrap_or_default(), &name).await;
-            files?;
+            let files = files?;
+            if let Some(fault) = files.fault.filter(|_| files.is_held) {
+                return Err(fault);
+            }
+            refused_configuration::put_back_after_crash(client, cluster, &pods, status).await?;
             Err(missing::find_cause(client, cluster, error).await?)
         }
     }
@@ -137,69 +150,106 @@ struct Files {
     files: [WantedFile; 2],
     /// Why the files do not match the spec. The previous ones stay then.
     fault: Option<Error>,
-    /// What the Secret of `spec.tls` has now.
+    /// Whether the pod stays as it is, because its replacement has not passed the check.
+    is_held: bool,
+    /// What the pod's TLS Secret has now.
     tls: Option<Certificates>,
 }
 
-/// Writes the cluster's objects.
+async fn certificates(
+    client: &Client,
+    cluster: &BrokerCluster,
+    secret: Option<&str>,
+) -> Result<Option<Certificates>, Error> {
+    let Some(secret) = secret else { return Ok(None) };
+    Certificates::read(client, &cluster.namespace().unwrap_or_default(), secret).await.map(Some)
+}
+
+/// Writes the cluster's objects. `before` has the existing StatefulSet, and its pod if the broker runs.
 async fn objects(
     context: &Context,
     cluster: &BrokerCluster,
     image: &str,
     status: &BrokerClusterStatus,
+    before: (Value, Option<&Pod>),
 ) -> Result<Files, Error> {
-    let (client, namespace) = (&context.client, cluster.namespace().unwrap_or_default());
+    let (client, name) = (&context.client, cluster.name_any());
     // First of all, so that a broker that runs is not replaced by one that waits for its Secret.
-    let tls = match cluster.spec.tls_secret() {
-        Some(secret) => Some(Certificates::read(client, &namespace, secret).await?),
-        None => None,
-    };
-    let of_namespace: Api<Secret> = Api::namespaced(client.clone(), &namespace);
-    let (name, wanted) = (cluster.name_any(), |password: &str| admin_secret::admin_secret(cluster, password));
-    let password = secrets::ensure(&of_namespace, &admin_secret::name(&name), &name, wanted).await?;
+    let tls = certificates(client, cluster, cluster.spec.tls_secret()).await?;
+    let secrets: Api<Secret> = Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
+    let wanted = |password: &str| admin_secret::admin_secret(cluster, password);
+    let password = secrets::ensure(&secrets, &admin_secret::name(&name), &name, wanted).await?;
     let users = admin_secret::users_yaml(cluster, &password.text)?;
-    let (broker_yaml, fault) = broker_yaml(client, cluster, image, status).await?;
+    let files = |broker_yaml: &str| {
+        [WantedFile::new(config_map::FILE, broker_yaml), WantedFile::new(admin_secret::FILE, &users)]
+    };
+    let there = find(client, cluster, &kind::<ConfigMap>(), &config_map::name(&name)).await?;
+    let (broker_yaml, fault) = broker_yaml(client, cluster, image, there.as_ref()).await?;
     apply(client, cluster, &kind::<Service>(), pods_service::pods_service(cluster)).await?;
     apply(client, cluster, &kind::<Service>(), client_service::client_service(cluster)).await?;
     quantity::check(cluster)?;
     let set = stateful_set::stateful_set(cluster, image);
+    if let (existing, Some(pod)) = &before
+        && stateful_set::replaces_pod(&set, existing)
+    {
+        let certificate = tls.as_ref().map_or(&[][..], |tls| &tls.own);
+        match preflight::check(client, cluster, (&set, image), &broker_yaml, certificate).await {
+            Ok(()) => {}
+            Err(error @ Error::Kubernetes(_)) => return Err(error),
+            Err(fault) => {
+                let tls = certificates(client, cluster, stateful_set::tls_secret(pod)).await?;
+                return Ok(Files {
+                    files: files(file_of(there.as_ref()).unwrap_or_default()),
+                    fault: Some(fault),
+                    is_held: true,
+                    tls,
+                });
+            }
+        }
+    }
+    if fault.is_none() {
+        let in_force = status.configuration.as_ref().map(|known| &*known.sha256);
+        let keep =
+            |wanted: &mut Value, there: &Value| refused_configuration::keep_before(wanted, there, in_force);
+        apply_over(
+            client,
+            cluster,
+            &kind::<ConfigMap>(),
+            config_map::config_map(cluster, &broker_yaml),
+            keep,
+        )
+        .await?;
+    }
     apply_over(client, cluster, &kind::<StatefulSet>(), set, stateful_set::keep).await?;
+    preflight::clean_up(client, cluster).await?;
     monitor(context, cluster).await?;
-    let files = [(config_map::FILE, broker_yaml), (admin_secret::FILE, users)];
-    Ok(Files { files: files.map(|(name, content)| WantedFile::new(name, &content)), fault, tls })
+    Ok(Files { files: files(&broker_yaml), fault, is_held: false, tls })
 }
 
-/// Writes broker.yaml as the spec says. If that is not possible, the existing file stays, and is returned
-/// with the reason.
+fn file_of(config_map: Option<&DynamicObject>) -> Option<&str> {
+    config_map?.data["data"][config_map::FILE].as_str()
+}
+
+/// The broker.yaml of the spec. If that is not possible, the file of the existing ConfigMap is returned with the reason.
 async fn broker_yaml(
     client: &Client,
     cluster: &BrokerCluster,
     image: &str,
-    status: &BrokerClusterStatus,
+    there: Option<&DynamicObject>,
 ) -> Result<(String, Option<Error>), Error> {
-    let there = find(client, cluster, &kind::<ConfigMap>(), &config_map::name(&cluster.name_any())).await?;
     let issuer = if cluster.spec.service_account_logins {
         service_accounts::issuer(client).await.map(Some)
     } else {
         Ok(None)
     };
     let wanted = issuer.and_then(|issuer| config_map::broker_yaml(&cluster.spec, issuer)).and_then(|file| {
-        match refused_configuration::reason(there.as_ref(), &file, image) {
+        match refused_configuration::reason(there, &file, image) {
             Some(reason) => Err(Error::Configuration(reason)),
             None => Ok(file),
         }
     });
-    let file_there = there.as_ref().and_then(|there| there.data["data"][config_map::FILE].as_str());
-    match (wanted, file_there) {
-        (Ok(file), _) => {
-            let in_force = status.configuration.as_ref().map(|known| &*known.sha256);
-            let keep = |wanted: &mut Value, there: &Value| {
-                refused_configuration::keep_before(wanted, there, in_force)
-            };
-            let config_map = config_map::config_map(cluster, &file);
-            apply_over(client, cluster, &kind::<ConfigMap>(), config_map, keep).await?;
-            Ok((file, None))
-        }
+    match (wanted, file_of(there)) {
+        (Ok(file), _) => Ok((file, None)),
         (Err(fault), Some(file)) if config_map::has_tls(file) == cluster.spec.tls.is_some() => {
             Ok((file.to_owned(), Some(fault)))
         }

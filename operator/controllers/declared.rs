@@ -1,6 +1,7 @@
 //! The common controller of all kinds that exist in a broker. It checks whether the cluster exists and
 //! whether the broker has the object as its spec says, and changes it if not.
 
+use super::ownership::Mark;
 use super::{Stop, finalizers, live, reports, resync, watched};
 use crate::brokers::Broker;
 use crate::context::{Context, Guarded};
@@ -26,6 +27,9 @@ use tracing::{debug, warn};
 
 /// How many objects of a kind are handled at the same time.
 const CONCURRENCY: u16 = 8;
+
+/// The most warnings about one object that become events at a time.
+const MAX_WARNING_EVENTS: usize = 10;
 
 /// A kind whose objects exist in a broker.
 pub trait Declared:
@@ -58,6 +62,20 @@ pub trait Declared:
         access: &BrokerAccess<'_>,
         status: &mut DeclaredStatus,
     ) -> impl Future<Output = Result<bool, Error>> + Send;
+
+    /// What is accepted, but is probably not meant so.
+    fn warnings(
+        &self,
+        _: &Broker,
+        _: &DeclaredStatus,
+    ) -> impl Future<Output = Result<Vec<String>, Error>> + Send {
+        async { Ok(Vec::new()) }
+    }
+
+    /// The mark that says that the operator has created it.
+    fn mark(&self) -> Mark {
+        Mark::new(&Self::plural(&()), self.name_in_broker())
+    }
 
     /// Deletes from the broker what this object has created.
     fn remove(
@@ -161,7 +179,7 @@ async fn reconcile<K: Declared>(
         return handle_missing_cluster(context, &object, &namespace, before).await;
     }
     if object.meta().deletion_timestamp.is_some() {
-        return finalizers::clean_up(context, &object, &namespace).await;
+        return finalizers::clean_up(&controller_context, &object, &namespace).await;
     }
     finalizers::add_finalizer(context, &object).await?;
     let mut status = before.clone();
@@ -190,7 +208,13 @@ async fn check_cached<K: Declared>(context: &Context, object: &K) -> Option<Acti
 
 async fn is_up_to_date<K: Declared>(context: &Context, object: &K, namespace: &str) -> Result<bool, Error> {
     let broker = context.brokers.get(namespace, object.cluster()).await?;
-    let outcome = object.is_up_to_date(&BrokerAccess { context, namespace, broker: &broker }).await;
+    let status = object.declared_status().cloned().unwrap_or_default();
+    let outcome = async {
+        Ok(object.is_up_to_date(&BrokerAccess { context, namespace, broker: &broker }).await?
+            && object.mark().cached(&broker).await?.is_none_or(|is_marked| is_marked == status.created)
+            && object.warnings(&broker, &status).await? == status.warnings)
+    }
+    .await;
     context.brokers.forget_after(namespace, object.cluster(), &outcome).await;
     outcome
 }
@@ -212,28 +236,42 @@ async fn apply_spec<K: Declared>(
     let context = &*controller_context.context;
     refuse_duplicate(&controller_context.objects, object)?;
     let broker = context.brokers.get(namespace, object.cluster()).await?;
-    let outcome = object.apply(&BrokerAccess { context, namespace, broker: &broker }, status).await;
+    let outcome = async {
+        let changed = object.apply(&BrokerAccess { context, namespace, broker: &broker }, status).await?;
+        let warnings = object.warnings(&broker, status).await?;
+        for warning in
+            warnings.iter().filter(|warning| !status.warnings.contains(warning)).take(MAX_WARNING_EVENTS)
+        {
+            events::publish(&context.client, object, EventType::Warning, "Suspicious", warning).await;
+        }
+        status.warnings = warnings;
+        Ok(changed)
+    }
+    .await;
     context.brokers.forget_after(namespace, object.cluster(), &outcome).await;
     outcome
 }
 
-/// Refuses an object if an older one declares the same thing in the broker. They would undo each other's
-/// changes for ever.
-fn refuse_duplicate<K: Declared>(objects: &Store<Guarded<K>>, object: &K) -> Result<(), Error> {
+/// The oldest of the other objects that declare the same thing in the broker, and whether it is older than `object`.
+pub(super) fn rival<K: Declared>(objects: &Store<Guarded<K>>, object: &K) -> Option<(K, bool)> {
     let age = |object: &K| {
         let meta = object.meta();
         (meta.creation_timestamp.as_ref().map(|time| time.0), meta.uid.clone())
     };
-    let older = objects.find(|other| {
-        other.0.as_ref().is_ok_and(|other| {
-            other.namespace() == object.namespace()
-                && other.cluster() == object.cluster()
-                && other.name_in_broker() == object.name_in_broker()
-                && other.meta().deletion_timestamp.is_none()
-                && age(other) < age(object)
-        })
+    let all = objects.state();
+    let rivals = all.iter().filter_map(|other| other.0.as_ref().ok()).filter(|other| {
+        other.name_in_broker() == object.name_in_broker()
+            && other.namespace() == object.namespace()
+            && other.cluster() == object.cluster()
+            && other.meta().deletion_timestamp.is_none()
+            && other.name_any() != object.name_any()
     });
-    let Some(older) = older else { return Ok(()) };
+    rivals.min_by_key(|other| age(other)).map(|oldest| (oldest.clone(), age(oldest) < age(object)))
+}
+
+/// Refuses an object if an older one declares the same thing in the broker. They would undo each other's changes for ever.
+fn refuse_duplicate<K: Declared>(objects: &Store<Guarded<K>>, object: &K) -> Result<(), Error> {
+    let Some((older, true)) = rival(objects, object) else { return Ok(()) };
     let (_, name) = object.name_in_broker();
     Err(Error::AlreadyExists(format!(
         "'{name}' is declared by {} '{}' already",

@@ -1,6 +1,8 @@
 //! Creates an object in the broker, or changes it if it differs.
 
 use super::differences::Differences;
+use super::ownership::Mark;
+use super::saved_bindings;
 use crate::broker_client::{BrokerClient, ReadResult, WriteResult};
 use crate::crd::{AdoptionPolicy, DeclaredStatus, UpdatePolicy};
 use crate::error::Error;
@@ -17,6 +19,8 @@ pub struct DeclaredObject {
     pub what: String,
     /// The object's path in the HTTP API.
     pub path: String,
+    /// The mark that says that the operator has created it.
+    pub mark: Mark,
     /// The properties that the object should have.
     pub body: Value,
     /// What to do if it exists already.
@@ -26,13 +30,17 @@ pub struct DeclaredObject {
 }
 
 /// How its properties can be changed.
-#[derive(Clone, Copy)]
 pub enum Update {
     /// The existing object is changed.
     InPlace,
-    /// The object has to be deleted and created again. `unless` is the query of a deletion that must not lose
-    /// anything.
-    Anew { policy: UpdatePolicy, unless: &'static str },
+    /// The object has to be deleted and created again.
+    Anew {
+        policy: UpdatePolicy,
+        /// The query of a deletion that must not lose anything.
+        unless: &'static str,
+        /// The object's virtual host, and the paths that list its bindings.
+        bindings: (String, Vec<String>),
+    },
 }
 
 impl DeclaredObject {
@@ -42,6 +50,20 @@ impl DeclaredObject {
     /// # Errors
     /// The broker refuses, or has the object with other properties that may not be changed.
     pub async fn apply<F: DeserializeOwned>(
+        &self,
+        client: &BrokerClient,
+        status: &mut DeclaredStatus,
+        compare: impl FnOnce(&F) -> Differences,
+    ) -> Result<bool, Error> {
+        self.mark.merge(client, &mut status.created).await?;
+        let changed = self.match_properties(client, status, compare).await?;
+        if let Update::Anew { bindings: (vhost, _), .. } = &self.update {
+            saved_bindings::restore(client, vhost, status).await?;
+        }
+        Ok(changed)
+    }
+
+    async fn match_properties<F: DeserializeOwned>(
         &self,
         client: &BrokerClient,
         status: &mut DeclaredStatus,
@@ -63,30 +85,53 @@ impl DeclaredObject {
             return Ok(false);
         }
         // The broker decides, because it may treat two different values as equal.
-        match (client.put(&self.path, &self.body).await, self.update) {
+        match (client.put(&self.path, &self.body).await, &self.update) {
             (Ok(_), Update::InPlace) => Ok(true),
             (Ok(written), Update::Anew { .. }) => Ok(written == WriteResult::Created),
-            (Err(Error::Refused(reason)), Update::Anew { policy, unless })
+            (Err(Error::Refused(reason)), Update::Anew { policy, unless, bindings: (_, lists) })
                 if reason.contains(IS_OTHERWISE) =>
             {
-                self.recreate(client, status, policy, unless, &differences.join("; ")).await.map(|()| true)
+                self.recreate(client, status, (*policy, unless), lists, &differences.join("; "))
+                    .await
+                    .map(|()| true)
             }
             (Err(error), _) => Err(error),
         }
     }
 
     async fn make(&self, client: &BrokerClient, status: &mut DeclaredStatus) -> Result<(), Error> {
-        // If somebody else was quicker, the object is not ours.
-        status.created = client.put(&self.path, &self.body).await? == WriteResult::Created;
-        Ok(())
+        // The mark comes first, so that nothing is left without one if the operator stops in between.
+        self.mark.set(client).await?;
+        let written = client.put(&self.path, &self.body).await;
+        if !written.as_ref().is_err_and(Error::is_broker_unavailable) {
+            // If somebody else was quicker, the object is not ours.
+            status.created = matches!(written, Ok(WriteResult::Created));
+            if !status.created {
+                self.mark.clear(client).await?;
+            }
+        }
+        written.map(drop)
+    }
+
+    /// Deletes the object from the broker, on the conditions of a query.
+    pub async fn delete(&self, client: &BrokerClient, unless: &str) -> Result<(), Error> {
+        // A broker without marks does not know `if-drained` either, and would not count unacknowledged messages.
+        if !unless.is_empty()
+            && self.mark.read(client).await?.is_none()
+            && let ReadResult::Found(there) = client.get::<Value>(&self.path).await?
+            && let Some(messages @ 1..) = there["messages"].as_u64()
+        {
+            return Err(Error::Refused(format!("{} is not empty: it has {messages} messages", self.what)));
+        }
+        client.delete(&format!("{}{unless}", self.path)).await
     }
 
     async fn recreate(
         &self,
         client: &BrokerClient,
         status: &mut DeclaredStatus,
-        policy: UpdatePolicy,
-        unless: &str,
+        (policy, unless): (UpdatePolicy, &str),
+        binding_lists: &[String],
         differences: &str,
     ) -> Result<(), Error> {
         let query = match policy {
@@ -100,8 +145,10 @@ impl DeclaredObject {
             UpdatePolicy::Recreate => "",
             UpdatePolicy::RecreateIfEmpty => unless,
         };
-        match client.delete(&format!("{}{query}", self.path)).await {
+        saved_bindings::save(client, binding_lists, status).await?;
+        match self.delete(client, query).await {
             Err(Error::Refused(reason)) => {
+                status.saved_bindings.clear();
                 let words = "is not made anew yet";
                 Err(Error::Differs(format!("{} {words}: {reason}; {differences}", self.what)))
             }
@@ -116,7 +163,7 @@ mod tests {
     use super::*;
     use crate::broker_client::FoundQueue;
     use axum::Router;
-    use axum::http::{Method, StatusCode};
+    use axum::http::{Method, StatusCode, Uri};
     use serde_json::json;
     use std::sync::{Arc, Mutex};
 
@@ -125,7 +172,10 @@ mod tests {
     async fn changed(policy: UpdatePolicy, refusal: &'static str) -> (String, Vec<Method>) {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let requests = Arc::clone(&seen);
-        let broker = Router::new().fallback(async move |method: Method| {
+        let broker = Router::new().fallback(async move |method: Method, address: Uri| {
+if address.path().starts_with("/api/owners") {
+return (StatusCode::OK, json!({ "owner": crate::context::MANAGER }).to_string());
+}
             requests.lock().unwrap().push(method.clone());
             let is_deleted = requests.lock().unwrap().contains(&Method::DELETE);
             let queue = json!({
@@ -141,11 +191,12 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = BrokerClient::new(listener.local_addr().unwrap().to_string(), "a", "b").unwrap();
         let declared_object = DeclaredObject {
+            mark: Mark::new("queues", ("/", "q")),
             what: "queue 'q'".into(),
             path: "/api/queues/%2F/q".into(),
             body: json!({}),
             adoption: AdoptionPolicy::Adopt,
-            update: Update::Anew { policy, unless: "?if-empty=true" },
+            update: Update::Anew { bindings: Default::default(), policy, unless: "?if-empty=true" },
         };
         let mut status = DeclaredStatus { created: true, ..DeclaredStatus::default() };
         let wanted = serde_json::from_value(json!({ "x-max-length": 9 })).unwrap();

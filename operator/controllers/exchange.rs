@@ -6,8 +6,10 @@ use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
 use crate::broker_client::{FoundExchange, path};
 use crate::brokers::Broker;
-use crate::crd::{DataDeletionPolicy, DeclaredStatus, Exchange};
+use crate::crd::{Arguments, DataDeletionPolicy, DeclaredStatus, Exchange};
 use crate::error::Error;
+use fairlead_arguments::compatibility::Place;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
 impl Declared for Exchange {
@@ -44,6 +46,13 @@ impl Declared for Exchange {
         Ok(destination(self).bind(client, &self.spec.bindings, status).await? || changed)
     }
 
+    async fn warnings(&self, broker: &Broker, _: &DeclaredStatus) -> Result<Vec<String>, Error> {
+        let mut warnings: Vec<_> =
+            self.spec.arguments.keys().filter_map(|name| Place::ExchangeArgument.warning(name)).collect();
+        warnings.extend(missing_exchange(self, broker, &self.spec.arguments, "alternate-exchange").await?);
+        Ok(warnings)
+    }
+
     async fn remove(&self, broker: &Broker, status: &mut DeclaredStatus, _: bool) -> Result<(), Error> {
         if !status.created {
             return destination(self).bind(&broker.client, &[], status).await.map(drop);
@@ -72,8 +81,18 @@ fn declared_object(exchange: &Exchange) -> DeclaredObject {
             "internal": spec.internal,
             "arguments": spec.arguments,
         }),
+        mark: Declared::mark(exchange),
         adoption: spec.adoption_policy,
-        update: Update::Anew { policy: spec.update_policy, unless: "?if-unused=true" },
+        update: Update::Anew {
+            policy: spec.update_policy,
+            unless: "?if-unused=true",
+            bindings: (
+                spec.vhost.clone(),
+                ["source", "destination"]
+                    .map(|end| path(&["api", "exchanges", &spec.vhost, name, "bindings", end]))
+                    .into(),
+            ),
+        },
     }
 }
 
@@ -85,4 +104,31 @@ fn compare(exchange: &Exchange, there: &FoundExchange) -> Differences {
         .property("autoDelete", there.auto_delete, spec.auto_delete)
         .property("internal", there.internal, spec.internal)
         .arguments(&there.arguments, &spec.arguments)
+}
+
+/// The warning if the argument `key` of an object names an exchange that does not exist.
+pub(super) async fn missing_exchange(
+    object: &impl Declared,
+    broker: &Broker,
+    arguments: &Arguments,
+    key: &str,
+) -> Result<Option<String>, Error> {
+    // An exchange that was applied together with the object may not exist yet.
+    let is_settled =
+        |created: &Timestamp| Timestamp::now().duration_since(*created) > SignedDuration::from_secs(5);
+    let is_settled = object.meta().creation_timestamp.as_ref().is_none_or(|created| is_settled(&created.0));
+    let Some(name) =
+        arguments.get(key).and_then(|name| name.as_str()).filter(|name| is_settled && !name.is_empty())
+    else {
+        return Ok(None);
+    };
+    let (vhost, _) = object.name_in_broker();
+    let is_it = |there: &FoundExchange| there.vhost == vhost && there.name == name;
+    let found =
+        broker.lists.exchanges.find(&broker.client, &path(&["api", "exchanges", vhost, name]), is_it).await?;
+    Ok(found.is_none().then(|| {
+        format!(
+            "{key} names the exchange {name:?}, which does not exist, so those messages have nowhere to go"
+        )
+    }))
 }

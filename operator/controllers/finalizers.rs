@@ -1,10 +1,10 @@
 //! Deletes what an object has created in the broker, as its deletionPolicy says, before the object itself is
 //! deleted. If the broker does not exist any more, nothing keeps the object.
 
-use super::declared::Declared;
+use super::declared::{ControllerContext, Declared, rival};
 use super::reports;
 use crate::context::{Context, FINALIZER, MANAGER};
-use crate::crd::DataDeletionPolicy;
+use crate::crd::{DataDeletionPolicy, DeclaredStatus};
 use crate::error::{Error, backoff};
 use crate::status::Health;
 use k8s_openapi::NamespaceResourceScope;
@@ -85,13 +85,23 @@ async fn write(
 ///
 /// # Errors
 /// When the API server refuses.
-pub async fn clean_up<K: Declared>(context: &Context, object: &K, namespace: &str) -> Result<Action, Error> {
+pub async fn clean_up<K: Declared>(
+    controller: &ControllerContext<K>,
+    object: &K,
+    namespace: &str,
+) -> Result<Action, Error> {
+    let context = &*controller.context;
     if !has_finalizer(object) {
         return Ok(Action::await_change());
     }
     let before = object.declared_status().cloned().unwrap_or_default();
     let mut status = before.clone();
-    let Err(error) = remove(context, object, namespace, &mut status).await else {
+    let outcome = match rival(&controller.objects, object) {
+        Some((_, true)) => Ok(()),
+        Some((successor, false)) => hand_over(context, &before, &successor).await,
+        None => remove(context, object, namespace, &mut status).await,
+    };
+    let Err(error) = outcome else {
         remove_finalizer(context, object).await?;
         return Ok(Action::await_change());
     };
@@ -107,18 +117,48 @@ pub async fn clean_up<K: Declared>(context: &Context, object: &K, namespace: &st
     Ok(Action::requeue(backoff(since)))
 }
 
+/// Passes what a deleted object owns to another that declares the same. The broker sees no change, and the new status wakes
+/// the successor.
+async fn hand_over<K: Declared>(
+    context: &Context,
+    from: &DeclaredStatus,
+    successor: &K,
+) -> Result<(), Error> {
+    let mut status = successor.declared_status().cloned().unwrap_or_default();
+    status.created |= from.created;
+    status.bindings.retain(|binding| !from.bindings.contains(binding));
+    status.bindings.extend_from_slice(&from.bindings);
+    status.conditions.clear();
+    reports::write_status(context, successor, &status).await
+}
+
 async fn remove<K: Declared>(
     context: &Context,
     object: &K,
     namespace: &str,
-    status: &mut crate::crd::DeclaredStatus,
+    status: &mut DeclaredStatus,
 ) -> Result<(), Error> {
     let policy = object.deletion();
-    if policy == DataDeletionPolicy::Retain || (!status.created && status.bindings.is_empty()) {
+    let has_applied = status.created || !status.bindings.is_empty() || status.binding.is_some();
+    let is_duplicate = status.conditions.iter().any(|condition| condition.reason == "AlreadyExists");
+    if policy == DataDeletionPolicy::Retain || (is_duplicate && !has_applied) {
         return Ok(());
     }
-    let broker = context.brokers.get(namespace, object.cluster()).await?;
-    let outcome = object.remove(&broker, status, policy == DataDeletionPolicy::DeleteIfEmpty).await;
+    let outcome = async {
+        let broker = context.brokers.get(namespace, object.cluster()).await?;
+        let has_marks = object.mark().merge(&broker.client, &mut status.created).await?;
+        if status.created || has_applied {
+            object.remove(&broker, status, policy == DataDeletionPolicy::DeleteIfEmpty).await?;
+        }
+        if status.created && has_marks {
+            object.mark().clear(&broker.client).await?;
+        }
+        Ok(())
+    }
+    .await;
     context.brokers.forget_after(namespace, object.cluster(), &outcome).await;
-    outcome
+    // An object that has never reached its broker does not wait for it.
+    outcome.or_else(|error| {
+        if error.is_broker_unavailable() && !has_applied && !status.created { Ok(()) } else { Err(error) }
+    })
 }

@@ -3,10 +3,12 @@
 //!
 //! - `declared`: what all kinds have in common that exist in a broker: `vhost`, `exchange`, `queue`, `policy`
 //!   and `user`. `declared_object` and `bindings` make them match their specs, and `differences` compares
-//!   them.
+//!   them. `ownership` marks what they have created, `permissions` has a user's rights, and `saved_bindings` keeps
+//!   bindings while their queue or exchange is created again.
 //! - `broker_cluster`: a broker's objects in Kubernetes. `apply` writes them, `pods` and `missing` explain
 //!   why a pod does not run, and `configuration` and `refused_configuration` follow its configuration.
-//!   `service_accounts` finds the keys that it checks their tokens with.
+//!   `service_accounts` finds the keys that it checks their tokens with, and `preflight` checks a new pod before
+//!   a working one is stopped.
 //! - `finalizers`: deletes objects in the broker before they are deleted in Kubernetes.
 //! - `live`, `watched`, `resync`: reading objects. `reports`: writing their status.
 
@@ -23,12 +25,16 @@ pub mod fake_kubernetes;
 mod finalizers;
 mod live;
 mod missing;
+mod ownership;
+mod permissions;
 mod pods;
 mod policy;
+mod preflight;
 mod queue;
 mod refused_configuration;
 mod reports;
 mod resync;
+mod saved_bindings;
 mod service_accounts;
 mod user;
 mod vhost;

@@ -1,8 +1,10 @@
 //! Explains why a broker's pod does not run, from what Kubernetes says about pods and claims.
 
 use crate::error::Error;
+use crate::resources::stateful_set;
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
+use serde_json::Value;
 
 /// The state of the cluster's only pod.
 pub enum PodState<'a> {
@@ -12,38 +14,61 @@ pub enum PodState<'a> {
     Not(Error),
 }
 
-/// Finds the state of a cluster's pod, which should run this image.
-pub fn find_state<'a>(pods: &'a [Pod], image: &str) -> PodState<'a> {
+/// Finds the state of a cluster's pod. `set` is its StatefulSet, which has this image.
+pub fn find_state<'a>(pods: &'a [Pod], set: &Value, image: &str) -> PodState<'a> {
     let Some(pod) = pods.iter().find(|pod| pod.metadata.deletion_timestamp.is_none()) else {
         return PodState::Not(Error::Waiting(match pods.first() {
             Some(pod) => format!("pod '{}' ends, and another comes", pod.name_any()),
             None => "there is no pod yet; `kubectl describe statefulset` says why if it stays so".into(),
         }));
     };
-    let runs = pod.spec.as_ref().and_then(|spec| spec.containers.first()?.image.as_deref());
-    if runs != Some(image) {
+    // Admission may have changed the pod, so it cannot be compared with its template.
+    let revision = pod.labels().get("controller-revision-hash").map(String::as_str);
+    if set["status"]["observedGeneration"] != set["metadata"]["generation"]
+        || set["status"]["updateRevision"].as_str() != revision
+    {
         return PodState::Not(Error::Waiting(format!(
             "pod '{}' is replaced by one with {image}",
             pod.name_any()
         )));
     }
-    if let Some(fault) = container(pod).and_then(|status| fault(pod, status, image)) {
-        return PodState::Not(fault);
-    }
-    if condition(pod, "Ready").is_some_and(|(holds, _)| holds) {
-        return PodState::Ready(pod);
-    }
-    match condition(pod, "PodScheduled") {
-        Some((false, Some(message))) => PodState::Not(Error::Pod {
-            reason: "Unschedulable".into(),
-            message: format!("pod '{}' has no node: {message}", pod.name_any()),
-        }),
-        _ => PodState::Not(Error::Waiting(format!("pod '{}' is starting", pod.name_any()))),
+    match problem(pod, image) {
+        Some(problem) => PodState::Not(problem),
+        None if condition(pod, "Ready").is_some_and(|(holds, _)| holds) => PodState::Ready(pod),
+        None => PodState::Not(Error::Waiting(format!("pod '{}' is starting", pod.name_any()))),
     }
 }
 
-fn container(pod: &Pod) -> Option<&ContainerStatus> {
-    pod.status.as_ref()?.container_statuses.as_ref()?.first()
+/// The status of the broker's container. Admission may have added others.
+pub fn container(pod: &Pod) -> Option<&ContainerStatus> {
+    pod.status
+        .as_ref()?
+        .container_statuses
+        .as_ref()?
+        .iter()
+        .find(|status| status.name == stateful_set::CONTAINER)
+}
+
+/// The last words of a container that has failed, and its exit code.
+pub fn last_failure(status: &ContainerStatus) -> Option<(i32, &str)> {
+    let ended = [&status.state, &status.last_state]
+        .into_iter()
+        .find_map(|state| state.as_ref()?.terminated.as_ref())?;
+    (ended.exit_code != 0)
+        .then(|| (ended.exit_code, ended.message.as_deref().unwrap_or("it left no word").trim()))
+}
+
+/// Why a pod does not run this image, if that does not pass by itself.
+pub fn problem(pod: &Pod, image: &str) -> Option<Error> {
+    container(pod).and_then(|status| fault(pod, status, image)).or_else(|| {
+        match condition(pod, "PodScheduled") {
+            Some((false, Some(message))) => Some(Error::Pod {
+                reason: "Unschedulable".into(),
+                message: format!("pod '{}' has no node: {message}", pod.name_any()),
+            }),
+            _ => None,
+        }
+    })
 }
 
 /// The problem that keeps a container from running, if it does not disappear by itself.
@@ -60,9 +85,7 @@ fn fault(pod: &Pod, status: &ContainerStatus, image: &str) -> Option<Error> {
             format!("pod '{pod}' cannot start: {message}")
         }
         "CrashLoopBackOff" => {
-            let last = status.last_state.as_ref().and_then(|state| state.terminated.as_ref());
-            let code = last.map_or(0, |last| last.exit_code);
-            let words = last.and_then(|last| last.message.as_deref()).unwrap_or("it left no word").trim();
+            let (code, words) = last_failure(status).unwrap_or((0, "it left no word"));
             format!("the broker in pod '{pod}' ends with code {code}: {words}")
         }
         _ => return None,
@@ -96,7 +119,7 @@ mod tests {
             "spec": { "containers": [{ "name": "broker", "image": "a:1" }] },
             "status": status,
         });
-        match find_state(&[serde_json::from_value(pod).unwrap()], "a:1") {
+        match find_state(&[serde_json::from_value(pod).unwrap()], &Value::Null, "a:1") {
             PodState::Ready(_) => "ready".into(),
             PodState::Not(error) => format!("{}: {error}", error.reason()),
         }

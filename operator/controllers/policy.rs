@@ -3,10 +3,12 @@
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
+use super::exchange::missing_exchange;
 use crate::broker_client::{FoundPolicy, path};
 use crate::brokers::Broker;
 use crate::crd::{DataDeletionPolicy, DeclaredStatus, Policy};
 use crate::error::Error;
+use fairlead_arguments::compatibility::Place;
 use serde_json::json;
 
 impl Declared for Policy {
@@ -42,6 +44,15 @@ impl Declared for Policy {
         declared_object(self).apply(&access.broker.client, status, |there| compare(self, there)).await
     }
 
+    async fn warnings(&self, broker: &Broker, _: &DeclaredStatus) -> Result<Vec<String>, Error> {
+        let mut warnings: Vec<_> =
+            self.spec.definition.keys().filter_map(|key| Place::PolicyKey.warning(key)).collect();
+        for key in ["dead-letter-exchange", "alternate-exchange"] {
+            warnings.extend(missing_exchange(self, broker, &self.spec.definition, key).await?);
+        }
+        Ok(warnings)
+    }
+
     async fn remove(&self, broker: &Broker, _: &mut DeclaredStatus, _: bool) -> Result<(), Error> {
         broker.client.delete(&declared_object(self).path).await
     }
@@ -62,6 +73,7 @@ fn declared_object(policy: &Policy) -> DeclaredObject {
             "priority": spec.priority,
             "definition": spec.definition,
         }),
+        mark: Declared::mark(policy),
         adoption: spec.adoption_policy,
         update: Update::InPlace,
     }

@@ -4,14 +4,16 @@ use super::bindings::{Destination, Kind};
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
+use super::exchange::missing_exchange;
 use crate::broker_client::{FoundQueue, path};
 use crate::brokers::Broker;
 use crate::crd::{DataDeletionPolicy, DeclaredStatus, Queue};
 use crate::error::Error;
+use fairlead_arguments::compatibility::Place;
 use serde_json::json;
 
-/// The query of a deletion that must not lose messages.
-const IF_EMPTY: &str = "?if-empty=true";
+/// The query of a deletion that must not lose messages, whether they are ready, unacknowledged or in a transaction.
+const IF_EMPTY: &str = "?if-empty=true&if-drained=true";
 
 impl Declared for Queue {
     fn cluster(&self) -> &str {
@@ -47,6 +49,14 @@ impl Declared for Queue {
         Ok(destination(self).bind(client, &self.spec.bindings, status).await? || changed)
     }
 
+    async fn warnings(&self, broker: &Broker, _: &DeclaredStatus) -> Result<Vec<String>, Error> {
+        let mut warnings: Vec<_> =
+            self.spec.arguments.keys().filter_map(|name| Place::QueueArgument.warning(name)).collect();
+        warnings
+            .extend(missing_exchange(self, broker, &self.spec.arguments, "x-dead-letter-exchange").await?);
+        Ok(warnings)
+    }
+
     async fn remove(
         &self,
         broker: &Broker,
@@ -57,7 +67,7 @@ impl Declared for Queue {
             return destination(self).bind(&broker.client, &[], status).await.map(drop);
         }
         let query = if if_empty { IF_EMPTY } else { "" };
-        match broker.client.delete(&format!("{}{query}", declared_object(self).path)).await {
+        match declared_object(self).delete(&broker.client, query).await {
             Err(Error::Refused(reason)) if if_empty => Err(Error::NotEmpty(format!(
                 "{reason}; spec.deletionPolicy DeleteIfEmpty keeps its messages"
             ))),
@@ -80,8 +90,13 @@ fn declared_object(queue: &Queue) -> DeclaredObject {
         what: format!("queue '{name}' in virtual host '{}'", spec.vhost),
         path: path(&["api", "queues", &spec.vhost, name]),
         body: json!({ "durable": spec.durable, "auto_delete": spec.auto_delete, "arguments": spec.arguments }),
+        mark: Declared::mark(queue),
         adoption: spec.adoption_policy,
-        update: Update::Anew { policy: spec.update_policy, unless: IF_EMPTY },
+        update: Update::Anew {
+            policy: spec.update_policy,
+            unless: IF_EMPTY,
+            bindings: (spec.vhost.clone(), vec![path(&["api", "queues", &spec.vhost, name, "bindings"])]),
+        },
     }
 }
 

@@ -4,11 +4,12 @@
 //! ConfigMap remembers what was refused and why, so that it is not tried again.
 
 use super::apply::{apply, find};
-use crate::crd::BrokerCluster;
+use super::pods;
+use crate::crd::{BrokerCluster, BrokerClusterStatus};
 use crate::error::Error;
 use crate::resources::config_map::{self, FILE, sha256};
 use crate::status;
-use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::api::DynamicObject;
 use kube::core::ApiResource;
 use kube::{Client, ResourceExt};
@@ -62,6 +63,37 @@ pub async fn put_back(
         }
         None => Ok(()),
     }
+}
+
+/// Puts the file in force back if the broker was restarted before it had judged a new one, and now refuses to start with it.
+///
+/// # Errors
+/// When the API server refuses.
+pub async fn put_back_after_crash(
+    client: &Client,
+    cluster: &BrokerCluster,
+    pods: &[Pod],
+    status: &BrokerClusterStatus,
+) -> Result<(), Error> {
+    // The broker ends with code 2 for a wrong configuration.
+    let Some((2, words)) = pods.iter().filter_map(pods::container).find_map(pods::last_failure) else {
+        return Ok(());
+    };
+    let there =
+        find(client, cluster, &ApiResource::erase::<ConfigMap>(&()), &config_map::name(&cluster.name_any()))
+            .await?;
+    let before = there.as_ref().and_then(|there| there.annotations().get(BEFORE));
+    let was_in_force =
+        |file: &&String| status.configuration.as_ref().is_some_and(|known| known.sha256 == sha256(file));
+    // Errors name their file. A pod with another certificate setting could not start with the previous file either.
+    if words.contains(FILE)
+        && before
+            .filter(was_in_force)
+            .is_some_and(|file| config_map::has_tls(file) == cluster.spec.tls.is_some())
+    {
+        put_back(client, cluster, status.image.as_deref(), words).await?;
+    }
+    Ok(())
 }
 
 /// The ConfigMap with the file `before`, and the reason why it does not have `file`.

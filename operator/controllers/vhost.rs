@@ -74,6 +74,7 @@ fn declared_object(vhost: &Vhost) -> DeclaredObject {
         what: format!("virtual host '{name}'"),
         path: path(&["api", "vhosts", name]),
         body: json!({ "description": vhost.spec.description }),
+        mark: Declared::mark(vhost),
         adoption: vhost.spec.adoption_policy,
         update: Update::InPlace,
     }

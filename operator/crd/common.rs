@@ -110,7 +110,7 @@ pub struct DeclaredStatus {
     #[serde(default)]
     #[schemars(schema_with = "conditions")]
     pub conditions: Vec<Condition>,
-    /// Whether this object made it in the broker. What was there before is never deleted.
+    /// Whether the operator made it in the broker. What was there before is never deleted.
     #[serde(default)]
     pub created: bool,
     /// The bindings that this object made; one that leaves the spec is deleted.
@@ -122,6 +122,45 @@ pub struct DeclaredStatus {
     /// Whether its spec has ever listed permissions. An empty list then means none, not all (users only).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restricted: bool,
+    /// What the user may do (users only).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<EffectiveAccess>,
+    /// What is accepted, but is probably not meant so.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// Bindings that are still to be restored, after the queue or exchange was created again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub saved_bindings: Vec<SavedBinding>,
+}
+
+/// What a user may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
+pub enum EffectiveAccess {
+    /// Everything in every virtual host.
+    All,
+    /// What the permissions allow.
+    Listed,
+    /// Nothing.
+    None,
+    /// What the permissions allow, and what the user could do before this object.
+    Adopted,
+}
+
+/// A binding of a queue or an exchange that is created again.
+#[derive(Clone, Debug, PartialEq, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct SavedBinding {
+    /// The exchange that messages come from.
+    pub source: String,
+    /// The queue or exchange that they go to.
+    pub destination: String,
+    /// Whether the destination is an exchange.
+    pub to_exchange: bool,
+    /// The routing key.
+    pub routing_key: String,
+    /// The arguments.
+    #[schemars(schema_with = "free_form")]
+    pub arguments: Arguments,
 }
 
 /// A Secret in the same namespace.

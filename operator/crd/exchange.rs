@@ -30,6 +30,12 @@ pub enum ExchangeType {
     /// To one queue by chance.
     #[serde(rename = "x-random")]
     Random,
+    /// To one queue by the hash of the key, modulo the number of queues.
+    #[serde(rename = "x-modulus-hash")]
+    ModulusHash,
+    /// By the selectors of RabbitMQ's JMS client.
+    #[serde(rename = "x-jms-topic")]
+    JmsTopic,
 }
 
 /// An exchange: it takes messages and routes them to queues.

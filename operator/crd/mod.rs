@@ -8,15 +8,16 @@ mod exchange;
 mod policy;
 mod queue;
 mod user;
+pub mod values_schema;
 mod vhost;
 
 pub use broker_cluster::{BrokerCluster, BrokerClusterSpec, BrokerClusterStatus, Configuration, Endpoints};
 pub use common::{AdoptionPolicy, Arguments, Binding, DataDeletionPolicy, DeclaredStatus};
-pub use common::{SecretName, UpdatePolicy};
+pub use common::{EffectiveAccess, SavedBinding, SecretName, UpdatePolicy};
 pub use exchange::Exchange;
 pub use policy::Policy;
 pub use queue::Queue;
-pub use user::{Permission, User};
+pub use user::{Access, Permission, User};
 pub use vhost::Vhost;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
@@ -34,7 +35,10 @@ pub fn definitions() -> [CustomResourceDefinition; 6] {
         columns::with(Exchange::crd(), &[cluster, ("Type", ".spec.type")]),
         columns::with(Queue::crd(), &[cluster]),
         columns::with(Policy::crd(), &[cluster, ("Pattern", ".spec.pattern")]),
-        columns::with(User::crd(), &[cluster, ("Secret", ".status.binding.name")]),
+        columns::with(
+            User::crd(),
+            &[cluster, ("Secret", ".status.binding.name"), ("Access", ".status.access")],
+        ),
     ]
     .map(labelled)
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// What a policy is about.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "snake_case")]
 pub enum AppliesTo {
     /// Queues and exchanges.
     #[default]
@@ -19,6 +19,10 @@ pub enum AppliesTo {
     Queues,
     /// Exchanges.
     Exchanges,
+    /// Classic queues.
+    ClassicQueues,
+    /// Quorum queues.
+    QuorumQueues,
 }
 
 /// A policy: limits and other properties for all queues or exchanges whose name matches, also for those that exist.

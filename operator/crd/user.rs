@@ -28,6 +28,15 @@ pub struct Permission {
     pub read: String,
 }
 
+/// What a user without entries in `permissions` may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
+pub enum Access {
+    /// Everything in every virtual host.
+    All,
+    /// Nothing.
+    None,
+}
+
 /// A user. Its Secret `NAME-binding` has what a client needs to connect, in the layout of Service Binding.
 #[derive(CustomResource, Clone, Debug, Deserialize, Serialize, KubeSchema)]
 #[kube(
@@ -41,6 +50,7 @@ pub struct Permission {
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = SAME_CLUSTER, validation = SAME_NAME)]
+#[x_kube(validation = ("!has(self.access) || !has(self.permissions) || size(self.permissions) == 0", "access is for a user without permissions: expected one of them"))]
 pub struct UserSpec {
     /// The broker that has it.
     pub cluster_ref: ClusterRef,
@@ -54,11 +64,14 @@ pub struct UserSpec {
     #[schemars(length(max = 16), inner(length(min = 1, max = 64)))]
     pub tags: Vec<String>,
     /// What it may do, by virtual host. Clients are told to use the first. A user that has never had an entry here
-    /// may do everything in every virtual host.
+    /// may do everything in every virtual host, unless access says otherwise.
     #[serde(default)]
     #[schemars(length(max = 100))]
     #[x_kube(validation = ("self.all(a, self.exists_one(b, a.vhost == b.vhost))", "two entries have the same vhost"))]
     pub permissions: Vec<Permission>,
+    /// In place of permissions: All, or None.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<Access>,
     /// What happens to it when this object is deleted.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,

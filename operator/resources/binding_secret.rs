@@ -14,7 +14,7 @@ pub const SUFFIX: &str = "-binding";
 
 /// The name of the Secret.
 pub fn name(user: &str) -> String {
-    format!("{user}{SUFFIX}")
+    super::with_suffix(user, SUFFIX)
 }
 
 /// The content of the Secret for this password.

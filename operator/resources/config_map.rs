@@ -75,6 +75,7 @@ fn refuse_own(spec: &BrokerClusterSpec) -> Result<(), Error> {
     for (key, why) in [
         ("listeners", "nothing: the ports are those of the Services"),
         ("data_dir", "nothing: it is where the volume is"),
+        ("cluster", "nothing: a BrokerCluster is one broker in this version"),
     ] {
         if let Some(value) = config.get(key) {
             return Err(invalid(key, value, why));

@@ -6,6 +6,7 @@
 
 pub mod admin_secret;
 pub mod binding_secret;
+pub mod check_pod;
 pub mod client_service;
 pub mod config_map;
 pub mod covers;
@@ -54,4 +55,14 @@ pub fn metadata(cluster: &BrokerCluster, name: &str) -> Value {
         "labels": labels::of(&cluster.name_any()),
         "ownerReferences": [cluster.controller_owner_ref(&())],
     })
+}
+
+/// A name that is derived from another. If it would be too long for Kubernetes, a hash replaces the end of the first part.
+pub fn with_suffix(name: &str, suffix: &str) -> String {
+    const MAX_NAME: usize = 253;
+    if name.len() + suffix.len() <= MAX_NAME {
+        return format!("{name}{suffix}");
+    }
+    let kept = &name[..name.floor_char_boundary(MAX_NAME - suffix.len() - 8)];
+    format!("{kept}{}{suffix}", &config_map::sha256(name)[..8])
 }

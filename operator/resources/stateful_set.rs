@@ -15,6 +15,8 @@ use serde_json::{Value, json};
 const REQUESTED: &str = "fairlead.dev/asked-of-pod";
 /// The fields that a StatefulSet cannot change.
 const FIXED: [&str; 4] = ["serviceName", "podManagementPolicy", "selector", "volumeClaimTemplates"];
+/// The name of the broker's container.
+pub const CONTAINER: &str = "broker";
 /// The name of the volume, with which its claim's name begins.
 const DATA: &str = "data";
 /// The name of the volume with the Secret of `spec.tls`.
@@ -60,13 +62,18 @@ pub fn keep(wanted: &mut Value, there: &Value) {
     for field in FIXED {
         wanted["spec"][field] = there["spec"][field].clone();
     }
+    if !replaces_pod(wanted, there) {
+        wanted["spec"]["template"] = there["spec"]["template"].clone();
+    }
+}
+
+/// Whether the user has asked for another pod than the existing StatefulSet has.
+pub fn replaces_pod(wanted: &Value, there: &Value) -> bool {
     let pod = |set: &Value| {
         let image = &set["spec"]["template"]["spec"]["containers"][0]["image"];
         (set["metadata"]["annotations"][REQUESTED].clone(), image.clone())
     };
-    if pod(wanted) == pod(there) {
-        wanted["spec"]["template"] = there["spec"]["template"].clone();
-    }
+    pod(wanted) != pod(there)
 }
 
 fn claim(cluster: &BrokerCluster) -> Value {
@@ -147,7 +154,7 @@ pub fn tls_secret(pod: &Pod) -> Option<&str> {
 fn container(cluster: &BrokerCluster, image: &str) -> Value {
     let port = |(name, port)| json!({ "name": name, "containerPort": port, "protocol": "TCP" });
     json!({
-        "name": "broker",
+        "name": CONTAINER,
         "image": image,
         "imagePullPolicy": cluster.spec.image_pull_policy,
         "args": ["--config", "/etc/fairlead/config", "--config", "/etc/fairlead/secrets"],

@@ -1,7 +1,10 @@
 """The charts by helm: checked, upgraded, rolled back and removed, with brokers that go on."""
 
+import shutil
+
 import pytest
 
+from kubernetes.broker import Broker
 from kubernetes.installation import CHART, IMAGES, LINES, client, finished
 from kubernetes.kube import Refused, run
 from support import ROOT
@@ -19,6 +22,43 @@ def test_a_value_that_the_chart_does_not_have_is_refused_and_global_is_not(insta
         with pytest.raises(Refused, match=f"(?i)additional propert.*{name}"):
             installation.helm(*template, value)
     installation.helm(*template, "global.region=here")
+
+
+@pytest.mark.parametrize(
+    "value", ["users.reader.permission[0].read=a", "users.reader.permissions[0].raed=a", "queues.q.argument.a=1", "spec.storage.sise=1Gi"]
+)
+def test_a_typo_in_the_spec_of_an_object_is_refused(installation, value):
+    with pytest.raises(Refused, match="(?i)additional propert"):
+        installation.helm("template", "fairlead", CHART, *IMAGES, "--set", f"cluster.enabled=true,cluster.{value}")
+
+
+def test_what_leaves_the_values_is_deleted_and_an_uninstall_leaves_the_rest(installation, tmp_path):
+    operator, older = installation.operator, tmp_path / "chart"
+    # The chart of commit 2b5480d had no hook for this, and the same objects.
+    shutil.copytree(CHART, older)
+    (older / "templates/prune.yaml").unlink()
+
+    def upgrade(chart, *users):
+        values = [
+            "cluster.enabled=true",
+            "cluster.name=charted",
+            "cluster.spec.storage.size=1Gi",
+            *(f"cluster.users.{user}.access=All" for user in users),
+        ]
+        installation.helm("upgrade", "fairlead", chart, *IMAGES, "--set", ",".join(values), "--timeout=60s")
+
+    upgrade(older, "leaver", "stayer")
+    broker = Broker(operator, "charted")
+    operator.until_condition("user.fairlead.dev", "leaver", "Ready")
+    broker.declare("User", "by-hand", access="None")
+    upgrade(CHART, "stayer")
+    until(lambda: broker.http("GET", "users", "leaver")[0] == 404, "the end of the login")
+    installation.helm("uninstall", "fairlead", "--wait", "--timeout=60s")
+    try:
+        assert [user["metadata"]["name"] for user in operator.list("users.fairlead.dev")] == ["by-hand", "stayer"]
+        operator.kubectl("delete", "brokercluster/charted", "user.fairlead.dev/by-hand", "user.fairlead.dev/stayer")
+    finally:
+        installation.install()
 
 
 def test_upgrade_and_rollback_restart_no_broker(installation):

@@ -9,6 +9,9 @@ const PLAIN: &str = "config/crds";
 /// For helm, which must not delete them: all brokers and queues would go with them.
 const CHART: &str = "charts/fairlead-crds/templates";
 
+/// The schema of the chart's values. Its `definitions.kinds` are generated.
+const VALUES_SCHEMA: &str = "charts/fairlead/values.schema.json";
+
 /// Arguments of `cargo xtask crds`.
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -39,29 +42,41 @@ pub enum Error {
 /// Writes the definitions, or checks that they are current.
 pub fn run(arguments: &Arguments) -> Result<(), Error> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let mut files = vec![(VALUES_SCHEMA.to_owned(), values_schema(&root)?)];
+    for definition in definitions(&print(&root, "crds")?)? {
+        files.push((format!("{CHART}/{}.yaml", definition.plural), kept(&definition.text)));
+        files.push((format!("{PLAIN}/{}.yaml", definition.plural), definition.text));
+    }
     let mut stale = Vec::new();
-    for definition in definitions(&print(&root)?)? {
-        for (folder, text) in [(PLAIN, definition.text.clone()), (CHART, kept(&definition.text))] {
-            let name = format!("{folder}/{}.yaml", definition.plural);
-            let path = root.join(&name);
-            if fs::read_to_string(&path).is_ok_and(|found| found == text) {
-                continue;
-            }
-            if !arguments.check {
-                fs::create_dir_all(root.join(folder)).map_err(at(&path))?;
-                fs::write(&path, text).map_err(at(&path))?;
-                println!("wrote {name}");
-            }
-            stale.push(name);
+    for (name, text) in files {
+        let path = root.join(&name);
+        if fs::read_to_string(&path).is_ok_and(|found| found == text) {
+            continue;
         }
+        if !arguments.check {
+            fs::write(&path, text).map_err(at(&path))?;
+            println!("wrote {name}");
+        }
+        stale.push(name);
     }
     if arguments.check && !stale.is_empty() { Err(Error::NotCurrent(stale)) } else { Ok(()) }
 }
 
-/// What the operator prints.
-fn print(root: &Path) -> Result<String, Error> {
+/// The schema of the values, with the current specs of the kinds.
+fn values_schema(root: &Path) -> Result<String, Error> {
+    let path = root.join(VALUES_SCHEMA);
+    let text = fs::read_to_string(&path).map_err(at(&path))?;
+    let mut schema: serde_json::Value =
+        serde_json::from_str(&text).map_err(|error| at(&path)(error.into()))?;
+    schema["definitions"]["kinds"] =
+        serde_json::from_str(&print(root, "values-schema")?).map_err(|_| Error::Operator)?;
+    Ok(format!("{schema:#}\n"))
+}
+
+/// What a command of the operator prints.
+fn print(root: &Path, command: &str) -> Result<String, Error> {
     let output = Command::new(env!("CARGO"))
-        .args(["run", "--quiet", "--package", "fairlead-operator", "--", "crds"])
+        .args(["run", "--quiet", "--package", "fairlead-operator", "--", command])
         .current_dir(root)
         .stderr(Stdio::inherit())
         .output()

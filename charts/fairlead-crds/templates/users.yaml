@@ -23,6 +23,9 @@ spec:
     - jsonPath: .status.binding.name
       name: Secret
       type: string
+    - jsonPath: .status.access
+      name: Access
+      type: string
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
@@ -46,6 +49,13 @@ spec:
               A user. Its Secret `NAME-binding` has what a client needs to connect, in the
               layout of Service Binding.
             properties:
+              access:
+                description: What a user without entries in `permissions` may do.
+                enum:
+                - All
+                - None
+                nullable: true
+                type: string
               adoptionPolicy:
                 default: Adopt
                 description: What happens when the broker has one of that name already.
@@ -83,7 +93,7 @@ spec:
                 default: []
                 description: |-
                   What it may do, by virtual host. Clients are told to use the first. A user that has never had an entry here
-                  may do everything in every virtual host.
+                  may do everything in every virtual host, unless access says otherwise.
                 items:
                   description: "What a user may do in a virtual host: regular expressions for names of exchanges and queues."
                   properties:
@@ -131,10 +141,21 @@ spec:
               rule: self.clusterRef.name == oldSelf.clusterRef.name
             - message: "name cannot be changed: make a new object, and delete this one"
               rule: "(has(self.name) ? self.name : '') == (has(oldSelf.name) ? oldSelf.name : '')"
+            - message: "access is for a user without permissions: expected one of them"
+              rule: "!has(self.access) || !has(self.permissions) || size(self.permissions) == 0"
           status:
             description: How something that a broker has is.
             nullable: true
             properties:
+              access:
+                description: What a user may do.
+                enum:
+                - All
+                - Listed
+                - None
+                - Adopted
+                nullable: true
+                type: string
               binding:
                 description: The Secret that clients take address, name and password from (users only).
                 nullable: true
@@ -231,7 +252,7 @@ spec:
               created:
                 default: false
                 description: >-
-                  Whether this object made it in the broker. What was there before is never
+                  Whether the operator made it in the broker. What was there before is never
                   deleted.
                 type: boolean
               observedGeneration:
@@ -244,6 +265,42 @@ spec:
                   Whether its spec has ever listed permissions. An empty list then means none,
                   not all (users only).
                 type: boolean
+              savedBindings:
+                description: >-
+                  Bindings that are still to be restored, after the queue or exchange was created
+                  again.
+                items:
+                  description: A binding of a queue or an exchange that is created again.
+                  properties:
+                    arguments:
+                      description: The arguments.
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    destination:
+                      description: The queue or exchange that they go to.
+                      type: string
+                    routingKey:
+                      description: The routing key.
+                      type: string
+                    source:
+                      description: The exchange that messages come from.
+                      type: string
+                    toExchange:
+                      description: Whether the destination is an exchange.
+                      type: boolean
+                  required:
+                  - arguments
+                  - destination
+                  - routingKey
+                  - source
+                  - toExchange
+                  type: object
+                type: array
+              warnings:
+                description: What is accepted, but is probably not meant so.
+                items:
+                  type: string
+                type: array
             type: object
         required:
         - spec

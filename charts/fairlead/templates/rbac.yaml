@@ -29,9 +29,10 @@ rules:
     resources: [services, configmaps, secrets]
     verbs: [get, list, watch, create, patch]
   # patch: a pod is annotated when its configuration has changed, so that its node looks at once.
+  # create, delete: a short-lived pod checks a new image and configuration before the broker is restarted.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [list, watch, patch]
+    verbs: [get, list, watch, patch, create, delete]
   # To say why a broker does not start.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
@@ -75,6 +76,10 @@ rules:
     resources: [leases]
     resourceNames: [fairlead-operator]
     verbs: [get, update]
+  # For the hook that deletes what has left the values.
+  - apiGroups: [fairlead.dev]
+    resources: [vhosts, exchanges, queues, policies, users]
+    verbs: [delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

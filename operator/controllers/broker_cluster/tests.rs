@@ -7,7 +7,6 @@ use crate::resources::snapshot;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
-use serde_json::json;
 use std::sync::Mutex;
 use tokio::task::JoinHandle;
 

@@ -21,6 +21,10 @@ async fn broker(
     uri: Uri,
     body: String,
 ) -> (StatusCode, String) {
+    // This is a broker from before the marks.
+    if uri.path().starts_with("/api/owners") {
+        return nothing();
+    }
     let mut server = server.lock().unwrap();
     if method != Method::GET {
         server.writes.push(format!("{method} {uri}"));
@@ -37,7 +41,9 @@ async fn broker(
             server.objects.insert(IN_BROKER.into(), queue);
             (StatusCode::CREATED, String::new())
         }
-        (Method::DELETE, Some(queue)) if uri.query() == Some("if-empty=true") && queue["messages"] == 2 => {
+        (Method::DELETE, Some(queue))
+            if uri.query().is_some_and(|query| query.contains("if-empty=true")) && queue["messages"] == 2 =>
+        {
             (StatusCode::BAD_REQUEST, json!({ "reason": "it has 2 messages" }).to_string())
         }
         (Method::DELETE, Some(_)) => {

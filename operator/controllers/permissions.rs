@@ -1,0 +1,119 @@
+//! The permissions of a User. Those that its spec does not give are removed, unless the broker had them before the object.
+
+use super::ownership::Mark;
+use super::user::name;
+use crate::broker_client::{BrokerClient, FoundPermission, FoundVhost, ReadResult, path};
+use crate::brokers::Broker;
+use crate::crd::{Access, DeclaredStatus, EffectiveAccess, Permission, User};
+use crate::error::Error;
+use serde_json::json;
+
+const VHOSTS: &str = "/api/vhosts";
+
+/// What a user may do. Without entries and without `spec.access` that is everything, as in a configuration file, but
+/// removing the last entry must not give it.
+pub fn access(user: &User, status: &DeclaredStatus) -> EffectiveAccess {
+    match user.spec.access {
+        Some(Access::All) => EffectiveAccess::All,
+        Some(Access::None) => EffectiveAccess::None,
+        None if !status.created => EffectiveAccess::Adopted,
+        None if !user.spec.permissions.is_empty() => EffectiveAccess::Listed,
+        None if status.restricted => EffectiveAccess::None,
+        None => EffectiveAccess::All,
+    }
+}
+
+/// The mark of a permission that the operator has given to an adopted user. With an empty virtual host, the mark says that
+/// the User has had entries.
+fn mark(user: &User, vhost: &str) -> Mark {
+    Mark::new("permissions", (vhost, name(user)))
+}
+
+fn list_path(user: &User) -> String {
+    path(&["api", "users", name(user), "permissions"])
+}
+
+fn everything_in(vhosts: &[FoundVhost]) -> Vec<Permission> {
+    let all = || ".*".to_owned();
+    vhosts
+        .iter()
+        .map(|vhost| Permission { vhost: vhost.name.clone(), configure: all(), write: all(), read: all() })
+        .collect()
+}
+
+fn is(there: &FoundPermission, wanted: &Permission) -> bool {
+    there.vhost == wanted.vhost
+        && there.configure == wanted.configure
+        && there.write == wanted.write
+        && there.read == wanted.read
+}
+
+/// Whether the broker has exactly these permissions, according to the cached lists.
+pub async fn are_up_to_date(broker: &Broker, user: &User, status: &DeclaredStatus) -> Result<bool, Error> {
+    let (client, lists, access) = (&broker.client, &broker.lists, access(user, status));
+    let all = lists.permissions.part(client, &list_path(user)).await?;
+    let there: Vec<_> = all.iter().filter(|there| there.user == name(user)).collect();
+    let wanted = match access {
+        EffectiveAccess::All => everything_in(&lists.vhosts.part(client, VHOSTS).await?),
+        _ => user.spec.permissions.clone(),
+    };
+    Ok(wanted.iter().all(|wanted| there.iter().any(|there| is(there, wanted)))
+        && (access == EffectiveAccess::Adopted || there.len() == wanted.len())
+        && mark(user, "").cached(broker).await?.is_none_or(|is_marked| is_marked == status.restricted))
+}
+
+async fn list<T: serde::de::DeserializeOwned>(client: &BrokerClient, path: &str) -> Result<Vec<T>, Error> {
+    match client.get(path).await? {
+        ReadResult::Found(list) => Ok(list),
+        ReadResult::Missing => Ok(Vec::new()),
+        ReadResult::TooLarge => Err(Error::Refused(format!("{path} is too long to be read"))),
+    }
+}
+
+/// Sets a user's permissions, and returns whether anything changed.
+pub async fn apply(client: &BrokerClient, user: &User, status: &mut DeclaredStatus) -> Result<bool, Error> {
+    mark(user, "").merge(client, &mut status.restricted).await?;
+    let access = access(user, status);
+    status.access = Some(access);
+    let wanted = match access {
+        EffectiveAccess::All => everything_in(&list(client, VHOSTS).await?),
+        _ => user.spec.permissions.clone(),
+    };
+    let there: Vec<FoundPermission> = list(client, &list_path(user)).await?;
+    // Removals come first, because a missing virtual host must not delay them.
+    let mut changed = false;
+    for unwanted in there.iter().filter(|there| wanted.iter().all(|wanted| wanted.vhost != there.vhost)) {
+        changed |= remove(client, user, &unwanted.vhost, access != EffectiveAccess::Adopted).await?;
+    }
+    for wanted in &wanted {
+        if !status.created {
+            mark(user, &wanted.vhost).merge(client, &mut true).await?;
+        }
+        if !there.iter().any(|there| is(there, wanted)) {
+            let body = json!({ "configure": wanted.configure, "write": wanted.write, "read": wanted.read });
+            client.put(&path(&["api", "permissions", &wanted.vhost, name(user)]), &body).await?;
+            changed = true;
+        }
+    }
+    Ok(changed)
+}
+
+/// Removes a permission if it has a mark, or in any case with `always`. Returns whether it did.
+async fn remove(client: &BrokerClient, user: &User, vhost: &str, always: bool) -> Result<bool, Error> {
+    let is_marked = mark(user, vhost).read(client).await? == Some(true);
+    if always || is_marked {
+        client.delete(&path(&["api", "permissions", vhost, name(user)])).await?;
+    }
+    if is_marked {
+        mark(user, vhost).clear(client).await?;
+    }
+    Ok(always || is_marked)
+}
+
+/// Removes the marked permissions of a User that is deleted.
+pub async fn withdraw(client: &BrokerClient, user: &User) -> Result<(), Error> {
+    for there in list::<FoundPermission>(client, &list_path(user)).await? {
+        remove(client, user, &there.vhost, false).await?;
+    }
+    mark(user, "").clear(client).await
+}

@@ -1,0 +1,50 @@
+//! The bindings of a queue or an exchange that is deleted and created again. They include those that applications have made.
+
+use crate::broker_client::{BrokerClient, FoundBinding, ReadResult, path};
+use crate::crd::{DeclaredStatus, SavedBinding};
+use crate::error::Error;
+use serde_json::json;
+
+/// Adds the bindings that the broker lists at these paths to the status.
+pub async fn save(client: &BrokerClient, lists: &[String], status: &mut DeclaredStatus) -> Result<(), Error> {
+    for list in lists {
+        let found: Vec<FoundBinding> = match client.get(list).await? {
+            ReadResult::Found(found) => found,
+            ReadResult::Missing => Vec::new(),
+            ReadResult::TooLarge => {
+                return Err(Error::Differs("it has too many bindings to be created again with them".into()));
+            }
+        };
+        // Every queue is bound to the default exchange by itself.
+        status.saved_bindings.extend(found.into_iter().filter(|it| !it.source.is_empty()).map(|it| {
+            SavedBinding {
+                source: it.source,
+                destination: it.destination,
+                to_exchange: it.destination_type == "exchange",
+                routing_key: it.routing_key,
+                arguments: it.arguments,
+            }
+        }));
+    }
+    Ok(())
+}
+
+/// Creates the saved bindings. Those that are left stay in the status if the broker goes away.
+pub async fn restore(client: &BrokerClient, vhost: &str, status: &mut DeclaredStatus) -> Result<(), Error> {
+    while let Some(SavedBinding { source, destination, to_exchange, routing_key, arguments }) =
+        status.saved_bindings.last()
+    {
+        let path =
+            path(&["api", "bindings", vhost, "e", source, if *to_exchange { "e" } else { "q" }, destination]);
+        match client.post(&path, &json!({ "routing_key": routing_key, "arguments": arguments })).await {
+            Ok(_) => {}
+            // The other end has gone, is exclusive, or does not fit the new type.
+            Err(error @ (Error::Missing(_) | Error::Refused(_))) => {
+                tracing::warn!(%error, vhost, source, destination, "a binding was not restored");
+            }
+            Err(error) => return Err(error),
+        }
+        status.saved_bindings.pop();
+    }
+    Ok(())
+}

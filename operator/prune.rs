@@ -1,0 +1,59 @@
+//! `fairlead-operator prune`: deletes the objects of a Helm release that have left its values.
+//!
+//! The chart marks its objects to be kept, so that `helm uninstall` leaves them. Helm obeys that mark at an upgrade too.
+
+use crate::crd::{Exchange, Policy, Queue, User, Vhost};
+use crate::error::Error;
+use crate::kubernetes;
+use kube::ResourceExt;
+use kube::api::{Api, DeleteParams, DynamicObject, ListParams};
+use kube::core::ApiResource;
+use tracing::info;
+
+/// The arguments of the command.
+#[derive(clap::Args)]
+pub struct Prune {
+    /// The name of the release, in the namespace of this process.
+    #[arg(long)]
+    release: String,
+    /// Only objects of this BrokerCluster are deleted.
+    #[arg(long)]
+    cluster: String,
+    /// The objects that stay, such as users/app.
+    keep: Vec<String>,
+}
+
+impl Prune {
+    /// Asks for the deletions. The operator then acts on the deletionPolicy of each object.
+    ///
+    /// # Errors
+    /// The API server refuses.
+    pub async fn run(&self) -> Result<(), Error> {
+        let client = kubernetes::requests().await?;
+        let labels =
+            format!("app.kubernetes.io/name=fairlead-operator,app.kubernetes.io/instance={}", self.release);
+        let kinds = [
+            ApiResource::erase::<User>(&()),
+            ApiResource::erase::<Queue>(&()),
+            ApiResource::erase::<Exchange>(&()),
+            ApiResource::erase::<Policy>(&()),
+            ApiResource::erase::<Vhost>(&()),
+        ];
+        for kind in kinds {
+            let objects: Api<DynamicObject> = Api::default_namespaced_with(client.clone(), &kind);
+            for object in objects.list(&ListParams::default().labels(&labels)).await? {
+                let name = format!("{}/{}", kind.plural, object.name_any());
+                let is_of_release = object.annotations().get("meta.helm.sh/release-name")
+                    == Some(&self.release)
+                    && object.data["spec"]["clusterRef"]["name"] == self.cluster;
+                if is_of_release && !self.keep.contains(&name) {
+                    match objects.delete(&object.name_any(), &DeleteParams::default()).await {
+                        Err(kube::Error::Api(status)) if status.is_not_found() => {}
+                        deleted => deleted.map(|_| info!(name, "deleted, because it has left the values"))?,
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}

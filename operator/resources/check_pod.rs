@@ -1,0 +1,40 @@
+//! The pod `NAME-check`, which runs `fairlead check-config` with a new image, configuration and certificate.
+
+use super::{config_map, metadata};
+use crate::crd::BrokerCluster;
+use kube::ResourceExt;
+use serde_json::{Value, json};
+
+/// The annotation with the configuration. The ConfigMap must keep the one in force.
+const CONFIGURATION: &str = "fairlead.dev/configuration";
+
+/// The name of the pod.
+pub fn name(cluster: &str) -> String {
+    format!("{cluster}-check")
+}
+
+/// Creates the pod from the template of a StatefulSet. It has no data volume and no ports, and fits beside the broker.
+pub fn check_pod(cluster: &BrokerCluster, set: &Value, broker_yaml: &str) -> Value {
+    let mut metadata = metadata(cluster, &name(&cluster.name_any()));
+    // The Services must not select it.
+    metadata["labels"]["app.kubernetes.io/component"] = json!("check");
+    metadata["annotations"][CONFIGURATION] = json!(broker_yaml);
+    let mut spec = set["spec"]["template"]["spec"].clone();
+    // The check is repeated, because a Secret may be corrected.
+    spec["restartPolicy"] = json!("OnFailure");
+    spec["terminationGracePeriodSeconds"] = json!(1);
+    spec["topologySpreadConstraints"] = Value::Null;
+    spec["affinity"] = json!({ "nodeAffinity": spec["affinity"]["nodeAffinity"] });
+    let file = json!({ "path": config_map::FILE, "fieldRef": { "fieldPath": format!("metadata.annotations['{CONFIGURATION}']") } });
+    spec["volumes"][0] = json!({ "name": "config", "downwardAPI": { "items": [file] } });
+    let container = &mut spec["containers"][0];
+    for field in ["ports", "startupProbe", "livenessProbe", "readinessProbe"] {
+        container[field] = Value::Null;
+    }
+    container["args"] = json!(["check-config", "/etc/fairlead/config", "/etc/fairlead/secrets"]);
+    container["resources"]["requests"] = json!({ "cpu": "1m", "memory": "8Mi" });
+    if let Value::Array(mounts) = &mut container["volumeMounts"] {
+        mounts.retain(|mount| mount["readOnly"] == true);
+    }
+    json!({ "apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec })
+}

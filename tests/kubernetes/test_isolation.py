@@ -1,0 +1,112 @@
+"""A wrong spec, a silent broker, a changed pod or large messages do not take a working broker away."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+
+import pika
+import pytest
+
+from kubernetes.broker import Broker, declared
+from kubernetes.kube import run
+from support import ROOT
+from support.certificates import Authority
+from support.waiting import seconds_until, until
+
+RESTARTING = {"resources": {"limits": {"memory": "450Mi"}}}
+WRONG = {
+    "chanels": {"config": {"limits": {"chanels": 5}}, **RESTARTING},
+    "no-such-image": {"image": "localhost/no-such-image:1", "imagePullPolicy": "Never"},
+    "does not fit": {"tls": {"secretName": "mismatch"}},
+    "has no node": {"placement": {"nodeSelector": {"no": "such"}}},
+    "spec.config.cluster": {"config": {"cluster": {"name": "a"}}},
+}
+
+
+@pytest.mark.parametrize("words", WRONG)
+def test_a_wrong_spec_does_not_restart_the_broker(broker, namespace, tmp_path, words):
+    authority = Authority(tmp_path)
+    pair = {"tls.crt": authority.server().certificate.read_text(), "tls.key": authority.server().key.read_text()}
+    namespace.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "mismatch"}, "stringData": pair})
+    before = broker.starts()
+    namespace.apply(declared("BrokerCluster", "broker", storage={"size": "1Gi"}, **WRONG[words]))
+    assert words in namespace.until_condition("brokercluster", "broker", "Degraded")["message"]
+    broker.until_ready()
+    broker.connect("app").close()
+    broker.make()
+    namespace.until_condition("brokercluster", "broker", "Degraded", "False")
+    until(lambda: not namespace.get("pod", "broker-check"), "the end of the check")
+    assert broker.starts() == before
+
+
+def test_six_users_with_120_mb_each_do_not_get_the_pod_killed(broker, measured):
+    before = broker.starts()
+    broker.declare("Queue", "large", deletionPolicy="Delete")
+    users = [f"user{number}" for number in range(6)]
+    for user in users:
+        broker.declare("User", user, access="All")
+
+    def send(connection):
+        channel = connection.channel()
+        channel.confirm_delivery()
+        with suppress(pika.exceptions.AMQPConnectionError), connection:
+            channel.basic_publish("", "large", bytes(120_000_000), pika.BasicProperties(delivery_mode=2))
+            return True
+        return False
+
+    with ThreadPoolExecutor(6) as pool:
+        confirmed = [sum(pool.map(send, [broker.connect(user) for user in users])) for _ in range(3)]
+    measured("of six messages of 120 MB at once, in three rounds, were confirmed", confirmed)
+    assert broker.starts() == before
+    assert broker.http("GET", "queues", "/", "large")[1]["messages"] >= sum(confirmed) > 0
+
+
+@contextmanager
+def silenced(pod):
+    def change(action):
+        rule = ["FORWARD", "-p", "tcp", "-d", pod["status"]["podIP"], "--dport", "15672", "-j", "DROP"]
+        run(ROOT / "tests/kubernetes/cluster/in.sh", pod["spec"]["nodeName"], "iptables", action, *rule)
+
+    change("-I")
+    try:
+        yield
+    finally:
+        change("-D")
+
+
+def test_a_silent_broker_does_not_hold_up_the_others(broker, namespace, timed):
+    silent = Broker(namespace, "silent").make()
+    queues = [declared("Queue", f"q{number}", clusterRef={"name": "silent"}) for number in range(300)]
+    with silenced(silent.pod()):
+        namespace.kubectl("create", "-f", "-", text_in=json.dumps({"apiVersion": "v1", "kind": "List", "items": queues}))
+        until(
+            lambda: (namespace.condition("queue.fairlead.dev", "q299", "Ready") or {}).get("reason") == "BrokerUnreachable",
+            "the last report",
+            pause=0.3,
+        )
+        seconds = seconds_until(lambda: broker.declare("Queue", "healthy") or True)
+    timed("a queue of another broker is ready beside a silent one after", seconds, 5)
+    namespace.until_condition("queue.fairlead.dev", "q299", "Ready")
+    namespace.delete("brokercluster", "silent")
+
+
+def test_a_pod_that_differs_from_its_template_is_ready(namespace):
+    """Admission could change a new pod in the same way; Kubernetes allows it for an image later too."""
+    broker = Broker(namespace, "changed").make()
+    image = broker.pod()["spec"]["containers"][0]["image"]
+    run(
+        ROOT / "tests/kubernetes/cluster/in.sh",
+        broker.pod()["spec"]["nodeName"],
+        "ctr",
+        "-n",
+        "k8s.io",
+        "images",
+        "tag",
+        "--force",
+        image,
+        "localhost/mirror:dev",
+    )
+    namespace.kubectl("set", "image", "pod/changed-0", "broker=localhost/mirror:dev")
+    until(lambda: broker.starts()[1] == [1], "the restart of the container")
+    broker.make(config={"limits": {"connections": 77}})
+    namespace.delete("brokercluster", "changed")
