@@ -1,11 +1,11 @@
-//! The listener's side: files become configurations of rustls, again when they change, and sockets become streams.
+//! The server side: builds rustls configurations from PEM files, reloads them, and accepts connections.
 
-use crate::handshake::Handshake;
+use crate::encrypted::Encrypted;
 use crate::pem::PemFile;
 use crate::verifier::Verifier;
 use crate::{Stream, TlsError, UserFrom, names, provider};
 use parking_lot::Mutex;
-use rustls::server::{NoServerSessionStorage, UnbufferedServerConnection};
+use rustls::server::{NoServerSessionStorage, ServerConnection};
 use rustls::{NamedGroup, ServerConfig};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub struct Settings {
     pub user_from: UserFrom,
 }
 
-/// Makes handshakes with the last files that could be used.
+/// Accepts TLS connections with the last valid certificate and key.
 pub struct Acceptor {
     settings: Settings,
     /// What was read last, usable or not. Contents are compared, since times and links can mislead.
@@ -87,9 +87,10 @@ impl Acceptor {
     /// or the socket's error.
     pub async fn accept(&self, socket: TcpStream) -> io::Result<Stream> {
         let choice = curve_choice(&socket).await?;
-        let handshake = begin(Arc::clone(&self.configs.lock().amqp[choice]))?;
-        let encrypted =
-            Box::pin(handshake.run(socket, |own| names::user(own, self.settings.user_from))).await?;
+        let config = Arc::clone(&self.configs.lock().amqp[choice]);
+        let mut encrypted = handshake(socket, config).await?;
+        encrypted.user =
+            encrypted.peer_certificate().and_then(|der| names::user(der, self.settings.user_from));
         let mut stream = Stream::encrypted(encrypted);
         stream.allow_before_login(0);
         Ok(stream)
@@ -101,8 +102,8 @@ impl Acceptor {
     /// Those of [`Acceptor::accept`].
     pub async fn accept_http(&self, socket: TcpStream) -> io::Result<Stream> {
         let choice = curve_choice(&socket).await?;
-        let handshake = begin(Arc::clone(&self.configs.lock().http[choice]))?;
-        Box::pin(handshake.run(socket, |_| None)).await.map(Stream::encrypted)
+        let config = Arc::clone(&self.configs.lock().http[choice]);
+        handshake(socket, config).await.map(Stream::encrypted)
     }
 }
 
@@ -128,8 +129,10 @@ async fn curve_choice(socket: &TcpStream) -> io::Result<usize> {
     Ok(accepted.is_some_and(|accepted| accepted.client_hello().named_groups().is_some_and(is_rare)).into())
 }
 
-fn begin(config: Arc<ServerConfig>) -> io::Result<Box<Handshake<UnbufferedServerConnection>>> {
-    Ok(Handshake::new(UnbufferedServerConnection::new(config).map_err(io::Error::other)?, HANDSHAKE_BYTES))
+async fn handshake(socket: TcpStream, config: Arc<ServerConfig>) -> io::Result<Box<Encrypted>> {
+    let session = ServerConnection::new(config).map_err(io::Error::other)?;
+    // The box keeps the futures of all connections small.
+    Box::pin(Encrypted::handshake(socket, session, HANDSHAKE_BYTES)).await
 }
 
 #[derive(PartialEq, Eq)]
@@ -176,7 +179,7 @@ impl Configs {
             };
             let mut config = builder.with_cert_resolver(pair.clone());
             config.ignore_client_order = true;
-            config.enable_secret_extraction = true;
+
             if verifier.is_some() {
                 // A resumed session's certificate is not checked again, so it could outlive its expiry.
                 config.session_storage = Arc::new(NoServerSessionStorage {});

@@ -1,9 +1,9 @@
-//! The client's side: whom it trusts, who it is, and its handshake.
+//! The client side: trusted CAs, the client's certificate, and the handshake.
 
-use crate::handshake::Handshake;
+use crate::encrypted::Encrypted;
 use crate::pem::PemFile;
 use crate::{Stream, TlsError, provider};
-use rustls::client::{Resumption, UnbufferedClientConnection};
+use rustls::client::{ClientConnection, Resumption};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use std::io;
@@ -55,7 +55,6 @@ impl Connector {
             None => builder.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();
-        config.enable_secret_extraction = true;
         Ok(Connector(Arc::new(config)))
     }
 
@@ -65,16 +64,16 @@ impl Connector {
     /// # Errors
     /// `InvalidData` for a fault of TLS, `InvalidInput` for a `host` that is none, or the socket's error.
     pub async fn connect(&self, host: &str, socket: TcpStream) -> io::Result<Stream> {
-        let handshake = Handshake::new(self.session(host)?, SERVER_HANDSHAKE_BYTES);
-        handshake.run(socket, |_| None).await.map(Stream::encrypted)
+        let handshake = Encrypted::handshake(socket, self.session(host)?, SERVER_HANDSHAKE_BYTES);
+        Box::pin(handshake).await.map(Stream::encrypted)
     }
 
-    fn session(&self, host: &str) -> io::Result<UnbufferedClientConnection> {
+    fn session(&self, host: &str) -> io::Result<ClientConnection> {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             let text = format!("no certificate can be for `{host}`: expected a DNS name or an IP address");
             io::Error::new(io::ErrorKind::InvalidInput, text)
         })?;
-        UnbufferedClientConnection::new(self.0.clone(), name).map_err(io::Error::other)
+        ClientConnection::new(self.0.clone(), name).map_err(io::Error::other)
     }
 }
 

@@ -1,223 +1,255 @@
-//! The bytes of a socket after its TLS handshake.
+//! Moves bytes between a socket and a rustls connection, and limits what a peer may send before it has logged in.
 //!
-//! ```text
-//! socket -> one large read into the reader's buffer -> allowance -> decrypted where they are
-//! the writer's slices -> copied into records -> encrypted where they are -> one write -> socket
-//! ```
-//!
-//! Nothing waits: it fails with `WouldBlock`, and wakes the task if it was given a context.
+//! No operation waits. It fails with `WouldBlock` instead, and registers the task's waker if it was given a context.
 
-use crate::records::framing::{Allowance, RECORD_MAX};
-use crate::records::{Fault, Records};
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, BufMut, BytesMut};
+use rustls::{Connection, Error, InvalidMessage};
 use std::cell::RefCell;
-use std::io::{self, ErrorKind, IoSlice};
+use std::future::poll_fn;
+use std::io::{self, BufRead, ErrorKind, IoSlice, Read, Write};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// A reader's buffer of this size takes the encrypted bytes too. Smaller ones get a copy of the plain text.
-const IN_PLACE_FROM: usize = 3 * RECORD_MAX;
-/// The most bytes that a write encrypts, and so the most that wait for the socket.
-const WRITE_MAX: usize = 320 * 1024;
+/// The range of the size of one socket read. rustls itself would ask for only 4 KiB per system call.
+const MIN_READ: usize = 4 * 1024;
+const MAX_READ: usize = 256 * 1024;
+/// The most bytes that one write encrypts, and therefore the most that wait for the socket.
+const MAX_WRITE: usize = 320 * 1024;
 
 thread_local! {
-    static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; IN_PLACE_FROM]);
-    /// Lent to a connection until its socket has taken all.
-    static WRITE_BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+    static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; MAX_READ]);
 }
 
+/// The number of bytes that a peer may send in one phase of its connection.
+pub struct InputLimit {
+    remaining: usize,
+    total: usize,
+    phase: &'static str,
+}
+
+impl InputLimit {
+    pub fn new(bytes: usize, phase: &'static str) -> InputLimit {
+        InputLimit { remaining: bytes, total: bytes, phase }
+    }
+
+    fn take(&mut self, bytes: usize) -> Result<(), String> {
+        let InputLimit { remaining, total, phase } = self;
+        let exceeded = || format!("the peer sends too much {phase}: expected at most {total} bytes");
+        *remaining = remaining.checked_sub(bytes).ok_or_else(exceeded)?;
+        Ok(())
+    }
+}
+
+/// A socket with its TLS session.
 pub struct Encrypted {
     pub socket: TcpStream,
-    pub allowance: Allowance,
-    /// Whether the peer has shown a certificate.
-    pub has_certificate: bool,
-    /// The user that the certificate names.
+    pub limit: Option<InputLimit>,
+    /// The user that the peer's certificate names.
     pub user: Option<String>,
-    records: Records,
-    /// Bytes that were read and not decrypted, in memory of exactly their size. Fewer than [`RECORD_MAX`].
-    ahead: Vec<u8>,
-    /// Plain text that a reader had no room for.
-    text: Bytes,
-    /// Why nothing follows `text`: the end of the stream, or a fault.
-    end: Option<Result<(), Fault>>,
-    /// Records for the socket, and how many of their bytes it has taken.
-    outgoing: Vec<u8>,
-    sent: usize,
+    session: Connection,
+    /// Plaintext that did not fit into the reader's buffer.
+    plaintext: BytesMut,
+    /// What follows `plaintext`: the end of the stream, or a TLS error.
+    end: Option<Result<(), String>>,
 }
 
 impl Encrypted {
-    /// `ahead` is what was read behind the handshake: fewer than [`RECORD_MAX`] bytes.
-    pub fn new(socket: TcpStream, records: Records, ahead: Vec<u8>) -> Box<Encrypted> {
-        Box::new(Encrypted {
+    /// Performs the handshake, in which the peer may send `max_bytes`.
+    pub async fn handshake(
+        socket: TcpStream,
+        session: impl Into<Connection>,
+        max_bytes: usize,
+    ) -> io::Result<Box<Encrypted>> {
+        let limit = Some(InputLimit::new(max_bytes, "in its TLS handshake"));
+        let mut this = Box::new(Encrypted {
             socket,
-            allowance: Allowance::UNLIMITED,
-            has_certificate: false,
+            limit,
             user: None,
-            records,
-            ahead,
-            text: Bytes::new(),
+            session: session.into(),
+            plaintext: BytesMut::new(),
             end: None,
-            outgoing: Vec::new(),
-            sent: 0,
-        })
+        });
+        this.session.set_buffer_limit(Some(MAX_WRITE));
+        poll_fn(|context| to_poll(this.advance_handshake(context))).await?;
+        this.limit = None;
+        Ok(this)
     }
 
-    /// Whether a read may have a result even if the socket has nothing.
-    pub fn holds_input(&self) -> bool {
-        !self.text.is_empty()
-            || self.end.is_some()
-            || !matches!(self.allowance.first_record(&self.ahead), Ok(None))
-    }
-
-    /// Reads plain text, and may overwrite the rest of `out`. Returns the number of bytes, 0 at the end of the stream.
-    pub fn read(&mut self, context: Option<&mut Context<'_>>, mut out: &mut [u8]) -> io::Result<usize> {
-        if out.len() >= IN_PLACE_FROM && self.text.is_empty() {
-            self.receive(context, out)
-        } else {
-            self.read_buf(context, &mut out)
+    fn advance_handshake(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        loop {
+            if self.session.is_handshaking()
+                && let Some(end) = self.end.clone()
+            {
+                end.map_err(invalid_data)?;
+                return Err(io::Error::new(
+                    ErrorKind::UnexpectedEof,
+                    "the peer closed the connection during the TLS handshake",
+                ));
+            }
+            self.flush(Some(context))?;
+            if !self.session.is_handshaking() {
+                return Ok(());
+            }
+            self.receive(Some(context), &mut &mut [0u8; 0][..])?;
         }
     }
 
-    /// The same as [`Encrypted::read`], for any buffer and with one more copy.
-    pub fn read_buf(
+    /// The peer's own certificate in DER, if it has presented one. rustls has verified it.
+    pub fn peer_certificate(&self) -> Option<&[u8]> {
+        Some(self.session.peer_certificates()?.first()?)
+    }
+
+    /// Whether a read has a result even if the socket has no data.
+    pub fn has_buffered_input(&self) -> bool {
+        !self.plaintext.is_empty() || self.end.is_some()
+    }
+
+    /// Reads plaintext. Returns the number of bytes, which is 0 at the end of the stream.
+    pub fn read(
         &mut self,
-        context: Option<&mut Context<'_>>,
+        mut context: Option<&mut Context<'_>>,
         out: &mut impl BufMut,
     ) -> io::Result<usize> {
-        if self.text.is_empty() && out.has_remaining_mut() {
-            return READ_BUFFER.with_borrow_mut(|buffer| {
-                let size = out.remaining_mut().saturating_add(RECORD_MAX).min(buffer.len());
-                let count = self.receive(context, &mut buffer[..size])?;
-                let (taken, rest) = buffer[..count].split_at(count.min(out.remaining_mut()));
-                out.put_slice(taken);
-                self.text = Bytes::copy_from_slice(rest);
-                Ok(taken.len())
-            });
+        let capacity = out.remaining_mut();
+        if !self.plaintext.is_empty() {
+            out.put((&mut self.plaintext).take(capacity));
+            if self.plaintext.is_empty() {
+                self.plaintext = BytesMut::new();
+            }
         }
-        let count = self.text.len().min(out.remaining_mut());
-        out.put(self.text.copy_to_bytes(count));
-        Ok(count)
-    }
-
-    /// Reads into a `buffer` of at least [`RECORD_MAX`] bytes until plain text is at its front.
-    fn receive(&mut self, mut context: Option<&mut Context<'_>>, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
+        while capacity > 0 && out.remaining_mut() == capacity {
             if let Some(end) = self.end.clone() {
-                return Ok(end.map(|()| 0)?);
+                return end.map(|()| 0).map_err(invalid_data);
             }
-            let held = self.ahead.len();
-            let mut filled = held;
-            if !self.holds_input() {
-                let size = self.allowance.room().min(buffer.len());
-                match self.read_socket(context.as_deref_mut(), &mut buffer[held..size])? {
-                    // Many clients send no close_notify. AMQP and HTTP notice by themselves what is cut off.
-                    0 => self.end = Some(Ok(())),
-                    count => filled += count,
-                }
-            }
-            buffer[..held].copy_from_slice(&std::mem::take(&mut self.ahead));
-            let mut count = 0;
-            if let Err(fault) = self.decrypt(&mut buffer[..filled], &mut count) {
-                self.fail(&fault);
-            }
-            if count > 0 {
-                return Ok(count);
-            }
+            self.receive(context.as_deref_mut(), out)?;
         }
+        Ok(capacity - out.remaining_mut())
     }
 
-    /// Decrypts all whole records to the front of `buffer`, and keeps the rest. `count` has the bytes of the
-    /// good records, also after a fault.
-    fn decrypt(&mut self, buffer: &mut [u8], count: &mut usize) -> Result<(), Fault> {
-        let mut next = 0;
-        while let Some(length) = self.allowance.first_record(&buffer[next..])? {
-            self.allowance.take(length);
-            let Some(data) = self.records.open(&mut buffer[*count..next + length], next - *count)? else {
+    /// Reads the socket once and decrypts the complete records. A TLS error is kept until earlier plaintext is read.
+    fn receive(&mut self, context: Option<&mut Context<'_>>, out: &mut impl BufMut) -> io::Result<()> {
+        // At the limit, one more byte shows that the peer exceeds it.
+        let allowed = self.limit.as_ref().map_or(MAX_READ, |limit| limit.remaining.max(1));
+        let size = out.remaining_mut().clamp(MIN_READ, MAX_READ).min(allowed);
+        READ_BUFFER.with_borrow_mut(|buffer| {
+            let count = Socket { stream: &mut self.socket, context }.read(&mut buffer[..size])?;
+            if count == 0 {
+                // Many clients send no close_notify. AMQP and HTTP detect a truncated message themselves.
                 self.end = Some(Ok(()));
-                return Ok(());
-            };
-            *count += data;
-            next += length;
-        }
-        self.ahead = buffer[next..].to_vec();
+            } else if let Err(error) = self.decrypt(&buffer[..count], out) {
+                self.end = Some(Err(error));
+            }
+            Ok::<(), io::Error>(())
+        })?;
+        // This sends alerts. If the socket fails, the next read or write reports that.
+        let _ = self.flush(None);
         Ok(())
     }
 
-    /// Ends both directions. An alert tells the peer why, if its socket takes it.
-    fn fail(&mut self, fault: &Fault) {
-        self.end = Some(Err(fault.clone()));
-        self.records.fail(fault, &mut self.outgoing);
-        let _ = self.flush(None);
+    fn decrypt(&mut self, mut records: &[u8], out: &mut impl BufMut) -> Result<(), String> {
+        self.limit.as_mut().map_or(Ok(()), |limit| limit.take(records.len()))?;
+        while !records.is_empty() && self.end.is_none() {
+            self.session.read_tls(&mut records).map_err(|error| error.to_string())?;
+            let state = self.session.process_new_packets();
+            let mut reader = self.session.reader();
+            while let Ok(chunk @ [_, ..]) = reader.fill_buf() {
+                let (length, fitting) = (chunk.len(), chunk.len().min(out.remaining_mut()));
+                out.put_slice(&chunk[..fitting]);
+                self.plaintext.put_slice(&chunk[fitting..]);
+                reader.consume(length);
+            }
+            if state.map_err(describe)?.peer_has_closed() {
+                self.end = Some(Ok(()));
+            }
+        }
+        Ok(())
     }
 
-    fn read_socket(&mut self, context: Option<&mut Context<'_>>, buffer: &mut [u8]) -> io::Result<usize> {
-        let Some(context) = context else { return self.socket.try_read(buffer) };
-        let mut buffer = ReadBuf::new(buffer);
-        from_poll(Pin::new(&mut self.socket).poll_read(context, &mut buffer))?;
-        Ok(buffer.filled().len())
-    }
-
-    /// Encrypts and writes, once all that came before is written. What the socket does not take needs a flush.
+    /// Encrypts and writes, once all earlier output is written. What the socket does not accept needs a flush.
     pub fn write(
         &mut self,
         mut context: Option<&mut Context<'_>>,
         slices: &[IoSlice<'_>],
     ) -> io::Result<usize> {
-        if self.records.has_ended() {
-            self.end.clone().transpose()?;
-            return Err(ErrorKind::BrokenPipe.into());
-        }
+        self.end.clone().transpose().map_err(invalid_data)?;
         self.flush(context.as_deref_mut())?;
-        self.outgoing = WRITE_BUFFER.take();
-        let count =
-            self.records.seal(slices, WRITE_MAX, &mut self.outgoing).inspect_err(|fault| self.fail(fault))?;
+        let count = self.session.writer().write_vectored(slices)?;
         match self.flush(context) {
-            Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
-            // A peer that does not read must not keep a large buffer for a few bytes.
-            Err(_) if self.unsent() < self.outgoing.capacity() / 2 => self.return_buffer(),
-            _ => {}
+            Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
+            _ => Ok(count),
         }
-        Ok(count)
     }
 
-    pub fn unsent(&self) -> usize {
-        self.outgoing.len() - self.sent
+    /// The number of encrypted bytes that the socket has not accepted yet.
+    pub fn unsent(&mut self) -> usize {
+        if !self.session.wants_write() {
+            return 0;
+        }
+        self.session.process_new_packets().map_or(0, |state| state.tls_bytes_to_write())
     }
 
-    pub fn flush(&mut self, mut context: Option<&mut Context<'_>>) -> io::Result<()> {
-        while let rest @ [_, ..] = &self.outgoing[self.sent..] {
-            let count = match &mut context {
-                Some(context) => from_poll(Pin::new(&mut self.socket).poll_write(context, rest)),
-                None => self.socket.try_write(rest),
-            }?;
-            if count == 0 {
+    pub fn flush(&mut self, context: Option<&mut Context<'_>>) -> io::Result<()> {
+        let mut socket = Socket { stream: &mut self.socket, context };
+        while self.session.wants_write() {
+            if self.session.write_tls(&mut socket)? == 0 {
                 return Err(ErrorKind::WriteZero.into());
             }
-            self.sent += count;
-        }
-        if self.outgoing.capacity() > 0 {
-            self.return_buffer();
         }
         Ok(())
     }
 
-    /// Keeps only the unsent bytes. The thread gets the buffer, unless it has a larger one.
-    fn return_buffer(&mut self) {
-        let unsent = self.outgoing[std::mem::take(&mut self.sent)..].to_vec();
-        let mut buffer = std::mem::replace(&mut self.outgoing, unsent);
-        if WRITE_BUFFER.with_borrow(Vec::capacity) < buffer.capacity() {
-            buffer.clear();
-            WRITE_BUFFER.set(buffer);
-        }
-    }
-
     pub fn shutdown(&mut self, context: &mut Context<'_>) -> io::Result<()> {
-        self.records.close(&mut self.outgoing);
+        self.session.send_close_notify();
         self.flush(Some(context))?;
         from_poll(Pin::new(&mut self.socket).poll_shutdown(context))
     }
+}
+
+/// A tokio socket behind the blocking traits that rustls uses.
+struct Socket<'a, 'b, 'c> {
+    stream: &'a mut TcpStream,
+    context: Option<&'b mut Context<'c>>,
+}
+
+impl Read for Socket<'_, '_, '_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let Some(context) = &mut self.context else { return self.stream.try_read(buffer) };
+        let mut buffer = ReadBuf::new(buffer);
+        from_poll(Pin::new(&mut *self.stream).poll_read(context, &mut buffer))?;
+        Ok(buffer.filled().len())
+    }
+}
+
+impl Write for Socket<'_, '_, '_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        match &mut self.context {
+            Some(context) => from_poll(Pin::new(&mut *self.stream).poll_write_vectored(context, slices)),
+            None => self.stream.try_write_vectored(slices),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn describe(error: Error) -> String {
+    match error {
+        Error::InvalidMessage(
+            InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
+        ) => "the peer does not speak TLS: expected a record of TLS 1.2 or 1.3".to_owned(),
+        other => other.to_string(),
+    }
+}
+
+fn invalid_data(error: String) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, error)
 }
 
 fn from_poll<T>(poll: Poll<io::Result<T>>) -> io::Result<T> {

@@ -10,11 +10,9 @@ mod acceptor;
 mod connector;
 mod encrypted;
 mod error;
-mod handshake;
 mod mutual;
 mod names;
 mod pem;
-mod records;
 mod stream;
 mod verifier;
 

@@ -1,8 +1,7 @@
-//! A connection's bytes, plain or by TLS, behind one type.
+//! One stream type for connections with and without TLS.
 
 use crate::LOGIN_BYTES;
-use crate::encrypted::{Encrypted, to_poll};
-use crate::records::framing::Allowance;
+use crate::encrypted::{Encrypted, InputLimit, to_poll};
 use bytes::BufMut;
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -53,13 +52,13 @@ impl Stream {
 
     /// Whether the peer has shown a certificate, which was verified.
     pub fn has_certificate(&self) -> bool {
-        matches!(&self.0, Kind::Tls(tls) if tls.has_certificate)
+        matches!(&self.0, Kind::Tls(tls) if tls.peer_certificate().is_some())
     }
 
     /// The bytes that writes have taken and the socket has not. They may become fewer in a write that is pending.
     #[inline]
-    pub fn unsent(&self) -> usize {
-        match &self.0 {
+    pub fn unsent(&mut self) -> usize {
+        match &mut self.0 {
             Kind::Plain(_) => 0,
             Kind::Tls(tls) => tls.unsent(),
         }
@@ -77,7 +76,7 @@ impl Stream {
     pub fn allow_before_login(&mut self, bytes: usize) {
         if let Kind::Tls(tls) = &mut self.0 {
             let raw = bytes.saturating_add(LOGIN_OVERHEAD).max(LOGIN_BYTES);
-            tls.allowance = Allowance::new(raw, "before its login");
+            tls.limit = Some(InputLimit::new(raw, "before its login"));
         }
     }
 
@@ -85,24 +84,24 @@ impl Stream {
     #[inline]
     pub fn logged_in(&mut self) {
         if let Kind::Tls(tls) = &mut self.0 {
-            tls.allowance = Allowance::UNLIMITED;
+            tls.limit = None;
         }
     }
 
     #[inline]
-    fn holds_input(&self) -> bool {
-        matches!(&self.0, Kind::Tls(tls) if tls.holds_input())
+    fn has_buffered_input(&self) -> bool {
+        matches!(&self.0, Kind::Tls(tls) if tls.has_buffered_input())
     }
 
     /// Ready when a read may have a result, from the socket or from what was read ahead.
     #[inline]
     pub fn poll_read_ready(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.holds_input() { Poll::Ready(Ok(())) } else { self.socket().poll_read_ready(context) }
+        if self.has_buffered_input() { Poll::Ready(Ok(())) } else { self.socket().poll_read_ready(context) }
     }
 
     /// Waits until reading or writing is worth a try, as [`TcpStream::ready`] does.
     pub async fn ready(&self, interest: Interest) -> io::Result<Ready> {
-        if interest.is_readable() && self.holds_input() {
+        if interest.is_readable() && self.has_buffered_input() {
             return Ok(Ready::READABLE);
         }
         self.socket().ready(interest).await
@@ -113,7 +112,7 @@ impl Stream {
     pub fn try_read_buf(&mut self, buffer: &mut impl BufMut) -> io::Result<usize> {
         match &mut self.0 {
             Kind::Plain(socket) => socket.try_read_buf(buffer),
-            Kind::Tls(tls) => tls.read_buf(None, buffer),
+            Kind::Tls(tls) => tls.read(None, buffer),
         }
     }
 
@@ -153,12 +152,7 @@ impl AsyncRead for Stream {
     ) -> Poll<io::Result<()>> {
         match &mut self.0 {
             Kind::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
-            Kind::Tls(tls) if buffer.initialized().len() < buffer.capacity() => {
-                to_poll(tls.read_buf(Some(context), buffer).map(drop))
-            }
-            Kind::Tls(tls) => to_poll(
-                tls.read(Some(context), buffer.initialize_unfilled()).map(|count| buffer.advance(count)),
-            ),
+            Kind::Tls(tls) => to_poll(tls.read(Some(context), buffer).map(drop)),
         }
     }
 }

@@ -162,7 +162,6 @@ async fn a_pending_write_shows_that_a_slow_peer_reads() {
 async fn a_forged_record_ends_the_stream_behind_the_good_ones() {
     let authority = Authority::new("forged");
     let acceptor = Acceptor::new(authority.settings()).unwrap();
-    // Reads of 56,000 bytes are nearly the smallest that decrypt in place.
     for piece in [100, 56_000] {
         let (mut server, mut client) = meet(&acceptor, &authority.client(None), "broker").await.unwrap();
         server.logged_in();
@@ -186,7 +185,7 @@ async fn the_user_is_the_configured_name() {
     });
     let odd = authority.sign("odd", |params| {
         params.distinguished_name.push(DnType::CommonName, "#zoë,O=x ");
-        params.distinguished_name.push(DnType::CustomDnType(vec![2, 999, 1]), "a");
+        params.distinguished_name.push(DnType::CustomDnType(vec![1, 3, 6, 1, 4, 1, 32473, 1]), "a");
     });
     let nul = authority.sign("nul", |params| params.distinguished_name.push(DnType::CommonName, "ann\0x"));
     for (identity, user_from, expected) in [
@@ -195,7 +194,7 @@ async fn the_user_is_the_configured_name() {
         (&ann, UserFrom::Dns, Some("ann.test")),
         (&ann, UserFrom::Email, Some("ann@shop.test")),
         (&ann, UserFrom::Uri, Some("spiffe://shop/ann")),
-        (&odd, UserFrom::Subject, Some(r"2.999.1=#0C0161,CN=\#zoë\,O=x\ ,O=Shop\, Ltd")),
+        (&odd, UserFrom::Subject, Some(r"1.3.6.1.4.1.32473.1=#0C0161,CN=\#zoë\,O=x\ ,O=Shop\, Ltd")),
         (&odd, UserFrom::Email, None),
         (&nul, UserFrom::CommonName, None),
     ] {
@@ -253,9 +252,8 @@ async fn what_comes_before_the_login_is_bounded() {
     let endless_hello = [&[22, 3, 1, 0, 4, 1, 0, 255, 255][..], &[22, 3, 1, 0, 1, 0].repeat(2000)].concat();
     for (bytes, expected) in [
         (&endless_hello[..], "too much"),
-        (&[22, 3, 1, 64, 0], "too much"),
         (&[22, 3, 1, 0, 4, 1, 255, 255, 255], "TooLarge"),
-        (&[23, 3, 3, 0, 0], "record is empty"),
+        (&[23, 3, 3, 0, 0], "unexpected message"),
         (b"AMQP\0\0\x09\x01", "does not speak TLS"),
     ] {
         let (server, mut client) = sockets().await;

@@ -1,4 +1,4 @@
-"""docs/decisions/0017-tls-records.md: the broker's own records, against those of OpenSSL."""
+"""The TLS record layer against OpenSSL: ciphers, key updates and renegotiation."""
 
 import random
 import shutil
