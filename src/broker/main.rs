@@ -5,7 +5,7 @@
 //! - `config`: reads the configuration.
 //! - `escape`: makes names safe to print.
 //! - `lifecycle`: starts, reloads and stops the broker.
-//! - `net`: moves bytes between sockets and the protocol adapters.
+//! - `net`: accepts connections and detects their protocol.
 //! - `logging`: writes log lines.
 
 mod cli;

@@ -7,7 +7,7 @@ use super::service_manager::{self, Stage};
 use super::translate;
 use crate::config::{AT_RESTART, Config, ConfigError, FileVersion, Overrides, Sources, Stamp};
 use crate::logging::Levels;
-use crate::net::accept::server::Service;
+use crate::net::server::Service;
 use fairlead_engine::SettingsError;
 use fairlead_management::Trust;
 use fairlead_management::configuration::{Configuration, File, Loaded, Refused};

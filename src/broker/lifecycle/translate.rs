@@ -1,9 +1,9 @@
 //! Turns the configuration into the settings of the engine, the adapters and management.
 
 use crate::config::{Config, Credential, Management, Mechanism, Product, User, machine_memory};
-use crate::net::sessions::DetachedLimits;
 use fairlead_amqp_0_9_1::connection::{ConnectionConfig, SaslMechanism};
 use fairlead_amqp_0_10::connection as of_0_10;
+use fairlead_driver::sessions::DetachedLimits;
 use fairlead_engine::access::DeclaredAccess;
 use fairlead_engine::auth::{Authentication, DeclaredUser, Secret};
 use fairlead_engine::{DeclaredHost, Settings};

@@ -1,27 +1,13 @@
-//! Moves bytes between sockets and the protocol adapters.
+//! Takes a new connection and finds out its protocol.
 //!
-//! - `accept`: takes a new connection and finds out its protocol.
-//! - `pump`: the task of each connection. It moves frames until the connection ends.
-//! - `protocol`: both AMQP versions with one interface, for the pump. `amqp_0_9_1` and `amqp_0_10` implement
-//!   it.
-//! - `sessions`: AMQP 0-10 sessions that outlive their connections; `attachments` has those of one
-//!   connection.
-//! - `status`: what operators see of a connection, and why it ends.
-//! - `publish_budget`: how much may be published in one turn.
-//! - `input`, `publish_memory`: memory that connections share.
-//! - `polling`: when a thread polls before it sleeps.
-//! - `timer`: the one timer of a connection.
+//! - `listener`: opens the listening sockets.
+//! - `server`: accepts connections and starts their tasks.
+//! - `proxy_protocol`: reads the header that a load balancer may send first.
+//! - `handshakes`: makes TLS handshakes on threads of their own.
+//! - `sniff`: recognises the protocol by its first bytes.
 
-pub mod accept;
-mod amqp_0_10;
-mod amqp_0_9_1;
-mod attachments;
-mod input;
-mod polling;
-mod protocol;
-mod publish_budget;
-mod publish_memory;
-mod pump;
-pub mod sessions;
-mod status;
-mod timer;
+mod handshakes;
+pub mod listener;
+pub(crate) mod proxy_protocol;
+pub mod server;
+pub(crate) mod sniff;

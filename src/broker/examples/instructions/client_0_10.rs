@@ -1,9 +1,6 @@
 //! The AMQP 0-10 clients for [`engine`](crate::engine).
 
 use crate::engine::{Client, NOW, Side, connect, readers};
-use crate::net::amqp_0_10::Amqp010;
-use crate::net::protocol::Protocol;
-use crate::net::sessions::{DetachedLimits, SessionRegistry};
 use crate::{BODY, BUFFER, QUEUE};
 use fairlead_amqp_0_10::codec::frame::{
     self, FIRST_SEGMENT, LAST_SEGMENT, Segment, put_command, put_command_payload, put_control, put_segment,
@@ -17,6 +14,9 @@ use fairlead_amqp_0_10::spec::message::{
 };
 use fairlead_amqp_0_10::spec::session::{Attach, CommandPoint, Completed};
 use fairlead_amqp_0_10::spec::{Command, Control, queue};
+use fairlead_driver::amqp_0_10::Amqp010;
+use fairlead_driver::protocol::Protocol;
+use fairlead_driver::sessions::{DetachedLimits, SessionRegistry};
 use fairlead_engine::Broker;
 use std::hint::black_box;
 use std::sync::Arc;

@@ -1,13 +1,13 @@
 //! The AMQP 0-9-1 clients for [`engine`](crate::engine).
 
 use crate::engine::{Client, NOW, Side, connect};
-use crate::net::amqp_0_9_1::Amqp091;
-use crate::net::protocol::Protocol;
 use crate::{QUEUE, publishes};
 use fairlead_amqp_0_9_1::codec::{EncodeMethod, Frame, Payload, frame};
 use fairlead_amqp_0_9_1::connection::{Connection as Adapter, ConnectionConfig, Peer};
 use fairlead_amqp_0_9_1::spec::{Method, basic, channel, connection, queue};
 use fairlead_amqp_0_9_1::translate::names::NameKey;
+use fairlead_driver::amqp_0_9_1::Amqp091;
+use fairlead_driver::protocol::Protocol;
 use fairlead_engine::Broker;
 use std::hint::black_box;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! The broker without its sockets. A publishing and a consuming connection each have an adapter and a handle
 //! to the engine, and are driven as the broker's `pump` does it.
 
-use crate::net::protocol::Protocol;
 use fairlead_amqp_0_9_1::translate::HEAD_READER;
+use fairlead_driver::protocol::Protocol;
 use fairlead_engine::administration::Permission;
 use fairlead_engine::auth::Authentication;
 use fairlead_engine::counters::Counter;

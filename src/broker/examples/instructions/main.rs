@@ -15,8 +15,6 @@ mod client_0_9_1;
 mod codec;
 mod engine;
 mod kernel;
-#[allow(dead_code, reason = "the broker's own modules, of which this drives the hot path")]
-mod net;
 
 use client_0_9_1::Amqp091Client;
 use client_0_10::Amqp010Client;

@@ -3,17 +3,17 @@
 //! A client that has not logged in can hold only a few bytes for a few seconds. One deadline covers the
 //! proxy's header, TLS and the protocol's header, and the adapter has its own for the rest of the handshake.
 
-use crate::net::accept::sniff::{self, Sniffed};
-use crate::net::accept::{handshakes, proxy_protocol};
-use crate::net::amqp_0_9_1::Amqp091;
-use crate::net::amqp_0_10::Amqp010;
-use crate::net::protocol::Protocol;
-use crate::net::pump::{End, Pump};
-use crate::net::sessions::SessionRegistry;
+use crate::net::sniff::{self, Sniffed};
+use crate::net::{handshakes, proxy_protocol};
 use arc_swap::ArcSwap;
 use fairlead_amqp_0_9_1::connection::{Connection as Adapter, ConnectionConfig, Peer, SaslMechanism};
 use fairlead_amqp_0_9_1::translate::names::NameKey;
 use fairlead_amqp_0_10::connection as of_0_10;
+use fairlead_driver::amqp_0_9_1::Amqp091;
+use fairlead_driver::amqp_0_10::Amqp010;
+use fairlead_driver::protocol::Protocol;
+use fairlead_driver::pump::{End, Pump};
+use fairlead_driver::sessions::SessionRegistry;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection, Endpoints, LogLimit, explain};
 use fairlead_kernel::message::HeadReaders;

@@ -1,8 +1,8 @@
 //! Both AMQP versions with one interface. The connection's task drives either adapter with it, between input,
 //! engine and output. What is the same for both adapters is done here.
 
-use crate::net::amqp_0_9_1::Amqp091;
-use crate::net::amqp_0_10::Amqp010;
+use crate::amqp_0_9_1::Amqp091;
+use crate::amqp_0_10::Amqp010;
 use fairlead_engine::{Connection, Description};
 use fairlead_kernel::Time;
 use fairlead_kernel::output::Output;

@@ -1,7 +1,7 @@
 //! The end of a connection's task: the engine gets back what the connection held, and the peer its last bytes.
 
 use super::{Pump, SLICES};
-use crate::net::polling;
+use crate::polling;
 use std::io::{self, IoSlice};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -15,10 +15,10 @@ mod ending;
 
 pub use ending::End;
 
-use crate::net::input::Input;
-use crate::net::polling::{Awaited, Poller};
-use crate::net::protocol::Protocol;
-use crate::net::timer::Timer;
+use crate::input::Input;
+use crate::polling::{Awaited, Poller};
+use crate::protocol::Protocol;
+use crate::timer::Timer;
 use ending::TurnEnd;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection};
