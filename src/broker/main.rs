@@ -3,7 +3,6 @@
 //! - `cli`: the commands.
 //! - `cluster`: sockets and files of a node of a cluster.
 //! - `config`: reads the configuration.
-//! - `escape`: makes names safe to print.
 //! - `lifecycle`: starts, reloads and stops the broker.
 //! - `net`: accepts connections and detects their protocol.
 //! - `logging`: writes log lines.
@@ -11,7 +10,6 @@
 mod cli;
 mod cluster;
 mod config;
-mod escape;
 mod lifecycle;
 mod logging;
 mod net;
@@ -39,7 +37,7 @@ fn main() -> ExitCode {
         Ok(config) => config,
         Err(error) => {
             eprintln!("{error}");
-            return ExitCode::from(cli::USAGE);
+            return ExitCode::from(fairlead_cli::USAGE);
         }
     };
     let levels = match logging::start(&config.logging) {
@@ -59,7 +57,7 @@ fn main() -> ExitCode {
     };
     let code = lifecycle::run(config, &overrides, &levels).unwrap_or_else(|error| {
         logging::log_start_error(&error);
-        if error.is_configuration_error() { ExitCode::from(cli::USAGE) } else { ExitCode::FAILURE }
+        if error.is_configuration_error() { ExitCode::from(fairlead_cli::USAGE) } else { ExitCode::FAILURE }
     });
     if let Some(export) = export {
         export.finish();

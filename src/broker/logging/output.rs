@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::escape::{escaped, is_invisible};
+use fairlead_cli::escape::{escaped, is_invisible};
 
 /// The size of the buffer, in bytes.
 const WAITING_MOST: usize = 1 << 20;

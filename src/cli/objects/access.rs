@@ -1,7 +1,7 @@
 //! `fairlead ctl users`, `permissions` and `connections`.
 
 use super::{Call, Filter, Kind, Named, not_empty, standard_input};
-use crate::cli::api::{CtlError, segment};
+use crate::api::{CtlError, segment};
 use clap::Subcommand;
 use serde_json::json;
 

@@ -1,32 +1,14 @@
 //! The command line of `fairlead`.
 //!
-//! Without a command, the broker starts. `check-config` checks a configuration, `ctl` uses the HTTP API of a
-//! running broker, and `journal` reads what a broker has stored. `config`, `stat`, `send`, `receive`, `spout`
-//! and `drain` are in `qpid`, and speak AMQP 0-10 to any broker.
-
-mod api;
-mod cluster;
-mod ctl;
-mod definitions;
-mod journal;
-mod objects;
-mod qpid;
-mod table;
-
-use api::CtlError;
+//! Without a command, the broker starts. The client commands are in the crate `fairlead-cli`.
 
 use crate::config::{self, Overrides};
-use crate::escape::{escaped, is_invisible};
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
+use fairlead_cli::{Tool, USAGE};
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
-
-/// The exit code for wrong arguments or a wrong configuration.
-pub const USAGE: u8 = 2;
-/// The exit code for a failed health check, a message that reached no queue, or a move that stopped early.
-const UNMET: u8 = 3;
 
 /// An AMQP message broker.
 ///
@@ -52,16 +34,8 @@ pub enum Command {
         #[arg(value_name = "PATH")]
         files: Vec<PathBuf>,
     },
-    /// Ask or tell a running broker
-    Ctl(ctl::Ctl),
-    /// Look at what a stopped broker keeps, or copy what a running one does
-    Journal(journal::Journal),
-    Config(qpid::Config),
-    Stat(Box<qpid::Stat>),
-    Send(Box<qpid::Send>),
-    Receive(Box<qpid::Receive>),
-    Spout(qpid::Spout),
-    Drain(qpid::Drain),
+    #[command(flatten)]
+    Tool(Tool),
     /// Print a script that completes commands and options
     ///
     /// For bash: fairlead completion bash > /etc/bash_completion.d/fairlead
@@ -76,14 +50,11 @@ impl Command {
     pub fn run(self, overrides: Overrides) -> ExitCode {
         match self {
             Command::CheckConfig { files } => check_config(files, overrides),
-            Command::Ctl(ctl) => report(ctl.run()),
-            Command::Journal(journal) => journal.run(overrides),
-            Command::Config(config) => config.run(),
-            Command::Stat(stat) => stat.run(),
-            Command::Send(send) => send.run(),
-            Command::Receive(receive) => receive.run(),
-            Command::Spout(spout) => spout.run(),
-            Command::Drain(drain) => drain.run(),
+            Command::Tool(tool) => tool.run(&|data_dir| {
+                let overrides =
+                    Overrides { data_dir: data_dir.or(overrides.data_dir.clone()), ..overrides.clone() };
+                config::load(&overrides).map(|config| config.data_dir).map_err(|error| error.to_string())
+            }),
             Command::Completion { shell } => {
                 let mut script = Vec::new();
                 clap_complete::generate(shell, &mut Arguments::command(), "fairlead", &mut script);
@@ -124,26 +95,6 @@ fn check_config(files: Vec<PathBuf>, mut overrides: Overrides) -> ExitCode {
             eprintln!("{error}");
             ExitCode::from(USAGE)
         }
-    }
-}
-
-fn report(result: Result<String, CtlError>) -> ExitCode {
-    if let Err(error) = &result {
-        eprintln!("error: {}", escaped(&error.to_string(), |it| it.is_control() || is_invisible(it)));
-    }
-    let (output, code) = match result {
-        Ok(output) => (output, ExitCode::SUCCESS),
-        Err(CtlError::Unmet { output, .. }) => (output, ExitCode::from(UNMET)),
-        Err(_) => return ExitCode::FAILURE,
-    };
-    let output = escaped(&output, |it| it.is_control() && it != '\n' || is_invisible(it));
-    match io::stdout().write_all(output.as_bytes()) {
-        // A reader such as `head` may go before the end.
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            eprintln!("error: standard output: {error}");
-            ExitCode::FAILURE
-        }
-        Ok(()) | Err(_) => code,
     }
 }
 

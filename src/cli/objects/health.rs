@@ -1,7 +1,7 @@
 //! `fairlead ctl health`.
 
 use super::Call;
-use crate::cli::api::CtlError;
+use crate::api::CtlError;
 use clap::Args;
 use serde_json::json;
 use ureq::http::StatusCode;

@@ -2,7 +2,7 @@
 
 use super::topology::Declaration;
 use super::{Call, Filter, Kind, Named, object, standard_input};
-use crate::cli::api::{CtlError, segment};
+use crate::api::{CtlError, segment};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{Args, Subcommand};

@@ -2,7 +2,7 @@
 
 use super::queues::Message;
 use super::{Call, Filter, Kind, Named, not_empty, object, rows_of};
-use crate::cli::api::{CtlError, segment};
+use crate::api::{CtlError, segment};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use fairlead_kernel::topology::AppliesTo;

@@ -1,10 +1,9 @@
 //! `fairlead journal`: works with what a broker has stored. `verify`, `dump` and `stats` read the data folder
 //! of a stopped broker and change nothing. `snapshot` lets a running broker copy its data.
 
-use super::USAGE;
 use super::api::{Api, CtlError, Target};
 use super::table;
-use crate::config::{self, Overrides};
+use super::{FindDataDir, USAGE};
 use clap::{Args, Subcommand};
 use fairlead_amqp_0_9_1::translate::HEAD_READER;
 use fairlead_engine::{Described, Describer, Detail, JOURNAL_FOLDER, missing};
@@ -67,8 +66,8 @@ struct Place {
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     /// The configuration cannot be read, so the folder is not known.
-    #[error(transparent)]
-    Config(#[from] config::ConfigError),
+    #[error("{0}")]
+    Config(String),
     /// There is no journal.
     #[error("{} is no folder, expected the data folder of a broker, with a folder `{JOURNAL_FOLDER}` in it", .0.display())]
     NoJournal(PathBuf),
@@ -116,12 +115,12 @@ fn is_damage(error: &Error) -> bool {
 
 impl Journal {
     /// Runs the command. The answer goes to standard output, errors to standard error.
-    pub fn run(self, overrides: Overrides) -> ExitCode {
+    pub fn run(self, find_data_dir: FindDataDir<'_>) -> ExitCode {
         let mut out = BufWriter::new(io::stdout().lock());
         let done = match self.action {
-            Action::Verify(place) => verify(place, overrides, &mut out),
-            Action::Dump(place) => place.opened(overrides).and_then(|stopped| stopped.dump(&mut out)),
-            Action::Stats(place) => place.opened(overrides).and_then(|stopped| stopped.stats(&mut out)),
+            Action::Verify(place) => verify(place, find_data_dir, &mut out),
+            Action::Dump(place) => place.opened(find_data_dir).and_then(|stopped| stopped.dump(&mut out)),
+            Action::Stats(place) => place.opened(find_data_dir).and_then(|stopped| stopped.stats(&mut out)),
             Action::Snapshot { folder, target, json } => snapshot(&folder, &target, json, &mut out),
         };
         match done.and_then(|code| Ok(out.flush().map(|()| code)?)) {
@@ -136,9 +135,9 @@ impl Journal {
     }
 }
 
-fn verify(place: Place, overrides: Overrides, out: &mut impl Write) -> Result<u8, Failure> {
+fn verify(place: Place, find_data_dir: FindDataDir<'_>, out: &mut impl Write) -> Result<u8, Failure> {
     let json = place.json;
-    match place.opened(overrides) {
+    match place.opened(find_data_dir) {
         Ok(looked) => looked.verify(out),
         // The end of the journal or its checkpoint is damaged, so nothing else can be reported.
         Err(Failure::Journal { folder, source }) if is_damage(&source) => {
@@ -161,9 +160,8 @@ struct StoppedJournal {
 }
 
 impl Place {
-    fn opened(self, mut overrides: Overrides) -> Result<StoppedJournal, Failure> {
-        overrides.data_dir = self.data_dir.or(overrides.data_dir);
-        let folder = config::load(&overrides)?.data_dir.join(JOURNAL_FOLDER);
+    fn opened(self, find_data_dir: FindDataDir<'_>) -> Result<StoppedJournal, Failure> {
+        let folder = find_data_dir(self.data_dir).map_err(Failure::Config)?.join(JOURNAL_FOLDER);
         if !folder.is_dir() {
             return Err(Failure::NoJournal(folder));
         }

@@ -1,7 +1,7 @@
 //! The lists of `fairlead ctl`: their addresses and their columns.
 
 use super::Call;
-use crate::cli::api::{CtlError, segment};
+use crate::api::{CtlError, segment};
 use clap::{Args, ValueEnum};
 
 /// Which part of a list is wanted.

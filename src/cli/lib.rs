@@ -1,0 +1,81 @@
+//! The client commands of the `fairlead` binary.
+//!
+//! `ctl` uses the HTTP API of a running broker, and `journal` reads a broker's stored data. The commands in `qpid`
+//! speak AMQP 0-10 to any broker.
+
+mod api;
+mod cluster;
+mod ctl;
+mod definitions;
+pub mod escape;
+mod journal;
+mod objects;
+mod qpid;
+mod table;
+
+use api::CtlError;
+use clap::Subcommand;
+use escape::{escaped, is_invisible};
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// The exit code for wrong arguments or a wrong configuration.
+pub const USAGE: u8 = 2;
+/// The exit code for a failed health check, a message that reached no queue, or a move that stopped early.
+const UNMET: u8 = 3;
+
+/// Finds the data directory. It is given the command's `--data-dir`, and fails with the configuration's errors.
+pub type FindDataDir<'a> = &'a dyn Fn(Option<String>) -> Result<PathBuf, String>;
+
+/// A client command.
+#[derive(Debug, Subcommand)]
+#[allow(missing_docs, reason = "a doc comment on a variant would replace the help text of its type")]
+pub enum Tool {
+    /// Ask or tell a running broker
+    Ctl(ctl::Ctl),
+    /// Look at what a stopped broker keeps, or copy what a running one does
+    Journal(journal::Journal),
+    Config(qpid::Config),
+    Stat(Box<qpid::Stat>),
+    Send(Box<qpid::Send>),
+    Receive(Box<qpid::Receive>),
+    Spout(qpid::Spout),
+    Drain(qpid::Drain),
+}
+
+impl Tool {
+    /// Runs the command. Results go to standard output, and errors to standard error.
+    pub fn run(self, find_data_dir: FindDataDir<'_>) -> ExitCode {
+        match self {
+            Tool::Ctl(ctl) => report(ctl.run()),
+            Tool::Journal(journal) => journal.run(find_data_dir),
+            Tool::Config(config) => config.run(),
+            Tool::Stat(stat) => stat.run(),
+            Tool::Send(send) => send.run(),
+            Tool::Receive(receive) => receive.run(),
+            Tool::Spout(spout) => spout.run(),
+            Tool::Drain(drain) => drain.run(),
+        }
+    }
+}
+
+fn report(result: Result<String, CtlError>) -> ExitCode {
+    if let Err(error) = &result {
+        eprintln!("error: {}", escaped(&error.to_string(), |it| it.is_control() || is_invisible(it)));
+    }
+    let (output, code) = match result {
+        Ok(output) => (output, ExitCode::SUCCESS),
+        Err(CtlError::Unmet { output, .. }) => (output, ExitCode::from(UNMET)),
+        Err(_) => return ExitCode::FAILURE,
+    };
+    let output = escaped(&output, |it| it.is_control() && it != '\n' || is_invisible(it));
+    match io::stdout().write_all(output.as_bytes()) {
+        // A reader such as `head` may go before the end.
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            eprintln!("error: standard output: {error}");
+            ExitCode::FAILURE
+        }
+        Ok(()) | Err(_) => code,
+    }
+}
