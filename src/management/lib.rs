@@ -14,7 +14,6 @@
 //! - `openapi`: the description of all routes.
 //! - `answers`: errors, and their HTTP form.
 //! - `port`: the connections, their limits, and the answers while the broker starts.
-//! - `qmf`: management inside AMQP 0-10, for the qpid tools.
 //! - `life`: whether the broker is about to stop.
 
 mod access;
@@ -32,7 +31,6 @@ pub mod open_files;
 mod openapi;
 mod parameters;
 mod port;
-pub mod qmf;
 mod snapshot;
 #[cfg(test)]
 mod tests;

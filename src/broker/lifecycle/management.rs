@@ -4,7 +4,7 @@ use super::StartError;
 use crate::config::Config;
 use crate::logging::Levels;
 use fairlead_engine::Broker;
-use fairlead_management::qmf::{self, Node};
+use fairlead_qmf::{self as qmf, Node};
 use std::sync::Arc;
 use tokio::task::JoinHandle;
 

@@ -90,7 +90,7 @@ const LEVELS: &str =
 
 /// Consoles also use the levels of Apache Qpid, where `notice+` is a level with all above it. Qpid's
 /// categories, as in `debug:Broker`, do not match our modules.
-impl fairlead_management::qmf::LogLevels for Levels {
+impl fairlead_qmf::LogLevels for Levels {
     fn level(&self) -> String {
         self.text.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn consoles_may_use_qpidds_levels_and_get_a_list_of_them() {
-        use fairlead_management::qmf::LogLevels;
+        use fairlead_qmf::LogLevels;
         let after = |level| logged_after(LogFormat::Text, "off", |levels| levels.set_level(level).unwrap());
         assert_eq!((after("notice+").lines().count(), after("critical").lines().count()), (1, 0));
         logged_after(LogFormat::Text, "off", |levels| {

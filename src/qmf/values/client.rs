@@ -1,8 +1,8 @@
 //! Connections, sessions and subscriptions.
 
-use crate::qmf::Agent;
-use crate::qmf::encode::MapWriter;
-use crate::qmf::objects::{address_of, vhost_key};
+use crate::Agent;
+use crate::encode::MapWriter;
+use crate::objects::{address_of, vhost_key};
 use fairlead_engine::Transactions;
 use fairlead_engine::report::{ChannelReport, ConnectionReport, ConsumerReport};
 use fairlead_kernel::Value;

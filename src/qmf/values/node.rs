@@ -1,8 +1,8 @@
 //! The broker and what it runs on.
 
-use crate::qmf::Agent;
-use crate::qmf::encode::MapWriter;
-use crate::qmf::objects::BROKER;
+use crate::Agent;
+use crate::encode::MapWriter;
+use crate::objects::BROKER;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::report::Source;
 

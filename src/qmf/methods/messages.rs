@@ -2,8 +2,8 @@
 
 use super::declare::condition;
 use super::{Fault, Outcome, nothing};
-use crate::qmf::AgentTask;
-use crate::qmf::message::Fields;
+use crate::AgentTask;
+use crate::message::Fields;
 use fairlead_engine::auth::needs::Right;
 use fairlead_engine::operations::Operation;
 use fairlead_kernel::Refusal;

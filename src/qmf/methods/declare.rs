@@ -1,8 +1,8 @@
 //! Creates and deletes queues, exchanges and bindings for consoles, by the same rules as for any client.
 
 use super::{Fault, Outcome, nothing};
-use crate::qmf::AgentTask;
-use crate::qmf::message::Fields;
+use crate::AgentTask;
+use crate::message::Fields;
 use fairlead_amqp_0_10::translate::{Declared, managed_binding, managed_exchange, managed_queue};
 use fairlead_kernel::Value;
 use fairlead_kernel::session::{Reply, Request};

@@ -1,9 +1,9 @@
 //! Queues, exchanges and bindings.
 
 use super::node::{NO_FLOW_TO_DISK, NOT_COUNTED};
-use crate::qmf::Agent;
-use crate::qmf::encode::MapWriter;
-use crate::qmf::objects::vhost_key;
+use crate::Agent;
+use crate::encode::MapWriter;
+use crate::objects::vhost_key;
 use fairlead_amqp_0_10::translate::kind_name;
 use fairlead_engine::details::{ExchangeDetails, QueueDetails};
 use fairlead_engine::report::Traffic;
