@@ -28,8 +28,8 @@ mod status;
 mod tests;
 mod transport;
 
+pub use fairlead_cluster_api::*;
 pub use fairlead_consensus::{Boxed, Fatal, Runtime, TokioRuntime};
-pub use fairlead_kernel::cluster::*;
 pub use node::{Node, Started, start};
 pub use options::{FORMAT, MAX_NAME, MAX_NODES, Options, Parts};
 pub use status::{CommitTimes, NodeState, NodeStatus, Phase, Status};

@@ -17,7 +17,6 @@
 //! - `branch`: branches of distributed transactions.
 
 pub mod branch;
-pub mod cluster;
 pub mod command;
 pub mod effect;
 pub mod extensions;

@@ -13,7 +13,7 @@ use crate::publish::FoundQueues;
 use crate::publish::batch::Batch;
 use crate::queue::cell::QueueCell;
 use crate::runtime::scratch::Scratch;
-use fairlead_kernel::cluster::NodeId;
+use fairlead_cluster_api::NodeId;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::{Refusal, Time};

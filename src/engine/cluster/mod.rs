@@ -10,7 +10,7 @@
 //! - `format`: what has to wait until all nodes are upgraded
 //! - `exchange_home`: the node that routes for exchanges that number or keep messages
 //!
-//! Nothing here has a task or a socket: the cluster layer drives it through [`fairlead_kernel::cluster`].
+//! Nothing here has a task or a socket: the cluster layer drives it through [`fairlead_cluster_api`].
 
 pub(crate) mod client;
 pub(crate) mod departures;
@@ -28,7 +28,7 @@ use crate::store::RecoveredQueues;
 use arc_swap::ArcSwap;
 use client::Ending;
 use departures::Departures;
-use fairlead_kernel::cluster::{AgreedLog, NodeId, RunId};
+use fairlead_cluster_api::{AgreedLog, NodeId, RunId};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{ConnectionId, QueueId, Refusal, Time};
 use link::Peer;

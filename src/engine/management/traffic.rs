@@ -4,7 +4,7 @@
 use crate::Broker;
 use crate::queue::cell::QueueCell;
 use crate::queue::figures::Figures;
-use fairlead_kernel::cluster::NodeId;
+use fairlead_cluster_api::NodeId;
 use fairlead_kernel::queue::Volume;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

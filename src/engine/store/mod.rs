@@ -43,8 +43,8 @@ pub(crate) use waiting_for_disk::ConnectionWaits;
 
 use crate::connection::registry::Entry;
 use compaction::EmptyingSegments;
+use fairlead_cluster_api::NodeId;
 use fairlead_journal::{Events, Journal, Need, Part, Position, ReadError, Record, Space, StreamId};
-use fairlead_kernel::cluster::NodeId;
 use fairlead_kernel::queue::{ReleasedPages, SavedEntry};
 use fairlead_kernel::session::Event;
 use fairlead_kernel::settings::QueueSettings;

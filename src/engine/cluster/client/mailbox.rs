@@ -3,7 +3,7 @@
 use crate::connection::outbox::Outbox;
 use crate::connection::requests::Answer;
 use crate::topology::virtual_host::TopologyPair;
-use fairlead_kernel::cluster::NodeId;
+use fairlead_cluster_api::NodeId;
 use fairlead_kernel::effect::{DeliveryBatch, Slot};
 use fairlead_kernel::session::{CloseReason, Event, Reply};
 use fairlead_kernel::{Refusal, SessionId};

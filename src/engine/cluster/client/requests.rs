@@ -8,7 +8,7 @@ use super::{Asked, Client, Wait};
 use crate::cluster::PATIENCE;
 use crate::connection::Connection;
 use crate::connection::requests::Answer;
-use fairlead_kernel::cluster::NodeId;
+use fairlead_cluster_api::NodeId;
 use fairlead_kernel::effect::Slot;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{self, Event, Reply, Request, Unsettled};

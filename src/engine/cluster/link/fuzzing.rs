@@ -1,7 +1,7 @@
 //! The entry point of the fuzz target for the frames of a link.
 
 use super::wire::{FromGuest, Reader, Record, ToGuest};
-use fairlead_kernel::cluster::Unreadable;
+use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::{SessionId, Time};
 
 /// Decodes every record and message of a frame, and discards them.

@@ -9,7 +9,7 @@ use super::wire::{Reader, Record, Targets, unreadable};
 use crate::Broker;
 use crate::connection::Connection;
 use crate::reload::DEFAULT_HOST;
-use fairlead_kernel::cluster::Unreadable;
+use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::session::{Event, Publish};
 use fairlead_kernel::{SessionId, Time};
 use std::sync::Arc;

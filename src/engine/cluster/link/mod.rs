@@ -28,7 +28,7 @@ use crate::cluster::client::publish::tell_confirms;
 use crate::runtime::scratch::KEEP;
 use bytes::Bytes;
 use calls::PendingReturns;
-use fairlead_kernel::cluster::{Link, LinkEnd, NodeId, RunId, Unreadable};
+use fairlead_cluster_api::{Link, LinkEnd, NodeId, RunId, Unreadable};
 use fairlead_kernel::effect::{DeliveryBatch, Run};
 use fairlead_kernel::session::{Event, SessionEnd};
 use fairlead_kernel::{ConnectionId, Time};

@@ -7,7 +7,7 @@ use crate::cluster::client::mailbox::Mailbox;
 use crate::cluster::client::publish::Confirm;
 use crate::cluster::departures::Departure;
 use bytes::Bytes;
-use fairlead_kernel::cluster::NodeId;
+use fairlead_cluster_api::NodeId;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::{ConnectionId, Refusal};

@@ -40,7 +40,7 @@ pub(crate) enum CatalogueItem {
     /// more. The queue itself keeps it.
     Backlog(QueueId, Option<Backlog>),
     /// The journal belongs to this node of a cluster. Node 0 means that a single broker has taken it over.
-    Node(fairlead_kernel::cluster::NodeId),
+    Node(fairlead_cluster_api::NodeId),
 }
 
 /// The effects on durable things of `commands`, which changed the topology from `before` to `after`.

@@ -163,7 +163,7 @@ struct Recovery {
     /// Pages of deleted queues that the newest checkpoint names.
     old_pages: Vec<u64>,
     /// The node that owns the journal.
-    node: Option<fairlead_kernel::cluster::NodeId>,
+    node: Option<fairlead_cluster_api::NodeId>,
 }
 
 impl Recovery {

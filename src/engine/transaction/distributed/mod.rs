@@ -14,9 +14,9 @@ mod work;
 
 use crate::topology::virtual_host::VirtualHost;
 use crate::transaction::{PreparedParts, SettlementsByQueue, WaitingPublish};
+use fairlead_cluster_api::NodeId;
 use fairlead_kernel::Time;
 use fairlead_kernel::branch::{Branch, BranchFault, Member, Xid};
-use fairlead_kernel::cluster::NodeId;
 use fairlead_kernel::refusal::{Bound, Refusal};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

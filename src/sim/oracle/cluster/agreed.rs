@@ -2,7 +2,7 @@
 //! run are applied once, in order, and not after its end.
 
 use super::{Checked, demand};
-use fairlead_kernel::cluster::{Agreed, RunId};
+use fairlead_cluster_api::{Agreed, RunId};
 use std::collections::BTreeMap;
 
 /// The log, as the first process to apply each entry has had it.
