@@ -20,6 +20,9 @@ listeners:
   # true: every AMQP connection begins with a PROXY protocol header (version 1 or 2), which says where the client
   # is. Only behind a proxy that writes it: whoever can reach the port can claim any address.
   proxy_protocol: false
+  # If true, a connection that has a thread to itself polls for up to 100 microseconds for its client's reply before it
+  # sleeps. That lowers the latency of request-reply traffic, and costs some CPU time.
+  busy_poll: true
   # What AMQP 0-9-1 clients are told the broker is: RabbitMQ or Fairlead. Some decide by it what they do: Celery how it
   # asks for more tasks, NServiceBus whether it starts. RabbitMQ is 3.13.7, as which it behaves; its own name and version
   # are then in `platform`. [reload]

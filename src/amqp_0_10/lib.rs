@@ -8,6 +8,7 @@
 //! - `translate`: turns this protocol's arguments and properties into the kernel's, and back.
 //! - `error`: errors of the peer and refusals of the engine, as codes and texts.
 
+mod adapter;
 pub mod codec;
 pub mod connection;
 mod error;

@@ -1,25 +1,23 @@
-//! Moves bytes between sockets and the protocol adapters.
+//! Drives a connection of any protocol between its socket, its [`Adapter`](fairlead_adapter::Adapter) and the engine.
 //!
-//! - `pump`: the task of each connection. It moves frames until the connection ends.
-//! - `protocol`: both AMQP versions with one interface, for the pump. `amqp_0_9_1` and `amqp_0_10` implement
-//!   it.
-//! - `sessions`: AMQP 0-10 sessions that outlive their connections; `attachments` has those of one
-//!   connection.
-//! - `status`: what operators see of a connection, and why it ends.
-//! - `publish_budget`: how much may be published in one turn.
-//! - `input`, `publish_memory`: memory that connections share.
-//! - `polling`: when a thread polls before it sleeps.
-//! - `timer`: the one timer of a connection.
+//! - `pump`: the connection's task. It owns the socket and the timer, and applies backpressure.
+//! - `driver`: passes publishes, requests, events and deliveries between the adapter and the engine. It does no I/O.
+//! - `sessions`: which engine connection serves a session.
+//! - `status`: what the HTTP API shows about the connection, and why it ends.
+//! - `publish_budget`: how much one iteration may publish.
+//! - `input`, `publish_memory`: buffers that the connections of a thread share.
+//! - `polling`: when a connection busy-polls before it sleeps.
+//! - `timer`: the connection's single timer.
 
-pub mod amqp_0_10;
-pub mod amqp_0_9_1;
-mod attachments;
+mod driver;
 mod input;
 mod polling;
-pub mod protocol;
 mod publish_budget;
 mod publish_memory;
-pub mod pump;
+mod pump;
 pub mod sessions;
 mod status;
 mod timer;
+
+pub use driver::Driver;
+pub use pump::{End, Pump, PumpSettings};

@@ -5,8 +5,8 @@
 
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection, Description, Entry};
-use fairlead_kernel::session::{CloseReason, Event, Request, SessionEnd, Unsettled};
-use fairlead_kernel::{SessionId, Time};
+use fairlead_kernel::Time;
+use fairlead_kernel::session::{CloseReason, Event, Request};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -180,22 +180,4 @@ fn changes_status(request: &Request) -> bool {
             | Request::Commit { .. }
             | Request::Rollback
     )
-}
-
-/// Ends a connection in the engine, with its unsettled deliveries and the adapter's last requests.
-pub fn end(
-    engine: &mut Connection,
-    unsettled: &[Unsettled],
-    asked: impl Iterator<Item = (SessionId, Request)>,
-    end: SessionEnd,
-    now: Time,
-) {
-    // Messages that the first session returns must not be delivered to the next one.
-    engine.begin_leaving();
-    for (session, request) in asked {
-        if let Request::CloseSession { .. } | Request::Settle { .. } = request {
-            drop(engine.execute(session, request, now));
-        }
-    }
-    engine.end(unsettled, end, now);
 }

@@ -245,6 +245,14 @@ pub trait HeadReader: Send + Sync {
     fn without_trace(&self, _head: &[u8]) -> Option<Vec<u8>> {
         None
     }
+    /// The bytes of a header with a string value. They lie in `head`, so that a copy can be changed in place.
+    fn text_header<'a>(&self, _head: &'a [u8], _name: &str) -> Option<&'a [u8]> {
+        None
+    }
+    /// A copy of the head with one more string header. `None` if the head cannot be read.
+    fn with_text_header(&self, _head: &[u8], _name: &str, _text: &str) -> Option<Vec<u8>> {
+        None
+    }
     /// All properties that other protocols know too.
     fn common(&self, head: &[u8]) -> CommonProperties {
         CommonProperties {

@@ -12,6 +12,8 @@
 
 use crate::context::{self, Carried};
 use crate::tracer::{Place, Step, Tracer, context_of, describe_message, set_count, set_error, set_outcome};
+use fairlead_adapter::Adapter;
+use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Delivery, Event, Outcome, Publish, Request, Unsettled};
 use fairlead_kernel::{ConsumerId, Message, MessageView, QueueId, Sequence, SessionId, Time};
@@ -24,25 +26,6 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 const WAITING_MAX: usize = 1024;
 /// The most consumers of a connection whose queues are known by name.
 const NAMES_MAX: usize = 256;
-
-/// An adapter, as far as it encodes deliveries. These calls are compiled here, so that the broker's path
-/// without traces stays the only caller there, and is inlined.
-pub trait Encoder {
-    /// Encodes a delivery.
-    fn encode(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output);
-}
-
-impl Encoder for fairlead_amqp_0_9_1::connection::Connection {
-    fn encode(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
-        self.deliver(delivery, now, output);
-    }
-}
-
-impl Encoder for fairlead_amqp_0_10::connection::Connection {
-    fn encode(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
-        self.deliver(delivery, now, output);
-    }
-}
 
 /// A traced message of a batch.
 struct Incoming {
@@ -63,6 +46,7 @@ struct Waiting {
 pub struct ConnectionTraces {
     tracer: &'static Tracer,
     version: &'static str,
+    readers: HeadReaders,
     virtual_host: String,
     /// The queues of consumers, and of each session's latest Get.
     queues: BTreeMap<(SessionId, Option<ConsumerId>), String>,
@@ -73,10 +57,11 @@ pub struct ConnectionTraces {
 impl ConnectionTraces {
     /// The traces of a new connection with this version of AMQP; `None` if traces are off.
     #[must_use]
-    pub fn if_on(version: &'static str) -> Option<Box<ConnectionTraces>> {
+    pub fn if_on(version: &'static str, readers: HeadReaders) -> Option<Box<ConnectionTraces>> {
         Some(Box::new(ConnectionTraces {
             tracer: crate::TRACER.get()?,
             version,
+            readers,
             virtual_host: String::new(),
             queues: BTreeMap::new(),
             unconfirmed: BTreeMap::new(),
@@ -124,14 +109,14 @@ impl ConnectionTraces {
     }
 
     fn receive(&self, index: usize, message: &MessageView<'_>) -> Option<Incoming> {
-        let parent = match context::read(message) {
+        let parent = match context::read(&self.readers, message) {
             Carried::Sampled(parent) => Some(parent),
             Carried::Nothing if self.tracer.samples_next() => None,
             Carried::Nothing | Carried::Untraced => return None,
         };
         let span = self.tracer.span(Step::Publish, parent, message);
         self.describe(&span, message);
-        let head = context::write(message, &context_of(&span))?;
+        let head = context::write(&self.readers, message, &context_of(&span))?;
         Some(Incoming {
             index,
             message: MessageView { head: &head, shared: None, ..*message }.to_shared(),
@@ -171,16 +156,17 @@ impl ConnectionTraces {
     }
 
     /// Has `adapter` encode a delivery, with our context if its message is sampled.
+    #[inline(never)]
     pub fn deliver(
         &mut self,
-        adapter: &mut dyn Encoder,
+        adapter: &mut impl Adapter,
         delivery: &Delivery<'_>,
         now: Time,
         output: &mut Output,
     ) {
         let message = &delivery.message;
-        let Carried::Sampled(parent) = context::read(message) else {
-            return adapter.encode(delivery, now, output);
+        let Carried::Sampled(parent) = context::read(&self.readers, message) else {
+            return adapter.deliver_traced(delivery, now, output);
         };
         let span = self.tracer.span(Step::Deliver, Some(parent), message);
         self.describe(&span, message);
@@ -189,9 +175,9 @@ impl ConnectionTraces {
             span.set_attribute("messaging.destination.subscription.name", queue.clone());
         }
         let ours = context_of(&span);
-        let head = context::write(message, &ours);
+        let head = context::write(&self.readers, message, &ours);
         let changed = MessageView { head: head.as_deref().unwrap_or(message.head), shared: None, ..*message };
-        adapter.encode(&Delivery { message: changed, ..*delivery }, now, output);
+        adapter.deliver_traced(&Delivery { message: changed, ..*delivery }, now, output);
         drop(span);
         if delivery.acknowledge
             && let Some(place) = self.place()
@@ -270,7 +256,7 @@ impl ConnectionTraces {
         span.set_attribute("network.protocol.name", "amqp");
         span.set_attribute("network.protocol.version", self.version);
         span.set_attribute("messaging.fairlead.vhost", self.virtual_host.clone());
-        describe_message(span, message);
+        describe_message(span, self.readers.of(message.origin), message);
     }
 }
 

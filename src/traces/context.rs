@@ -3,10 +3,8 @@
 //! A context that is there is changed in place. So the head keeps its length, on which the byte credit of
 //! AMQP 0-10 and the frames of AMQP 0-9-1 depend.
 
-use fairlead_amqp_0_9_1::translate as amqp_0_9_1;
-use fairlead_amqp_0_10::translate as amqp_0_10;
-use fairlead_kernel::properties::CommonProperties;
-use fairlead_kernel::{HeadReader, MessageView, Origin};
+use fairlead_kernel::MessageView;
+use fairlead_kernel::message::HeadReaders;
 use opentelemetry::trace::{SpanContext, SpanId, TraceFlags, TraceId, TraceState};
 
 const PARENT: &str = "traceparent";
@@ -30,46 +28,28 @@ pub(crate) enum Carried {
     Sampled(SpanContext),
 }
 
-pub(crate) fn read(message: &MessageView<'_>) -> Carried {
-    let Some(parent) = header(message, PARENT) else {
+pub(crate) fn read(readers: &HeadReaders, message: &MessageView<'_>) -> Carried {
+    let reader = readers.of(message.origin);
+    let Some(parent) = reader.text_header(message.head, PARENT) else {
         return if message.head.len() <= HEAD_BYTES { Carried::Nothing } else { Carried::Untraced };
     };
     let Some((trace, span)) = sampled_ids(parent) else { return Carried::Untraced };
-    let state = header(message, STATE).and_then(state).unwrap_or_default();
+    let state = reader.text_header(message.head, STATE).and_then(state).unwrap_or_default();
     Carried::Sampled(SpanContext::new(trace, span, TraceFlags::SAMPLED, true, state))
 }
 
 /// The head of `message` with `span` as the parent of what follows. `None` if the head cannot be read.
-pub(crate) fn write(message: &MessageView<'_>, span: &SpanContext) -> Option<Vec<u8>> {
+pub(crate) fn write(readers: &HeadReaders, message: &MessageView<'_>, span: &SpanContext) -> Option<Vec<u8>> {
+    let reader = readers.of(message.origin);
     let id = span.span_id().to_string();
-    let Some(parent) = header(message, PARENT) else {
+    let Some(parent) = reader.text_header(message.head, PARENT) else {
         let parent = format!("00-{}-{id}-01", span.trace_id());
-        return match message.origin {
-            Origin::Amqp091 => amqp_0_9_1::with_text_header(message.head, PARENT, &parent),
-            Origin::Amqp010 => amqp_0_10::with_text_header(message.head, PARENT, &parent),
-            Origin::Amqp100 => None,
-        };
+        return reader.with_text_header(message.head, PARENT, &parent);
     };
     let at = message.head.element_offset(parent.get(SPAN_ID_AT)?)?;
     let mut head = message.head.to_vec();
     head.get_mut(at..at + id.len())?.copy_from_slice(id.as_bytes());
     Some(head)
-}
-
-pub(crate) fn properties(message: &MessageView<'_>) -> CommonProperties {
-    match message.origin {
-        Origin::Amqp091 => amqp_0_9_1::HEAD_READER.common(message.head),
-        Origin::Amqp010 => amqp_0_10::HEAD_READER.common(message.head),
-        Origin::Amqp100 => CommonProperties::default(),
-    }
-}
-
-fn header<'a>(message: &MessageView<'a>, name: &str) -> Option<&'a [u8]> {
-    match message.origin {
-        Origin::Amqp091 => amqp_0_9_1::text_header(message.head, name),
-        Origin::Amqp010 => amqp_0_10::text_header(message.head, name),
-        Origin::Amqp100 => None,
-    }
 }
 
 /// Reads a `traceparent`. The SDK's reader also takes short ids, which cannot be changed in place.

@@ -13,7 +13,7 @@ mod context;
 mod export;
 mod tracer;
 
-pub use connection::{ConnectionTraces, Encoder};
+pub use connection::ConnectionTraces;
 pub use export::{Export, is_endpoint, lost_spans};
 
 use std::io;

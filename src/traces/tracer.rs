@@ -3,9 +3,8 @@
 //! They have a subscriber of their own, so they and the log know nothing of each other. A span is never
 //! entered: it begins when it is made, and ends when it is dropped.
 
-use crate::context;
 use crate::export::Queue;
-use fairlead_kernel::MessageView;
+use fairlead_kernel::{HeadReader, MessageView};
 use opentelemetry::Context;
 use opentelemetry::trace::{SpanContext, Status, TraceContextExt, TracerProvider};
 use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
@@ -114,10 +113,10 @@ pub(crate) fn context_of(span: &Span) -> SpanContext {
     span.context().span().span_context().clone()
 }
 
-pub(crate) fn describe_message(span: &Span, message: &MessageView<'_>) {
+pub(crate) fn describe_message(span: &Span, reader: &dyn HeadReader, message: &MessageView<'_>) {
     span.set_attribute("messaging.fairlead.destination.routing_key", message.routing_key.to_owned());
     set_count(span, "messaging.message.body.size", message.body.len());
-    let properties = context::properties(message);
+    let properties = reader.common(message.head);
     let ids = [
         ("messaging.message.id", properties.message_id),
         ("messaging.message.conversation_id", properties.correlation_id),

@@ -98,6 +98,14 @@ fn headers_of(head: &[u8]) -> Map<'_> {
 }
 
 impl HeadReader for Heads {
+    fn text_header<'a>(&self, head: &'a [u8], name: &str) -> Option<&'a [u8]> {
+        super::text_header(head, name)
+    }
+
+    fn with_text_header(&self, head: &[u8], name: &str, text: &str) -> Option<Vec<u8>> {
+        super::with_text_header(head, name, text)
+    }
+
     fn without_trace(&self, head: &[u8]) -> Option<Vec<u8>> {
         without_trace(head)
     }

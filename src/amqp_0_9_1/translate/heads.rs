@@ -43,6 +43,14 @@ pub struct Heads;
 pub static HEAD_READER: Heads = Heads;
 
 impl HeadReader for Heads {
+    fn text_header<'a>(&self, head: &'a [u8], name: &str) -> Option<&'a [u8]> {
+        super::text_header(head, name)
+    }
+
+    fn with_text_header(&self, head: &[u8], name: &str, text: &str) -> Option<Vec<u8>> {
+        super::with_text_header(head, name, text)
+    }
+
     fn header(&self, head: &[u8], name: &str) -> Option<Value> {
         match name.strip_prefix(PROPERTY) {
             Some(property) => property_of(head, property),

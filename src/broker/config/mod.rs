@@ -105,6 +105,8 @@ pub struct Listeners {
     pub http: SocketAddr,
     /// Whether AMQP connections begin with a PROXY protocol header.
     pub proxy_protocol: bool,
+    /// Whether a connection may busy-poll for its client's reply.
+    pub busy_poll: bool,
     /// The product name for AMQP 0-9-1 clients.
     pub product: Product,
 }
@@ -224,6 +226,7 @@ impl Listeners {
         let listeners = Listeners {
             amqp: section.optional("amqp", address).unwrap_or_else(any),
             http: section.optional("http", address).unwrap_or_else(any),
+            busy_poll: section.required("busy_poll", boolean),
             proxy_protocol: section.required("proxy_protocol", boolean),
             product: section.required("product", choice(&PRODUCTS)),
         };

@@ -295,6 +295,7 @@ fn listen(config: &Config, broker: &Arc<Broker>) -> Result<(Arc<Service>, TcpLis
         sessions: Arc::new(SessionRegistry::new(Arc::clone(broker), translate::detached_limits(config))),
         readers: READERS,
         name_key: name_key()?,
+        busy_poll: config.listeners.busy_poll,
         proxy_protocol: config.listeners.proxy_protocol,
         turned_away: Arc::default(),
     });

@@ -6,14 +6,12 @@
 use crate::net::sniff::{self, Sniffed};
 use crate::net::{handshakes, proxy_protocol};
 use arc_swap::ArcSwap;
-use fairlead_amqp_0_9_1::connection::{Connection as Adapter, ConnectionConfig, Peer, SaslMechanism};
+use fairlead_adapter::Adapter;
+use fairlead_amqp_0_9_1::connection::{self as of_0_9_1, ConnectionConfig, Peer, SaslMechanism};
 use fairlead_amqp_0_9_1::translate::names::NameKey;
 use fairlead_amqp_0_10::connection as of_0_10;
-use fairlead_driver::amqp_0_9_1::Amqp091;
-use fairlead_driver::amqp_0_10::Amqp010;
-use fairlead_driver::protocol::Protocol;
-use fairlead_driver::pump::{End, Pump};
-use fairlead_driver::sessions::SessionRegistry;
+use fairlead_driver::sessions::{ResumableSessions, SessionRegistry, Sessions, SharedSessions};
+use fairlead_driver::{Driver, End, Pump, PumpSettings};
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection, Endpoints, LogLimit, explain};
 use fairlead_kernel::message::HeadReaders;
@@ -22,6 +20,7 @@ use fairlead_management::open_files;
 use fairlead_tls::{Acceptor, Stream};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
@@ -32,6 +31,9 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The first byte of a TLS handshake. RFC 8446, clause 5.1.
 const TLS_HANDSHAKE: u8 = 22;
+
+/// A connection's task. It returns how the connection has ended, and whether its client had logged in.
+type Task = Pin<Box<dyn Future<Output = (io::Result<End>, bool)> + Send>>;
 
 /// Whether the clients of a port speak TLS.
 #[derive(Clone, Debug)]
@@ -76,6 +78,8 @@ pub struct Service {
     pub name_key: NameKey,
     /// Whether connections begin with a PROXY protocol header.
     pub proxy_protocol: bool,
+    /// Whether a connection may busy-poll for its client's reply.
+    pub busy_poll: bool,
     /// Limits the log lines about connections that were turned away.
     pub turned_away: Arc<LogLimit>,
 }
@@ -113,7 +117,7 @@ impl Service {
         let handshake_timeout = self.amqp_0_9_1.load().handshake_timeout;
         // The future is boxed, so that a connection does not keep the memory of its handshake.
         let greeted = Box::pin(timeout(handshake_timeout, self.greet(stream, peer, &tls))).await;
-        let (mut pump, name) = match greeted {
+        let (task, name) = match greeted {
             Ok(Ok(Some(greeted))) => greeted,
             Ok(Ok(None)) => return,
             Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
@@ -144,8 +148,7 @@ impl Service {
         };
         let (broker, turned_away) = (Arc::clone(&self.broker), Arc::clone(&self.turned_away));
         drop(self);
-        let (end, authenticated) = pump.run().await;
-        drop(pump);
+        let (end, authenticated) = task.await;
         // Clients that have not logged in could fill the log with these lines, so their number is limited.
         let withheld = if authenticated { None } else { turned_away.pass(broker.clock().now()) };
         if authenticated || withheld.is_some() {
@@ -205,7 +208,7 @@ impl Service {
         mut stream: TcpStream,
         peer: SocketAddr,
         tls: &Tls,
-    ) -> io::Result<Option<(Box<Pump>, String)>> {
+    ) -> io::Result<Option<(Task, String)>> {
         // Sockets inherit this from the listener on Linux, but not on other systems.
         stream.set_nodelay(true)?;
         let local = canonical(stream.local_addr()?);
@@ -265,32 +268,45 @@ impl Service {
         if !transport.takes_secrets(config.allow_plain) {
             self.log_mechanisms(&name, &sniffed, &config.mechanisms);
         }
-        let protocol = self.protocol(&sniffed, &transport, &engine)?;
-        let pump = Pump::new(stream, Arc::clone(&self.broker), protocol, engine, before_login);
-        // Without the box, the task would keep room for each place that the pump was moved through.
-        Ok(Some((Box::new(pump), name)))
+        Ok(Some((self.task(&sniffed, &transport, stream, engine)?, name)))
     }
 
-    /// Creates the adapter for the client's protocol.
-    fn protocol(
+    /// Creates the adapter for the client's protocol, and the task that drives it.
+    fn task(
         &self,
         sniffed: &Sniffed,
         transport: &Transport,
-        engine: &Connection,
-    ) -> io::Result<Protocol> {
-        let (broker, entry, now) =
-            (Arc::clone(&self.broker), Arc::clone(engine.entry()), self.broker.clock().now());
-        let (connection, &Transport { loopback, encrypted, .. }) = (engine.id(), transport);
+        stream: Stream,
+        engine: Connection,
+    ) -> io::Result<Task> {
+        let (connection, now, &Transport { loopback, encrypted, .. }) =
+            (engine.id(), self.broker.clock().now(), transport);
         Ok(if *sniffed == Sniffed::Amqp010 {
             let peer = of_0_10::Peer { connection, loopback, encrypted, nonce: nonce()? };
             let adapter =
                 of_0_10::Connection::over(transport, self.amqp_0_10.load_full(), self.readers, peer, now);
-            Protocol::Amqp010(Box::new(Amqp010::new(adapter, broker, entry, Arc::clone(&self.sessions))))
+            self.drive(adapter, ResumableSessions::new(Arc::clone(&self.sessions)), stream, engine)
         } else {
             let peer = Peer { connection, loopback, encrypted };
-            let adapter = Adapter::over(transport, self.amqp_0_9_1.load_full(), peer, now, self.name_key);
-            Protocol::Amqp091(Box::new(Amqp091::new(adapter, broker, entry)))
+            let adapter =
+                of_0_9_1::Connection::over(transport, self.amqp_0_9_1.load_full(), peer, now, self.name_key);
+            self.drive(adapter, SharedSessions, stream, engine)
         })
+    }
+
+    fn drive<A: Adapter>(
+        &self,
+        adapter: A,
+        sessions: impl Sessions<A>,
+        stream: Stream,
+        engine: Connection,
+    ) -> Task {
+        let pre_authentication_bytes = self.amqp_0_9_1.load().initial_frame_max as usize;
+        let settings = PumpSettings { pre_authentication_bytes, busy_poll: self.busy_poll };
+        let driver = Driver::new(adapter, sessions, &self.broker, &engine);
+        // Without the box, the future would have space for each place that the pump was moved through.
+        let mut pump = Box::new(Pump::new(stream, Arc::clone(&self.broker), driver, engine, settings));
+        Box::pin(async move { pump.run().await })
     }
 }
 

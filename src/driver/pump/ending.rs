@@ -1,7 +1,8 @@
 //! The end of a connection's task: the engine gets back what the connection held, and the peer its last bytes.
 
 use super::{Pump, SLICES};
-use crate::polling;
+use crate::sessions::Sessions;
+use fairlead_adapter::Adapter;
 use std::io::{self, IoSlice};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -39,31 +40,29 @@ pub(super) enum TurnEnd {
     TooManyBytes,
 }
 
-impl Pump {
+impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     /// Ends the connection after its last turn. The result is that of [`Pump::run`].
     pub(super) async fn finish(&mut self, end: io::Result<TurnEnd>) -> (io::Result<End>, bool) {
-        self.protocol.end(&mut self.engine, self.broker.clock().now());
+        self.driver.end(&mut self.engine, self.broker.clock().now());
         // A stopping broker does not wait a second time for a client that does not answer.
         let lingers = match end {
             Ok(TurnEnd::Closed) => true,
             Ok(TurnEnd::TimedOut) => !self.broker.is_draining(),
             Ok(TurnEnd::Unread | TurnEnd::Lost | TurnEnd::TooManyBytes) | Err(_) => false,
         };
-        if matches!(end, Ok(TurnEnd::Closed)) {
-            polling::await_next_client(self.engine.id());
-        }
+
         if lingers {
             // The exclusive queues are gone by now, so the peer may read its close-ok.
             let patience = if self.broker.is_draining() { LINGER_AT_STOP } else { LINGER };
             let _ = timeout(patience, Box::pin(self.linger())).await;
         }
-        (self.how_ended(end), self.protocol.is_authenticated())
+        (self.how_ended(end), self.driver.adapter.is_authenticated())
     }
 
     /// Says who ended the connection, and why. If the broker asked for the end, it counts as the broker's,
     /// even if the client closed the socket.
     fn how_ended(&self, end: io::Result<TurnEnd>) -> io::Result<End> {
-        let why = self.protocol.end_reason().map(str::to_owned);
+        let why = self.driver.status.end_reason().map(str::to_owned);
         match (end, why) {
             (Ok(TurnEnd::TooManyBytes), _) => Ok(End::TooManyBytes),
             (Ok(_) | Err(_), Some(why)) => Ok(End::ByBroker(why)),
@@ -86,7 +85,9 @@ impl Pump {
         }
         self.stream.flush().await?;
         // If the stream ended together with the close-ok, some clients would take that for a lost connection.
-        let peer_closes_first = self.protocol.should_peer_close_first();
+        let peer_closes_first = A::CLIENT_CLOSES_FIRST
+            && self.driver.adapter.is_closed()
+            && self.driver.status.end_reason().is_none();
         if !peer_closes_first {
             self.stream.shutdown().await?;
         }

@@ -15,11 +15,13 @@ mod ending;
 
 pub use ending::End;
 
+use crate::Driver;
 use crate::input::Input;
-use crate::polling::{Awaited, Poller};
-use crate::protocol::Protocol;
+use crate::polling::Poller;
+use crate::sessions::Sessions;
 use crate::timer::Timer;
 use ending::TurnEnd;
+use fairlead_adapter::Adapter;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection};
 use fairlead_kernel::Time;
@@ -55,11 +57,20 @@ const STALL: Duration = Duration::from_millis(500);
 /// the journal's writer, whom this turn has woken.
 const SMALL_TURN: usize = 4 * 1024;
 
+/// The settings of a connection's task.
+#[derive(Clone, Copy, Debug)]
+pub struct PumpSettings {
+    /// The most bytes that the client may send before it logs in.
+    pub pre_authentication_bytes: usize,
+    /// Whether the task may busy-poll for a client's reply.
+    pub busy_poll: bool,
+}
+
 /// The state of a connection's task.
-pub struct Pump {
+pub struct Pump<A, S> {
     stream: Stream,
     broker: Arc<Broker>,
-    protocol: Protocol,
+    driver: Driver<A, S>,
     engine: Connection,
     input: Input,
     output: Output,
@@ -77,6 +88,7 @@ pub struct Pump {
     /// Bytes read and written in this turn.
     turn_bytes: usize,
     rested: bool,
+    busy_poll: bool,
     poller: Poller,
     /// When the connection is to be described for operators next.
     describe_at: Option<Time>,
@@ -94,26 +106,25 @@ enum Turn {
     End(TurnEnd),
 }
 
-impl Pump {
-    /// Creates the task's state for a stream whose protocol header was read. `unknown_allowance` is how many
-    /// bytes the peer may send before it logs in.
+impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
+    /// Creates the task's state for a stream whose protocol header was read.
     pub fn new(
         stream: Stream,
         broker: Arc<Broker>,
-        protocol: Protocol,
+        driver: Driver<A, S>,
         engine: Connection,
-        unknown_allowance: usize,
-    ) -> Pump {
+        settings: PumpSettings,
+    ) -> Self {
         let now = broker.clock().now();
         Pump {
             stream,
             broker,
-            protocol,
+            driver,
             engine,
             input: Input::default(),
             output: Output::default(),
             answers: 0,
-            unknown_allowance,
+            unknown_allowance: settings.pre_authentication_bytes,
             timer: Timer::default(),
             last_moved: now,
             last_written: now,
@@ -121,6 +132,7 @@ impl Pump {
             grace_until: None,
             turn_bytes: 0,
             rested: false,
+            busy_poll: settings.busy_poll,
             poller: Poller::Off,
             describe_at: None,
         }
@@ -159,29 +171,31 @@ impl Pump {
         let now = self.broker.clock().now();
         self.turn_bytes = 0;
         self.engine.check_access(now);
-        self.protocol.hold_publishes(self.engine.blocked(), now);
+        self.driver.set_blocked(self.engine.blocked(), now);
         let mut moved = match self.read(context, now)? {
             Poll::Ready(Some(end)) => return Poll::Ready(Ok(Turn::End(end))),
             Poll::Ready(None) => true,
             Poll::Pending => false,
         };
         moved |= self.handle_input(now);
-        let was_closed = self.protocol.is_closed();
+        let was_closed = self.driver.adapter.is_closed();
         let timeouts_apply = self.timeouts_apply(now);
         if timeouts_apply {
-            self.protocol.handle_timeout(&mut self.engine, now);
+            self.driver.handle_timeout(&mut self.engine, now);
         }
-        let timed_out = self.protocol.is_closed() && !was_closed;
+        let timed_out = self.driver.adapter.is_closed() && !was_closed;
         moved |= self.take_outbox(now);
-        moved |= self.protocol.deliver_own(&mut self.engine, now, &mut self.output, OUTPUT_BOUND);
-        self.answers += self.protocol.transmit(&mut self.output);
-        if self.protocol.is_closed() {
+        moved |= S::deliver(&mut self.driver, &mut self.engine, now, &mut self.output, OUTPUT_BOUND);
+        self.answers += self.driver.transmit(&mut self.output);
+        if self.driver.adapter.is_closed() {
             let end = if timed_out { TurnEnd::TimedOut } else { TurnEnd::Closed };
             return Poll::Ready(Ok(Turn::End(end)));
         }
         moved |= self.write(context, now)?;
         if timeouts_apply && self.unread_due().is_some_and(|due| due <= now) {
-            self.protocol.end_unread();
+            self.driver
+                .status
+                .set_end_reason(|| "its client has read nothing for timeouts.unread".to_owned());
             return Poll::Ready(Ok(Turn::End(TurnEnd::Unread)));
         }
         if moved {
@@ -197,7 +211,7 @@ impl Pump {
         self.input.rest();
         self.housekeeping(now);
         let has_room = self.has_room();
-        let own = self.protocol.poll_own(context, has_room);
+        let own = self.driver.sessions.poll_filled(context, has_room);
         if self.engine.poll_filled(context).is_ready()
             && (has_room || self.engine.poll_urgent(context).is_ready())
             || own.is_ready()
@@ -212,38 +226,35 @@ impl Pump {
         due.map(|()| Ok(Turn::Moved))
     }
 
-    /// Whether to poll instead of sleeping.
+    /// Whether to busy-poll instead of sleeping.
     fn stays_awake(&mut self, now: Time) -> bool {
-        self.poller.stays_awake(self.engine.id(), now, || {
-            // In the handshake, a client sends connection.open right behind tune-ok.
-            let awaited = if self.protocol.is_open() { None } else { Some(Awaited::Answer) };
-            if self.engine.awaits_disk() { Some(Awaited::Disk) } else { awaited }
-        })
+        // In the handshake, a client sends connection.open right after tune-ok, without waiting for an answer.
+        self.busy_poll && self.poller.stays_awake(self.engine.id(), now, !self.driver.adapter.is_open())
     }
 
     /// Reads once, unless the peer has too many answers to read, a request waits for its result, or too much
     /// of what the peer sent waits for the disk.
     fn read(&mut self, context: &mut Context<'_>, now: Time) -> io::Result<Poll<Option<TurnEnd>>> {
-        if !self.protocol.wants_input() {
+        if !self.driver.adapter.wants_input() {
             return Ok(Poll::Pending);
         }
         if self.engine.poll_caught_up(context).is_pending()
-            || self.protocol.poll_own_caught_up(context).is_pending()
+            || self.driver.sessions.poll_caught_up(context).is_pending()
         {
             // The broker is not reading, so the peer's silence must not count against it.
-            self.protocol.heard(now);
+            self.driver.adapter.note_activity(now);
             return Ok(Poll::Pending);
         }
         if self.answers >= ANSWERS_BOUND {
             // Since the peer is not read, its heartbeats are not seen. That it accepts output shows that it
             // is alive.
-            self.protocol.heard(self.last_written);
+            self.driver.adapter.note_activity(self.last_written);
             return Ok(Poll::Pending);
         }
-        if self.protocol.is_authenticated() {
+        if self.driver.adapter.is_authenticated() {
             self.stream.logged_in();
         }
-        let frame_max = self.protocol.frame_max();
+        let frame_max = self.driver.adapter.max_frame_size();
         if self.input.bytes().len() >= frame_max {
             // The buffer holds a whole frame, or one that is too large. That comes first.
             return Ok(Poll::Pending);
@@ -260,12 +271,12 @@ impl Pump {
             return Ok(Poll::Ready(Some(TurnEnd::Lost)));
         }
         // Spec: 0-9-1, clause 4.2.7: any octet is as good as a heartbeat, also one of an unfinished frame.
-        self.protocol.heard(now);
+        self.driver.adapter.note_activity(now);
         self.poller.read(now);
         self.turn_bytes += count;
         self.engine.entry().read(count as u64);
         self.broker.counters().add(Counter::BytesIn, count as u64);
-        if !self.protocol.is_authenticated() {
+        if !self.driver.adapter.is_authenticated() {
             match self.unknown_allowance.checked_sub(count) {
                 Some(left) => self.unknown_allowance = left,
                 None => return Ok(Poll::Ready(Some(TurnEnd::TooManyBytes))),
@@ -280,7 +291,7 @@ impl Pump {
         if self.input.bytes().is_empty() || self.answers >= ANSWERS_BOUND {
             return false;
         }
-        let handled = self.protocol.handle(self.input.bytes(), &mut self.engine, now);
+        let handled = self.driver.handle_input(self.input.bytes(), &mut self.engine, now);
         self.input.consume(handled);
         handled > 0
     }
@@ -312,18 +323,18 @@ impl Pump {
     /// Whether something may be taken from the outbox. A connection that is ending always takes, because it
     /// waits for answers behind its deliveries, even if its client reads nothing.
     fn has_room(&self) -> bool {
-        self.output.pending() < OUTPUT_BOUND || self.protocol.is_ending()
+        self.output.pending() < OUTPUT_BOUND || self.driver.adapter.is_ending()
     }
 
     fn take_event(&mut self, event: Event, now: Time) {
-        self.protocol.handle_event(event, now);
-        self.protocol.carry_out(&mut self.engine, now);
-        self.answers += self.protocol.transmit(&mut self.output);
+        self.driver.handle_event(event, now);
+        self.driver.execute_requests(&mut self.engine, now);
+        self.answers += self.driver.transmit(&mut self.output);
     }
 
     fn deliver(&mut self, now: Time) -> bool {
-        let Pump { protocol, engine, output, answers, .. } = self;
-        protocol.deliver(engine, now, output, OUTPUT_BOUND, answers)
+        let Pump { driver, engine, output, answers, .. } = self;
+        driver.deliver(engine, now, output, OUTPUT_BOUND, answers)
     }
 
     /// Writes once; true if the socket accepted something. The task is woken when it accepts more.
@@ -352,7 +363,7 @@ impl Pump {
         // Deliveries may keep the output from ever becoming empty.
         self.answers = self.answers.min(self.output.pending());
         if self.output.pending() == 0 {
-            self.poller.written(now);
+            self.poller.written();
         }
         self.turn_bytes += count;
         self.engine.entry().written(count as u64);
@@ -362,17 +373,17 @@ impl Pump {
 
     /// Does what is not urgent, when there is nothing else to do.
     fn housekeeping(&mut self, now: Time) {
-        if self.protocol.take_changed() && self.describe_at.is_none() {
+        if self.driver.status.take_changed() && self.describe_at.is_none() {
             self.describe_at = Some(now.after(IDLE_AFTER / 20));
         }
         if self.describe_at.is_some_and(|at| at <= now) {
             self.describe_at = None;
-            self.engine.describe(self.protocol.describe());
+            self.engine.describe(self.driver.describe());
         }
         if !self.rested && now.since(self.last_moved) >= IDLE_AFTER {
             self.rested = true;
             self.engine.rest();
-            self.protocol.rest();
+            self.driver.sessions.release_idle_memory();
             self.output.advance(0, 0);
             self.describe_at = Some(now.after(IDLE_AFTER / 20));
         }
@@ -386,12 +397,12 @@ impl Pump {
 
     /// When the next timeout of the peer is due.
     fn next_due(&self) -> Option<Time> {
-        [self.protocol.poll_timeout(), self.unread_due()].into_iter().flatten().min()
+        [self.driver.adapter.poll_timeout(), self.unread_due()].into_iter().flatten().min()
     }
 
     /// When the peer will have read nothing for too long.
     fn unread_due(&self) -> Option<Time> {
-        Some(self.unread_since?.after(self.protocol.unread_timeout()?))
+        Some(self.unread_since?.after(self.driver.adapter.unread_timeout()?))
     }
 
     /// Whether timeouts apply to the peer now: see [`STALL`].

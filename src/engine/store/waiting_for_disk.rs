@@ -125,12 +125,6 @@ impl DurabilityWaits {
 }
 
 impl Connection {
-    /// Whether a confirm or a reply for this connection waits for a sync.
-    #[must_use]
-    pub fn awaits_disk(&self) -> bool {
-        self.entry.waits.lock().listed
-    }
-
     /// Return an event if what it tells of is on disk. Otherwise the connection gets the event when the
     /// journal has reached `recorded`.
     pub(crate) fn delay_until_durable(&self, recorded: Option<Position>, event: Event) -> Option<Event> {

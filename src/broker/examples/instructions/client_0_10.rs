@@ -1,6 +1,6 @@
 //! The AMQP 0-10 clients for [`engine`](crate::engine).
 
-use crate::engine::{Client, NOW, Side, connect, readers};
+use crate::engine::{Client, NOW, connect, readers};
 use crate::{BODY, BUFFER, QUEUE};
 use fairlead_amqp_0_10::codec::frame::{
     self, FIRST_SEGMENT, LAST_SEGMENT, Segment, put_command, put_command_payload, put_control, put_segment,
@@ -14,12 +14,13 @@ use fairlead_amqp_0_10::spec::message::{
 };
 use fairlead_amqp_0_10::spec::session::{Attach, CommandPoint, Completed};
 use fairlead_amqp_0_10::spec::{Command, Control, queue};
-use fairlead_driver::amqp_0_10::Amqp010;
-use fairlead_driver::protocol::Protocol;
-use fairlead_driver::sessions::{DetachedLimits, SessionRegistry};
+use fairlead_driver::Driver;
+use fairlead_driver::sessions::{DetachedLimits, ResumableSessions, SessionRegistry};
 use fairlead_engine::Broker;
 use std::hint::black_box;
 use std::sync::Arc;
+
+type Side = crate::engine::Side<Adapter, ResumableSessions>;
 
 /// The channel of the session.
 const CHANNEL: u16 = 1;
@@ -111,10 +112,9 @@ fn log_in(broker: &Arc<Broker>) -> Result<Side, String> {
     let config = Arc::new(ConnectionConfig::default());
     let peer = Peer { connection: engine.id(), loopback: true, encrypted: false, nonce: 1 };
     let adapter = Adapter::new(config, readers(), peer, NOW);
-    let entry = Arc::clone(engine.entry());
     let sessions = Arc::new(SessionRegistry::new(Arc::clone(broker), DetachedLimits::default()));
-    let protocol = Protocol::Amqp010(Box::new(Amqp010::new(adapter, Arc::clone(broker), entry, sessions)));
-    let mut side = Side::new(protocol, engine);
+    let driver = Driver::new(adapter, ResumableSessions::new(sessions), broker, &engine);
+    let mut side = Side::new(driver, engine);
     let (mechanism, response) = (Some("PLAIN"), Some(&b"\0guest\0guest"[..]));
     control(&mut side, 0, &StartOk { mechanism, response, ..StartOk::default() })?;
     let (channel_max, max_frame_size) = (Some(10), Some(u16::MAX));

@@ -1,16 +1,18 @@
 //! The AMQP 0-9-1 clients for [`engine`](crate::engine).
 
-use crate::engine::{Client, NOW, Side, connect};
+use crate::engine::{Client, NOW, connect};
 use crate::{QUEUE, publishes};
 use fairlead_amqp_0_9_1::codec::{EncodeMethod, Frame, Payload, frame};
 use fairlead_amqp_0_9_1::connection::{Connection as Adapter, ConnectionConfig, Peer};
 use fairlead_amqp_0_9_1::spec::{Method, basic, channel, connection, queue};
 use fairlead_amqp_0_9_1::translate::names::NameKey;
-use fairlead_driver::amqp_0_9_1::Amqp091;
-use fairlead_driver::protocol::Protocol;
+use fairlead_driver::Driver;
+use fairlead_driver::sessions::SharedSessions;
 use fairlead_engine::Broker;
 use std::hint::black_box;
 use std::sync::Arc;
+
+type Side = crate::engine::Side<Adapter, SharedSessions>;
 
 /// A publisher, and a consumer that does not acknowledge.
 pub struct Amqp091Client {
@@ -46,9 +48,8 @@ fn log_in(broker: &Arc<Broker>) -> Result<Side, String> {
     let config = Arc::new(ConnectionConfig::default());
     let peer = Peer { connection: engine.id(), loopback: true, encrypted: false };
     let adapter = Adapter::new(config, peer, NOW, NameKey([1; 16]));
-    let entry = Arc::clone(engine.entry());
-    let protocol = Protocol::Amqp091(Box::new(Amqp091::new(adapter, Arc::clone(broker), entry)));
-    let mut side = Side::new(protocol, engine);
+    let driver = Driver::new(adapter, SharedSessions, broker, &engine);
+    let mut side = Side::new(driver, engine);
     let login = connection::StartOk {
         mechanism: "PLAIN",
         response: b"\0guest\0guest",

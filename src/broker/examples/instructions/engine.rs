@@ -1,8 +1,10 @@
 //! The broker without its sockets. A publishing and a consuming connection each have an adapter and a handle
 //! to the engine, and are driven as the broker's `pump` does it.
 
+use fairlead_adapter::Adapter;
 use fairlead_amqp_0_9_1::translate::HEAD_READER;
-use fairlead_driver::protocol::Protocol;
+use fairlead_driver::Driver;
+use fairlead_driver::sessions::Sessions;
 use fairlead_engine::administration::Permission;
 use fairlead_engine::auth::Authentication;
 use fairlead_engine::counters::Counter;
@@ -76,23 +78,23 @@ pub fn connect(broker: &Arc<Broker>) -> Result<Connection, String> {
 }
 
 /// One connection.
-pub struct Side {
-    protocol: Protocol,
+pub struct Side<A, S> {
+    driver: Driver<A, S>,
     engine: Connection,
     output: Output,
     /// What was written last, if it was short.
     last_answer: Vec<u8>,
 }
 
-impl Side {
+impl<A: Adapter, S: Sessions<A>> Side<A, S> {
     /// A connection with a new adapter.
-    pub fn new(protocol: Protocol, engine: Connection) -> Side {
-        Side { protocol, engine, output: Output::default(), last_answer: Vec::new() }
+    pub fn new(driver: Driver<A, S>, engine: Connection) -> Self {
+        Side { driver, engine, output: Output::default(), last_answer: Vec::new() }
     }
 
     /// Whether the client is logged in.
     pub fn is_authenticated(&self) -> bool {
-        self.protocol.is_authenticated()
+        self.driver.adapter().is_authenticated()
     }
 
     /// Sends bytes that are answered, and returns the answer.
@@ -108,7 +110,7 @@ impl Side {
     pub fn take(&mut self, bytes: &[u8]) -> usize {
         let mut handled = 0;
         while handled < bytes.len() {
-            let count = self.protocol.handle(&bytes[handled..], &mut self.engine, NOW);
+            let count = self.driver.handle_input(&bytes[handled..], &mut self.engine, NOW);
             if count == 0 {
                 break;
             }
@@ -123,9 +125,9 @@ impl Side {
         let mut answers = 0;
         while self.engine.is_filled() {
             if let Some(event) = self.engine.next_event() {
-                self.protocol.handle_event(event, NOW);
-                self.protocol.carry_out(&mut self.engine, NOW);
-            } else if !self.protocol.deliver(
+                self.driver.handle_event(event, NOW);
+                self.driver.execute_requests(&mut self.engine, NOW);
+            } else if !self.driver.deliver(
                 &mut self.engine,
                 NOW,
                 &mut self.output,
@@ -134,11 +136,11 @@ impl Side {
             ) {
                 break;
             }
-            self.protocol.transmit(&mut self.output);
+            self.driver.transmit(&mut self.output);
             self.engine.delivered(NOW);
             self.written();
         }
-        self.protocol.transmit(&mut self.output);
+        self.driver.transmit(&mut self.output);
         self.written();
     }
 

@@ -7,13 +7,14 @@
 //! Most of these handles are usually asleep. A turn looks only at those that are awake. If something comes
 //! for a sleeping one, a notice in the mailbox wakes it.
 
-use super::amqp_0_10::Amqp010;
-use super::protocol::walk;
-use super::sessions::{
+use super::Sessions;
+use super::registry::{
     AttachResult, Mailbox, ONLY_SESSION, SessionName, SessionNotice, SessionRegistry, StoredSession,
 };
-use fairlead_amqp_0_10::connection::{DetachedSession, SessionEvent};
-use fairlead_engine::{Connection, ConsumerDescription, Transactions};
+use crate::Driver;
+use crate::driver::encode_deliveries;
+use fairlead_amqp_0_10::connection::{Connection as Adapter, DetachedSession, SessionEvent};
+use fairlead_engine::{Connection, Description};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Delivery, Event, Publish, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{SessionId, Time};
@@ -25,9 +26,11 @@ use std::task::{Context, Poll};
 /// sleep at once.
 const MAX_AWAKE: usize = 16;
 
+type Amqp010 = Driver<Adapter, ResumableSessions>;
+
 /// The sessions of one AMQP 0-10 connection.
 #[derive(Debug)]
-pub struct Attachments {
+pub struct ResumableSessions {
     registry: Arc<SessionRegistry>,
     mailbox: Arc<Mailbox>,
     /// The names of this connection's sessions, by channel.
@@ -42,10 +45,10 @@ pub struct Attachments {
     to_give_up: Vec<Arc<SessionName>>,
 }
 
-impl Attachments {
+impl ResumableSessions {
     /// Creates this without any session.
-    pub fn new(registry: Arc<SessionRegistry>) -> Attachments {
-        Attachments {
+    pub fn new(registry: Arc<SessionRegistry>) -> ResumableSessions {
+        ResumableSessions {
             registry,
             mailbox: Arc::default(),
             names: BTreeMap::new(),
@@ -77,7 +80,7 @@ impl Attachments {
 
     /// Wakes a channel's handle because a frame has come: what its session holds may have changed.
     #[inline]
-    pub fn wake(&mut self, channel: u16) {
+    fn wake(&mut self, channel: u16) {
         if !self.own.is_empty() && self.own.contains_key(&channel) {
             self.awake.insert(channel);
         }
@@ -91,7 +94,7 @@ impl Attachments {
 
     /// Puts idle handles to sleep; a notice wakes them again. Returns true if any handle has something.
     fn suspend_idle_handles(&mut self) -> bool {
-        let Attachments { awake, own, mailbox, .. } = self;
+        let ResumableSessions { awake, own, mailbox, .. } = self;
         let mut filled = false;
         awake.retain(|channel| {
             let Some(own) = own.get(channel) else { return false };
@@ -103,10 +106,16 @@ impl Attachments {
         });
         filled
     }
+}
 
-    /// Carries out a request.
+impl Sessions<Adapter> for ResumableSessions {
     #[inline]
-    pub fn execute(
+    fn note_frame(&mut self, session: SessionId) {
+        self.wake(session.0);
+    }
+
+    #[inline]
+    fn execute(
         &mut self,
         shared: &mut Connection,
         session: SessionId,
@@ -120,7 +129,7 @@ impl Attachments {
 
     /// Publishes messages in order, each through its session's handle.
     #[inline]
-    pub fn publish(
+    fn publish(
         &mut self,
         shared: &mut Connection,
         publishes: &mut [Publish<'_>],
@@ -147,7 +156,7 @@ impl Attachments {
 
     /// Collects the confirms that were held back until all requests were carried out.
     #[inline]
-    pub fn tell_confirms(&mut self, shared: &mut Connection, events: &mut Vec<Event>) {
+    fn take_confirms(&mut self, shared: &mut Connection, events: &mut Vec<Event>) {
         shared.tell_confirms(events);
         // A handle that has published since is awake.
         for channel in &self.awake {
@@ -158,24 +167,26 @@ impl Attachments {
         }
     }
 
-    /// Describes the consumers of sessions with their own handles.
-    pub fn consumers(&self) -> Vec<ConsumerDescription> {
-        self.own.iter().flat_map(|(channel, own)| own.describe_consumers(Some(*channel))).collect()
-    }
-
-    /// The finished transactions of a session with its own handle.
-    pub fn transactions(&self, channel: u16) -> Transactions {
-        self.own.get(&channel).and_then(|own| own.transactions(ONLY_SESSION)).unwrap_or_default()
+    fn describe(&self, description: &mut Description) {
+        description.consumers =
+            self.own.iter().flat_map(|(channel, own)| own.describe_consumers(Some(*channel))).collect();
+        for session in &mut description.sessions {
+            session.transactions = self
+                .own
+                .get(&session.number)
+                .and_then(|own| own.transactions(ONLY_SESSION))
+                .unwrap_or_default();
+        }
     }
 
     /// Frees memory that only busy sessions need.
-    pub fn rest(&mut self) {
+    fn release_idle_memory(&mut self) {
         self.own.values_mut().for_each(Connection::rest);
     }
 
     /// Ready when the peer may be read, as far as the sessions' own handles decide that.
-    pub fn poll_caught_up(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let Attachments { awake, own, .. } = self;
+    fn poll_caught_up(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let ResumableSessions { awake, own, .. } = self;
         let behind = awake
             .iter()
             .any(|channel| own.get_mut(channel).is_some_and(|own| own.poll_caught_up(context).is_pending()));
@@ -183,15 +194,41 @@ impl Attachments {
     }
 
     /// Ready when there is a notice or, if there is room for them, deliveries.
-    pub fn poll_filled(&mut self, context: &mut Context<'_>, has_room: bool) -> Poll<()> {
+    fn poll_filled(&mut self, context: &mut Context<'_>, has_room: bool) -> Poll<()> {
         let filled = has_room && self.suspend_idle_handles();
         // This comes last, because a handle that has just gone to sleep gets a notice.
         let has_letters = self.mailbox.poll_filled(context).is_ready();
         if filled || has_letters { Poll::Ready(()) } else { Poll::Pending }
     }
+
+    fn handle_attachments(driver: &mut Amqp010, shared: &mut Connection, now: Time) -> bool {
+        driver.carry_out_sessions(shared, now)
+    }
+
+    fn deliver(
+        driver: &mut Amqp010,
+        shared: &mut Connection,
+        now: Time,
+        output: &mut Output,
+        limit: usize,
+    ) -> bool {
+        driver.deliver_own(shared, now, output, limit)
+    }
+
+    fn end(driver: &mut Amqp010, shared: &mut Connection, now: Time) -> Vec<Unsettled> {
+        let mut unsettled = BTreeMap::new();
+        driver.end_sessions(shared, &mut unsettled, now);
+        unsettled.into_values().flatten().collect()
+    }
+
+    fn release_names(&mut self) {
+        for name in std::mem::take(&mut self.names).into_values() {
+            self.registry.release(&name, &self.mailbox, None);
+        }
+    }
 }
 
-impl Drop for Attachments {
+impl Drop for ResumableSessions {
     fn drop(&mut self) {
         // Something is left here only after an error in the broker itself. Other connections must not wait
         // for these sessions for ever.
@@ -200,15 +237,13 @@ impl Drop for Attachments {
                 self.registry.release(&name, &self.mailbox, None);
             }
         }
-        for name in std::mem::take(&mut self.names).into_values() {
-            self.registry.release(&name, &self.mailbox, None);
-        }
+        self.release_names();
     }
 }
 
 impl Amqp010 {
     /// Carries out what the adapter wants done with its sessions. Returns true if there was anything.
-    pub(super) fn carry_out_sessions(&mut self, engine: &mut Connection, now: Time) -> bool {
+    fn carry_out_sessions(&mut self, engine: &mut Connection, now: Time) -> bool {
         let mut any = false;
         while let Some(event) = self.adapter.poll_session() {
             any = true;
@@ -216,7 +251,7 @@ impl Amqp010 {
                 SessionEvent::Attach { channel, name, force } => {
                     let user = self.adapter.user_name().unwrap_or_default().into();
                     let name = Arc::new(SessionName { user, name });
-                    let Attachments { registry, mailbox, .. } = &self.sessions;
+                    let ResumableSessions { registry, mailbox, .. } = &self.sessions;
                     let result = registry.attach(&name, force, mailbox);
                     self.sessions.attaching = Some((channel, name));
                     self.finish_attach(result, engine, now);
@@ -274,7 +309,7 @@ impl Amqp010 {
         if let Some(traces) = &mut self.traces {
             traces.end_session(SessionId(channel));
         }
-        let Attachments { registry, mailbox, names, own, .. } = &mut self.sessions;
+        let ResumableSessions { registry, mailbox, names, own, .. } = &mut self.sessions;
         let (Some(name), Some(mut engine)) = (names.remove(&channel), own.remove(&channel)) else { return };
         engine.rest();
         registry.release(&name, mailbox, Some(Box::new(StoredSession { session, engine, end })));
@@ -285,7 +320,7 @@ impl Amqp010 {
         if let Some(traces) = &mut self.traces {
             traces.end_session(SessionId(channel));
         }
-        let Attachments { registry, mailbox, names, own, .. } = &mut self.sessions;
+        let ResumableSessions { registry, mailbox, names, own, .. } = &mut self.sessions;
         if let Some(mut own) = own.remove(&channel) {
             own.end(unsettled, self.adapter.end(), now);
         }
@@ -295,7 +330,7 @@ impl Amqp010 {
     }
 
     /// Handles all notices; true if there was one.
-    pub(super) fn read_notices(&mut self, engine: &mut Connection, now: Time) -> bool {
+    fn read_notices(&mut self, engine: &mut Connection, now: Time) -> bool {
         let notices = self.sessions.mailbox.take();
         if notices.is_empty() && self.sessions.to_give_up.is_empty() {
             return false;
@@ -313,7 +348,7 @@ impl Amqp010 {
         for name in std::mem::take(&mut self.sessions.to_give_up) {
             self.give_up(name);
         }
-        self.carry_out(engine, now);
+        self.execute_requests(engine, now);
         any
     }
 
@@ -327,7 +362,7 @@ impl Amqp010 {
         if self.sessions.attaching.as_ref().is_some_and(|(_, waits)| waits == name) {
             return self.finish_attach(result, engine, now);
         }
-        let Attachments { registry, mailbox, .. } = &self.sessions;
+        let ResumableSessions { registry, mailbox, .. } = &self.sessions;
         match result {
             AttachResult::Fresh => registry.release(name, mailbox, None),
             AttachResult::Resumed(kept) => registry.release(name, mailbox, Some(kept)),
@@ -355,13 +390,7 @@ impl Amqp010 {
     }
 
     /// Encodes what has arrived for sessions with their own handles; true if anything had.
-    pub(super) fn deliver_own(
-        &mut self,
-        engine: &mut Connection,
-        now: Time,
-        output: &mut Output,
-        bound: usize,
-    ) -> bool {
+    fn deliver_own(&mut self, engine: &mut Connection, now: Time, output: &mut Output, bound: usize) -> bool {
         let mut moved = self.read_notices(engine, now);
         if self.sessions.awake.is_empty() {
             return moved;
@@ -391,20 +420,20 @@ impl Amqp010 {
             let Some(own) = sessions.own.get_mut(&channel).filter(|own| own.is_filled()) else { break };
             if let Some(event) = own.next_event() {
                 self.handle_event(with_session(event, session), now);
-                self.carry_out(engine, now);
+                self.execute_requests(engine, now);
                 moved = true;
                 continue;
             }
             let any = match traces {
-                None => walk(own, output, bound, &mut 0, |it, output| {
+                None => encode_deliveries(own, output, bound, &mut 0, |it, output| {
                     adapter.deliver(&Delivery { session, ..*it }, now, output);
                 }),
-                Some(traces) => walk(own, output, bound, &mut 0, |it, output| {
+                Some(traces) => encode_deliveries(own, output, bound, &mut 0, |it, output| {
                     traces.deliver(adapter, &Delivery { session, ..*it }, now, output);
                 }),
             };
             if self.adapter.has_request() {
-                self.carry_out(engine, now);
+                self.execute_requests(engine, now);
             }
             if !any {
                 break;
@@ -421,7 +450,7 @@ impl Amqp010 {
     }
 
     /// Ends the sessions with their connection. Those that may be resumed go to the registry.
-    pub(super) fn end_sessions(
+    fn end_sessions(
         &mut self,
         engine: &mut Connection,
         unsettled: &mut BTreeMap<u16, Vec<Unsettled>>,
@@ -429,7 +458,7 @@ impl Amqp010 {
     ) {
         if !self.sessions.own.is_empty() {
             // Requests of these sessions have to go through their own handles, not through the connection's.
-            self.carry_out(engine, now);
+            self.execute_requests(engine, now);
         }
         for notice in self.sessions.mailbox.close() {
             match notice {
@@ -457,14 +486,6 @@ impl Amqp010 {
         for channel in own {
             let of_session = unsettled.remove(&channel).unwrap_or_default();
             self.end_session(channel, &of_session, now);
-        }
-    }
-
-    /// Frees the names of the sessions after everything that the connection held has been returned.
-    pub(super) fn free_names(&mut self) {
-        let Attachments { registry, mailbox, names, .. } = &mut self.sessions;
-        for name in std::mem::take(names).into_values() {
-            registry.release(&name, mailbox, None);
         }
     }
 }

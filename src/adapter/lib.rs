@@ -1,0 +1,176 @@
+//! The interface between a protocol and the connection driver.
+//!
+//! An adapter is a state machine over bytes. It has no socket, no clock and no access to the engine. The driver feeds it
+//! input and engine events, and collects its publishes, requests and output.
+
+use fairlead_kernel::output::Output;
+use fairlead_kernel::session::SettlementBounds;
+use fairlead_kernel::session::{
+    Delivery, Event, OwnedPublish, Properties, Publish, Request, SessionEnd, Unsettled,
+};
+use fairlead_kernel::{SessionId, Time};
+use std::time::Duration;
+
+/// The server side of one connection, from the end of its protocol header to its close.
+///
+/// For each read buffer the driver calls [`decode_publishes`](Self::decode_publishes) and
+/// [`decode_frame`](Self::decode_frame) in turn while [`wants_input`](Self::wants_input) is true, and
+/// [`finish_batch`](Self::finish_batch) last. It passes the collected publishes to the engine before any request that
+/// follows them. Replies come back through [`handle_event`](Self::handle_event), perhaps much later.
+pub trait Adapter: Send + 'static {
+    /// The protocol's name in the HTTP API, such as `AMQP 0-9-1`.
+    const NAME: &'static str;
+    /// The most calls of [`Self::decode_frame`] per read buffer. Other connections wait meanwhile.
+    const MAX_FRAMES_PER_READ: usize = usize::MAX;
+    /// Whether the client closes the socket first after a clean close.
+    const CLIENT_CLOSES_FIRST: bool = false;
+
+    /// The publishes of one read buffer. They borrow from it, so a message is copied only into its queue.
+    type Batch<'a>: Default;
+    /// A protocol error, which ends a session or the connection.
+    type Error;
+
+    /// The complete publishes in a batch. The driver may take them at any time.
+    fn publishes<'a, 'b>(batch: &'b mut Self::Batch<'a>) -> &'b mut Vec<Publish<'a>>;
+    /// Sets the timestamp that the next messages get, in seconds since 1970, if the protocol has one.
+    fn set_timestamp(&mut self, _seconds: Option<u64>) {}
+    /// The fast path: decodes up to `max` complete publishes at the start of `bytes`. Returns the bytes consumed.
+    fn decode_publishes<'a>(
+        &mut self,
+        bytes: &'a [u8],
+        now: Time,
+        batch: &mut Self::Batch<'a>,
+        max: usize,
+    ) -> usize;
+    /// Decodes and handles the frame at the start of `bytes`.
+    fn decode_frame<'a>(
+        &mut self,
+        bytes: &'a [u8],
+        now: Time,
+        batch: &mut Self::Batch<'a>,
+    ) -> Decoded<Self::Error>;
+    /// Copies a message that is still incomplete out of the read buffer.
+    fn finish_batch(&mut self, batch: &mut Self::Batch<'_>);
+    /// Reports an error of [`Self::decode_frame`] to the client, after the publishes before it were processed.
+    fn handle_error(&mut self, error: Self::Error, now: Time);
+    /// Handles a reply or another event of the engine.
+    fn handle_event(&mut self, event: Event, now: Time);
+    /// Handles the timeouts that are due. `bounds` has the acknowledgement timeouts of queues.
+    fn handle_timeout(&mut self, now: Time, bounds: &dyn SettlementBounds);
+    /// Records that the client was alive at `time`.
+    fn note_activity(&mut self, time: Time);
+
+    /// Encodes a delivery.
+    fn deliver(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output);
+    /// The same for a connection with tracing. Do not mark it `#[inline]`: the compiler inlines [`Self::deliver`] into
+    /// the driver only if it has one caller there.
+    fn deliver_traced(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output);
+    /// Appends all pending output other than deliveries.
+    fn transmit(&mut self, output: &mut Output);
+
+    /// Takes the next complete message that has spanned several read buffers.
+    fn poll_published(&mut self) -> Option<OwnedPublish>;
+    /// Takes the next request for the engine.
+    fn poll_request(&mut self) -> Option<(SessionId, Request)>;
+    /// Takes the next error that was reported to the client, for the log.
+    fn poll_error(&mut self) -> Option<ReportedError>;
+    /// When [`Self::handle_timeout`] has to be called next.
+    fn poll_timeout(&self) -> Option<Time>;
+
+    /// Whether the adapter has work for the engine.
+    fn has_request(&self) -> bool;
+    /// Whether frames may be decoded now. This is false while a reply is outstanding.
+    fn wants_input(&self) -> bool;
+    /// Whether the handshake is complete and the connection is not closing.
+    fn is_open(&self) -> bool;
+    /// Whether the connection is closing and waits for replies. These must not wait behind unread deliveries.
+    fn is_ending(&self) -> bool {
+        false
+    }
+    /// Whether the connection is closed in both directions.
+    fn is_closed(&self) -> bool;
+    /// Whether the client has logged in.
+    fn is_authenticated(&self) -> bool;
+    /// The size of the largest frame, in bytes.
+    fn max_frame_size(&self) -> usize;
+    /// The bytes of messages that have not arrived completely.
+    fn incomplete_bytes(&self) -> u64;
+    /// How long the client may leave its output unread. `None` is no limit.
+    fn unread_timeout(&self) -> Option<Duration> {
+        None
+    }
+    /// Describes the connection for the HTTP API.
+    fn summary(&self) -> ConnectionSummary;
+
+    /// Takes the unsettled deliveries of all sessions, when the connection ends.
+    fn take_unsettled(&mut self) -> Vec<(SessionId, Vec<Unsettled>)>;
+    /// How the sessions end if the connection ends now.
+    fn session_end(&self) -> SessionEnd;
+}
+
+/// The result of [`Adapter::decode_frame`].
+#[derive(Debug)]
+pub enum Decoded<E> {
+    /// The buffer does not hold a complete frame.
+    Incomplete,
+    /// The frame may depend on the result of the batch's publishes. It is decoded again when they are processed.
+    NeedsFlush,
+    /// A frame was consumed.
+    Frame {
+        /// The frame's length in bytes.
+        length: usize,
+        /// The session that it belongs to.
+        session: SessionId,
+        /// The error that it has caused.
+        error: Option<E>,
+    },
+    /// The buffer cannot be split into frames and is discarded. The client's answer to the close may be readable again.
+    Malformed(E),
+}
+
+/// An error that the adapter has reported to its client.
+#[derive(Debug)]
+pub struct ReportedError {
+    /// The session that it has ended. `None` if it has ended the connection.
+    pub session: Option<SessionId>,
+    /// The text that the client got.
+    pub text: String,
+}
+
+/// What an adapter knows about its connection.
+#[derive(Debug)]
+pub struct ConnectionSummary {
+    /// The user, or empty before the login.
+    pub user: String,
+    /// The virtual host, or empty before it is opened.
+    pub vhost: String,
+    /// The state, as RabbitMQ's API names it.
+    pub state: &'static str,
+    /// The heartbeat interval in seconds; 0 is none.
+    pub heartbeat: u16,
+    /// What the client has said about itself.
+    pub client_properties: Properties,
+    /// The open sessions.
+    pub sessions: Vec<SessionSummary>,
+}
+
+/// What an adapter knows about one session or channel.
+#[derive(Debug, Default)]
+pub struct SessionSummary {
+    /// The channel number.
+    pub number: u16,
+    /// The name, if the protocol has one.
+    pub name: String,
+    /// The number of unsettled deliveries.
+    pub unsettled: u64,
+    /// The number of publishes that wait for a confirm.
+    pub unconfirmed: u64,
+    /// The prefetch limit of each new consumer; 0 is none.
+    pub prefetch: u32,
+    /// The prefetch limit of the whole session; 0 is none.
+    pub global_prefetch: u32,
+    /// Whether publishes are confirmed.
+    pub confirm: bool,
+    /// Whether the session uses transactions.
+    pub transactional: bool,
+}

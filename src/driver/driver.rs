@@ -1,0 +1,322 @@
+//! Passes publishes, requests, events and deliveries between an adapter and the engine.
+//!
+//! Frames are decoded in the read buffer, and publishes collect in a batch that borrows from it. The batch goes to the
+//! engine when it is full, before any other request, and at the end of the buffer.
+
+use crate::publish_budget::PublishBudget;
+use crate::publish_memory;
+use crate::sessions::{Sessions, SharedSessions};
+use crate::status::ConnectionStatus;
+use fairlead_adapter::{Adapter, Decoded};
+use fairlead_engine::{Broker, Connection, Description, SessionDescription, Transactions};
+use fairlead_kernel::output::Output;
+use fairlead_kernel::session::{Delivery, Event, Publish, Request};
+use fairlead_kernel::{SessionId, Time};
+use fairlead_traces::ConnectionTraces;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+/// An adapter, and the state that connects it to the engine.
+pub struct Driver<A, S = SharedSessions> {
+    pub(crate) adapter: A,
+    pub(crate) sessions: S,
+    pub(crate) status: ConnectionStatus,
+    pub(crate) traces: Option<Box<ConnectionTraces>>,
+    budget: PublishBudget,
+}
+
+impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
+    /// Wraps the adapter of a new connection.
+    pub fn new(adapter: A, sessions: S, broker: &Arc<Broker>, engine: &Connection) -> Self {
+        Driver {
+            adapter,
+            sessions,
+            status: ConnectionStatus::new(Arc::clone(broker), Arc::clone(engine.entry())),
+            traces: ConnectionTraces::if_on(A::NAME.trim_start_matches("AMQP "), *broker.readers()),
+            budget: PublishBudget::default(),
+        }
+    }
+
+    /// The adapter.
+    pub fn adapter(&self) -> &A {
+        &self.adapter
+    }
+
+    /// Handles the complete frames at the start of `bytes`, with their requests. Returns the bytes consumed.
+    pub fn handle_input(&mut self, bytes: &[u8], engine: &mut Connection, now: Time) -> usize {
+        let mut batch = A::Batch::default();
+        *A::publishes(&mut batch) = publish_memory::borrow();
+        if self.adapter.is_open() {
+            self.status.note_input(now);
+        }
+        self.adapter.set_timestamp(self.status.stamp(now));
+        self.budget.begin_turn();
+        let (mut consumed, mut frames) = (0, 0);
+        while self.adapter.wants_input()
+            && !self.adapter.is_closed()
+            && !self.budget.is_spent()
+            && frames < A::MAX_FRAMES_PER_READ
+        {
+            let capacity = self.capacity(&mut batch);
+            consumed += self.adapter.decode_publishes(&bytes[consumed..], now, &mut batch, capacity);
+            if self.capacity(&mut batch) > 0 {
+                let error = match self.adapter.decode_frame(&bytes[consumed..], now, &mut batch) {
+                    Decoded::Incomplete => break,
+                    Decoded::NeedsFlush => {
+                        self.flush(A::publishes(&mut batch), engine, now);
+                        continue;
+                    }
+                    Decoded::Frame { length, session, error } => {
+                        consumed += length;
+                        frames += 1;
+                        self.sessions.note_frame(session);
+                        error
+                    }
+                    Decoded::Malformed(error) => {
+                        consumed = bytes.len();
+                        Some(error)
+                    }
+                };
+                if let Some(error) = error {
+                    self.flush(A::publishes(&mut batch), engine, now);
+                    self.adapter.handle_error(error, now);
+                }
+            }
+            if self.capacity(&mut batch) == 0 || self.adapter.has_request() {
+                self.flush(A::publishes(&mut batch), engine, now);
+            }
+        }
+        self.flush(A::publishes(&mut batch), engine, now);
+        self.adapter.finish_batch(&mut batch);
+        publish_memory::put_back(std::mem::take(A::publishes(&mut batch)));
+        engine.holds_incomplete(self.adapter.incomplete_bytes());
+        consumed
+    }
+
+    /// How many more publishes fit into the batch.
+    #[inline]
+    fn capacity(&self, batch: &mut A::Batch<'_>) -> usize {
+        self.budget.remaining(A::publishes(batch).len())
+    }
+
+    /// Publishes what has collected, then executes the requests that follow it.
+    fn flush(&mut self, publishes: &mut Vec<Publish<'_>>, engine: &mut Connection, now: Time) {
+        let mut events = Vec::new();
+        if !publishes.is_empty() {
+            self.publish(engine, publishes, now, &mut events);
+            publishes.clear();
+        }
+        while let Some(owned) = self.adapter.poll_published() {
+            self.publish(engine, &mut [owned.as_publish()], now, &mut events);
+        }
+        for event in events.drain(..) {
+            self.handle_event(event, now);
+        }
+        self.execute_requests(engine, now);
+        self.sessions.take_confirms(engine, &mut events);
+        for event in events {
+            self.handle_event(event, now);
+        }
+    }
+
+    #[inline]
+    fn publish(
+        &mut self,
+        engine: &mut Connection,
+        publishes: &mut [Publish<'_>],
+        now: Time,
+        events: &mut Vec<Event>,
+    ) {
+        let enqueued = match &mut self.traces {
+            None => self.sessions.publish(engine, publishes, now, events),
+            Some(traces) => traces.publish(publishes, events, |publishes, events| {
+                self.sessions.publish(engine, publishes, now, events)
+            }),
+        };
+        self.budget.record(publishes.len(), enqueued);
+    }
+
+    /// Executes all requests that the adapter has.
+    pub fn execute_requests(&mut self, engine: &mut Connection, now: Time) {
+        loop {
+            while let Some((session, request)) = self.adapter.poll_request() {
+                self.execute(engine, session, request, now);
+            }
+            if !S::handle_attachments(self, engine, now) {
+                break;
+            }
+        }
+    }
+
+    fn execute(&mut self, engine: &mut Connection, session: SessionId, request: Request, now: Time) {
+        self.status.note_request(&request);
+        if let Some(traces) = &mut self.traces {
+            traces.note_request(session, &request);
+        }
+        let opens = matches!(request, Request::OpenVirtualHost { .. });
+        let logs_in = matches!(
+            request,
+            Request::Authenticate { .. } | Request::BeginScram { .. } | Request::ContinueScram { .. }
+        );
+        if matches!(request, Request::CloseSession { .. }) && self.adapter.is_ending() {
+            // Messages that the first session returns must not be delivered to the next one.
+            engine.begin_leaving();
+        }
+        if let Some(event) = self.sessions.execute(engine, session, request, now) {
+            let refusal = match &event {
+                Event::Reply { result: Err(refusal), .. } if opens || logs_in => {
+                    Some(fairlead_engine::explain(refusal))
+                }
+                _ => None,
+            };
+            self.adapter.handle_event(event, now);
+            // The adapter may try another virtual host instead of closing.
+            if let Some(reason) = refusal.filter(|_| self.adapter.is_ending() || !self.adapter.has_request())
+            {
+                self.status.set_end_reason(|| reason);
+            }
+        }
+        if opens && self.adapter.is_open() {
+            let description = self.describe();
+            self.status.opened(engine, description);
+        }
+    }
+
+    /// Handles an event of the engine. Call [`Driver::execute_requests`] afterwards.
+    pub fn handle_event(&mut self, event: Event, now: Time) {
+        if let Some(traces) = &mut self.traces {
+            traces.note_event(&event);
+        }
+        if self.status.note_event(&event) {
+            self.adapter.handle_event(event, now);
+        }
+    }
+
+    /// Encodes deliveries until there are none left or `output` holds `limit` bytes. Returns false if there were none.
+    /// The bytes of deliveries that answer a request are added to `reply_bytes`.
+    pub fn deliver(
+        &mut self,
+        engine: &mut Connection,
+        now: Time,
+        output: &mut Output,
+        limit: usize,
+        reply_bytes: &mut usize,
+    ) -> bool {
+        let adapter = &mut self.adapter;
+        let any = match &mut self.traces {
+            None => encode_deliveries(engine, output, limit, reply_bytes, |it, output| {
+                adapter.deliver(it, now, output)
+            }),
+            Some(traces) => encode_deliveries(engine, output, limit, reply_bytes, |it, output| {
+                traces.deliver(adapter, it, now, output)
+            }),
+        };
+        if self.adapter.has_request() {
+            self.execute_requests(engine, now);
+        }
+        any
+    }
+
+    /// Appends all pending output other than deliveries, and logs reported errors. Returns the number of bytes.
+    pub fn transmit(&mut self, output: &mut Output) -> usize {
+        let before = output.pending();
+        while let Some(error) = self.adapter.poll_error() {
+            match error.session {
+                Some(session) => self.status.session_fault(session.0, &error.text),
+                None => self.status.connection_fault(error.text, self.adapter.is_authenticated()),
+            }
+        }
+        self.adapter.transmit(output);
+        output.pending() - before
+    }
+
+    /// Handles the timeouts that are due, and the requests that they cause.
+    pub(crate) fn handle_timeout(&mut self, engine: &mut Connection, now: Time) {
+        let (was_open, was_closed) = (self.adapter.is_open(), self.adapter.is_closed());
+        self.adapter.handle_timeout(now, self.status.bounds());
+        if self.adapter.is_closed() && !was_closed {
+            self.status.timed_out(was_open, self.adapter.is_authenticated());
+        }
+        if self.adapter.has_request() {
+            self.execute_requests(engine, now);
+        }
+    }
+
+    /// Tells the adapter why publishers are blocked, if they are. This is called in each iteration, because the event
+    /// about a change may wait behind deliveries that the client does not read.
+    pub(crate) fn set_blocked(&mut self, reason: Option<&'static str>, now: Time) {
+        if let Some(event) = self.status.hold_publishes(reason) {
+            self.adapter.handle_event(event, now);
+        }
+    }
+
+    /// Describes the connection for the HTTP API.
+    pub(crate) fn describe(&self) -> Description {
+        let summary = self.adapter.summary();
+        let sessions = summary.sessions.into_iter().map(|session| SessionDescription {
+            number: session.number,
+            name: session.name,
+            unsettled: session.unsettled,
+            unconfirmed: session.unconfirmed,
+            prefetch: session.prefetch,
+            global_prefetch: session.global_prefetch,
+            confirm: session.confirm,
+            transactional: session.transactional,
+            transactions: Transactions::default(),
+        });
+        let mut description = Description {
+            sessions: sessions.collect(),
+            user: summary.user,
+            vhost: summary.vhost,
+            protocol: A::NAME,
+            state: summary.state,
+            frame_max: self.adapter.max_frame_size().try_into().unwrap_or(u32::MAX),
+            heartbeat: summary.heartbeat,
+            client_properties: summary.client_properties,
+            consumers: Vec::new(),
+        };
+        self.sessions.describe(&mut description);
+        description
+    }
+
+    /// Ends the connection in the engine, and returns everything that it held.
+    pub(crate) fn end(&mut self, engine: &mut Connection, now: Time) {
+        let unsettled = S::end(self, engine, now);
+        let end = self.adapter.session_end();
+        // Messages that the first session returns must not be delivered to the next one.
+        engine.begin_leaving();
+        while let Some((session, request)) = self.adapter.poll_request() {
+            if let Some(traces) = &mut self.traces {
+                traces.note_request(session, &request);
+            }
+            if let Request::CloseSession { .. } | Request::Settle { .. } = request {
+                drop(engine.execute(session, request, now));
+            }
+        }
+        engine.end(&unsettled, end, now);
+        self.traces = None;
+        self.sessions.release_names();
+    }
+}
+
+/// Calls `encode` for the waiting deliveries of an engine connection. See [`Driver::deliver`].
+#[inline]
+pub(crate) fn encode_deliveries(
+    engine: &mut Connection,
+    output: &mut Output,
+    limit: usize,
+    reply_bytes: &mut usize,
+    mut encode: impl FnMut(&Delivery<'_>, &mut Output),
+) -> bool {
+    let mut any = false;
+    engine.walk_deliveries(|delivery| {
+        any = true;
+        let before = output.pending();
+        encode(delivery, output);
+        if delivery.consumer.is_none() {
+            *reply_bytes += output.pending() - before;
+        }
+        if output.pending() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    });
+    any
+}
