@@ -1,18 +1,19 @@
-# The broker in an image: docker build -f docker/Dockerfile -t fairlead .
-# Clients outside of the container can log in only with a configuration that names users and has TLS, or allows PLAIN without:
-# docs/operating/running.md, "Container".
+# The broker in an image from scratch: the program, the certificates of public authorities, and a folder for its data.
+#   docker build -f docker/Dockerfile -t fairlead .     builds the program too: it needs nothing but docker
+#   cargo xtask image                                          takes the program that cargo builds, by --build-context build=FOLDER
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /build
 COPY . .
-RUN cargo build --release --locked -p fairlead-broker
+RUN cargo rustc --release --locked -p fairlead-broker --bin fairlead -- -C target-feature=+crt-static \
+    && install -D -s target/release/fairlead /image/usr/bin/fairlead \
+    && install -D -m 644 -t /image/usr/share/doc/fairlead LICENSE NOTICE \
+    && install -D -m 644 -t /image/etc/ssl/certs /etc/ssl/certs/ca-certificates.crt \
+    && mkdir -p /image/var/lib /data
 
-FROM debian:bookworm-slim
-RUN useradd --system --uid 10001 --no-create-home fairlead \
-    && install -d -o fairlead -g fairlead -m 0700 /var/lib/fairlead
-COPY --from=build /build/target/release/fairlead /usr/bin/fairlead
-COPY --from=build /build/LICENSE /build/NOTICE /usr/share/doc/fairlead/
-COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
-USER 10001
+FROM scratch
+COPY --from=build /image/ /
+COPY --from=build --chown=10001:10001 /data/ /var/lib/fairlead/
+USER 10001:10001
 ENV FAIRLEAD_DATA_DIR=/var/lib/fairlead
 VOLUME /var/lib/fairlead
 # AMQP; metrics, health and management; both by TLS.

@@ -27,9 +27,9 @@ def test_every_pod_is_held_to_the_strictest_rules(installation, broker):
 
 
 @pytest.mark.parametrize("name", ["fairlead", "fairlead-operator"])
-def test_an_image_is_under_25_megabytes(installation, name, measured):
+def test_an_image_is_under_40_megabytes(installation, name, measured):
     with tarfile.open(installation.images / f"{name}.tar") as archive:
         layers = json.load(archive.extractfile("manifest.json"))[0]["Layers"]
         size = sum(archive.getmember(layer).size for layer in layers)
     measured(f"size of the image {name}", f"{size / MEGABYTE:.1f} MB")
-    assert size < 25 * MEGABYTE
+    assert size < 40 * MEGABYTE

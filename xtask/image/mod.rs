@@ -26,7 +26,7 @@ pub struct Program {
 pub static BROKER: Program = Program {
     package: "fairlead-broker",
     name: "fairlead",
-    dockerfile: "docker/broker.Dockerfile",
+    dockerfile: "docker/Dockerfile",
     release: "release",
 };
 /// The Kubernetes operator.

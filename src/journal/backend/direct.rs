@@ -5,7 +5,7 @@
 //! ```
 //!
 //! So the system neither copies a batch again, nor writes back pages that nobody reads. A small batch with
-//! its sync took 120 us instead of 156 us, and 256 KiB took 182 us instead of 248 us (docs/internals/performance.md).
+//! its sync took 120 us instead of 156 us, and 256 KiB took 182 us instead of 248 us.
 //! The next append writes the last block again, with the same bytes in it, as the page cache would do.
 
 use std::fs::{File, OpenOptions};
