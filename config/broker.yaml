@@ -290,7 +290,8 @@ topology:
   # max-publish-rate, max-queues and max-bytes.
   vhosts: []
   #  - name: orders
-  # name, vhost (default "/"), type (direct, topic, fanout, headers, x-consistent-hash, x-random), durable
+  # name, vhost (default "/"), type (direct, topic, fanout, headers, x-consistent-hash, x-random,
+  # x-modulus-hash, x-jms-topic), durable
   # (default true), auto_delete (default false), internal (default false), arguments (default none).
   exchanges: []
   #  - {name: orders, type: topic}

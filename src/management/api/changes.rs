@@ -53,15 +53,15 @@ pub(crate) async fn delete(state: &AppState, command: Command, by: Actor) -> Ans
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// The conditions of a deletion.
+/// The conditions of a deletion. An underscore in a name is accepted, because ignoring it would delete messages.
 #[derive(Debug, Default, Deserialize)]
 pub(crate) struct Conditions {
     /// Only `true` sets the condition, as with RabbitMQ.
-    #[serde(rename = "if-unused")]
+    #[serde(rename = "if-unused", alias = "if_unused")]
     unused: Option<String>,
-    #[serde(rename = "if-empty")]
+    #[serde(rename = "if-empty", alias = "if_empty")]
     empty: Option<String>,
-    #[serde(rename = "if-drained")]
+    #[serde(rename = "if-drained", alias = "if_drained")]
     drained: Option<String>,
 }
 

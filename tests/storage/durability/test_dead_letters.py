@@ -49,12 +49,32 @@ def test_at_least_once_dead_letters_wait_for_a_missing_target_and_count_for_the_
     kept(node, 20)
     with pytest.raises(pika.exceptions.NackError):
         publish(channel, "wait", 1)
-    assert "has 20 messages" in Client(node).refused(400, "DELETE", "queues/%2F/wait?if-drained=true")
+    for condition in ("if-drained", "if_drained"):
+        assert "has 20 messages" in Client(node).refused(400, "DELETE", f"queues/%2F/wait?{condition}=true")
     until(lambda: "a dead letter stays in its queue" in node.log())
     node.restart(how)
     channel = node.channel()
     channel.queue_declare("due", durable=True)
     assert sorted(get_bodies(channel, "due", 20)) == sorted(bodies)
+
+
+def test_waiting_dead_letters_outlast_the_replacement_of_their_policy(node, api):
+    def set_policy():
+        api.put("policies/%2F/safe", pattern="wait", definition={name[2:]: value for name, value in TO_DUE.items()})
+
+    channel = node.channel()
+    set_policy()
+    channel.queue_declare("wait", durable=True, arguments={"x-dead-letter-strategy": "at-least-once", "x-message-ttl": 0})
+    bodies = publish(channel, "wait", 3)
+    kept(node, 3)
+    api.delete("policies/%2F/safe")
+    # A message that expires in a second queue shows that the longest pause between attempts has passed.
+    channel.queue_declare("due", durable=True)
+    channel.queue_declare("clock", arguments={"x-message-ttl": 1500, **TO_DUE})
+    channel.basic_publish("", "clock", b"tick")
+    assert get_one(channel, "due").body == b"tick"
+    set_policy()
+    assert sorted(get_bodies(channel, "due", 3)) == bodies
 
 
 def test_a_target_that_has_taken_a_letter_does_not_get_it_again(node):

@@ -92,6 +92,10 @@ impl Queue {
         }
         kept.pause = (kept.pause * 2).clamp(MIN_PAUSE, MAX_PAUSE);
         kept.retry_at = turn.now.after_milliseconds(kept.pause);
+        // The policy with the dead-letter exchange was removed. It may be about to be replaced.
+        if self.state.limits.dead_letter_exchange.is_none() {
+            return;
+        }
         let due: Vec<KeptLetter> = kept.letters.drain(..kept.letters.len().min(STEP_LIMIT)).collect();
         due.into_iter().for_each(|letter| self.send_again(letter, turn));
     }
@@ -99,9 +103,7 @@ impl Queue {
     fn send_again<L: CommandLog, W>(&mut self, letter: KeptLetter, turn: &mut Turn<'_, L, W>) {
         let KeptLetter { sequence, reason, taken_by } = letter;
         let Some(entry_index) = self.state.contents.find(sequence) else { return };
-        let has_exchange = self.state.limits.dead_letter_exchange.is_some();
-        let Some(message) = self.state.contents.message(entry_index).filter(|_| has_exchange) else {
-            // The policy with the dead-letter exchange was removed, so the queue drops its dead messages again.
+        let Some(message) = self.state.contents.message(entry_index) else {
             return self.commit(
                 &Command::Drop { ids: &[SequenceRange::one(sequence)], reason: reason.into() },
                 turn,
