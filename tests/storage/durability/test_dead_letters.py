@@ -58,7 +58,9 @@ def test_at_least_once_dead_letters_wait_for_a_missing_target_and_count_for_the_
     assert sorted(get_bodies(channel, "due", 20)) == sorted(bodies)
 
 
-def test_waiting_dead_letters_outlast_the_replacement_of_their_policy(node, api):
+def test_waiting_dead_letters_outlast_the_replacement_of_their_policy(node):
+    api = Client(node)
+
     def set_policy():
         api.put("policies/%2F/safe", pattern="wait", definition={name[2:]: value for name, value in TO_DUE.items()})
 
