@@ -1,0 +1,148 @@
+"""Runs the commands of README.md and docs/tutorial.md in order, as a reader would.
+
+The pages follow these conventions:
+
+- A `sh` block holds commands. A `text` block right after it holds their exact output.
+- A `python` block starts with a comment that names its file. The test saves the block under that name.
+- A `fairlead` command without a subcommand starts the broker. If the broker is running, the test stops it with SIGINT first.
+
+The broker listens on loopback ports that the OS chooses, and the test substitutes them for the default ports.
+Commands that compile or download are not executed. `CHECKED` verifies that everything they refer to exists.
+"""
+
+import os
+import re
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from support import ROOT
+from support.node import Node, binary
+from support.waiting import TIMEOUT
+
+PAGES = ["README.md", "docs/tutorial.md"]
+BLOCK = re.compile(r"^```(\w*)\n(.*?)^```\n", re.M | re.S)
+STARTS_BROKER = re.compile(r"fairlead( --data-dir \S+)?")
+DEFAULT_ADDRESS = "localhost:5672"
+
+
+def read(path):
+    return (ROOT / path).read_text()
+
+
+def check_cargo_install():
+    assert '[[bin]]\nname = "fairlead"\n' in read("src/broker/Cargo.toml")
+    assert (ROOT / "Cargo.lock").is_file()
+    version = re.search(r'^rust-version = "(.+)"', read("Cargo.toml"), re.M)[1]
+    assert f"Rust {version} or later" in read("README.md")
+
+
+def check_cargo_xtask_test():
+    # This is the command that runs this test, so it cannot be executed here.
+    assert re.search(r"^xtask = ", read(".cargo/config.toml"), re.M)
+    assert "cargo xtask test" in read(".ci/run")
+
+
+def check_pip_install():
+    assert re.search(r"^pika==", read("tests/requirements.txt"), re.M)
+
+
+CHECKED = {
+    "cargo install --locked --path src/broker": check_cargo_install,
+    "cargo xtask test": check_cargo_xtask_test,
+    "python3 -m pip install pika": check_pip_install,
+}
+
+
+class Reader(Node):
+    """A broker that is started by a page's own command, and the shell in which the page's other commands run."""
+
+    def __init__(self, folder):
+        super().__init__(folder)
+        self.start_command = None
+        # The `export` commands so far. Each command runs in a new shell, which repeats them.
+        self.exports = []
+        (self.folder / "bin").mkdir()
+        (self.folder / "bin/fairlead").symlink_to(binary())
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("FAIRLEAD_")}
+        self.environment["PATH"] = os.pathsep.join([str(self.folder / "bin"), str(Path(sys.executable).parent), os.environ["PATH"]])
+
+    def spawn(self):
+        self.lives += 1
+        environment = {**self.environment, "FAIRLEAD_AMQP": self.amqp, "FAIRLEAD_HTTP": "127.0.0.1:0"}
+        with open(self.log_path, "wb") as log:
+            command = ["sh", "-c", f"exec {self.start_command}"]
+            self.process = subprocess.Popen(command, cwd=self.folder, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def press_ctrl_c(self):
+        self.process.send_signal(signal.SIGINT)
+        assert self.ended() == 0
+
+    def redirect(self, text):
+        """Replaces the default AMQP address with this broker's. Fails if the text could still reach another broker."""
+        assert self.process is not None, f"no broker is running for: {text}"
+        assert not re.search(r"localhost|127\.0\.0\.1|5672", text.replace(DEFAULT_ADDRESS, "")), f"write {DEFAULT_ADDRESS} in: {text}"
+        return text.replace(DEFAULT_ADDRESS, f"127.0.0.1:{self.port}")
+
+    def save(self, program):
+        name = re.match(r"# (\w+\.py)\n", program)
+        assert name and DEFAULT_ADDRESS in program, "a program must name its file and the broker's address"
+        (self.folder / name[1]).write_text(self.redirect(program))
+
+    def run(self, command):
+        """Runs one command and returns its standard output."""
+        if command in CHECKED:
+            CHECKED[command]()
+        elif STARTS_BROKER.fullmatch(command):
+            if self.process is not None:
+                self.press_ctrl_c()
+            self.start_command = command
+            self.start()
+        elif command.startswith("export "):
+            self.exports.append(command)
+        else:
+            assert re.match(r"(echo .* \| )?fairlead \w|python3 \w+\.py$", command), f"the test does not know how to run: {command}"
+            script = self.redirect("\n".join([*self.exports, command]))
+            # Neither variable has a login, so the page must provide one.
+            environment = {**self.environment, "FAIRLEAD_URL": self.http, "FAIRLEAD_BROKER": f"127.0.0.1:{self.port}"}
+            done = subprocess.run(
+                ["sh", "-ec", script], cwd=self.folder, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT
+            )
+            assert done.returncode == 0, f"{command}\n{done.stderr}"
+            return done.stdout
+        return ""
+
+
+def commands(block):
+    """The commands of a `sh` block, with continuation lines joined."""
+    return block.replace("\\\n", "").splitlines()
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_every_command_works_and_prints_what_the_page_shows(make_node, page):
+    reader = make_node(kind=Reader)
+    output, compared = None, 0
+    for language, block in BLOCK.findall(read(page)):
+        if language == "sh":
+            output = "".join(reader.run(command) for command in commands(block))
+        elif language == "python":
+            reader.save(block)
+            output = None
+        else:
+            assert language == "text", f"the test does not know what to do with a block of type {language!r}"
+            assert output == block
+            output, compared = None, compared + 1
+    assert compared > 0
+    reader.press_ctrl_c()
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_no_command_is_outside_the_tested_blocks(page):
+    tested = [command for language, block in BLOCK.findall(read(page)) if language == "sh" for command in commands(block)]
+    prose = BLOCK.sub("", read(page))
+    assert "```" not in prose and not re.search(r"^ {4}", prose, re.M), "use an unindented, fenced block"
+    for mention in re.findall(r"`((?:fairlead|cargo|curl|docker|helm|kubectl|pip|python3) [^`]+)`", prose):
+        assert any(command.startswith(mention) for command in tested), mention
