@@ -1,28 +1,27 @@
 //! The broker as a library: topology, queues and sessions, without sockets.
 //!
-//! A connection's task hands its publishes in batches, and its requests one by one, to its [`Connection`].
-//! The engine routes them by the topology's snapshot, enters each queue once a batch, and puts deliveries
-//! into the outboxes of consumers' connections, whose tasks take them out. A janitor does what is due at a
-//! certain time.
+//! A connection's task passes publishes in batches, and requests one by one, to its [`Connection`]. The engine routes a
+//! batch on a snapshot of the topology, locks each queue once, and puts deliveries into the outboxes of the consumers'
+//! connections. A timer task does what is due at a certain time.
 //!
-//! The rooms:
-//! - `connection`: a client's connection, its sessions and its outbox
-//! - `access`: permissions, limits of users and virtual hosts, and the audit trail
-//! - `publish`: messages on their way into queues, and their confirms
-//! - `queue`: queues behind their locks, their deletion and their dead letters
-//! - `consume`: consumers, credit and settlement
-//! - `topology`: virtual hosts, exchanges and bindings
-//! - `transaction`: local and distributed transactions
-//! - `store`: what is recorded in the journal, and the start from it
-//! - `pressure`: when publishers are stopped
-//! - `management`: counters, reports, events and an operator's work on queues
-//! - `administration`: users, virtual hosts and policies that administrators change at run time
-//! - `cluster`: what a broker does as one node of several
-//! - `runtime`: clock, janitor, and buffers that are used again
+//! [`Broker`] wires these components together. Each has private fields, and uses only those above it:
 //!
-//! Locks have ranks: topology writer, then histories of exchanges, then queue, then leaf (outbox, timers). A
-//! task holds one lock of a rank at a time. Nothing is locked under a leaf. No lock is held across an await,
-//! and wakers are called when no lock is held.
+//! | Component | Responsibility |
+//! |---|---|
+//! | `runtime::Runtime` | Clock, settings, counters, events, memory accounting and the timer task |
+//! | `store::Store` | The journal, and waiting for the disk |
+//! | `metadata::Metadata` | Users, permissions, policies and limits that administrators have created |
+//! | `topology::VirtualHosts` | Virtual hosts with their exchanges and bindings |
+//! | `administration::Logins` | Passwords, certificates and tokens |
+//! | `access::AccessControl` | Permissions, and the usage of users |
+//! | `queue::Queues` | Queues, dead letters and deletion. It reaches other nodes only through `RemoteQueues` |
+//! | `transaction::Coordinator` | Local and distributed transactions |
+//!
+//! Sessions (`connection`, `publish`, `consume`), `administration`, `management` and `cluster` work through the broker.
+//!
+//! Locks are taken in this order: the virtual hosts' change lock, a topology writer, the metadata's change lock or
+//! exchange histories, a queue, and then a leaf such as an outbox or the timers. A task holds one lock of each rank at a
+//! time. No lock is held across an await, and wakers are called when no queue is locked.
 
 pub mod access;
 pub mod administration;
@@ -32,6 +31,7 @@ mod connection;
 mod consume;
 mod explain;
 mod management;
+mod metadata;
 mod pressure;
 mod publish;
 mod queue;

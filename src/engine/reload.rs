@@ -7,10 +7,10 @@
 //! replaced, and the queues that they change are told.
 
 use crate::Broker;
-use crate::broker::Hosts;
 use crate::explain::explain;
 use crate::settings::{DeclaredHost, Settings};
 use crate::topology::virtual_host::VirtualHost;
+use crate::topology::virtual_hosts::Hosts;
 use fairlead_kernel::topology::{BadPattern, Policy, QueueDecision, Topology, TopologyCommand};
 use fairlead_kernel::{ConnectionId, Refusal, Time};
 use std::sync::Arc;
@@ -101,19 +101,19 @@ impl Broker {
     }
 
     fn take_settings(&self, settings: Settings, first: bool) -> Result<(), SettingsError> {
-        let _reloading = self.reloading.lock();
-        let now = self.clock.now();
+        let _reloading = self.hosts().lock_changes();
+        let now = self.clock().now();
         let default = DeclaredHost { name: DEFAULT_HOST.to_owned(), ..DeclaredHost::default() };
         let implied =
             (!settings.virtual_hosts.iter().any(|host| host.name == DEFAULT_HOST)).then_some(default);
-        let mut hosts = (**self.hosts.load()).clone();
+        let mut hosts = (**self.hosts().load()).clone();
         let others = self.other_hosts_with_policies(&hosts, &settings);
         let declared = implied.iter().chain(&settings.virtual_hosts).chain(&others);
         let declared: Vec<&DeclaredHost> = declared.collect();
         for host in &declared {
             hosts.entry(host.name.as_str().into()).or_insert_with_key(|name| {
                 let topology = Topology::new(settings.topology);
-                Arc::new(VirtualHost::new(Arc::clone(name), topology, self.store.clone()))
+                Arc::new(VirtualHost::new(Arc::clone(name), topology, self.store().cloned()))
             });
         }
         for host in &declared {
@@ -124,23 +124,21 @@ impl Broker {
             }
             plan.check_refusals()?;
         }
-        self.hosts.store(Arc::new(hosts.clone()));
+        self.hosts().publish(Arc::new(hosts.clone()));
         for host in &declared {
             self.apply_declarations(&hosts[host.name.as_str()], host, now)?;
         }
-        self.memory.set_marks(&settings);
-        self.pressure.set_pending_most(settings.journal_pending);
-        self.settings.store(Arc::new(settings));
-        self.make_guest();
+        self.runtime().set_settings(settings);
+        self.user_administration().make_guest();
         self.access_changed();
-        self.cluster.iter().for_each(|cluster| cluster.declare_soon(self));
+        self.cluster().into_iter().for_each(|cluster| cluster.declare_soon(self));
         Ok(())
     }
 
     /// Virtual hosts that the settings do not declare, and that have policies or are to have some.
     /// Administrators have made them all.
     fn other_hosts_with_policies(&self, hosts: &Hosts, settings: &Settings) -> Vec<DeclaredHost> {
-        let administered = self.administered.load();
+        let administered = self.metadata().load();
         let is_declared = |name: &str| settings.virtual_hosts.iter().any(|host| host.name == name);
         let others = hosts.iter().filter(|(name, host)| {
             ***name != *DEFAULT_HOST
@@ -174,8 +172,8 @@ impl Broker {
             plan.take(decided, refused("exchange", name));
         }
         for (name, settings) in &declared.queues {
-            let id = self.queues.next_id();
-            let typed = self.with_default_type(&declared.name, &plan.topology, name, settings);
+            let id = self.queues().registry().next_id();
+            let typed = self.metadata().with_default_type(&declared.name, &plan.topology, name, settings);
             let decided = plan.topology.decide_declare_queue(
                 name,
                 typed.as_ref().or(Some(settings)),
@@ -198,7 +196,7 @@ impl Broker {
     /// What the settings declare and each virtual host lacks, besides policies.
     pub(crate) fn missing_declarations(&self) -> Vec<(Arc<str>, Vec<TopologyCommand>)> {
         let missing = |declared: &DeclaredHost| {
-            let host = self.host(&declared.name)?;
+            let host = self.hosts().host(&declared.name)?;
             let Plan { mut commands, refused, .. } = self.plan(declared, (**host.topology()).clone()).ok()?;
             commands.retain(|command| !is_policies(command));
             if commands.is_empty() {
@@ -211,7 +209,7 @@ impl Broker {
 
     /// Put the policies of administrators and of the settings in force in a virtual host.
     pub(crate) fn renew_policies(&self, name: &str) {
-        let _reloading = self.reloading.lock();
+        let _reloading = self.hosts().lock_changes();
         let policies =
             self.settings().virtual_hosts.iter().find(|it| it.name == name).map(|it| it.policies.clone());
         let declared = DeclaredHost {
@@ -220,7 +218,7 @@ impl Broker {
             ..DeclaredHost::default()
         };
         // This cannot fail: the patterns of the settings in force have been checked.
-        self.host(name).map(|host| self.apply_declarations(&host, &declared, self.clock.now()));
+        self.hosts().host(name).map(|host| self.apply_declarations(&host, &declared, self.clock().now()));
     }
 
     fn apply_declarations(
@@ -236,20 +234,20 @@ impl Broker {
             // At a start, or when a client was quicker than the settings, it is too late to refuse them.
             tracing::warn!("{refused}: left as clients have made it");
         }
-        if self.cluster.is_some() {
+        if self.cluster().is_some() {
             // The rest is proposed to the cluster.
             commands.retain(is_policies);
         }
         change.prepare(commands.clone());
         for command in &commands {
             if let TopologyCommand::DeclareQueue { name, .. } = command {
-                self.create_cell(host, &change.current, name, now);
+                self.queues().create_cell(host, &change.current, name, now);
             }
         }
         change.publish();
         let after = Arc::clone(&change.current);
         drop(change);
-        self.reconfigure_changed(&before, &after, now);
+        self.queues().reconfigure_changed(&before, &after, now);
         Ok(())
     }
 }

@@ -16,7 +16,6 @@ use fairlead_auth::rights::Rights;
 use fairlead_kernel::session::{CloseReason, Event, Publish, Request};
 use fairlead_kernel::{Refusal, Time};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// What a connection may do, and what it counts for.
 #[derive(Clone, Debug)]
@@ -93,7 +92,7 @@ impl Connection {
 
     fn rights_in(&self, host: &VirtualHost) -> Option<Arc<Rights>> {
         match &self.access.principal {
-            Some(principal) => self.broker.rights(principal, host.name()),
+            Some(principal) => self.broker.access().rights(principal, host.name()),
             None => Some(Arc::clone(&EVERYTHING)),
         }
     }
@@ -117,13 +116,13 @@ impl Connection {
     #[inline]
     #[must_use]
     pub fn access_has_changed(&self) -> bool {
-        self.access.version != self.broker.access.version.load(Ordering::Acquire)
+        self.access.version != self.broker.metadata().version()
     }
 
     #[cold]
     pub(crate) fn renew_access(&mut self, now: Time) {
         // The version is read first, so that a change during the rest is noticed next time.
-        self.access.version = self.broker.access.version.load(Ordering::Acquire);
+        self.access.version = self.broker.metadata().version();
         // Whoever deletes a virtual host closes its connections.
         let host = self.host.clone().filter(|host| !host.is_gone());
         self.access.expires = NEVER;
@@ -134,10 +133,11 @@ impl Connection {
         if now >= self.access.expires {
             return self.shut_out("the token has expired".to_owned(), now);
         }
-        if token.is_some_and(|token| !self.broker.access.tokens.get().is_some_and(|it| it.trusts(token))) {
+        if token.is_some_and(|token| !self.broker.logins().tokens().is_some_and(|it| it.trusts(token))) {
             return self.shut_out("the token's issuer is no longer trusted".to_owned(), now);
         }
-        let tags = self.access.principal.as_ref().map(|principal| self.broker.identity_of(principal).tags);
+        let tags =
+            self.access.principal.as_ref().map(|principal| self.broker.logins().identity_of(principal).tags);
         self.access.impersonates = tags.is_some_and(|tags| tags.iter().any(|tag| tag == "impersonator"));
         let Some(rights) = self.rights_in(&host) else {
             return self.shut_out(Refusal::ForbiddenHost(host.name().to_string()).to_string(), now);
@@ -149,7 +149,7 @@ impl Connection {
         let consumers = self
             .consumers
             .iter()
-            .filter(|it| !it.cancelled && self.broker.queues.get(it.cell.id()).is_some());
+            .filter(|it| !it.cancelled && self.broker.queues().get(it.cell.id()).is_some());
         let needs: Vec<Need<'_>> = consumers.map(|consumer| Right::Read.queue(&consumer.cell.name)).collect();
         match check(&rights, None, &needs) {
             Ok(()) => self.set_rights(rights),
@@ -192,8 +192,8 @@ impl Connection {
     pub fn permit_operation(&self, what: &str) -> Result<(), Refusal> {
         let everything = self.access.rights.allow_everything();
         let allowed = self.access.principal.as_ref().map_or(everything, |principal| {
-            self.broker.identity_of(principal).tags.iter().any(|tag| tag == ADMINISTRATOR)
-                || (everything && self.broker.is_unrestricted(&principal.name) == Some(true))
+            self.broker.logins().identity_of(principal).tags.iter().any(|tag| tag == ADMINISTRATOR)
+                || (everything && self.broker.access().is_unrestricted(&principal.name) == Some(true))
         });
         if allowed {
             Ok(())
@@ -225,7 +225,7 @@ impl Connection {
             return Ok(());
         }
         let message = &publish.message;
-        let reader = self.broker.readers.of(message.origin);
+        let reader = self.broker.readers().of(message.origin);
         let extra = if publish.extra_keys { reader.extra_keys(message.head, true) } else { Vec::new() };
         let mut keys = std::iter::once(message.routing_key).chain(extra.iter().map(String::as_str));
         keys.try_for_each(|key| self.permit(&[Right::Write.topic(message.exchange, key)]))

@@ -1,8 +1,8 @@
 //! What is put off for a connection: the answer to a login after wrong passwords, and the next read of a publisher
 //! that is above its rate. The janitor ends the delays.
 
-use crate::Broker;
 use crate::connection::outbox::Outbox;
+use crate::runtime::Runtime;
 use fairlead_kernel::session::Event;
 use fairlead_kernel::{ConnectionId, Time};
 use parking_lot::Mutex;
@@ -21,22 +21,26 @@ pub(crate) enum Delayed {
     Flag(Arc<Outbox>, Arc<AtomicBool>),
 }
 
-/// Delays by their ends. A flag has a key of its own, so that it cannot replace another delay. Rank: leaf.
-pub(crate) type Delays = Mutex<BTreeMap<(Time, ConnectionId, bool), Delayed>>;
+/// What connections wait for until a certain time.
+pub(crate) struct Delays {
+    runtime: Arc<Runtime>,
+    /// Delays by their ends. A flag has a key of its own, so that it cannot replace another delay. Rank: leaf.
+    by_end: Mutex<BTreeMap<(Time, ConnectionId, bool), Delayed>>,
+}
 
-impl Broker {
+impl Delays {
     pub(crate) fn delay(&self, connection: ConnectionId, until: Time, delayed: Delayed) {
         let key = (until, connection, matches!(delayed, Delayed::Flag(..)));
-        let replaced = self.access.delays.lock().insert(key, delayed);
+        let replaced = self.by_end.lock().insert(key, delayed);
         if replaced.is_none() {
-            self.janitor.wake();
+            self.runtime.janitor().wake();
         }
     }
 
     /// End the delays that are over. Returns when the next one is.
     pub(crate) fn end_delays(&self, now: Time) -> Option<Time> {
         loop {
-            let mut delays = self.access.delays.lock();
+            let mut delays = self.by_end.lock();
             let first = delays.first_entry()?;
             if first.key().0 > now {
                 return Some(first.key().0);
@@ -52,5 +56,14 @@ impl Broker {
                 }
             }
         }
+    }
+
+    pub(crate) fn new(runtime: &Arc<Runtime>) -> Delays {
+        Delays { runtime: Arc::clone(runtime), by_end: Mutex::default() }
+    }
+
+    /// Cancels a connection's delayed event or read.
+    pub(crate) fn cancel(&self, connection: ConnectionId, until: Time) {
+        self.by_end.lock().remove(&(until, connection, false));
     }
 }

@@ -1,9 +1,10 @@
 //! Limits of users and virtual hosts, and what their connections take together. A batch of publishes is counted
 //! as a whole, so it may overstep a limit.
 
+use super::AccessControl;
 use super::delays::Delayed;
-use crate::Broker;
 use crate::connection::Connection;
+use crate::queue::Queues;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::{Refusal, Time};
@@ -20,7 +21,7 @@ const SECOND: u64 = 1_000_000_000;
 /// small share of the time, however many queues there are.
 const SUM_LASTS_A_QUEUE: u64 = 20_000;
 /// The value of a limit that is not set.
-const NONE: u64 = u64::MAX;
+pub(crate) const NO_LIMIT: u64 = u64::MAX;
 
 /// Who has a limit. This is part of the journal's format.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -125,40 +126,33 @@ pub(crate) struct Account {
     bytes: u64,
 }
 
-impl Broker {
-    /// The value of a limit; the largest number if none is set.
-    pub(crate) fn limit(&self, holder: &Holder, limit: Limit) -> u64 {
-        let key = (holder.clone(), limit);
-        let of_file = self.settings().access.limits.get(&key).copied();
-        of_file.or_else(|| self.administered.load().limits.get(&key).copied()).unwrap_or(NONE)
-    }
-
+impl AccessControl {
     fn account(&self, holder: &Holder, usage: Arc<Usage>) -> Account {
-        let [channels, rate, bytes] =
-            [Limit::Channels, Limit::PublishRate, Limit::Bytes].map(|limit| self.limit(holder, limit));
+        let [channels, rate, bytes] = [Limit::Channels, Limit::PublishRate, Limit::Bytes]
+            .map(|limit| self.metadata.limit(holder, limit));
         if usage.rate.swap(rate, Relaxed) != rate {
             usage.sent_until.store(0, Relaxed);
         }
         Account { usage, channels, rate, bytes }
     }
+}
 
-    fn bytes_in(&self, host: &VirtualHost, now: Time) -> u64 {
-        let usage = &host.usage;
-        if now.0 >= usage.bytes_until.load(Relaxed) {
-            let (topology, queues) = (host.topology(), self.queues.load());
-            usage.bytes_until.store(now.0 + SUM_LASTS_A_QUEUE * topology.queue_count() as u64, Relaxed);
-            let figures = topology.queues().filter_map(|queue| Some(&queues.get(&queue.id())?.figures));
-            let bytes = figures.map(|it| it.ready_bytes.load(Relaxed) + it.unsettled_bytes.load(Relaxed));
-            usage.bytes.store(bytes.sum(), Relaxed);
-        }
-        usage.bytes.load(Relaxed)
+fn bytes_in(queues: &Queues, host: &VirtualHost, now: Time) -> u64 {
+    let usage = &host.usage;
+    if now.0 >= usage.bytes_until.load(Relaxed) {
+        let (topology, queues) = (host.topology(), queues.load());
+        usage.bytes_until.store(now.0 + SUM_LASTS_A_QUEUE * topology.queue_count() as u64, Relaxed);
+        let figures = topology.queues().filter_map(|queue| Some(&queues.get(&queue.id())?.figures));
+        let bytes = figures.map(|it| it.ready_bytes.load(Relaxed) + it.unsettled_bytes.load(Relaxed));
+        usage.bytes.store(bytes.sum(), Relaxed);
     }
+    usage.bytes.load(Relaxed)
 }
 
 impl Connection {
     /// Count this connection in a virtual host, if there is room.
     pub(super) fn count_in(&self, host: &VirtualHost) -> Result<(), Refusal> {
-        let limit = self.broker.limit(&host.holder(), Limit::Connections);
+        let limit = self.broker.metadata().limit(&host.holder(), Limit::Connections);
         let counted =
             host.usage.connections.fetch_update(Relaxed, Relaxed, |open| (open < limit).then_some(open + 1));
         counted.map(drop).map_err(|_| Refusal::TooMany { bound: Bound::HostConnections, limit })
@@ -167,10 +161,10 @@ impl Connection {
     /// Look the limits up again.
     pub(super) fn renew_accounts(&mut self, now: Time) {
         let (Some(user), Some(host)) = (&self.user, &self.host) else { return };
-        let usage = self.broker.access.user_usage.lock().of(user, now);
+        let usage = self.broker.access().user_usage.lock().of(user, now);
         self.access.accounts = Some([
-            self.broker.account(&Holder::User(Arc::clone(user)), usage),
-            self.broker.account(&host.holder(), Arc::clone(&host.usage)),
+            self.broker.access().account(&Holder::User(Arc::clone(user)), usage),
+            self.broker.access().account(&host.holder(), Arc::clone(&host.usage)),
         ]);
         if let Some(before) = self.access.paused_until {
             // The rate may be another one now.
@@ -208,7 +202,7 @@ impl Connection {
     pub(crate) fn check_room(&self, now: Time) -> Result<(), Refusal> {
         match (&self.access.accounts, &self.host) {
             (Some([_, Account { bytes: limit, .. }]), Some(host))
-                if *limit != NONE && self.broker.bytes_in(host, now) >= *limit =>
+                if *limit != NO_LIMIT && bytes_in(self.broker.queues(), host, now) >= *limit =>
             {
                 Err(self.refused(Refusal::TooMany { bound: Bound::HostBytes, limit: *limit }))
             }
@@ -227,7 +221,7 @@ impl Connection {
     /// Returns until when publishers are above a rate, if they are.
     #[inline]
     fn add_to_rates(&self, messages: u64, now: Time) -> Option<Time> {
-        let limited = self.access.accounts.iter().flatten().filter(|account| account.rate != NONE);
+        let limited = self.access.accounts.iter().flatten().filter(|account| account.rate != NO_LIMIT);
         let until = limited.map(|account| {
             let later = |until: u64| {
                 until.max(now.0.saturating_sub(SECOND)) + messages * SECOND / account.rate.max(1)
@@ -247,7 +241,7 @@ impl Connection {
 
     fn set_pause(&mut self, until: Option<Time>) {
         if let Some(before) = std::mem::replace(&mut self.access.paused_until, until) {
-            self.broker.access.delays.lock().remove(&(before, self.id, false));
+            self.broker.delays().cancel(self.id, before);
         }
     }
 
@@ -255,8 +249,8 @@ impl Connection {
     #[inline]
     pub(crate) fn poll_rate(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Some(until) = self.access.paused_until else { return Poll::Ready(()) };
-        if self.broker.clock.now() < until {
-            self.broker.delay(self.id, until, Delayed::Read(context.waker().clone()));
+        if self.broker.clock().now() < until {
+            self.broker.delays().delay(self.id, until, Delayed::Read(context.waker().clone()));
             return Poll::Pending;
         }
         self.set_pause(None);

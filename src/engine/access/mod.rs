@@ -15,22 +15,25 @@ pub(crate) mod limits;
 
 pub use limits::{Holder, Limit};
 
-use crate::Broker;
-use crate::administration::{Identity, Permission, TopicPermission};
+use crate::administration::Logins;
+use crate::administration::{Permission, TopicPermission};
+use crate::connection::registry::Connections;
 use crate::management::events::Actor;
+use crate::metadata::Metadata;
+use crate::runtime::Runtime;
 use crate::topology::virtual_host::VirtualHost;
-use delays::Delays;
+use crate::topology::virtual_hosts::VirtualHosts;
 use fairlead_auth::GUEST;
 use fairlead_auth::failed_logins::FailedLogins;
 use fairlead_auth::needs::Need;
 use fairlead_auth::rights::{Rights, Topic};
-use fairlead_auth::token::{Token, TokenVerifier};
+use fairlead_auth::token::Token;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::settings::ExchangeKind;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock};
 
 /// The most compiled rights that are kept for the next connection.
 const COMPILED_MOST: usize = 4096;
@@ -72,23 +75,46 @@ impl Principal {
 /// The texts that rights are compiled from.
 type RightsText = ([String; 3], Vec<TopicPermission>);
 
-/// What all connections share to decide about access.
-#[derive(Default)]
+/// Decides what a user may do, and counts what each user takes.
 pub(crate) struct AccessControl {
-    version: AtomicU64,
-    /// The version that all connections were woken for.
+    runtime: Arc<Runtime>,
+    metadata: Arc<Metadata>,
+    logins: Arc<Logins>,
+    hosts: Arc<VirtualHosts>,
+    /// The metadata version about which connections were last woken.
     announced: AtomicU64,
-    /// Rank: leaf.
+    /// Compiled permissions, which users with the same patterns share. Rank: leaf.
     compiled: Mutex<HashMap<RightsText, Arc<Rights>>>,
-    pub(crate) tokens: OnceLock<Arc<dyn TokenVerifier>>,
     /// Rank: leaf.
-    pub(crate) failed_logins: Mutex<FailedLogins>,
-    pub(crate) delays: Delays,
+    failed_logins: Mutex<FailedLogins>,
     /// Rank: leaf.
     user_usage: Mutex<limits::UserUsage>,
 }
 
 impl AccessControl {
+    pub(crate) fn new(
+        runtime: &Arc<Runtime>,
+        metadata: &Arc<Metadata>,
+        logins: &Arc<Logins>,
+        hosts: &Arc<VirtualHosts>,
+    ) -> AccessControl {
+        AccessControl {
+            runtime: Arc::clone(runtime),
+            metadata: Arc::clone(metadata),
+            logins: Arc::clone(logins),
+            hosts: Arc::clone(hosts),
+            announced: AtomicU64::new(0),
+            compiled: Mutex::default(),
+            failed_logins: Mutex::default(),
+            user_usage: Mutex::default(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn failed_logins(&self) -> &Mutex<FailedLogins> {
+        &self.failed_logins
+    }
+
     fn compile(&self, text: RightsText) -> Arc<Rights> {
         if let Some(known) = self.compiled.lock().get(&text) {
             return Arc::clone(known);
@@ -103,33 +129,12 @@ impl AccessControl {
         compiled.insert(text, Arc::clone(&rights));
         rights
     }
-}
-
-impl Broker {
-    /// Take tokens in place of passwords. Only the first call has an effect.
-    pub fn set_token_verifier(&self, verifier: Arc<dyn TokenVerifier>) {
-        self.access.tokens.get_or_init(|| verifier);
-    }
-
-    /// Note that users, permissions, limits or token issuers may have changed.
-    pub fn access_changed(&self) {
-        self.access.version.fetch_add(1, Ordering::Release);
-        self.janitor.wake();
-    }
 
     /// Wake all connections after a change, so that idle ones notice it too.
-    pub(crate) fn announce_access(&self) {
-        let version = self.access.version.load(Ordering::Acquire);
-        if self.access.announced.swap(version, Ordering::Relaxed) != version {
-            self.connections.all().iter().for_each(|entry| entry.outbox.wake_reader());
-        }
-    }
-
-    /// A user's name with the tags of now.
-    pub(crate) fn identity_of(&self, principal: &Principal) -> Identity {
-        match principal.token.as_ref().and_then(|token| token.tags()) {
-            Some(tags) => Identity { name: Arc::clone(&principal.name), tags: tags.into() },
-            None => self.identity(&principal.name),
+    pub(crate) fn announce_access(&self, connections: &Connections) {
+        let version = self.metadata.version();
+        if self.announced.swap(version, Ordering::Relaxed) != version {
+            connections.all().iter().for_each(|entry| entry.outbox.wake_reader());
         }
     }
 
@@ -138,7 +143,7 @@ impl Broker {
         if let Some(scopes) = principal.scopes() {
             return Rights::of_scopes(scopes, vhost).map(Arc::new);
         }
-        let (user, settings, administered) = (&principal.name, self.settings(), self.administered.load());
+        let (user, settings, administered) = (&principal.name, self.runtime.settings(), self.metadata.load());
         let unrestricted = self.is_unrestricted(user)?;
         let key = (Arc::clone(vhost), Arc::clone(user));
         let patterns = match settings.access.permissions.get(&**user) {
@@ -150,16 +155,13 @@ impl Broker {
         let patterns = patterns.or(unrestricted.then_some(Rights::EVERYTHING))?;
         let of_file = settings.access.topics.iter().filter(|it| it.user == **user && it.vhost == **vhost);
         let topics = of_file.chain(administered.topics.get(&key).into_iter().flatten());
-        Some(self.access.compile((patterns.map(str::to_owned), topics.cloned().collect())))
+        Some(self.compile((patterns.map(str::to_owned), topics.cloned().collect())))
     }
 
     /// Whether a permission entry or a token's scope names this virtual host for the user.
     pub(crate) fn has_explicit_rights(&self, principal: &Principal, vhost: &Arc<str>) -> bool {
         let has_entry = || {
-            self.administered
-                .load()
-                .permissions
-                .contains_key(&(Arc::clone(vhost), Arc::clone(&principal.name)))
+            self.metadata.load().permissions.contains_key(&(Arc::clone(vhost), Arc::clone(&principal.name)))
         };
         let is_implicit = principal.scopes().is_none()
             && self.is_unrestricted(&principal.name) == Some(true)
@@ -169,12 +171,12 @@ impl Broker {
 
     /// Whether a user may do everything where no permission is set. `None` if there is no such user.
     fn is_unrestricted(&self, user: &str) -> Option<bool> {
-        let settings = self.settings();
+        let settings = self.runtime.settings();
         if settings.authentication.users.contains_key(user) {
             return Some(!settings.access.permissions.contains_key(user));
         }
         let is_anonymous = user == GUEST && settings.authentication.anonymous;
-        self.administered_user(user).map(|user| !user.restricted).or(is_anonymous.then_some(true))
+        self.logins.administered_user(user).map(|user| !user.restricted).or(is_anonymous.then_some(true))
     }
 
     /// Check that a user without a connection may use a virtual host, and has these permissions in it.
@@ -185,7 +187,7 @@ impl Broker {
         vhost: &str,
         needs: &[Need<'_>],
     ) -> Result<(), Refusal> {
-        let checked = match (self.rights(principal, &vhost.into()), self.host(vhost)) {
+        let checked = match (self.rights(principal, &vhost.into()), self.hosts.host(vhost)) {
             (None, _) => Err(Refusal::ForbiddenHost(vhost.to_owned())),
             (Some(rights), host) => check(&rights, host.as_deref(), needs),
         };

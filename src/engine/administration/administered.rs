@@ -6,7 +6,6 @@
 
 use super::AnnotationKey;
 use super::TopicPermission;
-use crate::Broker;
 use crate::access::{Holder, Limit};
 use fairlead_auth::scram::Verifiers;
 use fairlead_auth::{GUEST, PasswordHash};
@@ -278,41 +277,5 @@ fn remove_where<K: Ord + Clone, V>(map: &mut RedBlackTreeMapSync<K, V>, gone: im
     let keys: Vec<K> = map.keys().filter(|key| gone(key)).cloned().collect();
     for key in &keys {
         map.remove_mut(key);
-    }
-}
-
-impl Broker {
-    /// Decide on the newest state. The resulting records are written to the journal and come into force.
-    /// `decide` must be quick. Rank: below the topology writer; the journal's intake may be locked under it.
-    pub(crate) fn change_administered<R>(
-        &self,
-        decide: impl FnOnce(&AdministeredState, &mut Vec<AdministeredChange>) -> R,
-    ) -> R {
-        let mut changing = self.changing_administered.lock();
-        let mut next = (**self.administered.load()).clone();
-        let mut records = Vec::new();
-        let result = decide(&next, &mut records);
-        if records.is_empty() {
-            return result;
-        }
-        records.iter().for_each(|record| next.apply(record));
-        let next = Arc::new(next);
-        // This comes first, so that a checkpoint that begins after the records has their changes.
-        self.newest_administered.store(Arc::clone(&next));
-        if let Some(store) = &self.store {
-            records.iter().for_each(|record| store.record_administered(record));
-            store.interrupt();
-        }
-        self.administered.store(next);
-        changing.iter_mut().for_each(|collected| collected.append(&mut records));
-        self.access_changed();
-        result
-    }
-
-    /// Take the state that a cluster has agreed on.
-    pub(crate) fn set_administered(&self, agreed: AdministeredState) {
-        let _changing = self.changing_administered.lock();
-        self.administered.store(Arc::new(agreed));
-        self.access_changed();
     }
 }

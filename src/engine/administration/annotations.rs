@@ -3,7 +3,7 @@
 use super::administered::AdministeredChange;
 use super::check::Subject;
 use super::{Fault, Outcome, Thing};
-use crate::Broker;
+use crate::metadata::Metadata;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,36 +23,35 @@ pub struct AnnotationKey {
     pub name: Arc<str>,
 }
 
-impl Broker {
-    pub(super) fn annotate(&self, changes: Vec<(AnnotationKey, Option<Arc<str>>)>) -> Result<Outcome, Fault> {
-        self.change_administered(|administered, records| {
-            let mut count = administered.annotations.size();
-            for (key, value) in &changes {
-                let subject = Subject(Thing::Annotation, &key.name);
-                let parts = [&key.topic, &key.vhost, &key.name].into_iter().chain(value);
-                subject.check_length(
-                    "its longest part",
-                    parts.map(|it| it.len()).max().unwrap_or(0),
-                    MAX_BYTES,
-                )?;
-                count += usize::from(value.is_some() && !administered.annotations.contains_key(key));
-                if count > MAX_ANNOTATIONS {
-                    return Err(subject.too_many(MAX_ANNOTATIONS));
-                }
+pub(super) fn annotate(
+    metadata: &Metadata,
+    changes: Vec<(AnnotationKey, Option<Arc<str>>)>,
+) -> Result<Outcome, Fault> {
+    metadata.change_administered(|administered, records| {
+        let mut count = administered.annotations.size();
+        for (key, value) in &changes {
+            let subject = Subject(Thing::Annotation, &key.name);
+            let parts = [&key.topic, &key.vhost, &key.name].into_iter().chain(value);
+            subject.check_length(
+                "its longest part",
+                parts.map(|it| it.len()).max().unwrap_or(0),
+                MAX_BYTES,
+            )?;
+            count += usize::from(value.is_some() && !administered.annotations.contains_key(key));
+            if count > MAX_ANNOTATIONS {
+                return Err(subject.too_many(MAX_ANNOTATIONS));
             }
-            let changed = changes
-                .into_iter()
-                .filter(|(key, value)| administered.annotations.get(key) != value.as_ref());
-            records.extend(changed.map(|(key, value)| AdministeredChange::Annotation(key, value)));
-            Ok(if records.is_empty() { Outcome::Unchanged } else { Outcome::Changed })
-        })
-    }
+        }
+        let changed =
+            changes.into_iter().filter(|(key, value)| administered.annotations.get(key) != value.as_ref());
+        records.extend(changed.map(|(key, value)| AdministeredChange::Annotation(key, value)));
+        Ok(if records.is_empty() { Outcome::Unchanged } else { Outcome::Changed })
+    })
+}
 
-    pub(super) fn annotations_under(&self, prefix: &str) -> BTreeMap<AnnotationKey, Arc<str>> {
-        let first = AnnotationKey { topic: prefix.into(), vhost: Arc::default(), name: Arc::default() };
-        let administered = self.administered.load();
-        let found =
-            administered.annotations.range(first..).take_while(|(key, _)| key.topic.starts_with(prefix));
-        found.map(|(key, value)| (key.clone(), Arc::clone(value))).collect()
-    }
+pub(super) fn annotations_under(metadata: &Metadata, prefix: &str) -> BTreeMap<AnnotationKey, Arc<str>> {
+    let first = AnnotationKey { topic: prefix.into(), vhost: Arc::default(), name: Arc::default() };
+    let administered = metadata.load();
+    let found = administered.annotations.range(first..).take_while(|(key, _)| key.topic.starts_with(prefix));
+    found.map(|(key, value)| (key.clone(), Arc::clone(value))).collect()
 }

@@ -13,9 +13,8 @@ use crate::reload::DEFAULT_HOST;
 use crate::runtime::blocking::run_blocking;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::Time;
-use fairlead_kernel::Value;
 use fairlead_kernel::session::{CloseReason, Event};
-use fairlead_kernel::settings::{Argument, Order, QueueKind, QueueSettings};
+use fairlead_kernel::settings::QueueKind;
 use fairlead_kernel::topology::Topology;
 use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
@@ -32,15 +31,15 @@ impl Broker {
         subject.check_name()?;
         subject.check_description(description.as_deref().unwrap_or_default())?;
         subject.check_tags(tags.as_deref().unwrap_or_default())?;
-        let _reloading = self.reloading.lock();
-        let mut hosts = (**self.hosts.load()).clone();
+        let _reloading = self.hosts().lock_changes();
+        let mut hosts = (**self.hosts().load()).clone();
         let existing = hosts.get_key_value(name).map(|(name, _)| Arc::clone(name));
         if existing.is_none() && hosts.len() >= HOSTS_MOST {
             return Err(subject.too_many(HOSTS_MOST));
         }
         let is_new = existing.is_none();
         let name = existing.unwrap_or_else(|| name.into());
-        let outcome = self.change_administered(|administered, records| {
+        let outcome = self.metadata().change_administered(|administered, records| {
             let found = administered.hosts.get(&name);
             let before = found.cloned().unwrap_or_default();
             let note = HostMetadata {
@@ -62,15 +61,15 @@ impl Broker {
             }
         });
         if is_new {
-            hosts.insert(Arc::clone(&name), self.new_host(name));
-            self.hosts.store(Arc::new(hosts));
+            hosts.insert(Arc::clone(&name), self.hosts().new_host(name));
+            self.hosts().publish(Arc::new(hosts));
         }
         Ok(outcome)
     }
 
     pub(super) fn delete_virtual_host(&self, name: &str, by: Option<&Actor>) -> Result<Outcome, Fault> {
-        let _reloading = self.reloading.lock();
-        let mut hosts = (**self.hosts.load()).clone();
+        let _reloading = self.hosts().lock_changes();
+        let mut hosts = (**self.hosts().load()).clone();
         let subject = Subject(Thing::VirtualHost, name);
         let host = hosts.remove(name).ok_or_else(|| subject.not_found())?;
         // The default virtual host always exists, whatever the configuration files say.
@@ -80,19 +79,19 @@ impl Broker {
         if self.settings().virtual_hosts.iter().any(|declared| declared.name == name) {
             return Err(subject.belongs_to_configuration());
         }
-        if self.administered.load().hosts.get(name).is_some_and(|host| host.protected) {
+        if self.metadata().load().hosts.get(name).is_some_and(|host| host.protected) {
             return Err(Fault::Protected(name.to_owned()));
         }
         {
             // Another change of the topology comes before this, or finds the virtual host deleted.
             let _change = host.change();
             host.mark_gone();
-            let next_queue = self.queues.next_id();
-            self.change_administered(|_, records| {
+            let next_queue = self.queues().registry().next_id();
+            self.metadata().change_administered(|_, records| {
                 records.push(AdministeredChange::NoVirtualHost(Arc::clone(host.name()), next_queue))
             });
         }
-        self.hosts.store(Arc::new(hosts));
+        self.hosts().publish(Arc::new(hosts));
         let messages = self.end_all_in(&host, by);
         tracing::info!(vhost = name, messages, "virtual host deleted");
         Ok(Outcome::Deleted { messages })
@@ -100,9 +99,9 @@ impl Broker {
 
     /// End the connections, branches and queues of a deleted virtual host. Returns how many ready messages go.
     pub(crate) fn end_all_in(&self, host: &Arc<VirtualHost>, by: Option<&Actor>) -> u64 {
-        let now = self.clock.now();
+        let now = self.clock().now();
         self.close_connections_in(host);
-        self.end_branches_in(host, now);
+        self.coordinator().end_branches_in(host, now);
         run_blocking(|| self.delete_all_in(host, by, now))
     }
 
@@ -111,7 +110,7 @@ impl Broker {
         // `Connection::open_host`.
         fence(Ordering::SeqCst);
         let of_host = |entry: &Arc<crate::Entry>| entry.vhost.get().is_some_and(|it| Arc::ptr_eq(it, host));
-        for entry in self.connections.all().into_iter().filter(of_host) {
+        for entry in self.connections().all().into_iter().filter(of_host) {
             let reason = CloseReason::Operator(format!("virtual host '{}' was deleted", host.name()));
             entry.outbox.send_urgently(Event::Close { reason });
         }
@@ -122,61 +121,33 @@ impl Broker {
     fn delete_all_in(&self, host: &Arc<VirtualHost>, by: Option<&Actor>, now: Time) -> u64 {
         let before = arc_swap::Guard::into_inner(host.topology());
         let mut messages = 0;
-        let emptying_queues =
-            self.emptying_queues.in_host(host.name()).into_iter().map(|emptying_queue| emptying_queue.cell);
-        let named = before.queues().filter_map(|record| self.queues.get(record.id()));
+        let emptying_queues = self
+            .queues()
+            .emptying_queues()
+            .in_host(host.name())
+            .into_iter()
+            .map(|emptying_queue| emptying_queue.cell);
+        let named = before.queues().filter_map(|record| self.queues().get(record.id()));
         for cell in emptying_queues.chain(named) {
-            messages += self.delete_outright(&cell, by.cloned(), now);
+            messages += self.queues().delete_outright(&cell, by.cloned(), now);
         }
         let mut change = host.change();
         change.current = Arc::new(Topology::new(self.settings().topology));
         change.publish();
         let after = Arc::clone(&change.current);
         drop(change);
-        self.emit_exchanges_gone(host, &before, &after);
+        self.hosts().emit_exchanges_gone(host, &before, &after);
         messages
     }
 
-    /// The settings of a declaration with its virtual host's default queue type, or `None` if that changes nothing. An
-    /// existing classic queue, and one that cannot be a quorum queue, stay classic.
-    pub(crate) fn with_default_type(
-        &self,
-        vhost: &str,
-        topology: &Topology,
-        name: &str,
-        settings: &QueueSettings,
-    ) -> Option<QueueSettings> {
-        const TYPE: &str = "x-queue-type";
-        let may_be_quorum = settings.durable
-            && !settings.auto_delete
-            && settings.exclusive.is_none()
-            && settings.order == Order::Fifo;
-        let applies = may_be_quorum
-            && self.administered.load().hosts.get(vhost).is_some_and(|host| host.quorum_by_default)
-            && settings
-                .arguments
-                .iter()
-                .all(|argument| argument.name != TYPE && argument.name != "x-queue-mode")
-            && topology.queue(name).is_none_or(|queue| queue.settings().kind == QueueKind::Quorum);
-        applies.then(|| {
-            let mut settings = QueueSettings { kind: QueueKind::Quorum, ..settings.clone() };
-            settings.arguments.push(Argument {
-                name: TYPE.to_owned(),
-                value: Value::Text("quorum".to_owned()),
-                compared: true,
-            });
-            settings
-        })
-    }
-
     pub(super) fn host_reports(&self) -> Vec<VirtualHostReport> {
-        let administered = self.administered.load();
+        let administered = self.metadata().load();
         let report = |name: &Arc<str>| {
             let HostMetadata { description, tags, quorum_by_default, protected } =
                 administered.hosts.get(name).cloned().unwrap_or_default();
             let default_queue_type = if quorum_by_default { QueueKind::Quorum } else { QueueKind::Classic };
             VirtualHostReport { name: Arc::clone(name), description, tags, default_queue_type, protected }
         };
-        self.hosts.load().keys().map(report).collect()
+        self.hosts().load().keys().map(report).collect()
     }
 }

@@ -7,10 +7,13 @@
 
 use super::Identity;
 use super::administered::{AdministeredChange, User};
-use crate::Broker;
 use crate::access::Principal;
+use crate::metadata::Metadata;
+use crate::runtime::Runtime;
 use crate::runtime::blocking::run_blocking;
+use fairlead_auth::scram::KeyCache;
 use fairlead_auth::scram::{Keys, Salt, Verifiers, mac};
+use fairlead_auth::token::TokenVerifier;
 use fairlead_auth::{LoginFault, Secret};
 use fairlead_kernel::Time;
 use fairlead_kernel::session::{Mechanism, ScramHash, Transport};
@@ -19,6 +22,7 @@ use parking_lot::Mutex;
 use sha2::Sha256;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::OnceLock;
 
 /// The tag of users who may do everything.
 pub(crate) const ADMINISTRATOR: &str = "administrator";
@@ -48,12 +52,22 @@ impl VerifiedPasswords {
     }
 }
 
-impl Broker {
+/// Checks passwords, certificates and tokens, and knows which users exist.
+pub(crate) struct Logins {
+    runtime: Arc<Runtime>,
+    metadata: Arc<Metadata>,
+    /// Keys derived from passwords, for SCRAM.
+    login_keys: KeyCache,
+    verified_passwords: VerifiedPasswords,
+    tokens: OnceLock<Arc<dyn TokenVerifier>>,
+}
+
+impl Logins {
     /// The user of that name that an administrator has made, or the built-in guest if no configuration file
     /// names users.
     pub(crate) fn administered_user(&self, name: &str) -> Option<Arc<User>> {
-        let with_guest = self.settings().authentication.built_in_guest;
-        self.administered.load().users.get(name).filter(|user| with_guest || !user.built_in).cloned()
+        let with_guest = self.runtime.settings().authentication.built_in_guest;
+        self.metadata.load().users.get(name).filter(|user| with_guest || !user.built_in).cloned()
     }
 
     /// Check a login that has no password. `None` if it has one.
@@ -68,7 +82,7 @@ impl Broker {
             let user = transport.certificate_user.as_deref().ok_or(LoginFault::NoCertificate);
             return Some(user.and_then(|user| self.known_user(user, transport)));
         }
-        match self.settings().authentication.let_in(mechanism, name).transpose() {
+        match self.runtime.settings().authentication.let_in(mechanism, name).transpose() {
             Some(let_in) => Some(let_in.map(|name| Principal::named(&name))),
             None => self.check_token(secret, transport, now),
         }
@@ -81,9 +95,9 @@ impl Broker {
         transport: &Transport,
         now: Time,
     ) -> Option<Result<Principal, LoginFault>> {
-        let verified = self.access.tokens.get()?.verify(secret, now)?;
+        let verified = self.tokens.get()?.verify(secret, now)?;
         Some(verified.map_err(LoginFault::Token).and_then(|token| {
-            self.settings().authentication.check_transport(transport)?;
+            self.runtime.settings().authentication.check_transport(transport)?;
             if token.scopes.is_none() {
                 self.known_user(&token.user, transport)?;
             }
@@ -93,12 +107,13 @@ impl Broker {
 
     /// Whether the configuration file or an administrator has made this user.
     pub(super) fn has_user(&self, name: &str) -> bool {
-        self.settings().authentication.users.contains_key(name) || self.administered_user(name).is_some()
+        self.runtime.settings().authentication.users.contains_key(name)
+            || self.administered_user(name).is_some()
     }
 
     /// The user whose name a certificate or a token has proved.
     fn known_user(&self, name: &str, transport: &Transport) -> Result<Principal, LoginFault> {
-        self.settings().authentication.check_origin(name, transport.loopback)?;
+        self.runtime.settings().authentication.check_origin(name, transport.loopback)?;
         if self.has_user(name) { Ok(Principal::named(name)) } else { Err(LoginFault::UnknownUser) }
     }
 
@@ -110,7 +125,7 @@ impl Broker {
         password: &[u8],
         transport: &Transport,
     ) -> Result<Principal, LoginFault> {
-        let settings = self.settings();
+        let settings = self.runtime.settings();
         let authentication = &settings.authentication;
         let mut has_taken_time = false;
         let checked = match authentication.check_secret_over(name, password, transport) {
@@ -159,7 +174,7 @@ impl Broker {
         let name: Arc<str> = name.into();
         let is_complete = user.verifiers.as_ref().is_some_and(|verifiers| verifiers.has(ScramHash::Sha512));
         let user = if !is_complete { self.verify(&name, user, password) } else { Arc::clone(user) };
-        self.verified_passwords.add(&name, &user, digest.into(), self.administered.load().users.size());
+        self.verified_passwords.add(&name, &user, digest.into(), self.metadata.load().users.size());
         Ok(())
     }
 
@@ -168,7 +183,7 @@ impl Broker {
     fn verify(&self, name: &Arc<str>, user: &Arc<User>, password: &[u8]) -> Arc<User> {
         let verifiers = run_blocking(|| Verifiers::derive(password, self.login_keys.salt_of(name)));
         let verified = Arc::new(User { verifiers: Some(Arc::new(verifiers)), ..(**user).clone() });
-        self.change_administered(|administered, records| {
+        self.metadata.change_administered(|administered, records| {
             // If the user was changed or deleted meanwhile, that stands.
             if administered.users.get(name).is_some_and(|now| Arc::ptr_eq(now, user)) {
                 records.push(AdministeredChange::User(Arc::clone(name), Arc::clone(&verified)));
@@ -184,7 +199,7 @@ impl Broker {
         name: &str,
         loopback: bool,
     ) -> Result<Arc<Keys>, LoginFault> {
-        let settings = self.settings();
+        let settings = self.runtime.settings();
         let authentication = &settings.authentication;
         authentication.check_origin(name, loopback)?;
         if let Some(user) = authentication.users.get(name) {
@@ -201,7 +216,7 @@ impl Broker {
 
     /// The salt of a name. An unknown name has one as well.
     pub(crate) fn salt_for(&self, name: &str) -> Salt {
-        let of_file = self.settings().authentication.users.contains_key(name);
+        let of_file = self.runtime.settings().authentication.users.contains_key(name);
         let user = if of_file { None } else { self.administered_user(name) };
         let verifiers = user.and_then(|user| user.verifiers.clone());
         verifiers.map_or_else(|| self.login_keys.salt_of(name), |verifiers| verifiers.salt.clone())
@@ -209,7 +224,7 @@ impl Broker {
 
     /// The tags of a user who has logged in.
     pub(crate) fn identity(&self, name: &str) -> Identity {
-        let settings = self.settings();
+        let settings = self.runtime.settings();
         let authentication = &settings.authentication;
         let tags = match authentication.users.get(name) {
             Some(user) => user.tags.clone().into(),
@@ -218,6 +233,40 @@ impl Broker {
             }
         };
         Identity { name: name.into(), tags }
+    }
+
+    pub(crate) fn new(runtime: &Arc<Runtime>, metadata: &Arc<Metadata>) -> Logins {
+        let seed = metadata.load().basis.map_or_else(|| runtime.clock().seed(), |basis| basis.seed);
+        Logins {
+            runtime: Arc::clone(runtime),
+            metadata: Arc::clone(metadata),
+            login_keys: KeyCache::new(seed),
+            verified_passwords: VerifiedPasswords::default(),
+            tokens: OnceLock::new(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn login_keys(&self) -> &KeyCache {
+        &self.login_keys
+    }
+
+    /// The token verifier, if tokens are configured.
+    pub(crate) fn tokens(&self) -> Option<&Arc<dyn TokenVerifier>> {
+        self.tokens.get()
+    }
+
+    /// Sets the token verifier. Only the first call has an effect.
+    pub(crate) fn set_token_verifier(&self, verifier: Arc<dyn TokenVerifier>) {
+        self.tokens.get_or_init(|| verifier);
+    }
+
+    /// A user's name with the tags of now.
+    pub(crate) fn identity_of(&self, principal: &Principal) -> Identity {
+        match principal.token.as_ref().and_then(|token| token.tags()) {
+            Some(tags) => Identity { name: Arc::clone(&principal.name), tags: tags.into() },
+            None => self.identity(&principal.name),
+        }
     }
 }
 

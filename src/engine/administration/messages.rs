@@ -21,14 +21,15 @@ impl Broker {
         principal: Option<Principal>,
         vhost: &str,
     ) -> Result<(Arc<Broker>, Connection), Refusal> {
-        let broker = self.this.upgrade().filter(|_| !self.is_draining()).ok_or(Refusal::ShuttingDown)?;
+        let broker = self.shared().filter(|_| !self.is_draining()).ok_or(Refusal::ShuttingDown)?;
         if !self.has_joined() {
             return Err(Unavailable::NotJoined.into());
         }
-        let host = self.host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
-        let now = self.clock.now();
+        let host = self.hosts().host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
+        let now = self.clock().now();
         let endpoints = Endpoints { peer: by.peer, local: by.local, loopback: by.peer.ip().is_loopback() };
-        let mut connection = Connection::new(Arc::clone(&broker), self.connections.unlisted(endpoints, now));
+        let mut connection =
+            Connection::new(Arc::clone(&broker), self.connections().unlisted(endpoints, now));
         connection.counted = false;
         connection.user = Some(Arc::clone(&by.user));
         connection.access.principal = principal;
@@ -48,11 +49,11 @@ impl Connection {
     pub fn queues_reached(&self, publish: &Publish<'_>) -> Result<Vec<String>, Refusal> {
         self.permit_publish(publish)?;
         let (topology, message) = (self.opened_host()?.topology(), &publish.message);
-        let reader = self.broker.readers.of(message.origin);
+        let reader = self.broker.readers().of(message.origin);
         let extra = reader.extra_keys(message.head, true);
         let keys: Vec<&str> =
             std::iter::once(message.routing_key).chain(extra.iter().map(String::as_str)).collect();
-        let routable = Routable { keys: &keys, reader, head: message.head, seed: self.broker.clock.seed() };
+        let routable = Routable { keys: &keys, reader, head: message.head, seed: self.broker.clock().seed() };
         let mut targets = Targets::default();
         topology.route(message.exchange, &routable, &mut targets)?;
         let reached = topology.queues().filter(|queue| targets.queues().binary_search(&queue.id()).is_ok());
@@ -69,7 +70,7 @@ impl Connection {
     pub fn room_in(&self, queue: &str) -> Result<Option<Volume>, Refusal> {
         let topology = self.opened_host()?.topology();
         let found =
-            topology.queue(queue).and_then(|record| Some((record, self.broker.queues.get(record.id())?)));
+            topology.queue(queue).and_then(|record| Some((record, self.broker.queues().get(record.id())?)));
         let (record, cell) = found.ok_or_else(|| Refusal::NotFound(Resource::Queue, queue.to_owned()))?;
         let (limits, extensions) =
             (record.effective_limits(), record.settings().extensions.clone().unwrap_or_default());

@@ -31,8 +31,10 @@ pub(crate) use administered::{AdministeredChange, AdministeredState};
 pub use annotations::AnnotationKey;
 pub use command::Command;
 pub use fault::{Fault, Thing};
-pub(crate) use logins::{ADMINISTRATOR, VerifiedPasswords};
+pub(crate) use logins::{ADMINISTRATOR, Logins};
+pub(crate) use restrictions::Restrictions;
 pub use trial::Trial;
+pub(crate) use users::Users;
 
 use crate::access::{DeclaredAccess, Holder, Limit, Principal};
 use crate::management::counters::Counter;
@@ -264,24 +266,30 @@ pub trait Administration: Send + Sync + 'static {
 
 impl Broker {
     fn carry_out(&self, command: Command, by: Option<Actor>) -> Result<Outcome, Fault> {
-        if let Some(outcome) = self.cluster.as_ref().and_then(|cluster| cluster.carry_out(self, &command)) {
+        if let Some(outcome) = self.cluster().and_then(|cluster| cluster.carry_out(self, &command)) {
             return outcome;
         }
         match command {
             Command::PutVirtualHost { name, description, tags, default_queue_type, protected } => {
                 self.put_virtual_host(&name, (description, tags), default_queue_type, protected)
             }
-            Command::Annotate(changes) => self.annotate(changes),
+            Command::Annotate(changes) => annotations::annotate(self.metadata(), changes),
             Command::DeleteVirtualHost { name } => self.delete_virtual_host(&name, by.as_ref()),
-            Command::PutUser { name, secret, tags } => self.put_user(&name, secret.as_ref(), tags),
-            Command::DeleteUser { name } => self.delete_user(&name),
-            Command::PutPermission(permission) => self.put_permission(permission),
-            Command::DeletePermission { vhost, user } => self.delete_permission(&vhost, &user),
-            Command::PutTopicPermission(topic) => self.put_topic_permission(&topic),
-            Command::DeleteTopicPermission { vhost, user, exchange } => {
-                self.replace_topics((&vhost, &user), exchange.as_deref(), None)
+            Command::PutUser { name, secret, tags } => {
+                self.user_administration().put_user(&name, secret.as_ref(), tags)
             }
-            Command::SetLimit { holder, limit, value } => self.set_limit(&holder, limit, value),
+            Command::DeleteUser { name } => self.user_administration().delete_user(&name),
+            Command::PutPermission(permission) => self.user_administration().put_permission(permission),
+            Command::DeletePermission { vhost, user } => {
+                self.user_administration().delete_permission(&vhost, &user)
+            }
+            Command::PutTopicPermission(topic) => self.restrictions().put_topic_permission(&topic),
+            Command::DeleteTopicPermission { vhost, user, exchange } => {
+                self.restrictions().replace_topics((&vhost, &user), exchange.as_deref(), None)
+            }
+            Command::SetLimit { holder, limit, value } => {
+                self.restrictions().set_limit(&holder, limit, value)
+            }
             Command::PutPolicy { vhost, policy } => self.put_policy(PolicyKind::Regular, &vhost, policy),
             Command::DeletePolicy { vhost, name } => self.delete_policy(PolicyKind::Regular, &vhost, &name),
             Command::PutOperatorPolicy { vhost, policy } => {
@@ -290,7 +298,9 @@ impl Broker {
             Command::DeleteOperatorPolicy { vhost, name } => {
                 self.delete_policy(PolicyKind::Operator, &vhost, &name)
             }
-            Command::SetGlobalParameter { name, value } => self.set_global_parameter(&name, value.as_deref()),
+            Command::SetGlobalParameter { name, value } => {
+                parameters::set_global_parameter(self.metadata(), &name, value.as_deref())
+            }
             Command::DeclareExchange { vhost, name, settings } => {
                 self.in_host(&vhost, by)?.declare_exchange(&name, &settings)
             }
@@ -316,14 +326,14 @@ impl Administration for Broker {
         secret: &[u8],
         transport: &Transport,
     ) -> Result<(Identity, Principal), LoginFault> {
-        let by_token = self.check_token(secret, transport, self.clock.now());
-        let checked = by_token.unwrap_or_else(|| self.check_password(name, secret, transport));
-        let principal = checked.inspect_err(|_| self.counters.add(Counter::LoginsRefused, 1))?;
-        Ok((self.identity_of(&principal), principal))
+        let by_token = self.logins().check_token(secret, transport, self.clock().now());
+        let checked = by_token.unwrap_or_else(|| self.logins().check_password(name, secret, transport));
+        let principal = checked.inspect_err(|_| self.counters().add(Counter::LoginsRefused, 1))?;
+        Ok((self.logins().identity_of(&principal), principal))
     }
 
     fn may_use(&self, principal: &Principal, vhost: &Arc<str>) -> bool {
-        self.rights(principal, vhost).is_some()
+        self.access().rights(principal, vhost).is_some()
     }
 
     fn permit(
@@ -333,7 +343,7 @@ impl Administration for Broker {
         vhost: &str,
         needs: &[Need<'_>],
     ) -> Result<(), Refusal> {
-        self.permit_in(principal, by, vhost, needs)
+        self.access().permit_in(principal, by, vhost, needs)
     }
 
     fn trial(&self) -> Trial {
@@ -341,7 +351,7 @@ impl Administration for Broker {
     }
 
     fn has_explicit_permission(&self, principal: &Principal, vhost: &Arc<str>) -> bool {
-        self.has_explicit_rights(principal, vhost)
+        self.access().has_explicit_rights(principal, vhost)
     }
 
     fn has_secret(&self, user: &str, secret: &Secret) -> bool {
@@ -349,22 +359,24 @@ impl Administration for Broker {
             Some(of_file) => {
                 of_file.secret == *secret || matches!(secret, Secret::Password(it) if of_file.secret.is(it))
             }
-            None => self.administered_user(user).is_some_and(|user| users::has_secret(&user, secret)),
+            None => {
+                self.logins().administered_user(user).is_some_and(|user| users::has_secret(&user, secret))
+            }
         }
     }
 
     fn fingerprint(&self, data: &[u8]) -> String {
         // The salt must be the same after a restart, also on a node, which takes it from its cluster.
-        let seed = self.administered.load().basis.map_or(0, |basis| basis.seed);
+        let seed = self.metadata().load().basis.map_or(0, |basis| basis.seed);
         fairlead_auth::scram::fingerprint(data, seed)
     }
 
     fn annotation(&self, key: &AnnotationKey) -> Option<Arc<str>> {
-        self.administered.load().annotations.get(key).cloned()
+        self.metadata().load().annotations.get(key).cloned()
     }
 
     fn annotations(&self, prefix: &str) -> BTreeMap<AnnotationKey, Arc<str>> {
-        self.annotations_under(prefix)
+        annotations::annotations_under(self.metadata(), prefix)
     }
 
     fn configured_access(&self) -> DeclaredAccess {
@@ -372,11 +384,11 @@ impl Administration for Broker {
     }
 
     fn topic_permissions(&self) -> Vec<TopicPermission> {
-        self.topic_reports()
+        self.restrictions().topic_reports()
     }
 
     fn limits(&self) -> BTreeMap<(Holder, Limit), u64> {
-        self.limit_reports()
+        self.restrictions().limit_reports()
     }
 
     fn administer(&self, command: Command, by: Option<Actor>) -> Result<Done, Fault> {
@@ -385,10 +397,10 @@ impl Administration for Broker {
         let outcome = outcome?;
         if outcome != Outcome::Unchanged {
             warnings.iter().for_each(|(vhost, name, text)| {
-                self.setting_warnings.log((vhost, name), text, self.clock.now())
+                self.setting_warnings().log((vhost, name), text, self.clock().now())
             });
         }
-        let on_disk = self.store.as_ref().and_then(|store| {
+        let on_disk = self.store().and_then(|store| {
             // Another command may have brought this about a moment ago, and its record may not be on disk
             // yet.
             let position = recorded.unwrap_or_else(|| store.last_change());
@@ -402,11 +414,11 @@ impl Administration for Broker {
     }
 
     fn users(&self) -> Vec<UserReport> {
-        self.user_reports()
+        self.user_administration().user_reports()
     }
 
     fn permissions(&self) -> Vec<Permission> {
-        self.permission_reports()
+        self.user_administration().permission_reports()
     }
 
     fn policies(&self) -> Vec<PolicyReport> {
@@ -418,7 +430,7 @@ impl Administration for Broker {
     }
 
     fn global_parameters(&self) -> BTreeMap<Arc<str>, Arc<str>> {
-        let administered = self.administered.load();
+        let administered = self.metadata().load();
         administered
             .global_parameters
             .iter()

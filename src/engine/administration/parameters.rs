@@ -4,29 +4,29 @@ use super::administered::AdministeredChange;
 use super::check::Subject;
 use super::restrictions::outcome;
 use super::{Fault, Outcome, Thing};
-use crate::Broker;
+use crate::metadata::Metadata;
 
 const PARAMETERS_MOST: usize = 256;
 /// Most bytes of a value.
 const VALUE_MOST: usize = 16 << 10;
 
-impl Broker {
-    pub(super) fn set_global_parameter(&self, name: &str, value: Option<&str>) -> Result<Outcome, Fault> {
-        let subject = Subject(Thing::Parameter, name);
-        subject.check_name()?;
-        subject.check_length("value", value.map_or(0, str::len), VALUE_MOST)?;
-        self.change_administered(|administered, records| {
-            let parameters = &administered.global_parameters;
-            match outcome(parameters.get(name).map(|before| &**before), value) {
-                Outcome::Unchanged => value.map(|_| Outcome::Unchanged).ok_or_else(|| subject.not_found()),
-                Outcome::Made if parameters.size() >= PARAMETERS_MOST => {
-                    Err(subject.too_many(PARAMETERS_MOST))
-                }
-                outcome => {
-                    records.push(AdministeredChange::GlobalParameter(name.into(), value.map(Into::into)));
-                    Ok(outcome)
-                }
+pub(super) fn set_global_parameter(
+    metadata: &Metadata,
+    name: &str,
+    value: Option<&str>,
+) -> Result<Outcome, Fault> {
+    let subject = Subject(Thing::Parameter, name);
+    subject.check_name()?;
+    subject.check_length("value", value.map_or(0, str::len), VALUE_MOST)?;
+    metadata.change_administered(|administered, records| {
+        let parameters = &administered.global_parameters;
+        match outcome(parameters.get(name).map(|before| &**before), value) {
+            Outcome::Unchanged => value.map(|_| Outcome::Unchanged).ok_or_else(|| subject.not_found()),
+            Outcome::Made if parameters.size() >= PARAMETERS_MOST => Err(subject.too_many(PARAMETERS_MOST)),
+            outcome => {
+                records.push(AdministeredChange::GlobalParameter(name.into(), value.map(Into::into)));
+                Ok(outcome)
             }
-        })
-    }
+        }
+    })
 }

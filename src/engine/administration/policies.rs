@@ -7,7 +7,7 @@ use super::{Fault, Outcome, PolicyReport, Thing};
 use crate::Broker;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::Time;
-use fairlead_kernel::topology::{Policy, PolicyDefinition, PolicyKind, Topology, TopologyCommand};
+use fairlead_kernel::topology::{Policy, PolicyDefinition, PolicyKind, TopologyCommand};
 use std::sync::Arc;
 
 fn subject(kind: PolicyKind, name: &str) -> Subject<'_> {
@@ -33,7 +33,7 @@ fn record(
 impl Broker {
     /// The policies of a virtual host that administrators have made. They go before the configuration file's.
     pub(crate) fn administered_policies(&self, host: &str) -> Vec<Policy> {
-        let administered = self.administered.load();
+        let administered = self.metadata().load();
         let compile =
             |(kind, definition): (_, &Arc<PolicyDefinition>)| match Policy::new((**definition).clone()) {
                 Ok(policy) => Some(policy.of_kind(kind)),
@@ -53,7 +53,7 @@ impl Broker {
     }
 
     fn host_for_policy(&self, kind: PolicyKind, vhost: &str, name: &str) -> Result<Arc<VirtualHost>, Fault> {
-        let host = self.host(vhost).ok_or_else(|| Subject(Thing::VirtualHost, vhost).not_found())?;
+        let host = self.hosts().host(vhost).ok_or_else(|| Subject(Thing::VirtualHost, vhost).not_found())?;
         if kind == PolicyKind::Regular
             && self.configured_policies(vhost).iter().any(|policy| policy.name == name)
         {
@@ -71,10 +71,10 @@ impl Broker {
         let definition = Arc::new(definition);
         let subject = subject(kind, &definition.name);
         let policy = subject.compile_policy(&definition)?.of_kind(kind);
-        let _reloading = self.reloading.lock();
+        let _reloading = self.hosts().lock_changes();
         let host = self.host_for_policy(kind, vhost, &definition.name)?;
         let key = (Arc::clone(host.name()), Arc::from(definition.name.as_str()));
-        let outcome = self.change_administered(|administered, records| {
+        let outcome = self.metadata().change_administered(|administered, records| {
             let outcome = match administered.policies_by_name(kind).get(&key) {
                 Some(before) if *before == definition => return Ok(Outcome::Unchanged),
                 Some(_) => Outcome::Changed,
@@ -87,16 +87,16 @@ impl Broker {
             Ok(outcome)
         })?;
         if outcome != Outcome::Unchanged {
-            self.change_policies(&host, TopologyCommand::PutPolicy(policy), self.clock.now());
+            self.change_policies(&host, TopologyCommand::PutPolicy(policy), self.clock().now());
         }
         Ok(outcome)
     }
 
     pub(super) fn delete_policy(&self, kind: PolicyKind, vhost: &str, name: &str) -> Result<Outcome, Fault> {
-        let _reloading = self.reloading.lock();
+        let _reloading = self.hosts().lock_changes();
         let host = self.host_for_policy(kind, vhost, name)?;
         let key = (Arc::clone(host.name()), Arc::from(name));
-        self.change_administered(|administered, records| {
+        self.metadata().change_administered(|administered, records| {
             if !administered.policies_by_name(kind).contains_key(&key) {
                 return Err(subject(kind, name).not_found());
             }
@@ -109,7 +109,7 @@ impl Broker {
                 host.topology().policies().iter().filter(|it| !it.is(kind, name)).cloned().collect(),
             ),
         };
-        self.change_policies(&host, command, self.clock.now());
+        self.change_policies(&host, command, self.clock().now());
         Ok(Outcome::Deleted { messages: 0 })
     }
 
@@ -120,19 +120,12 @@ impl Broker {
         change.publish();
         let after = Arc::clone(&change.current);
         drop(change);
-        self.reconfigure_changed(&before, &after, now);
-    }
-
-    /// Tell queues whose limits a change of policies has changed.
-    pub(crate) fn reconfigure_changed(&self, before: &Topology, after: &Topology, now: Time) {
-        for record in before.changed_limits(after) {
-            self.reconfigure(record.id(), record.effective_limits(), now);
-        }
+        self.queues().reconfigure_changed(&before, &after, now);
     }
 
     pub(super) fn policy_reports(&self, kind: PolicyKind) -> Vec<PolicyReport> {
         let mut reports = Vec::new();
-        for (vhost, host) in self.hosts.load().iter() {
+        for (vhost, host) in self.hosts().load().iter() {
             let of_file = self.configured_policies(vhost);
             let of_host = host.topology().policies().to_vec();
             let of_host = of_host.iter().filter(|policy| policy.kind() == kind).map(|policy| PolicyReport {

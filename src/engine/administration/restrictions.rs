@@ -1,10 +1,13 @@
 //! Topic permissions and limits that administrators set. Those of a configuration file can be changed only there.
 
+use super::Logins;
 use super::administered::AdministeredChange;
 use super::check::{PERMISSIONS_MOST, Subject};
 use super::{Fault, Outcome, Thing, TopicPermission};
-use crate::Broker;
 use crate::access::{Holder, Limit};
+use crate::metadata::Metadata;
+use crate::runtime::Runtime;
+use crate::topology::virtual_hosts::VirtualHosts;
 use fairlead_auth::rights::expand;
 use std::collections::BTreeMap;
 
@@ -20,12 +23,31 @@ pub(super) fn outcome<T: PartialEq>(before: Option<T>, after: Option<T>) -> Outc
     }
 }
 
-impl Broker {
+/// Sets and lists topic permissions and limits.
+pub(crate) struct Restrictions<'a> {
+    runtime: &'a Runtime,
+    metadata: &'a Metadata,
+    logins: &'a Logins,
+    hosts: &'a VirtualHosts,
+}
+
+impl<'a> Restrictions<'a> {
+    pub(crate) fn new(
+        runtime: &'a Runtime,
+        metadata: &'a Metadata,
+        logins: &'a Logins,
+        hosts: &'a VirtualHosts,
+    ) -> Self {
+        Restrictions { runtime, metadata, logins, hosts }
+    }
+}
+
+impl Restrictions<'_> {
     fn check_exists(&self, holder: &Holder) -> Result<(), Fault> {
         let (thing, exists) = match holder {
-            Holder::User(name) => (Thing::User, self.has_user(name)),
+            Holder::User(name) => (Thing::User, self.logins.has_user(name)),
             Holder::VirtualHost(name) => {
-                (Thing::VirtualHost, self.host(name).is_some_and(|host| !host.is_gone()))
+                (Thing::VirtualHost, self.hosts.host(name).is_some_and(|host| !host.is_gone()))
             }
         };
         if exists { Ok(()) } else { Err(Subject(thing, holder.name()).not_found()) }
@@ -51,10 +73,10 @@ impl Broker {
         let is_meant = |it: &TopicPermission| {
             it.vhost == vhost && it.user == user && exchange.is_none_or(|name| it.exchange == name)
         };
-        if self.settings().access.topics.iter().any(is_meant) {
+        if self.runtime.settings().access.topics.iter().any(is_meant) {
             return Err(subject.belongs_to_configuration());
         }
-        self.change_administered(|administered, records| {
+        self.metadata.change_administered(|administered, records| {
             self.check_exists(&Holder::VirtualHost(vhost.into()))?;
             self.check_exists(&Holder::User(user.into()))?;
             let mut topics =
@@ -77,7 +99,7 @@ impl Broker {
     }
 
     pub(super) fn topic_reports(&self) -> Vec<TopicPermission> {
-        let (settings, administered) = (self.settings(), self.administered.load());
+        let (settings, administered) = (self.runtime.settings(), self.metadata.load());
         settings.access.topics.iter().chain(administered.topics.values().flatten()).cloned().collect()
     }
 
@@ -95,10 +117,10 @@ impl Broker {
                 format!("{} at least", limit.least()),
             ));
         }
-        if self.settings().access.limits.contains_key(&key) {
+        if self.runtime.settings().access.limits.contains_key(&key) {
             return Err(subject.belongs_to_configuration());
         }
-        self.change_administered(|administered, records| {
+        self.metadata.change_administered(|administered, records| {
             self.check_exists(holder)?;
             let outcome = outcome(administered.limits.get(&key).copied(), value);
             if outcome != Outcome::Unchanged {
@@ -109,7 +131,7 @@ impl Broker {
     }
 
     pub(super) fn limit_reports(&self) -> BTreeMap<(Holder, Limit), u64> {
-        let (settings, administered) = (self.settings(), self.administered.load());
+        let (settings, administered) = (self.runtime.settings(), self.metadata.load());
         administered
             .limits
             .iter()

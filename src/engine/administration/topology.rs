@@ -75,10 +75,10 @@ impl Broker {
     pub(super) fn in_host(&self, vhost: &str, by: Option<Actor>) -> Result<InHost, Fault> {
         let not_found = || Subject(Thing::VirtualHost, vhost).not_found();
         // The broker exists as long as anybody can call it.
-        let (host, broker) = self.host(vhost).zip(self.this.upgrade()).ok_or_else(not_found)?;
+        let (host, broker) = self.hosts().host(vhost).zip(self.shared()).ok_or_else(not_found)?;
         Ok(InHost {
             connection: Connection::acting_for(&broker, Some(host), by, None),
-            now: self.clock.now(),
+            now: self.clock().now(),
         })
     }
 }
@@ -170,14 +170,14 @@ impl InHost {
         let Connection { broker, id, .. } = &self.connection;
         let declared = self.connection.opened_host().and_then(|host| {
             host.apply_decision(|topology| {
-                let typed = broker.with_default_type(host.name(), topology, name, settings);
+                let typed = broker.metadata().with_default_type(host.name(), topology, name, settings);
                 let decision = topology.decide_declare_queue(
                     name,
                     typed.as_ref().or(Some(settings)),
                     *id,
-                    broker.queues.next_id(),
+                    broker.queues().registry().next_id(),
                 )?;
-                broker.commands_within_limit(host, topology, decision)
+                broker.metadata().commands_within_limit(host, topology, decision)
             })
         });
         declared.map(|_| made(!is_there)).map_err(refused(Thing::Queue, name))

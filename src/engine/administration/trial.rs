@@ -14,10 +14,10 @@ use std::sync::Arc;
 
 impl Broker {
     fn empty_copy(&self) -> Arc<Broker> {
-        let administered = (**self.administered.load()).clone();
+        let administered = (**self.metadata().load()).clone();
         let copy =
-            Broker::empty(&self.settings(), self.readers, Clock::from_machine(), None, administered, None);
-        copy.setting_warnings.mute();
+            Broker::empty(&self.settings(), *self.readers(), Clock::from_machine(), None, administered, None);
+        copy.setting_warnings().mute();
         copy
     }
 
@@ -30,10 +30,9 @@ impl Broker {
         let host = |name: &Arc<str>| {
             (Arc::clone(name), Arc::new(VirtualHost::new(Arc::clone(name), empty.clone(), None)))
         };
-        copy.hosts.store(Arc::new(self.hosts.load().keys().map(host).collect()));
-        *copy.changing_administered.lock() = Some(Vec::new());
-        let outcome = copy.carry_out(command, None)?;
-        Ok((outcome, copy.changing_administered.lock().take().unwrap_or_default()))
+        copy.hosts().publish(Arc::new(self.hosts().load().keys().map(host).collect()));
+        let (outcome, changes) = copy.metadata().collect_changes(|| copy.carry_out(command, None));
+        Ok((outcome?, changes))
     }
 }
 
@@ -45,15 +44,15 @@ pub struct Trial(Arc<Broker>);
 impl Trial {
     pub(super) fn of(broker: &Broker) -> Trial {
         let copy = broker.empty_copy();
-        let hosts = broker.hosts.load();
+        let hosts = broker.hosts().load();
         let hosts = hosts.iter().map(|(name, host)| {
             (
                 Arc::clone(name),
                 Arc::new(VirtualHost::new(Arc::clone(name), (**host.topology()).clone(), None)),
             )
         });
-        copy.hosts.store(Arc::new(hosts.collect()));
-        copy.queues.continue_at(broker.queues.next_id().0);
+        copy.hosts().publish(Arc::new(hosts.collect()));
+        copy.queues().registry().continue_at(broker.queues().registry().next_id().0);
         Trial(copy)
     }
 
@@ -63,8 +62,8 @@ impl Trial {
         let empty = |name: &Arc<str>| {
             Arc::new(VirtualHost::new(Arc::clone(name), Topology::new(self.0.settings().topology), None))
         };
-        let hosts = self.0.hosts.load().keys().map(|name| (Arc::clone(name), empty(name))).collect();
-        self.0.hosts.store(Arc::new(hosts));
+        let hosts = self.0.hosts().load().keys().map(|name| (Arc::clone(name), empty(name))).collect();
+        self.0.hosts().publish(Arc::new(hosts));
         self
     }
 
@@ -83,7 +82,7 @@ impl Trial {
                 if let Some(Secret::Password(password)) = &secret {
                     Subject(Thing::User, &name).check_password(password)?;
                 }
-                self.0.put_user(&name, None, tags)
+                self.0.user_administration().put_user(&name, None, tags)
             }
             other => self.0.carry_out(other, None),
         }
@@ -92,6 +91,6 @@ impl Trial {
     /// A virtual host's topology after the commands so far.
     #[must_use]
     pub fn topology(&self, vhost: &str) -> Option<Arc<Topology>> {
-        Some(arc_swap::Guard::into_inner(self.0.host(vhost)?.topology()))
+        Some(arc_swap::Guard::into_inner(self.0.hosts().host(vhost)?.topology()))
     }
 }

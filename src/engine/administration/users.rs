@@ -1,12 +1,15 @@
 //! Users and permissions that administrators make and change. Users of a configuration file can be changed
 //! only there.
 
+use super::Logins;
 use super::administered::{AdministeredChange, AdministeredState, Basis, Grants, User};
 use super::check::{PERMISSIONS_MOST, Subject, USERS_MOST};
 use super::logins::{ADMINISTRATOR, is_password};
 use super::{Fault, Outcome, Permission, Thing, UserReport};
-use crate::Broker;
+use crate::metadata::Metadata;
+use crate::runtime::Runtime;
 use crate::runtime::blocking::run_blocking;
+use crate::topology::virtual_hosts::VirtualHosts;
 use fairlead_auth::scram::Verifiers;
 use fairlead_auth::{GUEST, PasswordHash, Secret};
 use std::sync::Arc;
@@ -17,9 +20,28 @@ struct Credentials {
     verifiers: Option<Arc<Verifiers>>,
 }
 
-impl Broker {
+/// Creates, changes, deletes and lists users and their permissions.
+pub(crate) struct Users<'a> {
+    runtime: &'a Runtime,
+    metadata: &'a Metadata,
+    logins: &'a Logins,
+    hosts: &'a VirtualHosts,
+}
+
+impl<'a> Users<'a> {
+    pub(crate) fn new(
+        runtime: &'a Runtime,
+        metadata: &'a Metadata,
+        logins: &'a Logins,
+        hosts: &'a VirtualHosts,
+    ) -> Self {
+        Users { runtime, metadata, logins, hosts }
+    }
+}
+
+impl Users<'_> {
     fn check_not_configured(&self, user: &str) -> Result<(), Fault> {
-        if self.settings().authentication.users.contains_key(user) {
+        if self.runtime.settings().authentication.users.contains_key(user) {
             return Err(Subject(Thing::User, user).belongs_to_configuration());
         }
         Ok(())
@@ -40,12 +62,12 @@ impl Broker {
         self.check_not_configured(name)?;
         let tags: Option<Arc<[String]>> = tags.map(Into::into);
         loop {
-            let found = self.administered.load().users.get(name).cloned();
+            let found = self.metadata.load().users.get(name).cloned();
             // The built-in guest does not exist where a configuration file names users, so it is created
             // anew.
-            let before = found.clone().filter(|_| self.administered_user(name).is_some());
+            let before = found.clone().filter(|_| self.logins.administered_user(name).is_some());
             let credentials = secret.and_then(|secret| self.new_credentials(name, secret, before.as_deref()));
-            let decided = self.change_administered(|administered, records| {
+            let decided = self.metadata.change_administered(|administered, records| {
                 let now = administered.users.get(name);
                 let same = now.map(Arc::as_ptr) == found.as_ref().map(Arc::as_ptr);
                 // Somebody else has changed the user meanwhile, so the credentials may be out of date.
@@ -67,7 +89,8 @@ impl Broker {
             Secret::Hash(PasswordHash::OF_NOTHING) => Some(Credentials { hash: None, verifiers: None }),
             Secret::Hash(hash) => Some(Credentials { hash: Some(*hash), verifiers: None }),
             Secret::Password(password) => {
-                let verifiers = run_blocking(|| Verifiers::derive(password, self.login_keys.salt_of(name)));
+                let verifiers =
+                    run_blocking(|| Verifiers::derive(password, self.logins.login_keys().salt_of(name)));
                 Some(Credentials { hash: None, verifiers: Some(Arc::new(verifiers)) })
             }
         }
@@ -75,8 +98,8 @@ impl Broker {
 
     pub(super) fn delete_user(&self, name: &str) -> Result<Outcome, Fault> {
         self.check_not_configured(name)?;
-        self.administered_user(name).ok_or_else(|| Subject(Thing::User, name).not_found())?;
-        self.change_administered(|administered, records| {
+        self.logins.administered_user(name).ok_or_else(|| Subject(Thing::User, name).not_found())?;
+        self.metadata.change_administered(|administered, records| {
             let (name, _) = administered
                 .users
                 .get_key_value(name)
@@ -90,12 +113,13 @@ impl Broker {
     pub(crate) fn make_guest(&self) {
         let is_due = |administered: &AdministeredState| {
             let made = administered.basis.is_some_and(|basis| basis.guest_made);
-            self.settings().authentication.built_in_guest && !made && administered.users.is_empty()
+            self.runtime.settings().authentication.built_in_guest && !made && administered.users.is_empty()
         };
-        if !is_due(&self.administered.load()) {
+        if !is_due(&self.metadata.load()) {
             return;
         }
-        let verifiers = run_blocking(|| Verifiers::derive(GUEST.as_bytes(), self.login_keys.salt_of(GUEST)));
+        let verifiers =
+            run_blocking(|| Verifiers::derive(GUEST.as_bytes(), self.logins.login_keys().salt_of(GUEST)));
         let tags = [ADMINISTRATOR.to_owned()].into();
         let guest = User {
             tags,
@@ -104,7 +128,7 @@ impl Broker {
             built_in: true,
             restricted: false,
         };
-        self.change_administered(|administered, records| {
+        self.metadata.change_administered(|administered, records| {
             if is_due(administered) {
                 records.push(AdministeredChange::User(GUEST.into(), Arc::new(guest)));
             }
@@ -113,8 +137,8 @@ impl Broker {
 
     /// Record the data for all users, if the data folder has none yet.
     pub(crate) fn record_basis(&self) {
-        let seed = self.login_keys.seed();
-        self.change_administered(|administered, records| {
+        let seed = self.logins.login_keys().seed();
+        self.metadata.change_administered(|administered, records| {
             if administered.basis.is_none() {
                 records.push(AdministeredChange::Basis(Basis { seed, guest_made: false }));
             }
@@ -122,7 +146,7 @@ impl Broker {
     }
 
     pub(super) fn user_reports(&self) -> Vec<UserReport> {
-        let settings = self.settings();
+        let settings = self.runtime.settings();
         let of_file = &settings.authentication.users;
         let with_guest = settings.authentication.built_in_guest;
         let declared = of_file.iter().map(|(name, user)| {
@@ -133,7 +157,7 @@ impl Broker {
             let (name, tags) = (name.as_str().into(), user.tags.clone().into());
             UserReport { name, tags, password_hash, of_configuration: true }
         });
-        let administered = self.administered.load();
+        let administered = self.metadata.load();
         let made = administered
             .users
             .iter()
@@ -156,14 +180,14 @@ impl Broker {
             subject.check_pattern(field, pattern)?;
         }
         self.check_permissions_not_configured(&user)?;
-        let host = self.host(&vhost).ok_or_else(|| Subject(Thing::VirtualHost, &vhost).not_found())?;
-        let of_file = self.settings().authentication.users.contains_key(&user);
-        if !of_file && self.administered_user(&user).is_none() {
+        let host = self.hosts.host(&vhost).ok_or_else(|| Subject(Thing::VirtualHost, &vhost).not_found())?;
+        let of_file = self.runtime.settings().authentication.users.contains_key(&user);
+        if !of_file && self.logins.administered_user(&user).is_none() {
             return Err(Subject(Thing::User, &user).not_found());
         }
         let key = (Arc::clone(host.name()), Arc::from(user.as_str()));
         let grants = Grants { configure, write, read };
-        self.change_administered(|administered, records| {
+        self.metadata.change_administered(|administered, records| {
             let outcome = match administered.permissions.get(&key) {
                 Some(before) if **before == grants => return Ok(Outcome::Unchanged),
                 Some(_) => Outcome::Changed,
@@ -183,7 +207,7 @@ impl Broker {
     }
 
     fn check_permissions_not_configured(&self, user: &str) -> Result<(), Fault> {
-        if self.settings().access.permissions.contains_key(user) {
+        if self.runtime.settings().access.permissions.contains_key(user) {
             return Err(Subject(Thing::Permission, user).belongs_to_configuration());
         }
         Ok(())
@@ -192,7 +216,7 @@ impl Broker {
     pub(super) fn delete_permission(&self, vhost: &str, user: &str) -> Result<Outcome, Fault> {
         self.check_permissions_not_configured(user)?;
         let key = (vhost.into(), user.into());
-        self.change_administered(|administered, records| {
+        self.metadata.change_administered(|administered, records| {
             if !administered.permissions.contains_key(&key) {
                 return Err(Subject(Thing::Permission, user).not_found());
             }
@@ -202,7 +226,7 @@ impl Broker {
     }
 
     pub(super) fn permission_reports(&self) -> Vec<Permission> {
-        let administered = self.administered.load();
+        let administered = self.metadata.load();
         let report = |((vhost, user), grants): (&(Arc<str>, Arc<str>), &Arc<Grants>)| Permission {
             vhost: vhost.to_string(),
             user: user.to_string(),
@@ -210,7 +234,7 @@ impl Broker {
             write: grants.write.clone(),
             read: grants.read.clone(),
         };
-        let settings = self.settings();
+        let settings = self.runtime.settings();
         let of_file = &settings.access.permissions;
         let made = administered.permissions.iter().map(report).filter(|it| !of_file.contains_key(&it.user));
         let mut reports: Vec<Permission> = made.chain(of_file.values().flatten().cloned()).collect();

@@ -10,6 +10,7 @@ use super::link::{Fate, Peer, Unconfirmed};
 use crate::Broker;
 use crate::queue::cell::QueueCell;
 use crate::queue::leaving::{Leaving, conclude};
+use crate::runtime::Runtime;
 use crate::runtime::scratch::Scratch;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::QueueId;
@@ -86,17 +87,17 @@ fn send(waiting: &mut VecDeque<Departure>, peer: &Peer, now: Time) {
     }
 }
 
-impl Broker {
+impl Cluster {
     /// Send a message to those of `targets` that live on other nodes. Returns whether there are any. Then its
     /// source drops it later, and the caller must not do that.
-    pub(crate) fn depart(
+    pub(super) fn begin_departures(
         &self,
+        runtime: &Runtime,
         targets: &[Arc<QueueCell>],
         entry: &NewEntry<'_>,
         source: Option<Source>,
         now: Time,
     ) -> bool {
-        let Some(cluster) = &self.cluster else { return false };
         let must_arrive = source.as_ref().is_some_and(|(_, leaving)| leaving.must_arrive());
         let is_retried = source.as_ref().is_some_and(|(_, leaving)| leaving.progress.taken_by.is_some());
         // A confirm covers all queues of its record. A message that may be sent again needs one for each target.
@@ -104,7 +105,7 @@ impl Broker {
         for (cell, home) in targets.iter().filter_map(|cell| Some((cell, cell.home?))) {
             groups.entry((home.node, is_retried.then(|| cell.id()))).or_default().push(Arc::clone(cell));
         }
-        let (count, nodes) = (groups.len(), cluster.nodes.load());
+        let (count, nodes) = (groups.len(), self.nodes.load());
         let sources = std::iter::repeat_n(source.map(|source| Arc::new(Mutex::new(source))), count);
         for (((node, _), targets), source) in groups.into_iter().zip(sources) {
             let NewEntry { message, expires, priority } = *entry;
@@ -117,23 +118,22 @@ impl Broker {
                 source,
                 must_arrive,
             };
-            let mut all = cluster.departures.0.lock();
+            let mut all = self.departures.0.lock();
             let (waiting, peer) = (all.entry(node).or_default(), nodes.peers.get(&node));
             if departure.source.is_some() || (peer.is_some() && waiting.len() < WAITING_MOST) {
-                self.memory_changed(departure.bytes());
+                runtime.memory_changed(departure.bytes());
                 waiting.push_back(departure);
                 peer.inspect(|peer| send(waiting, peer, now));
             }
         }
         count > 0
     }
-}
 
-impl Cluster {
     /// Send what waits. Messages whose queues have gone need not wait for their node.
     pub(crate) fn send_departures(&self, broker: &Broker, now: Time) {
         let nodes = self.nodes.load();
-        let is_gone = |cell: &Arc<QueueCell>| nodes.has_gone(cell) || broker.queues.get(cell.id()).is_none();
+        let is_gone =
+            |cell: &Arc<QueueCell>| nodes.has_gone(cell) || broker.queues().get(cell.id()).is_none();
         let mut done = Vec::new();
         self.departures.0.lock().retain(|node, waiting| {
             match nodes.peers.get(node) {
@@ -163,7 +163,7 @@ impl Cluster {
                 .for_each(|it| all.entry(it.node).or_default().push_front(it));
         }
         for departure in departures {
-            broker.memory_changed(-departure.bytes());
+            broker.runtime().memory_changed(-departure.bytes());
             let Some(source) = departure.source else { continue };
             for target in &departure.targets {
                 source.lock().1.progress.note(target.id(), fate == Fate::Taken);
@@ -171,12 +171,12 @@ impl Cluster {
             if let (Fate::Refused, false, Some(target)) =
                 (fate, departure.must_arrive, departure.targets.first())
             {
-                broker.report_lost(target, 1, now);
+                broker.queues().report_lost(target, 1, now);
             }
             let Some((cell, leaving)) = Arc::into_inner(source).map(Mutex::into_inner) else { continue };
             Scratch::with(|scratch| {
-                conclude(broker, &cell, vec![leaving], scratch, now);
-                broker.follow_up(scratch, now);
+                conclude(broker.queues(), &cell, vec![leaving], scratch, now);
+                broker.queues().follow_up(scratch, now);
             });
         }
     }

@@ -18,6 +18,7 @@ mod exchange_home;
 mod format;
 pub(crate) mod link;
 pub(crate) mod map;
+mod remote_queues;
 
 #[cfg(feature = "fuzzing")]
 pub use link::fuzzing::decode_frame;
@@ -196,7 +197,7 @@ impl Cluster {
     /// Do what is due. Returns when to call again.
     pub(crate) fn run_due(&self, broker: &Broker, now: Time) -> Time {
         if self.has_blocked.swap(false, Ordering::SeqCst) && self.blocked().is_none() {
-            broker.connections.all().iter().for_each(|entry| entry.outbox.wake_reader());
+            broker.connections().all().iter().for_each(|entry| entry.outbox.wake_reader());
         }
         let nodes = self.nodes.load();
         self.proposals.release(nodes.is_cut_off(), now);
@@ -211,41 +212,31 @@ impl Broker {
     /// Whether clients can be served. A node has to hear from its cluster first.
     #[must_use]
     pub fn has_joined(&self) -> bool {
-        self.cluster.as_ref().is_none_or(|cluster| *cluster.joined.borrow())
+        self.cluster().is_none_or(|cluster| *cluster.joined.borrow())
     }
 
     /// Whether the broker is a node of a cluster.
     #[must_use]
     pub fn is_node(&self) -> bool {
-        self.cluster.is_some()
+        self.cluster().is_some()
     }
 
     /// Wait until clients can be served.
     pub async fn joined(&self) {
-        if let Some(cluster) = &self.cluster {
+        if let Some(cluster) = self.cluster() {
             // This cannot fail: the sender lives as long as the broker.
             let _ = cluster.joined.subscribe().wait_for(|joined| *joined).await;
         }
     }
 
-    /// Whether the queues of the journal are registered. A checkpoint before that would lose them.
-    pub(crate) fn has_its_queues(&self) -> bool {
-        self.cluster.as_ref().is_none_or(|cluster| cluster.is_following())
-    }
-
-    /// Whether this is a node whose cluster may have changed the map without it.
-    pub(crate) fn is_cut_off(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.nodes.load().is_cut_off())
-    }
-
     /// Whether a queue lives, or has lived, in this broker.
     pub(crate) fn is_home_of(&self, queue: QueueId) -> bool {
-        self.cluster.as_ref().is_none_or(|cluster| cluster.nodes.load().home_of(queue).is_none())
+        self.cluster().is_none_or(|cluster| cluster.nodes.load().home_of(queue).is_none())
     }
 
     /// The name of the other node on which a queue lives.
     pub(crate) fn home_name(&self, cell: &QueueCell) -> Option<Arc<str>> {
         let node = cell.home?.node;
-        self.cluster.as_ref()?.nodes.load().names.get(&node).cloned()
+        self.cluster()?.nodes.load().names.get(&node).cloned()
     }
 }

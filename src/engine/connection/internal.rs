@@ -67,8 +67,8 @@ impl Broker {
     /// # Errors
     /// `NoVirtualHost`; `InExclusiveUse` when there is one already.
     pub fn open_inner(self: &Arc<Self>, vhost: &str, addressed: Addressed) -> Result<Connection, Refusal> {
-        let now = self.clock.now();
-        let host = self.host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
+        let now = self.clock().now();
+        let host = self.hosts().host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
         let mut connection = Connection::acting_for(self, Some(Arc::clone(&host)), None, None);
         let limits = Limits {
             max_messages: Some(WAITING_MESSAGES),
@@ -76,11 +76,11 @@ impl Broker {
             overflow: Some(Overflow::Reject),
             ..Limits::default()
         };
-        let (id, settings) = (self.queues.next_id(), QueueSettings::default());
-        let queue = Queue::new(id, "".into(), &settings, &limits, self.readers, now);
+        let (id, settings) = (self.queues().registry().next_id(), QueueSettings::default());
+        let queue = Queue::new(id, "".into(), &settings, &limits, *self.readers(), now);
         let cell = Arc::new(QueueCell::new(queue, Log::Memory, host));
         connection.attach(SESSION, ConsumerId(1), Arc::clone(&cell), ConsumerSettings::default(), now)?;
-        match self.internal_queue.set(InternalQueue { cell, addressed, senders: Mutex::default() }) {
+        match self.internal_queue().set(InternalQueue { cell, addressed, senders: Mutex::default() }) {
             Ok(()) => Ok(connection),
             Err(_) => Err(Refusal::InExclusiveUse("the broker's own inbox".to_owned())),
         }
@@ -89,7 +89,7 @@ impl Broker {
     /// Whether one of these exchanges has a binding or an alternate.
     #[must_use]
     pub fn any_has_routes(&self, vhost: &str, exchanges: &[&str]) -> bool {
-        let Some(host) = self.host(vhost) else { return false };
+        let Some(host) = self.hosts().host(vhost) else { return false };
         let topology = host.topology();
         let mut exchanges = exchanges.iter().filter_map(|name| topology.exchange(name));
         exchanges.any(|exchange| exchange.binding_count() > 0 || exchange.alternate().is_some())
@@ -98,8 +98,8 @@ impl Broker {
     /// Whether a message that the broker itself publishes would reach any queue.
     #[must_use]
     pub fn would_reach(&self, vhost: &str, exchange: &str, key: &str) -> bool {
-        let Some(host) = self.host(vhost) else { return false };
-        let reader = self.readers.amqp_0_10;
+        let Some(host) = self.hosts().host(vhost) else { return false };
+        let reader = self.readers().amqp_0_10;
         let routable = Routable { keys: &[key], reader, head: &[], seed: 0 };
         Scratch::with(|scratch| {
             scratch.targets.clear();
@@ -117,15 +117,15 @@ impl Broker {
         time_to_live: Option<u64>,
         now: Time,
     ) -> usize {
-        let Some(host) = self.host(vhost) else { return 0 };
-        let reader = self.readers.of(message.origin);
-        let seed = self.clock.seed();
+        let Some(host) = self.hosts().host(vhost) else { return 0 };
+        let reader = self.readers().of(message.origin);
+        let seed = self.clock().seed();
         let routable = Routable { keys: &[&message.routing_key], reader, head: &message.head, seed };
         Scratch::with(|scratch| {
             scratch.targets.clear();
             // A message to an exchange that does not exist goes nowhere.
             let routed = host.topology().route(&message.exchange, &routable, &mut scratch.targets);
-            let queues = self.queues.load();
+            let queues = self.queues().load();
             let found = scratch.targets.queues().iter().filter_map(|id| queues.get(id).cloned());
             let cells: Vec<Arc<QueueCell>> = routed.map(|_| found.collect()).unwrap_or_default();
             let expires = time_to_live.map_or(Time(0), |time| now.after_milliseconds(time));
@@ -133,12 +133,14 @@ impl Broker {
             for cell in cells {
                 let priority = reader.priority(&message.head);
                 let mut entries = [NewEntry { message: Message::view(message), expires, priority }];
-                taken += usize::from(self.depart(std::slice::from_ref(&cell), &entries[0], None, now));
-                let entered = cell.enter(self, scratch, now, |q| q.queue.publish(&mut entries, &mut q.turn));
+                taken +=
+                    usize::from(self.queues().depart(std::slice::from_ref(&cell), &entries[0], None, now));
+                let entered =
+                    cell.enter(self.queues(), scratch, now, |q| q.queue.publish(&mut entries, &mut q.turn));
                 taken += usize::from(entered.is_ok() && scratch.effects.refused.is_empty());
             }
-            self.counters.add(Counter::Enqueued, taken as u64);
-            self.follow_up(scratch, now);
+            self.counters().add(Counter::Enqueued, taken as u64);
+            self.queues().follow_up(scratch, now);
             taken
         })
     }
@@ -171,7 +173,7 @@ impl Connection {
         let nowhere = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0);
         let (peer, local) = actor.as_ref().map_or((nowhere, nowhere), |actor| (actor.peer, actor.local));
         let entry =
-            broker.connections.unlisted(Endpoints { peer, local, loopback: true }, broker.clock.now());
+            broker.connections().unlisted(Endpoints { peer, local, loopback: true }, broker.clock().now());
         let mut connection = Connection::new(Arc::clone(broker), entry);
         connection.id = id.unwrap_or(connection.id);
         connection.internal = Some(InternalConnection::acting_for(actor));
@@ -197,7 +199,7 @@ impl Connection {
     /// and events name that client.
     pub fn act_for(&mut self, connection: ConnectionId) {
         let sender =
-            self.broker.internal_queue.get().and_then(|queue| {
+            self.broker.internal_queue().get().and_then(|queue| {
                 queue.senders.lock().iter().find_map(|some| some.get(&connection)).cloned()
             });
         let (actor, access) = sender.unzip();

@@ -76,12 +76,12 @@ impl Connection {
         }
         let mut held = under_way();
         held.extend(unsettled.iter().filter(|delivery| self.broker.is_home_of(delivery.queue)));
-        self.broker.counters.add(Counter::for_outcome(outcome), held.len() as u64);
+        self.broker.counters().add(Counter::for_outcome(outcome), held.len() as u64);
         sort_by_queue(&mut held);
         let mut cells = group_by_queue(consumers);
         for of_queue in held.chunk_by(|left, right| left.queue == right.queue) {
             let of_consumers = cells.remove(&of_queue[0].queue);
-            let found = || Some((self.broker.queues.get(of_queue[0].queue)?, LeavingConsumers::new()));
+            let found = || Some((self.broker.queues().get(of_queue[0].queue)?, LeavingConsumers::new()));
             // Nothing can be returned to a queue that is gone.
             let Some((cell, places)) = of_consumers.or_else(found) else { continue };
             self.leave_queue(&cell, &places, (of_queue, outcome), now);

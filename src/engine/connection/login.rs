@@ -62,13 +62,16 @@ impl Connection {
         let certified =
             entry.transport.certificate_user.as_deref().filter(|_| mechanism == Mechanism::External);
         let user = certified.unwrap_or(user);
-        let (checked, delay) =
-            match self.broker.check_without_password(mechanism, (user, secret), &entry.transport, now) {
-                Some(checked) => (checked, Duration::ZERO),
-                None => {
-                    self.in_turn(user, now, || self.broker.check_password(user, secret, &entry.transport))
-                }
-            };
+        let (checked, delay) = match self.broker.logins().check_without_password(
+            mechanism,
+            (user, secret),
+            &entry.transport,
+            now,
+        ) {
+            Some(checked) => (checked, Duration::ZERO),
+            None => self
+                .in_turn(user, now, || self.broker.logins().check_password(user, secret, &entry.transport)),
+        };
         let result = match checked {
             Ok(principal) => self.log_in(principal, mechanism_name(mechanism)),
             Err(fault) => Err(self.refuse_login(user, fault, now)),
@@ -83,7 +86,7 @@ impl Connection {
         now: Time,
         check: impl FnOnce() -> Result<T, LoginFault>,
     ) -> (Result<T, LoginFault>, Duration) {
-        let (failed_logins, from) = (&self.broker.access.failed_logins, self.entry.endpoints.peer.ip());
+        let (failed_logins, from) = (&self.broker.access().failed_logins(), self.entry.endpoints.peer.ip());
         let may_try = failed_logins.lock().delay(user, from, now) <= LONGEST_DELAY;
         let checked = may_try.then(check);
         // Other connections may have guessed during the check.
@@ -102,7 +105,11 @@ impl Connection {
         if delay.is_zero() {
             return Some(reply);
         }
-        self.broker.delay(self.id, now.after(delay), Delayed::Event(Arc::clone(self.outbox()), reply));
+        self.broker.delays().delay(
+            self.id,
+            now.after(delay),
+            Delayed::Event(Arc::clone(self.outbox()), reply),
+        );
         None
     }
 
@@ -112,7 +119,7 @@ impl Connection {
         let Some(Principal { name, token: Some(token) }) = self.access.principal.clone() else {
             return Ok(Reply::Done);
         };
-        let checked = match self.broker.check_token(secret, &self.entry.transport, now) {
+        let checked = match self.broker.logins().check_token(secret, &self.entry.transport, now) {
             Some(Ok(new)) if new.name != name => Err(LoginFault::Token("it is of another user".into())),
             Some(Ok(new)) if new.token.as_ref().is_some_and(|new| new.issuer != token.issuer) => {
                 Err(LoginFault::Token("it is of another issuer".into()))
@@ -128,7 +135,7 @@ impl Connection {
     }
 
     pub(crate) fn begin_scram(&mut self, hash: ScramHash, nonce: u128, response: &[u8], now: Time) -> Answer {
-        let begun = Exchange::begin(hash, response, nonce, |user| self.broker.salt_for(user));
+        let begun = Exchange::begin(hash, response, nonce, |user| self.broker.logins().salt_for(user));
         match begun {
             Ok((exchange, message)) => {
                 self.login = Some(Box::new(Login::AwaitingProof(exchange)));
@@ -168,7 +175,7 @@ impl Connection {
     /// Check the client's proof, and return the server's.
     fn prove(&self, exchange: &Exchange, response: &[u8]) -> Result<Vec<u8>, LoginFault> {
         let loopback = self.entry.transport.loopback;
-        let keys = self.broker.keys_for(exchange.hash, &exchange.user, loopback)?;
+        let keys = self.broker.logins().keys_for(exchange.hash, &exchange.user, loopback)?;
         Ok(exchange.finish(response, &keys)?)
     }
 
@@ -176,8 +183,10 @@ impl Connection {
         let user = Arc::clone(&principal.name);
         if self.user.is_none() {
             let settings = self.broker.settings();
-            let own_limit = self.broker.limit(&Holder::User(Arc::clone(&user)), Limit::Connections);
-            let let_in = self.broker.connections.log_in(&user, settings.connections_per_user.min(own_limit));
+            let own_limit =
+                self.broker.metadata().limit(&Holder::User(Arc::clone(&user)), Limit::Connections);
+            let let_in =
+                self.broker.connections().log_in(&user, settings.connections_per_user.min(own_limit));
             self.user_incomplete = let_in.inspect_err(|refusal| {
                 audit::refusal(&Actor { user: Arc::clone(&user), ..self.own_actor() }, "", &explain(refusal));
                 self.emit_refused(&user, refusal);
@@ -196,8 +205,8 @@ impl Connection {
     /// Refuse a login. The log says why; the client is not told.
     fn refuse_login(&self, user: &str, fault: LoginFault, now: Time) -> Refusal {
         let user = for_log(user);
-        self.broker.counters.add(Counter::LoginsRefused, 1);
-        if let Some(withheld) = self.broker.refused_logins.pass(now) {
+        self.broker.counters().add(Counter::LoginsRefused, 1);
+        if let Some(withheld) = self.broker.refused_logins().pass(now) {
             let peer = self.entry.endpoints.peer;
             tracing::warn!(target: "audit", audit = "refusal", %peer, user, withheld, "login refused: {fault}");
         }

@@ -144,7 +144,7 @@ pub(crate) struct Consumer {
 impl Connection {
     pub(crate) fn new(broker: Arc<Broker>, entry: Arc<Entry>) -> Connection {
         Connection {
-            client: broker.cluster.as_ref().map(|cluster| Client::new(cluster, &entry.outbox)),
+            client: broker.cluster().map(|cluster| Client::new(cluster, &entry.outbox)),
             broker,
             id: entry.id,
             entry,
@@ -219,9 +219,13 @@ impl Connection {
         if bytes == before {
             return;
         }
-        self.broker.memory_changed(bytes as i64 - before as i64);
+        self.broker.runtime().memory_changed(bytes as i64 - before as i64);
         if self.counted {
-            self.broker.connections.note_arriving(&self.entry, bytes, self.broker.memory.arriving_most());
+            self.broker.connections().note_arriving(
+                &self.entry,
+                bytes,
+                self.broker.runtime().memory().arriving_most(),
+            );
         }
         if bytes < before {
             self.user_incomplete.fetch_sub(before - bytes, Ordering::Relaxed);
@@ -229,7 +233,7 @@ impl Connection {
         }
         let more = bytes - before;
         let user_total = self.user_incomplete.fetch_add(more, Ordering::Relaxed) + more;
-        let most = self.broker.memory.stop_above() / 2;
+        let most = self.broker.runtime().memory().stop_above() / 2;
         if user_total > most && user_total > bytes {
             let reason = CloseReason::IncompleteMessages(most);
             self.outbox().send_urgently(Event::Close { reason });
@@ -278,11 +282,11 @@ impl Connection {
     fn take_outbox(&mut self) -> bool {
         debug_assert!(self.taken_events.is_empty());
         if self.access_has_changed() {
-            self.renew_access(self.broker.clock.now());
+            self.renew_access(self.broker.clock().now());
         }
         if self.outbox().take_nudge() {
             if let Some(client) = self.client.clone() {
-                client.resume(self, self.broker.clock.now());
+                client.resume(self, self.broker.clock().now());
             }
             self.release_due_requeues();
         }
@@ -352,7 +356,7 @@ impl Connection {
         if waiting + settled > 0 {
             self.entry.delivered(waiting + settled);
         }
-        let counters = &self.broker.counters;
+        let counters = self.broker.counters();
         counters.add(Counter::Delivered, waiting);
         counters.add(Counter::DeliveredSettled, settled);
         counters.add(Counter::DeliveredBytes, bytes);
@@ -376,8 +380,8 @@ impl Connection {
         step: impl FnOnce(&mut crate::queue::cell::LockedQueue<'_>) -> R,
     ) -> R {
         Scratch::with(|scratch| {
-            let result = cell.enter(&self.broker, scratch, now, step);
-            self.broker.follow_up(scratch, now);
+            let result = cell.enter(self.broker.queues(), scratch, now, step);
+            self.broker.queues().follow_up(scratch, now);
             result
         })
     }
@@ -455,7 +459,7 @@ impl Connection {
             session.transactions = own.unwrap_or(session.transactions);
         }
         description.consumers.extend(self.describe_consumers(None));
-        self.broker.connections.describe(&self.entry, description);
+        self.broker.connections().describe(&self.entry, description);
     }
 
     /// Give up memory that only a busy connection needs.
@@ -478,7 +482,7 @@ impl Connection {
         }
         self.ended = true;
         self.outbox().close();
-        if let Some(store) = self.broker.store.as_ref().filter(|_| self.waits_for_disk) {
+        if let Some(store) = self.broker.store().filter(|_| self.waits_for_disk) {
             store.forget_waker(self.id);
         }
         self.holds_incomplete(0);
@@ -492,7 +496,7 @@ impl Connection {
         }
         for cell in std::mem::take(&mut self.exclusive) {
             // If somebody else has deleted the queue, all is well.
-            let _ = self.broker.delete_cell(&cell, DeleteIf::ALWAYS, None, now);
+            let _ = self.broker.queues().delete_cell(&cell, DeleteIf::ALWAYS, None, now);
         }
         self.close_accounts(now);
         self.announce_end();
@@ -524,7 +528,7 @@ impl Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         // Reached only after a fault in the broker. A task that ends as it should has called `end`.
-        let now = self.broker.clock.now();
+        let now = self.broker.clock().now();
         self.end(&[], SessionEnd::Broken, now);
     }
 }

@@ -113,7 +113,7 @@ impl Connection {
             Request::OpenSession => {
                 self.session(session);
                 self.count_sessions(now);
-                self.broker.counters.add(Counter::SessionsOpened, 1);
+                self.broker.counters().add(Counter::SessionsOpened, 1);
                 return None;
             }
             Request::Settle { outcome, deliveries } => {
@@ -156,7 +156,7 @@ impl Connection {
                 self.session(session).transactions.committed += u64::from(result.is_ok());
                 self.recorded = recorded.or(self.recorded);
                 // A commit that recorded nothing may still have deleted a queue.
-                let recorded = recorded.or_else(|| Some(self.broker.store.as_ref()?.last_change()));
+                let recorded = recorded.or_else(|| Some(self.broker.store()?.last_change()));
                 let reply = Event::Reply { session, result: result.map(|()| Reply::Done) };
                 // The reply waits behind deliveries, because returned messages wait there and come before it.
                 if let Some(reply) = self.delay_until_durable(recorded, reply) {
@@ -173,7 +173,7 @@ impl Connection {
             other => {
                 let waits = concerns_durable_state(&other);
                 let (result, recorded) = with_recorded_position(|| self.answer(session, other, now));
-                let recorded = recorded.or_else(|| Some(self.broker.store.as_ref()?.last_change()));
+                let recorded = recorded.or_else(|| Some(self.broker.store()?.last_change()));
                 return self
                     .delay_until_durable(recorded.filter(|_| waits), Event::Reply { session, result });
             }
@@ -214,7 +214,7 @@ impl Connection {
             }
             Request::PurgeQueue { name } => {
                 let cell = self.queue_for_session(session, &name)?;
-                let messages = self.broker.purge_cell(&cell, now);
+                let messages = self.broker.queues().purge_cell(&cell, now);
                 self.audit_change(&name, "queue purged");
                 Ok(Reply::Removed { messages })
             }
@@ -248,15 +248,15 @@ impl Connection {
     }
 
     fn check_reply_address(&self, token: String) -> Answer {
-        match self.broker.replies.get(&token) {
+        match self.broker.replies().get(&token) {
             Some(cell) => Ok(Reply::Queue { name: cell.name.to_string(), messages: 0, consumers: 1 }),
             None => Err(Refusal::NotFound(Resource::Queue, token)),
         }
     }
 
     fn open_host(&mut self, name: String, now: Time) -> Answer {
-        self.broker.cluster.iter().try_for_each(|cluster| cluster.admit(self.id))?;
-        let Some(host) = self.broker.host(&name) else { return Err(Refusal::NoVirtualHost(name)) };
+        self.broker.cluster().into_iter().try_for_each(|cluster| cluster.admit(self.id))?;
+        let Some(host) = self.broker.hosts().host(&name) else { return Err(Refusal::NoVirtualHost(name)) };
         self.entry.vhost.get_or_init(|| Arc::clone(&host));
         // A deletion of the virtual host marks it first, and looks for its connections afterwards.
         fence(Ordering::SeqCst);
@@ -278,7 +278,7 @@ impl Connection {
     /// The queue of that name, if this connection may use it.
     pub(crate) fn queue(&self, name: &str) -> Result<Arc<QueueCell>, Refusal> {
         let id = self.opened_host()?.topology().queue_for(name, self.id)?.id();
-        self.broker.queues.get(id).ok_or_else(|| Refusal::NotFound(Resource::Queue, name.to_owned()))
+        self.broker.queues().get(id).ok_or_else(|| Refusal::NotFound(Resource::Queue, name.to_owned()))
     }
 
     /// End all consumers, and return to their queues what was not sent to them yet.
@@ -332,7 +332,7 @@ impl Connection {
         }
         self.remove_reply_address(session.reply_token.as_deref(), now);
         self.disown(&session.owned, now);
-        self.broker.memory_changed(-(session.waiting_bytes as i64));
-        self.broker.counters.add(Counter::SessionsClosed, u64::from(!self.is_guest()));
+        self.broker.runtime().memory_changed(-(session.waiting_bytes as i64));
+        self.broker.counters().add(Counter::SessionsClosed, u64::from(!self.is_guest()));
     }
 }

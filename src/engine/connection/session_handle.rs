@@ -12,7 +12,7 @@ impl Connection {
     /// Create a handle for the same user in the same virtual host.
     #[must_use]
     pub fn session_handle(&self, now: Time) -> Connection {
-        let entry = self.broker.connections.unlisted(self.entry.endpoints, now);
+        let entry = self.broker.connections().unlisted(self.entry.endpoints, now);
         let mut handle = Connection::new(Arc::clone(&self.broker), entry);
         handle.counted = false;
         handle.user.clone_from(&self.user);

@@ -5,14 +5,10 @@
 //! number a turn.
 
 use crate::Broker;
-use crate::connection::outbox::Outbox;
-use crate::runtime::scratch::Scratch;
+use fairlead_kernel::QueueId;
 use fairlead_kernel::session::SettlementBounds;
-use fairlead_kernel::settings::Limits;
-use fairlead_kernel::{QueueId, Time};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Stored when no queue has a timeout.
@@ -67,40 +63,12 @@ impl AcknowledgementTimeouts {
 impl SettlementBounds for Broker {
     #[inline]
     fn shortest(&self) -> Option<u64> {
-        Some(self.acknowledgement_timeouts.shortest.load(Ordering::Relaxed))
+        Some(self.queues().acknowledgement_timeouts().shortest.load(Ordering::Relaxed))
             .filter(|shortest| *shortest != NONE)
     }
 
     fn of_queue(&self, queue: QueueId) -> Option<u64> {
-        self.acknowledgement_timeouts.queues.lock().by_queue.get(&queue).copied()
-    }
-}
-
-impl Broker {
-    /// Give a queue new limits.
-    pub(crate) fn reconfigure(&self, queue: QueueId, limits: &Limits, now: Time) {
-        let Some(cell) = self.queues.get(queue) else { return };
-        if cell.home.is_some() {
-            // A proxy does not know its consumers. They see the new timeout in their next turn.
-            self.acknowledgement_timeouts.set(queue, limits.consumer_timeout);
-            return;
-        }
-        let outboxes: Vec<Arc<Outbox>> = Scratch::with(|scratch| {
-            let outboxes = cell.enter(self, scratch, now, |q| {
-                // A deletion of the queue comes after this, and removes the timeout.
-                if self.take_limits(q, limits, &cell.host)
-                    && self.acknowledgement_timeouts.set(queue, limits.consumer_timeout)
-                {
-                    q.outboxes()
-                } else {
-                    Vec::new()
-                }
-            });
-            self.follow_up(scratch, now);
-            outboxes
-        });
-        // A connection that sleeps while it holds messages has to learn when to look for them.
-        outboxes.iter().for_each(|outbox| outbox.wake_reader());
+        self.queues().acknowledgement_timeouts().queues.lock().by_queue.get(&queue).copied()
     }
 }
 

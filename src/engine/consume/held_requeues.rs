@@ -81,7 +81,7 @@ impl Connection {
         let held = self.held_requeues.get_or_insert_with(|| {
             let held = Box::<HeldRequeues>::default();
             let delayed = Delayed::Flag(Arc::clone(&self.entry.outbox), Arc::clone(&held.is_due));
-            self.broker.delay(self.id, now.after_milliseconds(HOLD), delayed);
+            self.broker.delays().delay(self.id, now.after_milliseconds(HOLD), delayed);
             held
         });
         held.deliveries.extend(deliveries.into_iter().map(|delivery| (session, delivery)));
@@ -90,7 +90,7 @@ impl Connection {
     /// Counts the held requeues as failed deliveries, if their time is over.
     pub(crate) fn release_due_requeues(&mut self) {
         if self.held_requeues.as_ref().is_some_and(|held| held.is_due.load(Ordering::Acquire)) {
-            self.release_requeues(self.broker.clock.now());
+            self.release_requeues(self.broker.clock().now());
         }
     }
 

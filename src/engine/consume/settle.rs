@@ -28,7 +28,7 @@ impl Connection {
 
     /// Settle deliveries of any sessions. Session windows are left to the caller.
     pub(crate) fn settle_all(&mut self, outcome: Outcome, mut deliveries: Vec<Unsettled>, now: Time) {
-        self.broker.counters.add(Counter::for_outcome(outcome), deliveries.len() as u64);
+        self.broker.counters().add(Counter::for_outcome(outcome), deliveries.len() as u64);
         sort_by_queue(&mut deliveries);
         let mut settled = Vec::new();
         for of_queue in deliveries.chunk_by(|left, right| left.queue == right.queue) {
@@ -87,7 +87,7 @@ impl Connection {
         let of_consumer = delivery.consumer.and_then(|consumer| self.consumer(consumer)).map(|it| &it.cell);
         match of_consumer {
             Some(cell) if cell.id() == delivery.queue => Some(Arc::clone(cell)),
-            _ => self.broker.queues.get(delivery.queue),
+            _ => self.broker.queues().get(delivery.queue),
         }
     }
 

@@ -35,9 +35,9 @@ impl Connection {
     ) -> Answer {
         let cell = if settings.browse { self.queue(queue)? } else { self.queue_for_session(session, queue)? };
         let names = settings.arguments.iter().map(|(name, _)| name);
-        self.broker.setting_warnings.check((cell.host.name(), queue), Place::ConsumerArgument, names, now);
+        self.broker.setting_warnings().check((cell.host.name(), queue), Place::ConsumerArgument, names, now);
         if let Some(hint) = settings.selector.as_ref().and_then(fairlead_kernel::selector::Selector::hint) {
-            self.broker.setting_warnings.log((cell.host.name(), queue), &hint, now);
+            self.broker.setting_warnings().log((cell.host.name(), queue), &hint, now);
         }
         self.attach(session, consumer, cell, settings, now)?;
         if let Some(consumer) = self.consumer(consumer) {
@@ -121,13 +121,13 @@ impl Connection {
         let host = Arc::clone(self.opened_host()?);
         let limits = Limits { max_bytes: Some(REPLY_BYTES), ..Limits::default() };
         let name: Arc<str> = format!("{}{token}", crate::consume::reply_to::REPLY_PREFIX).into();
-        let (id, settings) = (self.broker.queues.next_id(), QueueSettings::default());
-        let queue = Queue::new(id, name, &settings, &limits, self.broker.readers, now);
+        let (id, settings) = (self.broker.queues().registry().next_id(), QueueSettings::default());
+        let queue = Queue::new(id, name, &settings, &limits, *self.broker.readers(), now);
         let cell = Arc::new(QueueCell::new(queue, Log::Memory, host));
         let settings = ConsumerSettings { tag, ..ConsumerSettings::default() };
         self.attach(session, consumer, Arc::clone(&cell), settings, now)?;
-        self.broker.replies.insert(token, cell);
-        self.broker.cluster.iter().for_each(|cluster| cluster.propose_reply_address(token, Some(id)));
+        self.broker.replies().insert(token, cell);
+        self.broker.cluster().into_iter().for_each(|cluster| cluster.propose_reply_address(token, Some(id)));
         self.session(session).reply_token = Some(token.into());
         Ok(Reply::Done)
     }
@@ -155,7 +155,7 @@ impl Connection {
         let Ok(at) = self.sessions.binary_search_by_key(&session, |session| session.id) else { return };
         let session = &mut self.sessions[at];
         if let Some(token) = &session.reply_token
-            && self.broker.replies.get(token).is_some_and(|cell| is(&cell))
+            && self.broker.replies().get(token).is_some_and(|cell| is(&cell))
         {
             let token = session.reply_token.take();
             self.remove_reply_address(token.as_deref(), now);
@@ -166,14 +166,14 @@ impl Connection {
     /// queue.
     pub(crate) fn remove_reply_address(&self, token: Option<&str>, now: Time) {
         if let Some(token) = token
-            && let Some(cell) = self.broker.replies.remove(token)
+            && let Some(cell) = self.broker.replies().remove(token)
         {
-            self.broker.cluster.iter().for_each(|cluster| cluster.propose_reply_address(token, None));
+            self.broker.cluster().into_iter().for_each(|cluster| cluster.propose_reply_address(token, None));
             self.enter(&cell, now, |q| {
                 // This cannot fail: there are no conditions, and it happens only once.
                 let _ = q.queue.delete(false, false, &mut q.turn);
             });
-            self.broker.janitor.remove(cell.id(), &cell.deadline);
+            self.broker.runtime().janitor().remove(cell.id(), &cell.deadline);
         }
     }
 

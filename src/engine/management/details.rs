@@ -60,15 +60,15 @@ impl Broker {
     }
 
     pub(crate) fn groups_here(&self, vhost: &str, queue: &str) -> Option<GroupDetails> {
-        let id = self.host(vhost)?.topology().queue(queue)?.id();
-        let cell = self.queues.get(id)?;
-        let now = self.clock.now();
+        let id = self.hosts().host(vhost)?.topology().queue(queue)?.id();
+        let cell = self.queues().get(id)?;
+        let now = self.clock().now();
         let mut look: Option<GroupDetails> = None;
         let mut from = Some(Sequence(0));
         while let Some(next) = from {
             // Other tasks can use the queue between two steps.
             from = Scratch::with(|scratch| {
-                let from = cell.enter(self, scratch, now, |q| {
+                let from = cell.enter(self.queues(), scratch, now, |q| {
                     let header = q.queue.group_header()?;
                     let look = look.get_or_insert_with(|| GroupDetails {
                         header: header.to_owned(),
@@ -76,7 +76,7 @@ impl Broker {
                     });
                     q.queue.count_groups(next, &mut look.groups)
                 });
-                self.follow_up(scratch, now);
+                self.queues().follow_up(scratch, now);
                 from
             });
         }
@@ -85,15 +85,15 @@ impl Broker {
 
     /// Wait briefly until every connection has described its present state.
     pub async fn connections_caught_up(&self) {
-        self.connections.wait_for_descriptions(PATIENCE).await;
+        self.connections().wait_for_descriptions(PATIENCE).await;
     }
 
     /// The queues of a virtual host, or only the one with that name.
     #[must_use]
     pub fn queue_details(&self, vhost: &str, name: Option<&str>) -> Vec<QueueDetails> {
-        let Some(host) = self.host(vhost) else { return Vec::new() };
+        let Some(host) = self.hosts().host(vhost) else { return Vec::new() };
         let topology = host.topology();
-        let queues = self.queues.load();
+        let queues = self.queues().load();
         let look = |record: &Arc<QueueRecord>| {
             let cell = queues.get(&record.id())?;
             let bindings = 1 + topology.bindings_of(record.name()).count() as u64;
@@ -108,7 +108,7 @@ impl Broker {
     /// The exchanges of a virtual host, or only the one with that name.
     #[must_use]
     pub fn exchange_details(&self, vhost: &str, name: Option<&str>) -> Vec<ExchangeDetails> {
-        let Some(host) = self.host(vhost) else { return Vec::new() };
+        let Some(host) = self.hosts().host(vhost) else { return Vec::new() };
         let topology = host.topology();
         let look = |record: &Arc<ExchangeRecord>| ExchangeDetails {
             name: Arc::clone(record.name()),
@@ -128,7 +128,7 @@ impl Broker {
     /// The bindings of a virtual host that lead to queues, including the default exchange's.
     #[must_use]
     pub fn queue_bindings(&self, vhost: &str) -> Vec<Binding> {
-        let Some(host) = self.host(vhost) else { return Vec::new() };
+        let Some(host) = self.hosts().host(vhost) else { return Vec::new() };
         let topology = host.topology();
         let implicit = topology.queues().map(|queue| Binding {
             source: String::new(),

@@ -96,7 +96,7 @@ impl<'a> Walk<'a> {
         let Walk { cell, selection, mark, now, .. } = self;
         let mut budget = self.left.min(STEP);
         let (taken, next, read_request) = Scratch::with(|scratch| {
-            let stepped = cell.enter(broker, scratch, *now, |q| {
+            let stepped = cell.enter(broker.queues(), scratch, *now, |q| {
                 let mark = *mark.get_or_insert(q.queue.next_sequence());
                 let (mut picked, mut next) = q.queue.select(from, |message| {
                     let wanted = budget > 0 && (selection.picks)(message);
@@ -113,20 +113,20 @@ impl<'a> Walk<'a> {
                 let read_request = read_request.or_else(|| q.queue.next_page().map(ReadRequest::Page));
                 (taken, next.filter(|next| *next < mark), read_request.filter(|_| picked.is_empty()))
             });
-            broker.follow_up(scratch, *now);
+            broker.queues().follow_up(scratch, *now);
             stepped
         });
         let (result, count) = taken;
         self.left -= count.min(self.left);
         self.from = next;
-        if let (None, Some(read_request), Some(store)) = (next, read_request, &broker.store) {
+        if let (None, Some(read_request), Some(store)) = (next, read_request, broker.store()) {
             let which = match &read_request {
                 ReadRequest::Messages(fetches) => fetches.first().map(|fetch| fetch.position),
                 ReadRequest::Page(page) => Some(*page),
             };
             if which != self.read {
                 // The other messages are only on disk. They are read, and looked at again.
-                broker.read_for_queue(store, &self.cell, &read_request, self.now);
+                broker.pager().read_for_queue(store, &self.cell, &read_request, self.now);
                 (self.from, self.read) = (Some(from), which);
             }
         }
@@ -157,14 +157,14 @@ impl Broker {
         let Operation { most, header, to } = operation;
         let picks = |message: &MessageView<'_>| {
             header.as_ref().is_none_or(|(name, value)| {
-                self.readers
+                self.readers()
                     .of(message.origin)
                     .header(message.head, name)
                     .is_some_and(|found| found.means_same(value))
             })
         };
         let without_trace =
-            |message: Arc<Message>| match self.readers.of(message.origin).without_trace(&message.head) {
+            |message: Arc<Message>| match self.readers().of(message.origin).without_trace(&message.head) {
                 Some(head) => Arc::new(Message { head: head.into(), ..Arc::unwrap_or_clone(message) }),
                 None => message,
             };
@@ -172,8 +172,9 @@ impl Broker {
         match to {
             None if most.is_none() && header.is_none() => {
                 let cell = self.find_queue(vhost, queue)?;
-                let (messages, recorded) =
-                    run_blocking(|| with_recorded_position(|| self.purge_cell(&cell, self.clock.now())));
+                let (messages, recorded) = run_blocking(|| {
+                    with_recorded_position(|| self.queues().purge_cell(&cell, self.clock().now()))
+                });
                 Ok(Operated { messages, recorded })
             }
             None => self.purge_selected(vhost, queue, &selection),
@@ -191,9 +192,9 @@ impl Broker {
 
     pub(super) fn find_queue(&self, vhost: &str, queue: &str) -> Result<Arc<QueueCell>, Refusal> {
         let missing = || Refusal::NotFound(Resource::Queue, queue.to_owned());
-        let host = self.host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
+        let host = self.hosts().host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
         let id = host.topology().queue(queue).map(|record| record.id()).ok_or_else(missing)?;
-        self.queues.get(id).ok_or_else(missing)
+        self.queues().get(id).ok_or_else(missing)
     }
 
     /// Drop chosen ready messages of a queue, oldest first.
@@ -206,7 +207,7 @@ impl Broker {
         queue: &str,
         selection: &Selection<'_>,
     ) -> Result<Operated, Refusal> {
-        let mut walk = Walk::new(self.find_queue(vhost, queue)?, selection, self.clock.now());
+        let mut walk = Walk::new(self.find_queue(vhost, queue)?, selection, self.clock().now());
         let purge = || {
             let mut purged = 0;
             while let Some(count) = walk.step(self, |q, picked| {
@@ -243,7 +244,7 @@ impl Broker {
                 }
             }
         }
-        let now = self.clock.now();
+        let now = self.clock().now();
         let mut walk = Walk::new(Arc::clone(&source), selection, now);
         let move_all = || {
             let mut moved = 0;
@@ -254,7 +255,7 @@ impl Broker {
             }) {
                 let sent = self.publish_moving(&source, &moving, to, selection, now);
                 moved += sent as u64;
-                let is_ahead = self.cluster.is_some()
+                let is_ahead = self.cluster().is_some()
                     && source.with_log(|queue, _| queue.leaving().bytes > LEAVING_MOST);
                 if sent < moving.len() || is_ahead {
                     break;
@@ -285,12 +286,12 @@ impl Broker {
             });
             let (gone, kept) = moving.split_at(taken.unwrap_or(moving.len()));
             let kept: Vec<_> = kept.iter().map(|one| one.sequence).collect();
-            source.enter(self, scratch, now, |q| {
+            source.enter(self.queues(), scratch, now, |q| {
                 // A source that is gone has no messages to keep.
                 let _ = q.queue.departed(&arrived, DropReason::Moved, &mut q.turn);
                 let _ = q.queue.stay(&kept, &mut q.turn);
             });
-            self.follow_up(scratch, now);
+            self.queues().follow_up(scratch, now);
             gone.len()
         })
     }
@@ -308,28 +309,29 @@ impl Broker {
         let cells: Vec<Arc<QueueCell>> = match to {
             MoveTo::Queue(name) => self.find_queue(source.host.name(), name).into_iter().collect(),
             MoveTo::Exchange(name) => {
-                self.queues_reached_internally(&source.host.topology(), name, message, &[], scratch)
+                self.queues().queues_reached_internally(&source.host.topology(), name, message, &[], scratch)
             }
         };
         let priority = match to {
             MoveTo::Queue(_) => one.priority,
-            MoveTo::Exchange(_) => self.readers.of(message.origin).priority(&message.head),
+            MoveTo::Exchange(_) => self.readers().of(message.origin).priority(&message.head),
         };
         let entry = NewEntry { message: Message::view(message), expires: one.expires, priority };
         let taken = cells.iter().all(|cell| {
-            let entered = cell.enter(self, scratch, now, |q| q.queue.publish(&mut [entry], &mut q.turn));
+            let entered =
+                cell.enter(self.queues(), scratch, now, |q| q.queue.publish(&mut [entry], &mut q.turn));
             entered.is_err() || scratch.effects.refused.is_empty()
         });
         taken.then(|| {
             let leaving =
                 Leaving { sequence: one.sequence, cause: Cause::Move, progress: Progress::default() };
-            !self.depart(&cells, &entry, Some((Arc::clone(source), leaving)), now)
+            !self.queues().depart(&cells, &entry, Some((Arc::clone(source), leaving)), now)
         })
     }
 
     /// Wait until the records of an operation are on disk.
     pub async fn operated(&self, operated: &Operated) {
-        if let (Some(position), Some(store)) = (operated.recorded, &self.store) {
+        if let (Some(position), Some(store)) = (operated.recorded, self.store()) {
             // If the broker has ended, there is nobody to answer.
             let _ = store.when_durable(position).await;
         }

@@ -33,11 +33,11 @@ fn milliseconds(time: Time) -> u64 {
 
 impl Broker {
     fn all_hosts(&self) -> Vec<Arc<VirtualHost>> {
-        self.hosts.load().values().cloned().collect()
+        self.hosts().load().values().cloned().collect()
     }
 
     fn cells(&self) -> Vec<Arc<QueueCell>> {
-        self.queues.load().values().cloned().collect()
+        self.queues().load().values().cloned().collect()
     }
 
     pub(crate) fn queue_report(
@@ -49,7 +49,7 @@ impl Broker {
         let figures = &cell.figures;
         let history = figures.samples.lock().clone();
         let [_, _, published, delivered, _, acknowledged, _] = history.rates();
-        let owner = record.settings().exclusive.and_then(|id| self.connections.get(id));
+        let owner = record.settings().exclusive.and_then(|id| self.connections().get(id));
         QueueReport {
             node: self.home_name(cell),
             vhost: Arc::clone(host.name()),
@@ -86,8 +86,8 @@ impl Broker {
 
     /// Why publishers are stopped for the disk, if they are.
     fn disk_trouble(&self) -> Option<String> {
-        let (free, mark) = self.store.as_ref()?.free_bytes_and_mark();
-        match self.pressure.disk() {
+        let (free, mark) = self.store()?.free_bytes_and_mark();
+        match self.runtime().pressure().disk() {
             Space::Enough => None,
             Space::Low => {
                 Some(format!("{free} bytes of the disk are free; publishers are stopped below {mark}"))
@@ -100,7 +100,7 @@ impl Broker {
 
     /// The open connections that have described themselves.
     fn described(&self) -> Vec<(Arc<Entry>, Arc<Description>)> {
-        let all = self.connections.all().into_iter();
+        let all = self.connections().all().into_iter();
         all.filter_map(|entry| entry.description.load_full().map(|description| (entry, description)))
             .collect()
     }
@@ -108,27 +108,27 @@ impl Broker {
     fn overview_of(&self, cells: &[Arc<QueueCell>]) -> Overview {
         let described = self.described();
         let sum = |figure: fn(&QueueCell) -> u64| cells.iter().map(|cell| figure(cell)).sum();
-        let (branches, branches_prepared) = self.branches.counts();
+        let (branches, branches_prepared) = self.coordinator().branches().counts();
         let exchanges = self.all_hosts().iter().map(|host| host.topology().exchange_count() as u64).sum();
         Overview {
-            uptime_seconds: self.clock.now().since(self.clock.started()).as_secs(),
-            counters: Counter::ALL.iter().map(|counter| (*counter, self.counters.get(*counter))).collect(),
-            connections: self.connections.len() as u64,
+            uptime_seconds: self.clock().now().since(self.clock().started()).as_secs(),
+            counters: Counter::ALL.iter().map(|counter| (*counter, self.counters().get(*counter))).collect(),
+            connections: self.connections().len() as u64,
             connections_limit: self.settings().connections,
             publishers: described.iter().filter(|(entry, _)| entry.messages().0 > 0).count() as u64,
             channels: described.iter().map(|(_, it)| it.sessions.len() as u64).sum(),
             consumers: sum(|cell| read(&cell.figures.consumers)),
-            queues: (cells.len() - self.emptying_queues.len().min(cells.len())) as u64,
-            emptying_queues: self.emptying_queues.len() as u64,
+            queues: (cells.len() - self.queues().emptying_queues().len().min(cells.len())) as u64,
+            emptying_queues: self.queues().emptying_queues().len() as u64,
             exchanges,
             messages_ready: sum(|cell| read(&cell.figures.ready)),
             messages_unacknowledged: sum(|cell| read(&cell.figures.unsettled)),
             branches,
             branches_prepared,
-            memory_used: self.memory.used(),
-            memory_limit: self.memory.stop_above(),
-            memory_alarm: self.pressure.memory(),
-            disk_alarm: self.pressure.disk() != Space::Enough,
+            memory_used: self.runtime().memory().used(),
+            memory_limit: self.runtime().memory().stop_above(),
+            memory_alarm: self.runtime().pressure().memory(),
+            disk_alarm: self.runtime().pressure().disk() != Space::Enough,
         }
     }
 }
@@ -145,15 +145,15 @@ impl Source for Broker {
     }
 
     fn journal(&self) -> Option<JournalReport> {
-        self.store.as_ref().map(|store| store.report())
+        self.store().map(|store| store.report())
     }
 
     fn vhosts(&self) -> Vec<Arc<str>> {
-        self.hosts.load().keys().cloned().collect()
+        self.hosts().load().keys().cloned().collect()
     }
 
     fn queues(&self) -> Vec<QueueReport> {
-        let queues = self.queues.load();
+        let queues = self.queues().load();
         let mut reports = Vec::with_capacity(queues.size());
         for host in self.all_hosts() {
             for record in host.topology().queues() {
@@ -166,13 +166,13 @@ impl Source for Broker {
     }
 
     fn queue(&self, vhost: &str, name: &str) -> Option<QueueReport> {
-        let host = self.host(vhost)?;
+        let host = self.hosts().host(vhost)?;
         let record = Arc::clone(host.topology().queue(name)?);
-        self.queues.get(record.id()).map(|cell| self.queue_report(&host, &record, &cell))
+        self.queues().get(record.id()).map(|cell| self.queue_report(&host, &record, &cell))
     }
 
     fn sample(&self, samples: &Samples) -> Duration {
-        samples.take(self, self.clock.now()).since(self.clock.now())
+        samples.take(self, self.clock().now()).since(self.clock().now())
     }
 
     fn exchanges(&self) -> Vec<ExchangeReport> {
@@ -275,11 +275,11 @@ impl Source for Broker {
     }
 
     fn branches(&self) -> Vec<BranchReport> {
-        self.branch_reports()
+        self.coordinator().branch_reports()
     }
 
     fn end_branch(&self, vhost: &str, xid: &Xid, commit: bool) -> Result<BranchEnded, Refusal> {
-        self.end_branch_by_hand(vhost, xid, commit, self.clock.now())
+        self.coordinator().end_branch_by_hand(vhost, xid, commit, self.clock().now())
     }
 
     fn not_ready(&self) -> Vec<NotReady> {
@@ -288,12 +288,12 @@ impl Source for Broker {
             let detail = "the broker is stopping".to_owned();
             reasons.push(NotReady { keep_away: true, reason: "draining", detail });
         }
-        if self.pressure.memory() {
-            let (used, mark) = (self.memory.used(), self.memory.stop_above());
+        if self.runtime().pressure().memory() {
+            let (used, mark) = (self.runtime().memory().used(), self.runtime().memory().stop_above());
             let detail = format!("messages take {used} bytes; publishers are stopped above {mark}");
             reasons.push(NotReady { keep_away: false, reason: "memory_alarm", detail });
         }
-        for detail in self.access.tokens.get().map(|tokens| tokens.problems()).unwrap_or_default() {
+        for detail in self.logins().tokens().map(|tokens| tokens.problems()).unwrap_or_default() {
             reasons.push(NotReady { keep_away: false, reason: "token_keys", detail });
         }
         if let Some(detail) = self.disk_trouble() {
@@ -304,7 +304,7 @@ impl Source for Broker {
 
     fn purge(&self, vhost: &str, queue: &str) -> Result<Purged, Refusal> {
         let Operated { messages, recorded } = self.operate(vhost, queue, &Operation::default())?;
-        let waits = recorded.zip(self.store.as_ref());
+        let waits = recorded.zip(self.store());
         Ok(Purged { messages, on_disk: waits.map(|(position, store)| store.when_durable(position)) })
     }
 
@@ -322,7 +322,7 @@ impl Source for Broker {
     }
 
     fn close_connection(&self, name: &str, reason: &str) -> bool {
-        let found = self.connections.all().into_iter().find(|entry| entry.name() == name);
+        let found = self.connections().all().into_iter().find(|entry| entry.name() == name);
         let Some(entry) = found else { return false };
         let reason = CloseReason::Operator(reason.to_owned());
         entry.outbox.send_urgently(Event::Close { reason });

@@ -153,7 +153,7 @@ impl Kept {
     /// This also finds which virtual hosts there are.
     fn sample_exchanges(&mut self, broker: &Broker, round: Round) {
         self.of_exchanges.divide(OTHER_BYTES);
-        let hosts = broker.hosts.load();
+        let hosts = broker.hosts().load();
         self.hosts.retain(|name, _| hosts.contains_key(name));
         for host in hosts.values() {
             let kept = self.hosts.entry(Arc::clone(host.name())).or_default();
@@ -178,7 +178,7 @@ impl Kept {
     fn sample_queues(&mut self, broker: &Broker, round: Round) {
         self.of_queues.divide(QUEUE_BYTES);
         self.hosts.values_mut().for_each(|host| host.messages[..2].fill(0));
-        for cell in broker.queues.load().values() {
+        for cell in broker.queues().load().values() {
             let it = &cell.figures;
             let now = [
                 &it.ready,
@@ -203,7 +203,7 @@ impl Kept {
 
     fn sample_connections(&mut self, broker: &Broker, round: Round) {
         self.of_connections.divide(OTHER_BYTES);
-        for entry in broker.connections.all() {
+        for entry in broker.connections().all() {
             let Some(host) = entry.vhost.get().and_then(|host| self.hosts.get_mut(host.name())) else {
                 continue;
             };
@@ -222,12 +222,17 @@ impl Kept {
             add(&mut lengths, [host.messages[0], host.messages[1]]);
         }
         self.broker.lengths.record(round, lengths, MOST_BYTES);
-        let counters = std::array::from_fn(|number| broker.counters.get(Counter::ALL[number]));
+        let counters = std::array::from_fn(|number| broker.counters().get(Counter::ALL[number]));
         self.broker.counters.record(round, counters, 8 * MOST_BYTES);
-        let journal = broker.store.as_ref().map(|store| store.report()).unwrap_or_default();
-        let connections = broker.connections.len() as u64;
-        let node =
-            [broker.memory.used(), connections, journal.free_bytes, journal.written_bytes, journal.syncs];
+        let journal = broker.store().map(|store| store.report()).unwrap_or_default();
+        let connections = broker.connections().len() as u64;
+        let node = [
+            broker.runtime().memory().used(),
+            connections,
+            journal.free_bytes,
+            journal.written_bytes,
+            journal.syncs,
+        ];
         self.broker.node.record(round, node, MOST_BYTES);
     }
 }

@@ -1,9 +1,9 @@
 //! The traffic of queues, as AMQP 0-10's management counts it. It comes from published figures, and for
 //! deleted queues from what they had counted.
 
-use crate::Broker;
 use crate::queue::cell::QueueCell;
 use crate::queue::figures::Figures;
+use crate::queue::registry::QueueMap;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::queue::Volume;
 use parking_lot::Mutex;
@@ -115,39 +115,39 @@ impl Figures {
     }
 }
 
-impl Broker {
+impl DeletedQueueTraffic {
     /// Keep the traffic of a queue that is being removed.
     pub(crate) fn keep_traffic(&self, cell: &QueueCell) {
-        self.deleted_queue_traffic.total.lock().queues += cell.figures.traffic();
+        self.total.lock().queues += cell.figures.traffic();
     }
 
     /// Count the messages of a deleted queue. They are dropped with it, or go to its alternate exchange.
     pub(crate) fn count_abandoned(&self, messages: u64, emptying: bool) {
-        let mut total = self.deleted_queue_traffic.total.lock();
+        let mut total = self.total.lock();
         *if emptying { &mut total.emptying } else { &mut total.abandoned } += messages;
     }
 
     /// The traffic of this broker's deleted queues.
     pub(crate) fn deleted_traffic(&self) -> TotalTraffic {
-        *self.deleted_queue_traffic.total.lock()
+        *self.total.lock()
     }
 
     /// Keep the traffic of another node's deleted queues.
     pub(crate) fn set_deleted_traffic(&self, node: NodeId, traffic: TotalTraffic) {
-        self.deleted_queue_traffic.elsewhere.lock().insert(node, traffic);
+        self.elsewhere.lock().insert(node, traffic);
     }
 
     /// The traffic of all queues.
     #[must_use]
-    pub fn total_traffic(&self) -> TotalTraffic {
+    pub(crate) fn total_traffic(&self, queues: &QueueMap) -> TotalTraffic {
         // In this order, a queue that is removed meanwhile is missed, which is better than counting it twice.
         let mut total = self.deleted_traffic();
-        for other in self.deleted_queue_traffic.elsewhere.lock().values() {
+        for other in self.elsewhere.lock().values() {
             total.queues += other.queues;
             total.abandoned += other.abandoned;
             total.emptying += other.emptying;
         }
-        let cells: Vec<Arc<QueueCell>> = self.queues.load().values().cloned().collect();
+        let cells: Vec<Arc<QueueCell>> = queues.values().cloned().collect();
         for cell in cells {
             total.queues += cell.figures.traffic();
         }

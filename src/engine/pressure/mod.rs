@@ -7,14 +7,17 @@
 
 pub(crate) mod memory;
 
-use crate::Broker;
 use crate::connection::Connection;
+use crate::connection::registry::Connections;
 use crate::management::counters::Counter;
 use crate::pressure::memory::LOW_ON_MEMORY;
+use crate::runtime::Runtime;
 use crate::runtime::log_limit::LogLimit;
+use crate::store::Store;
 use fairlead_journal::Space;
 use fairlead_kernel::Time;
 use fairlead_kernel::session::Event;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
@@ -108,60 +111,78 @@ impl Pressure {
     }
 }
 
-impl Broker {
+/// Raises and clears the memory and disk alarms, and notifies connections.
+pub(crate) struct Alarms<'a> {
+    runtime: &'a Runtime,
+    store: Option<&'a Arc<Store>>,
+    connections: &'a Connections,
+}
+
+impl<'a> Alarms<'a> {
+    pub(crate) fn new(
+        runtime: &'a Runtime,
+        store: Option<&'a Arc<Store>>,
+        connections: &'a Connections,
+    ) -> Self {
+        Alarms { runtime, store, connections }
+    }
+}
+
+impl Alarms<'_> {
     /// Stop publishers or let them go on, as memory and disk require. Returns when to check again in any
     /// case.
     pub(crate) fn announce_pressure(&self, now: Time) -> Option<Time> {
-        let (before, stopped) = (self.pressure.reason(), self.pressure.memory());
-        let mut settled_at = Time(self.pressure.settled_at.load(Ordering::Relaxed));
+        let (before, stopped) = (self.runtime.pressure().reason(), self.runtime.pressure().memory());
+        let mut settled_at = Time(self.runtime.pressure().settled_at.load(Ordering::Relaxed));
         let settling = now < settled_at;
-        self.memory.set_settling(settling);
-        let memory = self.memory.alarm(stopped) && !(stopped && settling && self.consumers_wait(now));
-        let (disk_before, disk) = (self.pressure.disk(), self.disk_space());
-        self.pressure.set(memory, disk);
+        self.runtime.memory().set_settling(settling);
+        let memory =
+            self.runtime.memory().alarm(stopped) && !(stopped && settling && self.consumers_wait(now));
+        let (disk_before, disk) = (self.runtime.pressure().disk(), self.disk_space());
+        self.runtime.pressure().set(memory, disk);
         if memory != stopped {
             self.log_memory(memory, now);
         }
         if disk != disk_before {
             self.log_disk(disk_before, disk);
         }
-        match self.pressure.reason() {
+        match self.runtime.pressure().reason() {
             reason if reason == before => {}
             Some(reason) => self.connections.send_to_all(&Event::Blocked { reason }),
             None => self.connections.send_to_all(&Event::Unblocked),
         }
         if memory && !stopped {
             settled_at = now.after_milliseconds(SETTLING);
-            self.pressure.settled_at.store(settled_at.0, Ordering::Relaxed);
-            self.memory.set_settling(true);
+            self.runtime.pressure().settled_at.store(settled_at.0, Ordering::Relaxed);
+            self.runtime.memory().set_settling(true);
             self.note_use(now);
         }
-        let check_at = Time(self.pressure.check_at.load(Ordering::Relaxed));
+        let check_at = Time(self.runtime.pressure().check_at.load(Ordering::Relaxed));
         (memory && (settling || !stopped)).then_some(check_at.min(settled_at))
     }
 
     /// Note how much memory is used, for the next check. Returns what was noted before.
     fn note_use(&self, now: Time) -> u64 {
-        self.pressure.check_at.store(now.after_milliseconds(CHECK_INTERVAL).0, Ordering::Relaxed);
-        self.pressure.used_before.swap(self.memory.used(), Ordering::Relaxed)
+        self.runtime.pressure().check_at.store(now.after_milliseconds(CHECK_INTERVAL).0, Ordering::Relaxed);
+        self.runtime.pressure().used_before.swap(self.runtime.memory().used(), Ordering::Relaxed)
     }
 
     /// Whether half of the memory is free, and consumers have freed nothing since the last check. What is left may be in
     /// queues without consumers, and the consumers of other queues wait for messages.
     fn consumers_wait(&self, now: Time) -> bool {
-        now.0 >= self.pressure.check_at.load(Ordering::Relaxed)
-            && self.note_use(now) <= self.memory.used()
-            && self.memory.has_much_room()
+        now.0 >= self.runtime.pressure().check_at.load(Ordering::Relaxed)
+            && self.note_use(now) <= self.runtime.memory().used()
+            && self.runtime.memory().has_much_room()
     }
 
     fn disk_space(&self) -> Space {
-        self.store.as_ref().map_or(Space::Enough, |store| store.space())
+        self.store.map_or(Space::Enough, |store| store.space())
     }
 
     fn log_memory(&self, alarm: bool, now: Time) {
-        self.counters.add(Counter::MemoryAlarms, alarm.into());
-        let Some(withheld) = self.pressure.lines.pass(now) else { return };
-        let (used, mark) = (self.memory.used(), self.memory.stop_above());
+        self.runtime.counters().add(Counter::MemoryAlarms, alarm.into());
+        let Some(withheld) = self.runtime.pressure().lines.pass(now) else { return };
+        let (used, mark) = (self.runtime.memory().used(), self.runtime.memory().stop_above());
         if alarm {
             tracing::warn!(used, mark, withheld, "memory alarm: publishers are stopped");
         } else {
@@ -170,9 +191,9 @@ impl Broker {
     }
 
     fn log_disk(&self, before: Space, space: Space) {
-        let (free, mark) = self.store.as_ref().map_or((0, 0), |store| store.free_bytes_and_mark());
+        let (free, mark) = self.store.map_or((0, 0), |store| store.free_bytes_and_mark());
         if before == Space::Enough {
-            self.counters.add(Counter::DiskAlarms, 1);
+            self.runtime.counters().add(Counter::DiskAlarms, 1);
         }
         match space {
             Space::Enough => tracing::info!(free, mark, "disk alarm is over: publishers go on"),
@@ -203,15 +224,15 @@ impl Connection {
             std::task::ready!(client.poll_room(self, context));
         }
         let Some(recorded) = self.recorded else { return Poll::Ready(()) };
-        let Some(store) = &self.broker.store else { return Poll::Ready(()) };
-        let most = self.broker.pressure.pending_most();
+        let Some(store) = self.broker.store() else { return Poll::Ready(()) };
+        let most = self.broker.runtime().pressure().pending_most();
         let ready = || store.is_durable(recorded) || !store.is_behind(most);
         if !ready() {
             store.wake_on_progress(self.id, context.waker());
             // More may have come to disk between the first check and the registration.
             if !ready() {
                 if !std::mem::replace(&mut self.waits_for_disk, true) {
-                    self.broker.counters.add(Counter::JournalWaits, 1);
+                    self.broker.counters().add(Counter::JournalWaits, 1);
                     tracing::debug!(connection = self.entry.name(), "a publisher waits for the disk");
                 }
                 return Poll::Pending;

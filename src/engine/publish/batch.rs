@@ -3,7 +3,7 @@
 use crate::connection::Connection;
 use crate::management::counters::Counter;
 use crate::queue::cell::QueueCell;
-use crate::queue::registry::Queues;
+use crate::queue::registry::QueueMap;
 use crate::runtime::scratch::{BatchScratch, Group, recycle};
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
@@ -22,7 +22,7 @@ pub(crate) struct Batch<'b, 'p> {
     pub(crate) now: Time,
     pub(crate) events: &'b mut Vec<Event>,
     pub(crate) topology: Arc<Topology>,
-    pub(crate) queues: Arc<Queues>,
+    pub(crate) queues: Arc<QueueMap>,
     /// Steps that routing the batch has taken so far.
     pub(crate) steps: u64,
     /// Messages that queues take instead of the publish's own, by the publish's index: large ones for several
@@ -42,7 +42,7 @@ impl<'b, 'p> Batch<'b, 'p> {
         events: &'b mut Vec<Event>,
     ) -> Option<Self> {
         let topology = arc_swap::Guard::into_inner(connection.host.as_ref()?.topology());
-        let queues = arc_swap::Guard::into_inner(connection.broker.queues.load());
+        let queues = arc_swap::Guard::into_inner(connection.broker.queues().load());
         let (shares, postponed, ended) = (Vec::new(), Vec::new(), Vec::new());
         Some(Batch { publishes, now, events, topology, queues, steps: 0, shares, postponed, ended })
     }
@@ -153,11 +153,11 @@ impl<'b, 'p> Batch<'b, 'p> {
     pub(crate) fn unroutable(&mut self, index: usize, connection: &Connection) {
         let publish = &self.publishes[index];
         if publish.mandatory {
-            connection.broker.counters.add(Counter::UnroutableReturned, 1);
+            connection.broker.counters().add(Counter::UnroutableReturned, 1);
             let message = publish.message.to_shared();
             self.events.push(Event::Returned { session: publish.session, message });
         } else {
-            connection.broker.counters.add(Counter::UnroutableDropped, 1);
+            connection.broker.counters().add(Counter::UnroutableDropped, 1);
         }
     }
 }

@@ -8,11 +8,11 @@
 //! Only AMQP 0-10 sessions wait. There, completing a transfer late is how a broker slows a publisher down. A
 //! publisher of 0-9-1 takes a late confirm for a lost message, and publishes it again.
 
-use crate::Broker;
 use crate::connection::Connection;
 use crate::connection::registry::Entry;
 use crate::management::counters::Counter;
 use crate::publish::batch::Batch;
+use crate::queue::Queues;
 use crate::queue::cell::QueueCell;
 use crate::runtime::scratch::BatchScratch;
 use fairlead_journal::Position;
@@ -131,7 +131,7 @@ impl Connection {
             });
             for cell in &cells {
                 if cell.delay_confirms(&waiting) {
-                    self.broker.counters.add(Counter::ConfirmsDelayed, to - from + 1);
+                    self.broker.counters().add(Counter::ConfirmsDelayed, to - from + 1);
                 } else {
                     waiting.release();
                 }
@@ -143,27 +143,10 @@ impl Connection {
     }
 }
 
-impl Broker {
-    /// Tell confirms that a queue has released, once all their holders have. No lock may be held.
-    #[cold]
-    pub(crate) fn release_confirms(&self, waiting: Vec<Arc<DelayedConfirms>>) {
-        for waiting in waiting.into_iter().filter(|waiting| waiting.release() && !waiting.is_abandoned()) {
-            self.tell_when_durable(&waiting.entry, waiting.position, waiting.event());
-        }
-    }
-
-    /// Tell another task's connection an event, when the journal has reached `position`.
-    pub(crate) fn tell_when_durable(&self, entry: &Arc<Entry>, position: Option<Position>, event: Event) {
-        match (position, &self.store) {
-            (Some(position), Some(store)) if !store.is_durable(position) => {
-                store.send_when_durable(entry, position, event)
-            }
-            _ => {
-                // A closed outbox has nobody to tell.
-                if let Ok(Some(waker)) = entry.outbox.send(event) {
-                    waker.wake();
-                }
-            }
-        }
+/// Tell confirms that a queue has released, once all their holders have. No lock may be held.
+#[cold]
+pub(crate) fn release_confirms(queues: &Queues, waiting: Vec<Arc<DelayedConfirms>>) {
+    for waiting in waiting.into_iter().filter(|waiting| waiting.release() && !waiting.is_abandoned()) {
+        queues.tell_when_durable(&waiting.entry, waiting.position, waiting.event());
     }
 }

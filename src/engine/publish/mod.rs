@@ -80,7 +80,8 @@ impl Connection {
         }
         Scratch::with(|scratch| {
             for (id, ranges) in targets {
-                let Some(cell) = batch.queues.get(id).cloned().or_else(|| self.broker.replies.get_by_id(*id))
+                let Some(cell) =
+                    batch.queues.get(id).cloned().or_else(|| self.broker.replies().get_by_id(*id))
                 else {
                     scratch.batch.missed.extend(ranges.iter().cloned().flatten());
                     continue;
@@ -132,7 +133,7 @@ impl Connection {
         }
         let enqueued = scratch.batch.placements.len();
         scratch.batch.clear();
-        self.broker.follow_up(scratch, batch.now);
+        self.broker.queues().follow_up(scratch, batch.now);
         enqueued
     }
 
@@ -144,8 +145,8 @@ impl Connection {
     ) {
         self.entry.published(published);
         let bytes = publishes.map(|publish| publish.message.body.len() as u64).sum();
-        self.broker.counters.add(Counter::Published, published);
-        self.broker.counters.add(Counter::PublishedBytes, bytes);
+        self.broker.counters().add(Counter::Published, published);
+        self.broker.counters().add(Counter::PublishedBytes, bytes);
     }
 
     /// Find the queues of each publish. Returns how many publishes were taken.
@@ -213,7 +214,7 @@ impl Connection {
             (false, false) => self.routes.find(&batch.topology, exchange, key),
         };
         if let Some(route) = kept {
-            route.count(size_of(&self.broker.readers, &publish.message));
+            route.count(size_of(self.broker.readers(), &publish.message));
             let begins = route.batch != self.batches;
             if begins {
                 route.batch = self.batches;
@@ -282,7 +283,7 @@ impl Connection {
         reached: bool,
     ) -> Option<Arc<ExchangeCounters>> {
         let figures = self.host.as_ref()?.exchange_counters(message.exchange);
-        let bytes = size_of(&self.broker.readers, message);
+        let bytes = size_of(self.broker.readers(), message);
         figures.count(Volume { messages: 1, bytes }, reached);
         Some(figures)
     }
@@ -297,16 +298,16 @@ impl Connection {
         self.permit_publish(publish)?;
         let message = &publish.message;
         if message.exchange.is_empty()
-            && let Some(cell) = self.broker.replies.find(message.routing_key)
+            && let Some(cell) = self.broker.replies().find(message.routing_key)
         {
-            self.broker.counters.add(Counter::Replies, 1);
+            self.broker.counters().add(Counter::Replies, 1);
             return Ok(FoundQueues { cells: vec![cell], memo: None, remembers: false });
         }
-        let reader = self.broker.readers.of(message.origin);
+        let reader = self.broker.readers().of(message.origin);
         let extra = if publish.extra_keys { reader.extra_keys(message.head, true) } else { Vec::new() };
         let mut keys = vec![message.routing_key];
         keys.extend(extra.iter().map(String::as_str));
-        let seed = self.broker.clock.seed();
+        let seed = self.broker.clock().seed();
         let routable = Routable { keys: &keys, reader, head: message.head, seed };
         scratch.targets.clear();
         let mut route = || batch.topology.route(message.exchange, &routable, &mut scratch.targets);
@@ -321,7 +322,7 @@ impl Connection {
             scratch.targets.queues().iter().filter_map(|id| batch.queues.get(id).cloned()).collect();
         // The topology has a queue that the registry does not have yet, so this answer must not be cached.
         let complete = cells.len() == scratch.targets.queues().len();
-        let internal = self.broker.internal_queue.get();
+        let internal = self.broker.internal_queue().get();
         let internal =
             internal.and_then(|queue| queue.for_message(self, message.exchange, message.routing_key));
         // The internal queue has to hear of each message who sent it.
@@ -340,8 +341,9 @@ impl Connection {
                 continue;
             }
             let (cell, to, mut entries) = batch.group_entries(&mut scratch.batch, at, from);
-            let taken =
-                cell.enter(&self.broker, scratch, batch.now, |q| q.queue.publish(&mut entries, &mut q.turn));
+            let taken = cell.enter(self.broker.queues(), scratch, batch.now, |q| {
+                q.queue.publish(&mut entries, &mut q.turn)
+            });
             self.outpaces |= cell.is_behind();
             let Scratch { batch: lists, effects, .. } = scratch;
             match taken {
@@ -351,11 +353,11 @@ impl Connection {
                         let to_delay = lists.ordered[from + first as usize..to].iter();
                         lists.over_threshold.extend(to_delay.map(|at| (*at, Arc::clone(&cell))));
                     }
-                    self.broker.counters.add(
+                    self.broker.counters().add(
                         Counter::Enqueued,
                         (to - from - effects.refused.len() - effects.ignored as usize) as u64,
                     );
-                    self.broker.counters.add(Counter::Refused, effects.refused.len() as u64);
+                    self.broker.counters().add(Counter::Refused, effects.refused.len() as u64);
                 }
                 Err(_gone) => lists.missed.extend_from_slice(&lists.ordered[from..to]),
             }
@@ -384,8 +386,9 @@ impl Connection {
                     reached = true;
                 }
                 let mut entries = [batch.entry(index)];
-                let taken = cell
-                    .enter(&self.broker, scratch, batch.now, |q| q.queue.publish(&mut entries, &mut q.turn));
+                let taken = cell.enter(self.broker.queues(), scratch, batch.now, |q| {
+                    q.queue.publish(&mut entries, &mut q.turn)
+                });
                 reached |= taken.is_ok();
                 if taken.is_ok() && !scratch.effects.refused.is_empty() {
                     scratch.batch.refused.push(index);
@@ -411,7 +414,7 @@ impl Connection {
             return Vec::new();
         };
         batch.topology = fresh;
-        batch.queues = arc_swap::Guard::into_inner(self.broker.queues.load());
+        batch.queues = arc_swap::Guard::into_inner(self.broker.queues().load());
         let mut queues_left: BTreeMap<u32, usize> = missed.iter().map(|index| (*index, 0)).collect();
         for placement in &scratch.batch.placements {
             queues_left.entry(placement.publish).and_modify(|count| *count += 1);
@@ -465,7 +468,7 @@ impl Connection {
             }
         }
         batch.events.extend(open.map(confirmed));
-        self.broker.counters.add(Counter::Confirmed, if self.is_guest() { 0 } else { count });
+        self.broker.counters().add(Counter::Confirmed, if self.is_guest() { 0 } else { count });
         to_delay
     }
 }

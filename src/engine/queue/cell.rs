@@ -6,7 +6,7 @@
 //! are lined up and figures published. Then it unlocks the queue, wakes the connections, and notes in the
 //! [`Scratch`] what is left to do.
 
-use crate::Broker;
+use super::Queues;
 use crate::cluster::Home;
 use crate::connection::outbox::Outbox;
 use crate::consume::session_window::SessionWindows;
@@ -133,18 +133,18 @@ impl QueueCell {
 
     /// Create the proxy of a queue on another node. It answers every step as a deleted queue does.
     pub(crate) fn proxy(
-        broker: &Broker,
+        queues: &Queues,
         (id, name): (QueueId, Arc<str>),
         host: &Arc<VirtualHost>,
         home: Home,
     ) -> Arc<QueueCell> {
         let (settings, now) = (QueueSettings::default(), Time(0));
-        let queue = Queue::new(id, name, &settings, &settings.limits, broker.readers, now);
+        let queue = Queue::new(id, name, &settings, &settings.limits, *queues.runtime.readers(), now);
         let cell =
             Arc::new(QueueCell { home: Some(home), ..QueueCell::new(queue, Log::Memory, Arc::clone(host)) });
         // This cannot fail: the queue is new.
         let _ = Scratch::with(|scratch| {
-            cell.enter(broker, scratch, now, |q| q.queue.delete_outright(&mut q.turn))
+            cell.enter(queues, scratch, now, |q| q.queue.delete_outright(&mut q.turn))
         });
         cell
     }
@@ -156,7 +156,7 @@ impl QueueCell {
     /// Take one step on the queue, with all that has to be done before the next.
     pub(crate) fn enter<R>(
         self: &Arc<Self>,
-        broker: &Broker,
+        queues: &Queues,
         scratch: &mut Scratch,
         now: Time,
         step: impl FnOnce(&mut LockedQueue<'_>) -> R,
@@ -164,7 +164,7 @@ impl QueueCell {
         scratch.effects.clear(KEEP);
         let mut guard = self.inner.lock();
         let inner = &mut *guard;
-        inner.log.before_step(&mut inner.queue, &broker.memory);
+        inner.log.before_step(&mut inner.queue, queues.runtime.memory());
         let result = step(&mut inner.entered(&mut scratch.effects, now));
         inner.deliver(scratch, now);
         if inner.collect_dead_letters(&mut scratch.effects) {
@@ -177,13 +177,13 @@ impl QueueCell {
         let waiting = inner.take_delayed_confirms();
         drop(guard);
         if redelivered > 0 {
-            broker.counters.add(Counter::Redelivered, redelivered);
+            queues.runtime.counters().add(Counter::Redelivered, redelivered);
         }
-        broker.memory_changed(grown);
+        queues.runtime.memory_changed(grown);
         scratch.wake();
-        self.note_effects(broker, scratch);
+        self.note_effects(queues, scratch);
         if !waiting.is_empty() {
-            broker.release_confirms(waiting);
+            crate::publish::flow_control::release_confirms(queues, waiting);
         }
         result
     }
@@ -257,12 +257,12 @@ impl QueueCell {
     }
 
     /// Note what the step has asked for.
-    fn note_effects(self: &Arc<Self>, broker: &Broker, scratch: &mut Scratch) {
+    fn note_effects(self: &Arc<Self>, queues: &Queues, scratch: &mut Scratch) {
         let effects = &mut scratch.effects;
         if effects.more {
-            broker.janitor.schedule(self.id, &self.deadline, Time(0));
+            queues.runtime.janitor().schedule(self.id, &self.deadline, Time(0));
         } else if let Some(deadline) = effects.deadline {
-            broker.janitor.schedule(self.id, &self.deadline, deadline);
+            queues.runtime.janitor().schedule(self.id, &self.deadline, deadline);
         }
         if let Some(flow) = effects.flow {
             self.log_flow(flow);
@@ -272,7 +272,7 @@ impl QueueCell {
             scratch.crossings.extend(crossings.into_iter().map(|crossing| (Arc::clone(self), crossing)));
         }
         let effects = &mut scratch.effects;
-        if let Some(store) = &broker.store {
+        if let Some(store) = &queues.store {
             if !effects.fetches.is_empty() {
                 store
                     .read_requests

@@ -8,7 +8,7 @@
 //! Dead letters that are recorded faster than the disk takes them wait for it: a million messages that expire
 //! at once must neither fill the memory nor delay everybody else's records.
 
-use crate::Broker;
+use super::Queues;
 use crate::management::counters::Counter;
 use crate::queue::cell::QueueCell;
 use crate::queue::leaving::{Cause, Leaving, Progress, conclude};
@@ -43,11 +43,11 @@ struct Attempt {
     progress: Progress,
 }
 
-impl Broker {
+impl Queues {
     /// Whether dead letters have to wait: for the disk, or because this node may not know all bindings.
     pub(super) fn dead_letters_wait(&self) -> bool {
-        let most = self.pressure.pending_most().saturating_mul(BEHIND);
-        self.store.as_ref().is_some_and(|store| store.is_behind(most)) || self.is_cut_off()
+        let most = self.runtime.pressure().pending_most().saturating_mul(BEHIND);
+        self.store.as_ref().is_some_and(|store| store.is_behind(most)) || self.remote.is_cut_off()
     }
 
     /// When to go on with dead letters that earlier turns have left, if there are any.
@@ -58,12 +58,12 @@ impl Broker {
 
     /// Send dead letters that earlier turns have left. Returns true if there are more.
     pub(crate) fn send_left_dead_letters(&self, now: Time) -> bool {
-        if self.is_cut_off() {
+        if self.remote.is_cut_off() {
             return false;
         }
         let sources: Vec<Arc<QueueCell>> = {
             let mut left = self.dead_letter_queues.lock();
-            let some = left.len().min(crate::broker::TURN);
+            let some = left.len().min(super::TURN);
             left.drain(..some).collect()
         };
         if sources.is_empty() {
@@ -71,7 +71,7 @@ impl Broker {
         }
         Scratch::with(|scratch| {
             // Each queue sends some, and together they do not send too many.
-            let share = (crate::broker::TURN / sources.len()).max(1);
+            let share = (super::TURN / sources.len()).max(1);
             let dead_letters = take_dead_letters(sources, scratch, share);
             self.send_dead_letters(&dead_letters, scratch, now);
             self.follow_up(scratch, now);
@@ -137,7 +137,7 @@ impl Broker {
         let mut targets = self.dead_letter_targets(source, letter, scratch);
         let is_routed = !targets.is_empty();
         if let Some(overlay) = &letter.message.overlay {
-            let published = || self.readers.of(letter.message.origin).history(&letter.message.head);
+            let published = || self.runtime.readers().of(letter.message.origin).history(&letter.message.head);
             targets.retain(|cell| !would_cycle(overlay, &cell.name, published));
         }
         let taken_by = letter.taken_by.clone();
@@ -147,7 +147,8 @@ impl Broker {
         }
         // A letter that is tried again is counted when it leaves.
         if taken_by.is_none() {
-            self.counters
+            self.runtime
+                .counters()
                 .add(if has_no_target { Counter::DeadLettersDropped } else { Counter::DeadLettered }, 1);
         }
         targets.retain(|cell| taken_by.as_ref().is_none_or(|taken_by| !taken_by.contains(&cell.id())));
@@ -216,7 +217,7 @@ impl Broker {
     /// and could send them again, and their source does not ask for at-least-once delivery.
     #[cold]
     pub(crate) fn report_lost(&self, target: &QueueCell, lost: u64, now: Time) {
-        self.counters.add(Counter::DeadLettersRefused, lost);
+        self.runtime.counters().add(Counter::DeadLettersRefused, lost);
         if let Some(withheld) = self.refused_dead_letters.pass(now) {
             let (queue, vhost) = (&*target.name, &**target.host.name());
             tracing::warn!(
@@ -241,7 +242,7 @@ impl Broker {
         // are not secret.
         let extra = match &message.overlay {
             Some(overlay) if !overlay.deaths.is_empty() && !overlay.extra_keys_removed => {
-                self.readers.of(message.origin).extra_keys(&message.head, true)
+                self.runtime.readers().of(message.origin).extra_keys(&message.head, true)
             }
             _ => Vec::new(),
         };
@@ -259,20 +260,21 @@ impl Broker {
         extra: &[String],
         scratch: &mut Scratch,
     ) -> Vec<Arc<QueueCell>> {
-        let reader = self.readers.of(message.origin);
+        let reader = self.runtime.readers().of(message.origin);
         let mut keys: Vec<&str> = vec![&message.routing_key];
         keys.extend(extra.iter().map(String::as_str));
-        let routable = Routable { keys: &keys, reader, head: &message.head, seed: self.clock.seed() };
+        let routable =
+            Routable { keys: &keys, reader, head: &message.head, seed: self.runtime.clock().seed() };
         scratch.targets.clear();
         // A message that cannot be routed has no targets.
         let _ = topology.route_internally(exchange, &routable, &mut scratch.targets);
-        let queues = self.queues.load();
+        let queues = self.registry.load();
         scratch.targets.queues().iter().filter_map(|id| queues.get(id).cloned()).collect()
     }
 
     fn dead_letter_entry<'m>(&self, dead_letter: &'m DeadLetter) -> NewEntry<'m> {
         let message = &dead_letter.message;
-        let priority = self.readers.of(message.origin).priority(&message.head);
+        let priority = self.runtime.readers().of(message.origin).priority(&message.head);
         NewEntry { message: Message::view(message), expires: dead_letter.expires, priority }
     }
 }

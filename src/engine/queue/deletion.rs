@@ -5,7 +5,7 @@
 //! dead letters, some at a time. When the last one has left, the queue's log ends and the queue is removed
 //! from the list. After a restart, the broker finds emptying queues in the catalogue and goes on with them.
 
-use crate::Broker;
+use super::Queues;
 use crate::management::counters::Counter;
 use crate::management::events::{Actor, BrokerEvent};
 use crate::queue::cell::QueueCell;
@@ -80,7 +80,7 @@ impl EmptyingQueues {
     }
 }
 
-impl Broker {
+impl Queues {
     /// Delete a queue if it meets the conditions. Returns how many ready messages go.
     pub(crate) fn delete_cell(
         &self,
@@ -131,18 +131,11 @@ impl Broker {
                 }
                 let before = Arc::clone(&change.current);
                 let commands = vec![TopologyCommand::DeleteQueue { id, name: Arc::clone(&name) }];
-                match &self.cluster {
-                    None => change.prepare(commands),
-                    // The name and the bindings go when the cluster has agreed.
-                    Some(cluster) => {
-                        change.replace(Arc::clone(&before), commands);
-                        cluster.propose_deletion(&cell.host, id, name);
-                    }
-                }
+                self.remote.commit_deletion(&mut change, cell, commands);
                 change.publish();
                 let after = Arc::clone(&change.current);
                 drop(change);
-                self.count_abandoned(held, emptying);
+                self.deleted_queue_traffic.count_abandoned(held, emptying);
                 if emptying {
                     tracing::debug!(
                         queue = &*cell.name,
@@ -153,12 +146,12 @@ impl Broker {
                 } else {
                     self.remove_cell(cell);
                 }
-                self.emit(|| BrokerEvent::QueueDeleted {
+                self.runtime.emit(|| BrokerEvent::QueueDeleted {
                     actor,
                     vhost: Arc::clone(cell.host.name()),
                     name: Arc::clone(&cell.name),
                 });
-                self.emit_exchanges_gone(&cell.host, &before, &after);
+                self.hosts.emit_exchanges_gone(&cell.host, &before, &after);
                 Ok(messages)
             }
             Err(QueueError::Refused(refusal)) => Err(refusal),
@@ -179,12 +172,12 @@ impl Broker {
                 self.remove_cell(&cell);
             } else if if_unused
                 && cell.with_log(|queue, _| {
-                    let may_wait = self.cluster.is_some() || queue.keeps_dead_letters();
+                    let may_wait = self.remote.has_other_nodes() || queue.keeps_dead_letters();
                     may_wait && queue.limits().expires.is_some() && queue.leaving().messages > 0
                 })
             {
                 // The queue has the only stored copy of dead letters that wait for their target, so it expires later.
-                self.janitor.schedule(cell.id(), &cell.deadline, now.after_milliseconds(100));
+                self.runtime.janitor().schedule(cell.id(), &cell.deadline, now.after_milliseconds(100));
             } else {
                 // It may be in use again, or deleted by somebody else. Both are fine.
                 let if_empty = if_unused && cell.with_log(|queue, _| queue.spares_messages());
@@ -206,7 +199,7 @@ impl Broker {
     /// messages. Returns how many ready messages go.
     pub(crate) fn delete_outright(&self, cell: &Arc<QueueCell>, actor: Option<Actor>, now: Time) -> u64 {
         if cell.home.is_some() {
-            self.queues.remove(cell.id());
+            self.registry.remove(cell.id());
             self.acknowledgement_timeouts.set(cell.id(), None);
             return 0;
         }
@@ -222,9 +215,9 @@ impl Broker {
         // Somebody else has deleted and counted it.
         let Ok(messages) = deleted else { return 0 };
         self.emptying_queues.remove(cell.id());
-        self.count_abandoned(held, false);
+        self.deleted_queue_traffic.count_abandoned(held, false);
         self.remove_cell(cell);
-        self.emit(|| BrokerEvent::QueueDeleted {
+        self.runtime.emit(|| BrokerEvent::QueueDeleted {
             actor,
             vhost: Arc::clone(cell.host.name()),
             name: Arc::clone(&cell.name),
@@ -233,11 +226,11 @@ impl Broker {
     }
 
     fn remove_cell(&self, cell: &QueueCell) {
-        self.queues.remove(cell.id());
+        self.registry.remove(cell.id());
         self.acknowledgement_timeouts.set(cell.id(), None);
-        self.keep_traffic(cell);
-        self.janitor.remove(cell.id(), &cell.deadline);
-        self.counters.add(Counter::QueuesDeleted, 1);
+        self.deleted_queue_traffic.keep_traffic(cell);
+        self.runtime.janitor().remove(cell.id(), &cell.deadline);
+        self.runtime.counters().add(Counter::QueuesDeleted, 1);
     }
 
     /// Go on with an emptying queue that a start has found. It is listed already.

@@ -3,15 +3,19 @@
 //! Dead letters can displace messages in their target queues, which makes more dead letters. That takes another
 //! round, not a recursion, and after a few rounds the janitor goes on.
 
-use crate::Broker;
+use std::sync::Arc;
+
+use super::Queues;
+use crate::management::events::{BrokerEvent, Crossing};
 use crate::queue::dead_letters::{ROUND, take_dead_letters};
 use crate::runtime::scratch::Scratch;
 use fairlead_kernel::Time;
+use fairlead_kernel::queue::Volume;
 
 /// Most rounds of one turn. The last round of each queue finds that all are sent.
 const ROUNDS: usize = 5;
 
-impl Broker {
+impl Queues {
     /// Do what steps on queues have left to do: dead letters, deletions and events. No lock may be held.
     #[inline]
     pub(crate) fn follow_up(&self, scratch: &mut Scratch, now: Time) {
@@ -42,7 +46,31 @@ impl Broker {
         self.emit_crossings(scratch);
         if !scratch.dead_letter_queues.is_empty() {
             self.dead_letter_queues.lock().extend(scratch.dead_letter_queues.drain(..));
-            self.janitor.wake();
+            self.runtime.janitor().wake();
+        }
+    }
+
+    /// Report the thresholds that queues have crossed. No lock may be held.
+    pub(crate) fn emit_crossings(&self, scratch: &mut Scratch) {
+        for (cell, crossing) in std::mem::take(&mut scratch.crossings) {
+            let Volume { messages, bytes } = crossing.volume;
+            let (queue, vhost) = (&cell.name, cell.host.name());
+            tracing::debug!(
+                queue = &**queue,
+                vhost = &**vhost,
+                upward = crossing.upward,
+                messages,
+                bytes,
+                "alert"
+            );
+            self.runtime.emit(|| BrokerEvent::ThresholdCrossed {
+                vhost: Arc::clone(vhost),
+                queue: Arc::clone(queue),
+                crossing: if crossing.upward { Crossing::Upward } else { Crossing::Downward },
+                exceeded: crossing.legacy,
+                messages,
+                bytes,
+            });
         }
     }
 }

@@ -1,6 +1,6 @@
 //! What a source queue does with a dead letter or a moved message, once all its targets have answered.
 
-use crate::Broker;
+use super::Queues;
 use crate::management::counters::Counter;
 use crate::queue::cell::QueueCell;
 use crate::runtime::scratch::Scratch;
@@ -52,7 +52,7 @@ impl Leaving {
 
 /// Removes entries from their source, except those that must arrive and have not.
 pub(crate) fn conclude(
-    broker: &Broker,
+    queues: &Queues,
     source: &Arc<QueueCell>,
     entries: Vec<Leaving>,
     scratch: &mut Scratch,
@@ -67,7 +67,7 @@ pub(crate) fn conclude(
                 kept.push(KeptLetter { sequence, reason, taken_by })
             }
             (_, _, taken_by) => {
-                broker.counters.add(Counter::DeadLettered, u64::from(taken_by.is_some()));
+                queues.runtime.counters().add(Counter::DeadLettered, u64::from(taken_by.is_some()));
                 departed.entry(cause).or_default().push(sequence);
             }
         }
@@ -78,12 +78,12 @@ pub(crate) fn conclude(
             Cause::Death(reason) => reason.into(),
             Cause::Move => DropReason::Moved,
         };
-        let _ = source.enter(broker, scratch, now, |q| q.queue.departed(&sequences, reason, &mut q.turn));
+        let _ = source.enter(queues, scratch, now, |q| q.queue.departed(&sequences, reason, &mut q.turn));
     }
     if !staying.is_empty() {
-        let _ = source.enter(broker, scratch, now, |q| q.queue.stay(&staying, &mut q.turn));
+        let _ = source.enter(queues, scratch, now, |q| q.queue.stay(&staying, &mut q.turn));
     }
     if !kept.is_empty() {
-        source.enter(broker, scratch, now, |q| q.queue.keep_dead_letters(kept, &mut q.turn));
+        source.enter(queues, scratch, now, |q| q.queue.keep_dead_letters(kept, &mut q.turn));
     }
 }

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A snapshot of the queues by id.
-pub(crate) type Queues = HashTrieMapSync<QueueId, Arc<QueueCell>>;
+pub(crate) type QueueMap = HashTrieMapSync<QueueId, Arc<QueueCell>>;
 
 /// The queues of a broker, and the next id.
 #[derive(Debug)]
 pub(crate) struct QueueRegistry {
-    queues: ArcSwap<Queues>,
+    queues: ArcSwap<QueueMap>,
     writer: Mutex<()>,
     next: AtomicU64,
 }
@@ -22,7 +22,7 @@ pub(crate) struct QueueRegistry {
 impl Default for QueueRegistry {
     fn default() -> Self {
         QueueRegistry {
-            queues: ArcSwap::from_pointee(Queues::new_sync()),
+            queues: ArcSwap::from_pointee(QueueMap::new_sync()),
             writer: Mutex::new(()),
             next: AtomicU64::new(1),
         }
@@ -41,7 +41,7 @@ impl QueueRegistry {
     }
 
     /// The present queues.
-    pub(crate) fn load(&self) -> arc_swap::Guard<Arc<Queues>> {
+    pub(crate) fn load(&self) -> arc_swap::Guard<Arc<QueueMap>> {
         self.queues.load()
     }
 

@@ -1,6 +1,5 @@
 //! Requests about queues: declare, delete, and get one message.
 
-use crate::access::Limit;
 use crate::connection::Connection;
 use crate::connection::requests::Answer;
 use crate::management::counters::Counter;
@@ -10,7 +9,7 @@ use crate::queue::deletion::DeleteIf;
 use crate::store::ReadRequest;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::queue::Got;
-use fairlead_kernel::refusal::{Bound, Resource};
+use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::session::Reply;
 use fairlead_kernel::settings::{QueueKind, QueueSettings};
 use fairlead_kernel::topology::{QueueDecision, Topology};
@@ -45,24 +44,6 @@ impl QueueRequest<'_> {
                 topology.decide_declare_queue(name, Some(settings), connection, id)
             }
             None => topology.decide_declare_queue(name, None, connection, id),
-        }
-    }
-}
-
-impl crate::Broker {
-    /// The commands that a decision asks for, unless the virtual host has reached its `max-queues`.
-    pub(crate) fn commands_within_limit(
-        &self,
-        host: &VirtualHost,
-        topology: &Topology,
-        decision: QueueDecision,
-    ) -> Result<Vec<fairlead_kernel::topology::TopologyCommand>, Refusal> {
-        let QueueDecision::Create(command) = decision else { return Ok(Vec::new()) };
-        match self.limit(&host.holder(), Limit::Queues) {
-            limit if topology.queue_count() as u64 >= limit => {
-                Err(Refusal::TooMany { bound: Bound::Queues, limit })
-            }
-            _ => Ok(vec![command]),
         }
     }
 }
@@ -115,13 +96,14 @@ impl Connection {
         now: Time,
     ) -> Result<Option<(Reply, Disposition)>, Refusal> {
         let host = Arc::clone(self.opened_host()?);
-        let typed = request
-            .and_then(|it| self.broker.with_default_type(host.name(), &host.topology(), name, it.settings));
+        let typed = request.and_then(|it| {
+            self.broker.metadata().with_default_type(host.name(), &host.topology(), name, it.settings)
+        });
         let request =
             request.map(|it| QueueRequest { settings: typed.as_ref().unwrap_or(it.settings), ..it });
         let Some(id) = self.find_or_create_queue(&host, name, request, now)? else {
             request.inspect(|it| {
-                self.broker.setting_warnings.of_queue((host.name(), name), it.settings, it.lenient, now)
+                self.broker.setting_warnings().of_queue((host.name(), name), it.settings, it.lenient, now)
             });
             if request.is_some_and(|request| request.settings.kind == QueueKind::Quorum) {
                 warn_of_single_replica(name);
@@ -129,7 +111,7 @@ impl Connection {
             let reply = Reply::Queue { name: name.to_owned(), messages: 0, consumers: 0 };
             return Ok(Some((reply, Disposition::Created)));
         };
-        let Some(cell) = self.broker.queues.get(id) else { return Ok(None) };
+        let Some(cell) = self.broker.queues().get(id) else { return Ok(None) };
         let found = self.enter(&cell, now, |q| {
             let counts = (q.queue.ready().messages, q.queue.consumers() as u32);
             q.queue.touch(now).map(|()| counts)
@@ -154,10 +136,10 @@ impl Connection {
             if let QueueDecision::Existing(id) = decision {
                 found = Some(id);
             }
-            broker.commands_within_limit(host, topology, decision)
+            broker.metadata().commands_within_limit(host, topology, decision)
         };
         if let Some(client) = &self.client {
-            client.decide(host, |topology| decide(topology, broker.queues.next_id()))?;
+            client.decide(host, |topology| decide(topology, broker.queues().registry().next_id()))?;
             return Ok(found);
         }
         // Most declarations find their queue, and need no lock.
@@ -165,18 +147,18 @@ impl Connection {
             return Ok(found);
         }
         let mut change = host.change_unless_deleted()?;
-        let commands = decide(&change.current, broker.queues.next_id())?;
+        let commands = decide(&change.current, broker.queues().registry().next_id())?;
         if commands.is_empty() {
             return Ok(found);
         }
         change.prepare(commands);
-        let cell = broker.create_cell(host, &change.current, name, now);
+        let cell = broker.queues().create_cell(host, &change.current, name, now);
         change.publish();
         drop(change);
         if request.is_some_and(|request| request.settings.exclusive.is_some()) {
             if self.exclusive.len() == self.exclusive.capacity() {
                 // Drop queues that were deleted without this connection before the list grows.
-                self.exclusive.retain(|cell| broker.queues.get(cell.id()).is_some());
+                self.exclusive.retain(|cell| broker.queues().get(cell.id()).is_some());
             }
             self.exclusive.extend(cell);
         }
@@ -195,7 +177,7 @@ impl Connection {
             return Ok(Reply::Removed { messages: 0 });
         }
         let cell = self.queue_for_session(session, name)?;
-        let messages = self.broker.delete_cell(&cell, conditions, self.actor(), now)?;
+        let messages = self.broker.queues().delete_cell(&cell, conditions, self.actor(), now)?;
         self.exclusive.retain(|other| other.id() != cell.id());
         Ok(Reply::Removed { messages })
     }
@@ -223,18 +205,18 @@ impl Connection {
             });
             match got {
                 Ok(Got::Found) => {
-                    self.broker.counters.add(Counter::Got, 1);
+                    self.broker.counters().add(Counter::Got, 1);
                     return Ok(true);
                 }
                 Ok(Got::Empty) => {
-                    self.broker.counters.add(Counter::GotEmpty, 1);
+                    self.broker.counters().add(Counter::GotEmpty, 1);
                     return Ok(false);
                 }
                 // Expired messages are in the way, of which each step removes some. Or the message is on disk
                 // only: the client waits for it in any case, so it is read here.
                 Ok(Got::Waiting) => {
-                    if let (Some(store), Some(read_request)) = (&self.broker.store, read_request) {
-                        self.broker.read_for_queue(store, &cell, &read_request, now);
+                    if let (Some(store), Some(read_request)) = (self.broker.store(), read_request) {
+                        self.broker.pager().read_for_queue(store, &cell, &read_request, now);
                     }
                 }
                 Err(_gone) => return Err(Refusal::NotFound(Resource::Queue, name.to_owned())),

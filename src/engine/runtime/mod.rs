@@ -1,7 +1,114 @@
-//! What the rest of the engine runs on: clock, timers, reused memory, long work, and limits for log lines.
+//! The services that all components use: the clock, the timer task, reusable buffers and log rate limits.
 
 pub(crate) mod blocking;
 pub(crate) mod clock;
 pub(crate) mod janitor;
 pub(crate) mod log_limit;
 pub(crate) mod scratch;
+
+use crate::access::audit;
+use crate::management::counters::Counters;
+use crate::management::events::{BrokerEvent, Events};
+use crate::pressure::Pressure;
+use crate::pressure::memory::Memory;
+use crate::settings::Settings;
+use arc_swap::{ArcSwap, Guard};
+use clock::Clock;
+use fairlead_kernel::message::HeadReaders;
+use janitor::Janitor;
+use std::sync::Arc;
+
+/// The services that every component uses: time, settings, counters, events, memory accounting and the timer task.
+pub(crate) struct Runtime {
+    clock: Clock,
+    counters: Counters,
+    events: Events,
+    memory: Memory,
+    pressure: Pressure,
+    readers: HeadReaders,
+    settings: ArcSwap<Settings>,
+    janitor: Janitor,
+}
+
+impl Runtime {
+    pub(crate) fn new(settings: &Settings, readers: HeadReaders, clock: Clock, janitor: Janitor) -> Runtime {
+        Runtime {
+            clock,
+            counters: Counters::default(),
+            events: Events::default(),
+            memory: Memory::new(settings),
+            pressure: Pressure::new(settings.journal_pending),
+            readers,
+            settings: ArcSwap::from_pointee(settings.clone()),
+            janitor,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn clock(&self) -> &Clock {
+        &self.clock
+    }
+
+    #[inline]
+    pub(crate) fn counters(&self) -> &Counters {
+        &self.counters
+    }
+
+    #[inline]
+    pub(crate) fn events(&self) -> &Events {
+        &self.events
+    }
+
+    #[inline]
+    pub(crate) fn memory(&self) -> &Memory {
+        &self.memory
+    }
+
+    #[inline]
+    pub(crate) fn pressure(&self) -> &Pressure {
+        &self.pressure
+    }
+
+    #[inline]
+    pub(crate) fn readers(&self) -> &HeadReaders {
+        &self.readers
+    }
+
+    #[inline]
+    pub(crate) fn janitor(&self) -> &Janitor {
+        &self.janitor
+    }
+
+    /// The settings that are in effect.
+    pub(crate) fn settings(&self) -> Guard<Arc<Settings>> {
+        self.settings.load()
+    }
+
+    /// Puts reloaded settings into effect.
+    pub(crate) fn set_settings(&self, settings: Settings) {
+        self.memory.set_marks(&settings);
+        self.pressure.set_pending_most(settings.journal_pending);
+        self.settings.store(Arc::new(settings));
+    }
+
+    /// Note that messages take `difference` bytes more, or less if it is negative.
+    #[inline]
+    pub(crate) fn memory_changed(&self, difference: i64) {
+        self.memory.change(difference);
+        let stopped = self.pressure.memory();
+        if self.memory.alarm(stopped) != stopped {
+            self.janitor.wake();
+        }
+    }
+
+    /// Raise an event. No lock may be held. The event is built only if there is a sink.
+    #[inline]
+    pub(crate) fn emit(&self, event: impl FnOnce() -> BrokerEvent) {
+        // A broker that serves clients always has a sink, so the audit trail gets every event.
+        self.events.emit(&self.clock, || {
+            let event = event();
+            audit::event(&event);
+            event
+        });
+    }
+}

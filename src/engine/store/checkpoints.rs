@@ -6,11 +6,15 @@
 //! saves before it is recorded. So a start may read it twice, which is the same as once, but never misses it.
 //! A queue that has not changed keeps its snapshot.
 
+use super::compaction::Compactor;
 use super::queue_log::Log;
 use super::{ADMINISTERED, CATALOGUE, Interrupt, Store, message_records};
-use crate::Broker;
+use crate::metadata::Metadata;
+use crate::queue::Queues;
+use crate::runtime::Runtime;
 use crate::store::records::catalogue::CatalogueItem;
 use crate::store::records::entries;
+use crate::topology::virtual_hosts::VirtualHosts;
 use fairlead_journal::{Checkpoint, CheckpointError, LiveCounts, Position, ReadError};
 use fairlead_journal::{Space, StreamId};
 use fairlead_kernel::Time;
@@ -93,13 +97,34 @@ impl Store {
     }
 }
 
-impl Broker {
+/// Writes checkpoints and starts compactions.
+pub(crate) struct Maintenance<'a> {
+    runtime: &'a Runtime,
+    store: Option<&'a Arc<Store>>,
+    metadata: &'a Metadata,
+    hosts: &'a VirtualHosts,
+    queues: &'a Queues,
+}
+
+impl<'a> Maintenance<'a> {
+    pub(crate) fn new(
+        runtime: &'a Runtime,
+        store: Option<&'a Arc<Store>>,
+        metadata: &'a Metadata,
+        hosts: &'a VirtualHosts,
+        queues: &'a Queues,
+    ) -> Self {
+        Maintenance { runtime, store, metadata, hosts, queues }
+    }
+}
+
+impl Maintenance<'_> {
     /// Maintain the storage until it is closed. This is for a thread that may block.
-    pub fn serve_upkeep(&self) {
-        let Some(store) = &self.store else { return };
+    pub(crate) fn serve_upkeep(&self) {
+        let Some(store) = self.store else { return };
         while !store.read_requests.closed_within(LOOK_EVERY) {
             loop {
-                match self.maintain_storage(self.clock.now()) {
+                match self.maintain_storage(self.runtime.clock().now()) {
                     Ok(true) => {}
                     Ok(false) => break,
                     Err(error) => {
@@ -116,8 +141,8 @@ impl Broker {
     ///
     /// # Errors
     /// A segment cannot be read. It stays.
-    pub fn maintain_storage(&self, now: Time) -> Result<bool, ReadError> {
-        let Some(store) = self.store.as_ref().filter(|_| self.has_its_queues()) else { return Ok(false) };
+    pub(crate) fn maintain_storage(&self, now: Time) -> Result<bool, ReadError> {
+        let Some(store) = self.store.filter(|_| self.queues.has_its_queues()) else { return Ok(false) };
         if store.is_checkpoint_due() {
             return match self.checkpoint() {
                 Ok(made) => Ok(made),
@@ -127,7 +152,7 @@ impl Broker {
             };
         }
         match store.segment_to_copy(now) {
-            Some(segment) => self.compact(store, segment, now).map(|()| true),
+            Some(segment) => Compactor::new(self.queues).compact(store, segment, now).map(|()| true),
             None => Ok(false),
         }
     }
@@ -135,8 +160,8 @@ impl Broker {
     /// Have `interrupt` called between the recording of a change of what is declared or administered and the
     /// moment when it is in force, when another thread may do anything. This is for simulations, which have
     /// one thread. Only the first call counts.
-    pub fn interrupt_changes(&self, interrupt: Interrupt) {
-        if let Some(store) = &self.store {
+    pub(crate) fn interrupt_changes(&self, interrupt: Interrupt) {
+        if let Some(store) = self.store {
             let _ = store.interrupt.set(interrupt);
         }
     }
@@ -145,8 +170,8 @@ impl Broker {
     ///
     /// # Errors
     /// The journal takes no records, or a part of the last checkpoint cannot be read.
-    pub fn checkpoint(&self) -> Result<bool, CheckpointError> {
-        let Some(store) = self.store.as_ref().filter(|_| self.has_its_queues()) else { return Ok(false) };
+    pub(crate) fn checkpoint(&self) -> Result<bool, CheckpointError> {
+        let Some(store) = self.store.filter(|_| self.queues.has_its_queues()) else { return Ok(false) };
         let from = store.journal.next();
         let Some(checkpoint) = store.journal.checkpoint() else { return Ok(false) };
         // This checkpoint does not name records of queues that were deleted, so they may go after it.
@@ -191,9 +216,9 @@ impl Broker {
             ADMINISTERED,
             from,
             &none,
-            crate::store::records::administration::parts(&self.newest_administered.load()),
+            crate::store::records::administration::parts(&self.metadata.load_newest()),
         )?;
-        for cell in self.queues.sorted_by_id() {
+        for cell in self.queues.registry().sorted_by_id() {
             let stream = StreamId(cell.id().0);
             let snapshot = loop {
                 match cell.with_log(|queue, log| snapshot(store, queue, log)) {
@@ -218,20 +243,20 @@ impl Broker {
 
     fn catalogue_parts(&self, store: &Store) -> Vec<Vec<u8>> {
         let mut parts = Vec::new();
-        let head = (self.queues.next_id().0, self.next_transaction());
+        let head = (self.queues.registry().next_id().0, self.queues.next_transaction());
         // A deleted virtual host may still be listed for a moment after its deletion was recorded.
         for (name, host) in self.hosts.load().iter().filter(|(_, host)| !host.is_gone()) {
             // The topology is read before the emptying queues. What moves from the first to the second
             // meanwhile is in the second.
             let topology = host.newest_topology();
             let mut items = crate::store::records::catalogue::durable_items(&topology);
-            if self.cluster.is_some() {
+            if self.queues.remote().has_other_nodes() {
                 // The cluster's log has the rest.
                 let is_here = |id| self.queues.get(id).is_some_and(|cell| cell.home.is_none());
                 items.retain(|item| matches!(item, CatalogueItem::Queue(id, ..) if is_here(*id)));
             }
-            items.extend(self.backlogs_of(&topology));
-            let emptying_queues = self.emptying_queues.in_host(name).into_iter();
+            items.extend(super::records::backlogs::backlogs_of(self.queues, &topology));
+            let emptying_queues = self.queues.emptying_queues().in_host(name).into_iter();
             items.extend(emptying_queues.filter(|it| super::outlives_restart(&it.settings)).map(|it| {
                 CatalogueItem::EmptyingQueue(it.cell.id(), Arc::clone(&it.cell.name), it.settings)
             }));

@@ -8,7 +8,7 @@
 use super::queue_log::QueueLog;
 use super::shared_bodies::SHARE_FROM;
 use super::{Store, if_present, kind, message_records};
-use crate::Broker;
+use crate::queue::Queues;
 use crate::queue::cell::QueueCell;
 use crate::runtime::scratch::Scratch;
 use crate::store::records::entries::{self, Page};
@@ -63,13 +63,24 @@ struct MessageToCopy<'m> {
     body: &'m [Bytes],
 }
 
-impl Broker {
+/// Copies the live records of a segment to the end of the journal.
+pub(crate) struct Compactor<'a> {
+    queues: &'a Queues,
+}
+
+impl<'a> Compactor<'a> {
+    pub(crate) fn new(queues: &'a Queues) -> Self {
+        Compactor { queues }
+    }
+}
+
+impl Compactor<'_> {
     /// Copy what lives in a segment to the end of the journal, so that the segment can be deleted.
     pub(super) fn compact(&self, store: &Store, segment: SegmentId, now: Time) -> Result<(), ReadError> {
         let Some(range) = store.journal.range_of(segment) else { return Ok(()) };
         let mut living: BTreeMap<u64, LiveMessage> = BTreeMap::new();
         let mut pages = Vec::new();
-        for cell in &self.queues.sorted_by_id() {
+        for cell in &self.queues.registry().sorted_by_id() {
             let _ = cell.with_log(|queue, log| {
                 let journaled = log.journaled_mut()?;
                 let within = |position: &u64| range.contains(position);
@@ -131,7 +142,7 @@ impl Broker {
         };
         let copied = MessageToCopy { from: position, message: &message, body: &body };
         Scratch::with(|scratch| {
-            living.cell.enter(self, scratch, now, |q| {
+            living.cell.enter(self.queues, scratch, now, |q| {
                 let Some(log) = q.turn.log.journal_mut() else { return };
                 match living.of {
                     Owner::Entry(sequence) => log.relocate_message(q.queue, sequence, &copied, bodies),

@@ -27,7 +27,8 @@ mod startup;
 mod stop;
 mod waiting_for_disk;
 
-pub(crate) use paging::ReadRequest;
+pub(crate) use checkpoints::Maintenance;
+pub(crate) use paging::{Pager, ReadRequest};
 pub(crate) use queue_log::Log;
 pub(crate) use recorded_position::{recorded_so_far, with_recorded_position};
 pub(crate) use records::catalogue::outlives_restart;

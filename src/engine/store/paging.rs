@@ -5,9 +5,10 @@
 //! and the log says so.
 
 use super::Store;
-use crate::Broker;
 use crate::management::counters::Counter;
+use crate::queue::Queues;
 use crate::queue::cell::{LockedQueue, QueueCell};
+use crate::runtime::Runtime;
 use crate::runtime::scratch::Scratch;
 use crate::store::records::entries;
 use crate::store::records::message::StoredMessage;
@@ -106,12 +107,25 @@ impl ReadRequests {
     }
 }
 
-impl Broker {
+/// Reads messages and pages from the journal for the queues that need them.
+pub(crate) struct Pager<'a> {
+    runtime: &'a Runtime,
+    store: Option<&'a Arc<Store>>,
+    queues: &'a Queues,
+}
+
+impl<'a> Pager<'a> {
+    pub(crate) fn new(runtime: &'a Runtime, store: Option<&'a Arc<Store>>, queues: &'a Queues) -> Self {
+        Pager { runtime, store, queues }
+    }
+}
+
+impl Pager<'_> {
     /// Serve queues' requests until the storage is closed. This is for a thread that may block.
-    pub fn serve_fetches(&self) {
-        let Some(store) = &self.store else { return };
+    pub(crate) fn serve_fetches(&self) {
+        let Some(store) = self.store else { return };
         while let Some((cell, read_request)) = store.read_requests.wait() {
-            self.read_for_queue(store, &cell, &read_request, self.clock.now());
+            self.read_for_queue(store, &cell, &read_request, self.runtime.clock().now());
         }
     }
 
@@ -154,18 +168,18 @@ impl Broker {
     /// Take a step that gives a queue what it has asked for, or says that it is lost.
     fn give_to_queue(&self, cell: &Arc<QueueCell>, now: Time, step: impl FnOnce(&mut LockedQueue<'_>)) {
         let unreadable = Scratch::with(|scratch| {
-            let unreadable = cell.enter(self, scratch, now, |q| {
+            let unreadable = cell.enter(self.queues, scratch, now, |q| {
                 let unreadable =
                     |q: &LockedQueue<'_>| q.queue.seldom_counters().map_or(0, |seldom| seldom.unreadable);
                 let before = unreadable(q);
                 step(q);
                 unreadable(q) - before
             });
-            self.follow_up(scratch, now);
+            self.queues.follow_up(scratch, now);
             unreadable
         });
         if unreadable > 0 {
-            self.counters.add(Counter::MessagesUnreadable, unreadable);
+            self.runtime.counters().add(Counter::MessagesUnreadable, unreadable);
             let (queue, vhost) = (&*cell.name, &**cell.host.name());
             tracing::error!(
                 queue,
@@ -177,8 +191,8 @@ impl Broker {
     }
 
     /// Serve the next request of a queue. Returns false if there is none.
-    pub fn fetch_next(&self, now: Time) -> bool {
-        let Some(store) = &self.store else { return false };
+    pub(crate) fn fetch_next(&self, now: Time) -> bool {
+        let Some(store) = self.store else { return false };
         let Some((cell, read_request)) = store.read_requests.next() else { return false };
         self.read_for_queue(store, &cell, &read_request, now);
         true
@@ -218,7 +232,9 @@ impl Broker {
             return all;
         }
         self.read_messages(store, cell, &all, |messages| {
-            Scratch::with(|scratch| cell.enter(self, scratch, now, |q| q.queue.restore_messages(messages)));
+            Scratch::with(|scratch| {
+                cell.enter(self.queues, scratch, now, |q| q.queue.restore_messages(messages))
+            });
         })
     }
 

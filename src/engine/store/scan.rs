@@ -90,7 +90,7 @@ impl Scan {
         let selects = |seen: &Seen, message: MessageView<'_>| {
             let properties = MessageProperties {
                 message,
-                readers: &self.broker.readers,
+                readers: self.broker.readers(),
                 redelivered: seen.redelivered,
                 expires: seen.expires,
             };
@@ -102,9 +102,9 @@ impl Scan {
             .collect();
         batch
             .retain(|seen| seen.message.as_ref().is_none_or(|message| selects(seen, Message::view(message))));
-        if let (Some(store), false) = (&self.broker.store, fetches.is_empty()) {
+        if let (Some(store), false) = (self.broker.store(), fetches.is_empty()) {
             // A message that cannot be read was consumed meanwhile.
-            self.broker.read_messages(store, &self.cell, &fetches, |messages| {
+            self.broker.pager().read_messages(store, &self.cell, &fetches, |messages| {
                 for (sequence, message) in messages {
                     if let Ok(index) = batch.binary_search_by_key(sequence, |seen| seen.cursor.sequence)
                         && selects(&batch[index], *message)
@@ -119,7 +119,7 @@ impl Scan {
 
     /// Finds the next entries. Returns false at the end of the queue.
     fn look_ahead(&mut self) -> bool {
-        let now = self.broker.clock.now();
+        let now = self.broker.clock().now();
         match self.cell.with_log(|queue, _| queue.look_ahead(self.ahead, now)) {
             Ahead::End => return false,
             Ahead::Entries(entries, ahead) => {
@@ -128,11 +128,8 @@ impl Scan {
             }
             Ahead::Page { position, redelivered, from, last } => {
                 self.ahead = Cursor { sequence: last, ..from }.next();
-                let payload = self
-                    .broker
-                    .store
-                    .as_ref()
-                    .and_then(|store| store.read_with_retries(Position(position)).ok());
+                let payload =
+                    self.broker.store().and_then(|store| store.read_with_retries(Position(position)).ok());
                 let entries = payload
                     .and_then(|payload| decode_page(&payload))
                     .map(|page| page.entries)

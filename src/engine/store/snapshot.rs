@@ -74,13 +74,13 @@ impl Broker {
     /// # Errors
     /// See [`SnapshotError`]. Nothing is left in the folder.
     pub fn snapshot_to(&self, folder: &Path) -> Result<Snapshot, SnapshotError> {
-        let store = self.store.as_ref().ok_or(SnapshotError::NothingKept)?;
-        if self.cluster.is_some() {
+        let store = self.store().ok_or(SnapshotError::NothingKept)?;
+        if self.cluster().is_some() {
             return Err(SnapshotError::Node);
         }
         let made = store.copy_to(folder);
         let counter = if made.is_ok() { Counter::SnapshotsMade } else { Counter::SnapshotsFailed };
-        self.counters.add(counter, 1);
+        self.counters().add(counter, 1);
         made
     }
 }

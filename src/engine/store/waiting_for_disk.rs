@@ -128,7 +128,7 @@ impl Connection {
     /// Return an event if what it tells of is on disk. Otherwise the connection gets the event when the
     /// journal has reached `recorded`.
     pub(crate) fn delay_until_durable(&self, recorded: Option<Position>, event: Event) -> Option<Event> {
-        match (recorded, &self.broker.store) {
+        match (recorded, self.broker.store()) {
             (Some(position), Some(store)) if !store.is_durable(position) => {
                 store.send_when_durable(&self.entry, position, event);
                 None

@@ -106,7 +106,8 @@ fn a_user_with_only_a_hash_logs_in_by_password_first_and_then_by_scram() {
     let secret = Some(Secret::Hash(hash));
     let put = Command::PutUser { name: "ann".to_owned(), secret, tags: None };
     assert_eq!(administer(&broker, put.clone()), Ok(Outcome::Made));
-    let by_proof = || broker.keys_for(fairlead_kernel::session::ScramHash::Sha256, "ann", true).map(drop);
+    let by_proof =
+        || broker.logins().keys_for(fairlead_kernel::session::ScramHash::Sha256, "ann", true).map(drop);
     assert_eq!(by_proof(), Err(LoginFault::HashOnly));
     assert_eq!(log_in(&broker, "ann", "test13"), Err(LoginFault::WrongSecret));
     assert!(log_in(&broker, "ann", "test12").is_ok());

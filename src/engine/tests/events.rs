@@ -36,14 +36,14 @@ impl EventSink for Told {
         self.told.lock().push(name_of(event));
         let Some(broker) = self.broker.upgrade() else { return };
         // This takes a lock of every kind under which an event might wrongly be raised.
-        if let Some(host) = broker.host("/") {
+        if let Some(host) = broker.hosts().host("/") {
             drop(host.change());
         }
-        for cell in broker.queues.sorted_by_id() {
+        for cell in broker.queues().registry().sorted_by_id() {
             cell.with_log(|_, _| ());
         }
         if let BrokerEvent::ThresholdCrossed { messages, .. } = event {
-            broker.emit(|| crossed(messages + 1));
+            broker.runtime().emit(|| crossed(messages + 1));
         }
     }
 }
@@ -156,23 +156,23 @@ fn events_that_cause_events_do_not_go_on_for_ever() {
     let hand = ClockHand::at(Time(1));
     let broker = broker_by(&hand);
     let told = hear(&broker);
-    broker.emit(|| crossed(1));
+    broker.runtime().emit(|| crossed(1));
     let count = told.told.lock().len();
     assert_eq!(count, 1 + 256);
     assert_eq!(told.told.lock().last().map(String::as_str), Some("crossed 257"));
-    broker.emit(|| crossed(1));
+    broker.runtime().emit(|| crossed(1));
     assert_eq!(
         told.told.lock().len(),
         count + 1,
         "the next one is told, and causes nothing in the same second"
     );
     hand.advance(1000);
-    broker.emit(|| crossed(1));
+    broker.runtime().emit(|| crossed(1));
     assert_eq!(told.told.lock().len(), 2 * count + 1, "nothing was left for later");
 }
 
 #[test]
 fn without_a_sink_no_event_is_built() {
     let broker = broker();
-    broker.emit(|| unreachable!("nobody hears"));
+    broker.runtime().emit(|| unreachable!("nobody hears"));
 }

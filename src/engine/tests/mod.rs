@@ -318,7 +318,7 @@ pub(super) fn settled() -> ConsumerSettings {
 pub(super) fn delete_cell_only(client: &mut Client, queue: &str) -> QueueId {
     let connection = &client.connection;
     let id = connection.opened_host().unwrap().topology().queue_for(queue, connection.id()).unwrap().id();
-    let cell = connection.broker.queues.get(id).unwrap();
+    let cell = connection.broker.queues().get(id).unwrap();
     connection.enter(&cell, client.now, |q| q.queue.delete(false, false, &mut q.turn)).unwrap();
     id
 }

@@ -97,7 +97,7 @@ fn declaring(host: DeclaredHost) -> Settings {
 }
 
 fn names(broker: &Broker) -> Vec<String> {
-    broker.queues().iter().map(|report| report.name.to_string()).collect()
+    Source::queues(&*broker).iter().map(|report| report.name.to_string()).collect()
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn a_policy_applies_to_queues_that_live() {
     };
     broker.reload(declaring(host(&[], vec![policy]))).unwrap();
     assert_eq!(client.counts("logs"), (2, 0));
-    assert_eq!(broker.queues()[0].policy.as_deref(), Some("short"));
+    assert_eq!(Source::queues(&*broker)[0].policy.as_deref(), Some("short"));
     broker.reload(declaring(host(&[], vec![]))).unwrap();
     client.publish(&batch);
     assert_eq!(client.counts("logs"), (7, 0));
@@ -220,7 +220,7 @@ fn acknowledgement_timeouts_are_those_of_existing_queues() {
     let policy = policy_with("^logs$", within(Some(5_000)));
     broker.reload(declaring(host(&[], vec![policy]))).unwrap();
     assert!(woken.0.load(std::sync::atomic::Ordering::Relaxed), "who sleeps has to know when to look");
-    let queues = broker.queues.sorted_by_id();
+    let queues = broker.queues().registry().sorted_by_id();
     let bounds: Vec<_> = queues.iter().map(|cell| (&*cell.name, broker.of_queue(cell.id()))).collect();
     assert_eq!(bounds, [("logs", Some(5_000)), ("own", Some(9_000))]);
     assert_eq!(broker.shortest(), Some(5_000));
@@ -256,9 +256,10 @@ fn a_policy_does_not_apply_to_a_name_that_its_pattern_gives_up_on() {
     let endless = format!("{}!", "a".repeat(200));
     let mut client = Client::new(&broker);
     client.declare(&endless, QueueSettings::default()).unwrap();
-    let policies: Vec<_> = broker.queues().into_iter().map(|report| report.policy.is_some()).collect();
+    let policies: Vec<_> =
+        Source::queues(&*broker).into_iter().map(|report| report.policy.is_some()).collect();
     assert_eq!(policies, [true, false]);
-    assert_eq!(broker.host("/").unwrap().skipped_names.count(), 1);
+    assert_eq!(broker.hosts().host("/").unwrap().skipped_names.count(), 1);
 }
 
 #[test]
@@ -271,7 +272,7 @@ fn operators_read_reports_and_act_on_the_broker() {
     let (overview, consumers) = (broker.overview(), broker.consumers());
     assert_eq!((overview.connections, overview.queues, overview.messages_unacknowledged), (1, 1, 1));
     assert_eq!((&*consumers[0].queue, consumers[0].settings.window), ("q", Some(1)));
-    let name = broker.connections()[0].name.clone();
+    let name = Source::connections(&*broker)[0].name.clone();
     client.publish(&[publish("", "q", "y")]);
     assert_eq!(on_disk(&mut pin!(Source::purge(&*broker, "/", "q").unwrap().on_disk())), Some(Ok(1)));
     assert!(broker.close_connection(&name, "enough"));

@@ -84,6 +84,25 @@ impl ExchangeHistory {
     }
 }
 
+impl ExchangeHistories {
+    /// Forgets all histories. Returns the bytes that were freed.
+    pub(super) fn clear(&self) -> i64 {
+        std::mem::take(&mut *self.0.lock()).values().map(ExchangeHistory::bytes).sum()
+    }
+
+    /// Forgets the histories of exchanges that the virtual host no longer has. Returns the bytes that were freed.
+    pub(super) fn prune(&self, host: &VirtualHost) -> i64 {
+        let mut histories = self.0.lock();
+        let (topology, mut freed) = (host.topology(), 0);
+        histories.retain(|name, history| {
+            let stays = topology.exchange(name).is_some_and(|exchange| history.belongs_to(exchange));
+            freed += if stays { 0 } else { history.bytes() };
+            stays
+        });
+        freed
+    }
+}
+
 impl Connection {
     /// Place the publishes that were put off, and enqueue the batch before others can do the same.
     #[inline]
@@ -111,7 +130,7 @@ impl Connection {
         scratch: &mut Scratch,
     ) {
         batch.topology = arc_swap::Guard::into_inner(host.topology());
-        batch.queues = arc_swap::Guard::into_inner(self.broker.queues.load());
+        batch.queues = arc_swap::Guard::into_inner(self.broker.queues().load());
         let postponed = std::mem::take(&mut batch.postponed);
         // A commit's batch has only transacted publishes, and others put none of these off.
         let commits = batch.publishes[postponed[0] as usize].transacted;
@@ -145,7 +164,7 @@ impl Connection {
                     *history = ExchangeHistory::new(exchange);
                 }
                 let message = history.take(&batch.entry(index), batch.topology.version());
-                self.broker.memory_changed(history.bytes() - before);
+                self.broker.runtime().memory_changed(history.bytes() - before);
                 batch.replace_message(index, message);
             }
             if relayed {
@@ -175,7 +194,7 @@ impl Broker {
         let Some(exchange) = after.exchange(source).filter(|it| it.settings().extensions.keeps_last) else {
             return;
         };
-        let now = self.clock.now();
+        let now = self.clock().now();
         Scratch::with(|scratch| {
             let histories = host.histories.0.lock();
             let history = histories.get(source).filter(|history| history.belongs_to(exchange));
@@ -185,16 +204,16 @@ impl Broker {
                 let LastMessage { ref message, expires, priority, .. } = *last;
                 let entry = || NewEntry { message: Message::view(message), expires, priority };
                 let cells = self.newly_reached(source, message, (before, after), scratch);
-                self.forward_last_message(&cells, &entry(), now);
+                self.queues().remote().forward_last_message(&cells, &entry(), now);
                 for cell in cells {
-                    cell.enter(self, scratch, now, |q| {
+                    cell.enter(self.queues(), scratch, now, |q| {
                         // A queue that has gone again needs nothing.
                         let _ = q.queue.publish(&mut [entry()], &mut q.turn);
                     });
                 }
             }
             drop(histories);
-            self.follow_up(scratch, now);
+            self.queues().follow_up(scratch, now);
         });
     }
 
@@ -206,36 +225,11 @@ impl Broker {
         (before, after): (&Topology, &Topology),
         scratch: &mut Scratch,
     ) -> Vec<Arc<QueueCell>> {
-        let extra = self.readers.of(message.origin).extra_keys(&message.head, true);
+        let extra = self.readers().of(message.origin).extra_keys(&message.head, true);
         let mut reached =
-            |topology| self.queues_reached_internally(topology, source, message, &extra, scratch);
+            |topology| self.queues().queues_reached_internally(topology, source, message, &extra, scratch);
         let (known, mut now) = (reached(before), reached(after));
         now.retain(|cell| !known.iter().any(|other| Arc::ptr_eq(other, cell)));
         now
-    }
-
-    /// Forget all histories, as the end of the process would.
-    pub(crate) fn clear_histories(&self) {
-        for host in self.hosts.load().values() {
-            let histories = std::mem::take(&mut *host.histories.0.lock());
-            self.memory_changed(-histories.values().map(ExchangeHistory::bytes).sum::<i64>());
-        }
-    }
-
-    /// Forget the histories of exchanges that have gone. No lock may be held.
-    pub(crate) fn forget_histories(&self, host: &VirtualHost) {
-        let mut histories = host.histories.0.lock();
-        if histories.is_empty() {
-            return;
-        }
-        let topology = host.topology();
-        let mut freed = 0;
-        histories.retain(|name, history| {
-            let stays = topology.exchange(name).is_some_and(|exchange| history.belongs_to(exchange));
-            freed += if stays { 0 } else { history.bytes() };
-            stays
-        });
-        drop(histories);
-        self.memory_changed(-freed);
     }
 }

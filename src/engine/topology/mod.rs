@@ -1,9 +1,10 @@
 //! Virtual hosts with their exchanges and bindings.
 //!
-//! - `virtual_host`: the topology, and how it changes
-//! - `requests`, `queries`: what sessions change and ask
-//! - `exchange_history`, `exchange_traffic`: what exchanges remember and count
-//! - `skipped_policies`: names that a policy's pattern gives up on
+//! - `virtual_hosts`, `virtual_host`: all virtual hosts, and the topology of one
+//! - `requests`, `queries`: the topology requests of sessions
+//! - `exchange_history`, `exchange_traffic`: sequence numbers, last messages and counters of exchanges
+//! - `skipped_policies`: names for which a policy's pattern has exceeded its step limit
+//! - `setting_warnings`: warnings about settings without an effect
 
 pub(crate) mod exchange_history;
 pub(crate) mod exchange_traffic;
@@ -12,3 +13,4 @@ pub(crate) mod requests;
 pub(crate) mod setting_warnings;
 pub(crate) mod skipped_policies;
 pub(crate) mod virtual_host;
+pub(crate) mod virtual_hosts;

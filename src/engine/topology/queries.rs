@@ -14,7 +14,7 @@ impl Connection {
     pub(crate) fn describe_queue(&self, name: &str) -> Answer {
         let topology = self.opened_host()?.topology();
         let Some(record) = topology.queue(name) else { return Ok(Reply::QueueDescribed(None)) };
-        let cell = self.broker.queues.get(record.id());
+        let cell = self.broker.queues().get(record.id());
         let figures = cell.as_ref().map(|cell| {
             let figures = &cell.figures;
             (figures.ready.load(Ordering::Relaxed), figures.consumers.load(Ordering::Relaxed))
@@ -33,7 +33,7 @@ impl Connection {
     pub(crate) fn is_alternate(&self, name: &str) -> Answer {
         let host = self.opened_host()?;
         let topology = host.topology();
-        let heir = || self.broker.emptying_queues.have_messages_for(host.name(), name);
+        let heir = || self.broker.queues().emptying_queues().have_messages_for(host.name(), name);
         match topology.exchange(name) {
             Some(_) => Ok(Reply::IsAlternate(topology.is_alternate(name) || heir())),
             None => Err(Refusal::NotFound(Resource::Exchange, name.to_owned())),

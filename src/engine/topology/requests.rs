@@ -37,11 +37,11 @@ impl Connection {
             && after.exchange(&binding.source).is_some_and(|it| it.settings().kind != ExchangeKind::Headers)
         {
             let names = binding.arguments.iter().map(|(name, _)| name);
-            self.broker.setting_warnings.check(
+            self.broker.setting_warnings().check(
                 (host.name(), &binding.source),
                 Place::BindingArgument,
                 names,
-                self.broker.clock.now(),
+                self.broker.clock().now(),
             );
         }
         if self.client.is_none() {
@@ -59,11 +59,11 @@ impl Connection {
         if let (true, Some(settings)) = (created, settings) {
             let (host, names) =
                 (self.opened_host()?.name(), settings.arguments.iter().map(|argument| &argument.name));
-            self.broker.setting_warnings.check(
+            self.broker.setting_warnings().check(
                 (host, name),
                 Place::ExchangeArgument,
                 names,
-                self.broker.clock.now(),
+                self.broker.clock().now(),
             );
         }
         Ok(Reply::Done)
@@ -83,7 +83,7 @@ impl Connection {
         let deleted =
             self.change_topology(|topology| topology.decide_delete_exchange(name, if_unused))?.is_some();
         if deleted {
-            self.broker.forget_histories(host);
+            self.broker.hosts().forget_histories(host);
             self.emit_exchange_deleted(host, name);
         }
         Ok(Reply::Done)
@@ -165,7 +165,7 @@ impl Connection {
         let change = self.change_topology(|topology| topology.decide_unbind(binding, self.id))?;
         if let Some((before, after)) = &change {
             self.emit_unbound(host, binding);
-            self.broker.emit_exchanges_gone(host, before, after);
+            self.broker.hosts().emit_exchanges_gone(host, before, after);
         }
         Ok(Reply::Done)
     }
@@ -207,7 +207,7 @@ impl Connection {
         })?;
         if let Some((before, after)) = change {
             found(&before).iter().for_each(|binding| self.emit_unbound(host, binding));
-            self.broker.emit_exchanges_gone(host, &before, &after);
+            self.broker.hosts().emit_exchanges_gone(host, &before, &after);
         }
         Ok(Reply::Done)
     }

@@ -7,14 +7,18 @@
 
 pub(crate) mod distributed;
 
-use crate::Broker;
+use self::distributed::Branches;
 use crate::connection::{Connection, Session};
 use crate::consume::settle::sort_by_queue;
 use crate::management::counters::Counter;
 use crate::publish::batch::Batch;
+use crate::queue::Queues;
 use crate::queue::cell::QueueCell;
+use crate::runtime::Runtime;
 use crate::runtime::scratch::{Scratch, recycle};
+use crate::store::Store;
 use crate::store::with_recorded_position;
+use crate::topology::virtual_hosts::VirtualHosts;
 use crate::transaction::distributed::BranchCell;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
@@ -70,21 +74,25 @@ impl Connection {
         let bytes = (publish.message.body.len() + publish.message.head.len()) as u64 + OVERHEAD;
         let session = self.session(publish.session);
         if let Some(branch) = session.branch.clone() {
-            return self.broker.hold_in_branch(&branch, WaitingPublish::from_publish(publish), bytes);
+            return self.broker.coordinator().hold_in_branch(
+                &branch,
+                WaitingPublish::from_publish(publish),
+                bytes,
+            );
         }
         if session.waiting_bytes + bytes > limit {
             return Err(Refusal::TooMany { bound: Bound::Transaction, limit });
         }
         session.waiting_bytes += bytes;
         session.waiting_publishes.push(WaitingPublish::from_publish(publish));
-        self.broker.memory_changed(bytes as i64);
+        self.broker.runtime().memory_changed(bytes as i64);
         Ok(())
     }
 
     /// Drop the open transaction's publishes.
     pub(crate) fn roll_back(&mut self, session: SessionId) {
         let bytes = self.session(session).roll_back();
-        self.broker.memory_changed(-(bytes as i64));
+        self.broker.runtime().memory_changed(-(bytes as i64));
     }
 
     /// Commit a session's transaction: all of it, or nothing and a refusal. Returned messages are in the
@@ -98,13 +106,13 @@ impl Connection {
         let session = self.session(id);
         let waiting_publishes = std::mem::take(&mut session.waiting_publishes);
         let bytes = session.roll_back();
-        self.broker.memory_changed(-(bytes as i64));
+        self.broker.runtime().memory_changed(-(bytes as i64));
         let settled: u64 = settlements
             .iter()
             .flat_map(|(_, deliveries)| deliveries)
             .filter(|delivery| delivery.consumer.is_some())
             .count() as u64;
-        let (parts, number) = (self.parts(&mut settlements), self.broker.next_transaction());
+        let (parts, number) = (self.parts(&mut settlements), self.broker.queues().next_transaction());
         let work = EndingTransaction {
             number,
             session: id,
@@ -116,9 +124,9 @@ impl Connection {
         let outcome = self.end_transaction(work, &mut events, now);
         match &outcome {
             Ok(prepared_parts) => {
-                self.broker.count_committed(prepared_parts);
+                self.broker.coordinator().count_committed(prepared_parts);
                 for (outcome, deliveries) in &settlements {
-                    self.broker.counters.add(Counter::for_outcome(*outcome), deliveries.len() as u64);
+                    self.broker.counters().add(Counter::for_outcome(*outcome), deliveries.len() as u64);
                 }
                 events.into_iter().for_each(|event| self.send_later(event));
             }
@@ -168,20 +176,20 @@ impl Connection {
             let outcome = self.enqueue_in_order(&mut batch, scratch, |this, batch, scratch| {
                 let (outcome, recorded) =
                     with_recorded_position(|| this.prepare(&mut prepared_parts, batch, parts, scratch));
-                match (&this.broker.store, &outcome, prepared) {
+                match (this.broker.store(), &outcome, prepared) {
                     (Some(store), Ok(()), Some(branch)) => store.record_prepared(branch),
                     (Some(store), Ok(()), None) if recorded.is_some() => store.record_commit(number),
                     _ => {}
                 }
                 match (&outcome, prepared) {
                     (Ok(()), Some(_)) => {}
-                    (Ok(()), None) => this.broker.commit_parts(&prepared_parts, scratch, now),
-                    (Err(_), _) => this.broker.withdraw_parts(&prepared_parts, scratch, now),
+                    (Ok(()), None) => this.broker.coordinator().commit_parts(&prepared_parts, scratch, now),
+                    (Err(_), _) => this.broker.coordinator().withdraw_parts(&prepared_parts, scratch, now),
                 }
                 outcome
             });
             scratch.batch.clear();
-            self.broker.follow_up(scratch, now);
+            self.broker.queues().follow_up(scratch, now);
             outcome.map(|()| prepared_parts)
         })
     }
@@ -258,11 +266,20 @@ impl Connection {
     }
 }
 
-impl Broker {
+/// Commits and rolls back transactions over several queues, and keeps the branches of distributed transactions.
+pub(crate) struct Coordinator {
+    runtime: Arc<Runtime>,
+    store: Option<Arc<Store>>,
+    hosts: Arc<VirtualHosts>,
+    queues: Arc<Queues>,
+    branches: Branches,
+}
+
+impl Coordinator {
     /// Commit the parts of all queues. The end of the transaction has been recorded.
     pub(crate) fn commit_parts(&self, prepared_parts: &PreparedParts, scratch: &mut Scratch, now: Time) {
         for cell in prepared_parts.cells.values() {
-            cell.enter(self, scratch, now, |q| {
+            cell.enter(&self.queues, scratch, now, |q| {
                 // If the queue was deleted, its part went with it.
                 let _ = q.queue.commit_transaction(prepared_parts.number, &mut q.turn);
             });
@@ -273,7 +290,7 @@ impl Broker {
     /// hold them.
     fn withdraw_parts(&self, prepared_parts: &PreparedParts, scratch: &mut Scratch, now: Time) {
         for cell in prepared_parts.cells.values() {
-            cell.enter(self, scratch, now, |q| {
+            cell.enter(&self.queues, scratch, now, |q| {
                 // If the queue was deleted, its part went with it.
                 let _ = q.queue.roll_back_transaction(prepared_parts.number, &mut q.turn);
             });
@@ -282,9 +299,29 @@ impl Broker {
 
     /// Count the messages of a committed transaction.
     pub(crate) fn count_committed(&self, prepared_parts: &PreparedParts) {
-        self.counters.add(Counter::Published, prepared_parts.published);
-        self.counters.add(Counter::PublishedBytes, prepared_parts.published_bytes);
-        self.counters.add(Counter::Enqueued, prepared_parts.enqueued);
+        self.runtime.counters().add(Counter::Published, prepared_parts.published);
+        self.runtime.counters().add(Counter::PublishedBytes, prepared_parts.published_bytes);
+        self.runtime.counters().add(Counter::Enqueued, prepared_parts.enqueued);
+    }
+
+    pub(crate) fn new(
+        runtime: &Arc<Runtime>,
+        store: Option<Arc<Store>>,
+        hosts: &Arc<VirtualHosts>,
+        queues: &Arc<Queues>,
+    ) -> Coordinator {
+        Coordinator {
+            runtime: Arc::clone(runtime),
+            store,
+            hosts: Arc::clone(hosts),
+            queues: Arc::clone(queues),
+            branches: Branches::default(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn branches(&self) -> &Branches {
+        &self.branches
     }
 }
 
@@ -328,7 +365,7 @@ impl PreparedParts {
         part: QueueSettlements,
         (scratch, now): (&mut Scratch, Time),
     ) -> Result<bool, Refusal> {
-        let taken = cell.enter(&connection.broker, scratch, now, |q| {
+        let taken = cell.enter(connection.broker.queues(), scratch, now, |q| {
             q.queue.prepare_transaction(self.number, entries, part, &mut q.turn)
         });
         match taken {
@@ -339,7 +376,7 @@ impl PreparedParts {
             }
             Err(QueueError::QueueGone(_)) => Ok(false),
             Err(QueueError::Refused(refusal)) => {
-                connection.broker.counters.add(Counter::Refused, scratch.effects.refused.len() as u64);
+                connection.broker.counters().add(Counter::Refused, scratch.effects.refused.len() as u64);
                 Err(refusal)
             }
         }

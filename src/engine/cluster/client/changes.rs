@@ -54,7 +54,7 @@ pub(super) fn reply(connection: &Connection, asked: &Asked, answer: Answer, know
         connection.send_later(event);
         return None;
     }
-    let store = connection.broker.store.as_ref().filter(|_| concerns_durable_state(&asked.request));
+    let store = connection.broker.store().filter(|_| concerns_durable_state(&asked.request));
     connection.delay_until_durable(store.map(|store| store.last_change()), event)
 }
 

@@ -195,14 +195,14 @@ impl Client {
         self.resume(connection, now);
         if self.is_waiting() {
             self.cluster.ending.lock().push((connection.take_over(), unsettled.to_vec(), end));
-            connection.broker.janitor.wake();
+            connection.broker.runtime().janitor().wake();
             return false;
         }
         self.end_visits(connection, end);
         if !connection.is_guest() {
             let exclusive = self.cluster.exclusive.lock().remove(&connection.id).unwrap_or_default();
             connection.exclusive =
-                exclusive.into_iter().filter_map(|id| connection.broker.queues.get(id)).collect();
+                exclusive.into_iter().filter_map(|id| connection.broker.queues().get(id)).collect();
         }
         true
     }

@@ -70,8 +70,12 @@ pub(crate) fn tell_confirms(broker: &Broker, confirms: impl Iterator<Item = Conf
         }
         let Publisher { ref entry, session, ref ended, position, relayed } = *first.publisher;
         if !ended.load(Ordering::Acquire) {
-            broker.counters.add(Counter::Confirmed, if accepted && !relayed { to - from + 1 } else { 0 });
-            broker.tell_when_durable(entry, position, Event::Confirmed { session, from, to, accepted });
+            broker.counters().add(Counter::Confirmed, if accepted && !relayed { to - from + 1 } else { 0 });
+            broker.queues().tell_when_durable(
+                entry,
+                position,
+                Event::Confirmed { session, from, to, accepted },
+            );
         }
     }
 }
@@ -223,7 +227,7 @@ impl Client {
             self.state.lock().published_to.insert(node, Arc::clone(peer));
             peer.publish(publishes, record)
         } else {
-            let refused = publishes.inspect(|_| broker.counters.add(Counter::Refused, 1));
+            let refused = publishes.inspect(|_| broker.counters().add(Counter::Refused, 1));
             refused.filter_map(|(_, waiting)| waiting).collect()
         };
         self.cluster.conclude(broker, unsent, Fate::Unknown(LinkEnd::Lost), now);

@@ -138,7 +138,7 @@ impl Client {
                     return asked.reply(Err(reason.into()));
                 }
                 if let Request::Subscribe { consumer, settings, .. } = &asked.request {
-                    let Some(cell) = connection.broker.queues.get(queue.id()) else {
+                    let Some(cell) = connection.broker.queues().get(queue.id()) else {
                         return self.execute_here(connection, asked, now);
                     };
                     connection.add_consumer(

@@ -32,7 +32,8 @@ impl Client {
     /// The nodes whose queues these publishes reach, or that route for their exchanges.
     fn reached_by(&self, connection: &Connection, publishes: &[Publish<'_>]) -> Result<Touched, Refusal> {
         let (mut events, mut touched, nodes) = (Vec::new(), Touched::new(), self.cluster.nodes.load());
-        if let Some(mut batch) = Batch::new(connection, publishes, connection.broker.clock.now(), &mut events)
+        if let Some(mut batch) =
+            Batch::new(connection, publishes, connection.broker.clock().now(), &mut events)
         {
             for publish in publishes {
                 let found =

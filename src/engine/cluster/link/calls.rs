@@ -51,7 +51,7 @@ impl PendingReturns {
             }
             Call::Operate(host, queue, operation) => {
                 let operated = broker.operate_here(&host, &queue, &operation);
-                if let (Ok(operated), Some(store)) = (&operated, &broker.store)
+                if let (Ok(operated), Some(store)) = (&operated, broker.store())
                     && let Some(position) = operated.recorded
                 {
                     self.0.push((number, operated.messages, store.when_durable(position)));
@@ -94,8 +94,8 @@ impl Peer {
 
     fn send_figures(&self, broker: &Broker) {
         let mut sent = self.figures.lock();
-        sent.next = broker.clock.now().after_milliseconds(FIGURES_EVERY);
-        let queues = broker.queues.load();
+        sent.next = broker.clock().now().after_milliseconds(FIGURES_EVERY);
+        let queues = broker.queues().load();
         let mut changed = Vec::new();
         for cell in queues.values().filter(|cell| cell.home.is_none()) {
             let version = cell.figures.version();
@@ -107,12 +107,15 @@ impl Peer {
             sent.versions.retain(|id, _| queues.contains_key(id));
         }
         changed.sort_unstable();
-        self.send(Record::Figures(changed, Box::new(broker.deleted_traffic())));
+        self.send(Record::Figures(
+            changed,
+            Box::new(broker.queues().deleted_queue_traffic().deleted_traffic()),
+        ));
     }
 }
 
 pub(super) fn take_figures(broker: &Broker, figures: &[(QueueId, Vec<u64>)]) {
-    let queues = broker.queues.load();
+    let queues = broker.queues().load();
     for (id, values) in figures {
         queues.get(id).filter(|cell| cell.home.is_some()).inspect(|cell| cell.figures.set_values(values));
     }
@@ -121,7 +124,7 @@ pub(super) fn take_figures(broker: &Broker, figures: &[(QueueId, Vec<u64>)]) {
 impl Broker {
     /// Wait briefly for the present figures of queues on other nodes.
     pub async fn figures_caught_up(&self) {
-        let Some(nodes) = self.cluster.as_ref().map(|cluster| cluster.nodes.load_full()) else { return };
+        let Some(nodes) = self.cluster().map(|cluster| cluster.nodes.load_full()) else { return };
         let calls: Vec<_> = nodes.peers.values().map(|peer| peer.call(Call::Figures)).collect();
         let until = tokio::time::Instant::now() + FIGURES_PATIENCE;
         for call in calls {
@@ -136,7 +139,7 @@ impl Broker {
         cell: &QueueCell,
         call: impl FnOnce(String, String) -> Call,
     ) -> Option<Result<Returned, Refusal>> {
-        let peer = self.cluster.as_ref()?.nodes.load().peer(cell.home?.node);
+        let peer = self.cluster()?.nodes.load().peer(cell.home?.node);
         Some(
             peer.and_then(|peer| {
                 block_on(peer.call(call(cell.host.name().to_string(), cell.name.to_string())))

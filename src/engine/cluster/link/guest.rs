@@ -45,7 +45,7 @@ impl Guest {
         (actor, restricted): (Option<Actor>, bool),
     ) -> Guest {
         let user = actor.as_ref().map(|actor| Arc::clone(&actor.user));
-        let mut connection = Connection::acting_for(broker, broker.host(host), actor, Some(id));
+        let mut connection = Connection::acting_for(broker, broker.hosts().host(host), actor, Some(id));
         connection.user = user;
         connection.become_guest(restricted);
         let waker = Waker::from(Arc::new(Ready(Arc::clone(peer), id)));

@@ -33,7 +33,7 @@ pub(super) struct Intake {
 impl Intake {
     pub(super) fn new(broker: &Arc<Broker>) -> Intake {
         // For publishes that are routed already, any virtual host will do.
-        let mut connection = Connection::acting_for(broker, broker.host(DEFAULT_HOST), None, None);
+        let mut connection = Connection::acting_for(broker, broker.hosts().host(DEFAULT_HOST), None, None);
         connection.become_guest(false);
         Intake { connection, taken: 0 }
     }
@@ -72,7 +72,7 @@ impl Intake {
     }
 
     fn route(&mut self, host: &str, publishes: &[Publish<'_>], now: Time, events: &mut Vec<Event>) {
-        let Some(host) = self.connection.broker.host(host) else {
+        let Some(host) = self.connection.broker.hosts().host(host) else {
             for number in publishes.iter().filter_map(|publish| publish.confirm) {
                 events.push(Event::Confirmed {
                     session: SessionId(1),
@@ -98,7 +98,7 @@ impl Intake {
             self.connection.next_event().inspect(|event| send_confirm(peer, event));
         }
         if self.owes_room()
-            && self.connection.broker.pressure.reason().is_none()
+            && self.connection.broker.runtime().pressure().reason().is_none()
             && self.connection.poll_caught_up(context).is_ready()
         {
             peer.send(Record::Room(std::mem::take(&mut self.taken)));

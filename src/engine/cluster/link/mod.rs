@@ -147,7 +147,7 @@ impl OpenLink {
             }
             Record::Figures(figures, deleted) => {
                 calls::take_figures(broker, &figures);
-                broker.set_deleted_traffic(peer.node, *deleted);
+                broker.queues().deleted_queue_traffic().set_deleted_traffic(peer.node, *deleted);
             }
             Record::Call(number, call) => serving.returns.call(broker, peer, number, call),
             Record::Return(number, result) => {
@@ -206,7 +206,7 @@ impl Link for OpenLink {
                 self.peer.with(|state| Some((state.ready.pop_front()?, state.frames.full_bytes()))).flatten()
             {
                 if let Some(guest) = serving.guests.get_mut(&connection) {
-                    guest.send(self.broker.clock.now());
+                    guest.send(self.broker.clock().now());
                 }
                 if unsent > 0 {
                     break;
@@ -221,7 +221,7 @@ impl Link for OpenLink {
     fn receive(&self, frame: &[u8]) -> Result<(), Unreadable> {
         let mut serving = self.serving.lock();
         let Some(serving) = serving.as_mut() else { return Ok(()) };
-        let (mut records, now) = (Reader::new(frame), self.broker.clock.now());
+        let (mut records, now) = (Reader::new(frame), self.broker.clock().now());
         while !records.rest.is_empty() {
             let (record, messages) = records.record()?;
             self.take(serving, record, messages, now)?;
@@ -239,7 +239,7 @@ impl Link for OpenLink {
             }
         });
         let (Some(mut serving), Some(state)) = (serving, peer.close()) else { return };
-        let now = broker.clock.now();
+        let now = broker.clock().now();
         // What the first guest returns must not go to the second.
         serving.guests.values_mut().for_each(Guest::leave);
         // The failure of a node or a link is not a failed delivery.

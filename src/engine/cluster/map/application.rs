@@ -19,22 +19,22 @@ impl Broker {
     /// The broker for its cluster layer; `None` if it is no node.
     #[must_use]
     pub fn application(self: &Arc<Self>) -> Option<Arc<dyn Application>> {
-        Some(Arc::new(Node { broker: Arc::clone(self), cluster: self.cluster.clone()? }))
+        Some(Arc::new(Node { broker: Arc::clone(self), cluster: Arc::clone(self.cluster()?) }))
     }
 
     /// End a node's run, after its cluster layer has stopped. Requests that wait for the cluster are refused. Their
     /// connections hold the broker, which would else never be dropped.
     pub fn end_run(&self) {
-        if let Some(cluster) = &self.cluster {
+        if let Some(cluster) = self.cluster() {
             cluster.proposals.set_log(None);
-            cluster.end_connections(self.clock.now());
+            cluster.end_connections(self.clock().now());
         }
     }
 
     /// The index of the last entry that a node has applied, and a hash of its map.
     #[must_use]
     pub fn map_hash(&self) -> Option<(u64, u64)> {
-        let map = self.cluster.as_ref()?.map.lock();
+        let map = self.cluster()?.map.lock();
         Some((map.head.index, crc32c::crc32c(&map.snapshot()).into()))
     }
 }
@@ -52,14 +52,14 @@ impl Node {
         });
         self.cluster.nodes.load().peers.values().for_each(|peer| peer.set_format(map.head.format()));
         if self.own_run() != oldest_run {
-            self.broker.clear_histories();
+            self.broker.hosts().clear_histories();
         }
         if self.own_run().is_some_and(|run| !map.head.living.contains_key(&run)) {
             self.cluster.change_nodes(|nodes| nodes.run = None);
             self.cluster.joined.send_replace(false);
             self.cluster.proposals.set_log(None);
             let reason = CloseReason::Operator("this node was away from its cluster for too long".to_owned());
-            for entry in self.broker.connections.all() {
+            for entry in self.broker.connections().all() {
                 entry.outbox.send_urgently(Event::Close { reason: reason.clone() });
             }
         }
@@ -77,7 +77,7 @@ impl Node {
 
 impl Application for Node {
     fn check_identity(&self, node: NodeId, is_member: bool) -> Result<(), String> {
-        let recorded = self.broker.store.as_ref().and_then(|store| store.node());
+        let recorded = self.broker.store().and_then(|store| store.node());
         let recovered = self.cluster.recovered.lock();
         let mut queues = recovered.iter().flat_map(|recovered| recovered.queues.keys());
         let owner = match recorded {
@@ -112,7 +112,7 @@ impl Application for Node {
         }
         cluster.proposals.applied(map.head.version, self.own_number(&map), last.as_ref());
         if cluster.declaring.lock().is_some() {
-            broker.janitor.wake();
+            broker.runtime().janitor().wake();
         }
         Ok(())
     }
@@ -138,15 +138,15 @@ impl Application for Node {
     fn begin(&self, run: RunId, log: Arc<dyn AgreedLog>) {
         let Node { broker, cluster } = self;
         let map = cluster.map.lock();
-        broker.queues.continue_at(run.first_number());
-        broker.connections.continue_at(run.first_number());
-        broker.continue_transactions_at(run.first_number());
+        broker.queues().registry().continue_at(run.first_number());
+        broker.connections().continue_at(run.first_number());
+        broker.queues().continue_transactions_at(run.first_number());
         cluster.change_nodes(|nodes| {
             nodes.own = map.head.runs.get(&run).copied();
             nodes.run = Some((run, Arc::clone(&log)));
         });
         cluster.proposals.set_log(Some(log));
-        if let (Some(store), Some(node)) = (&broker.store, map.head.runs.get(&run)) {
+        if let (Some(store), Some(node)) = (broker.store(), map.head.runs.get(&run)) {
             store.record_node(*node);
         }
         let recovered = cluster.recovered.lock().take();
@@ -161,7 +161,7 @@ impl Application for Node {
 
     fn known_everywhere(&self, index: u64) {
         self.cluster.proposals.known_everywhere(index);
-        self.cluster.proposals.release(self.cluster.nodes.load().is_cut_off(), self.broker.clock.now());
+        self.cluster.proposals.release(self.cluster.nodes.load().is_cut_off(), self.broker.clock().now());
     }
 
     fn open_link(&self, peer: RunId) -> Arc<dyn Link> {

@@ -17,7 +17,7 @@ impl Cluster {
     pub(crate) fn declare_soon(&self, broker: &Broker) {
         let last = self.proposals.last();
         *self.declaring.lock() = Some(last);
-        broker.janitor.wake();
+        broker.runtime().janitor().wake();
     }
 
     /// Propose what the configuration declares and the map lacks. When that is nothing, the node has joined.
@@ -33,7 +33,7 @@ impl Cluster {
         *self.declaring.lock() = None;
         let mut changes = Vec::new();
         if map.administered.basis.is_none() {
-            changes.push(Change::Administered(broker.administered.load().records().collect()));
+            changes.push(Change::Administered(broker.metadata().load().records().collect()));
         }
         for (host, mut commands) in broker.missing_declarations() {
             self.fit_declarations(&mut commands);
@@ -67,9 +67,9 @@ impl Cluster {
     }
 
     fn administer(&self, broker: &Broker, command: &Command) -> Result<Outcome, Fault> {
-        let until = broker.clock.now().after(PATIENCE);
+        let until = broker.clock().now().after(PATIENCE);
         let mailbox = Arc::new(Mailbox::default());
-        while broker.clock.now() < until && self.proposals.check_room().is_ok() {
+        while broker.clock().now() < until && self.proposals.check_room().is_ok() {
             let (basis, waiter) = (self.proposals.basis(), (Arc::clone(&mailbox), until));
             let (outcome, records) = broker.decide_on_copy(self.fit_command(command.clone()))?;
             self.check_changes(&records).map_err(Fault::Unavailable)?;
@@ -94,11 +94,11 @@ impl Broker {
     /// Wait briefly until every node knows what this one has deleted, for example the exclusive queues of a
     /// connection that has just ended. Without a majority there is nothing to wait for.
     pub async fn deletions_known(&self) {
-        let Some(cluster) = self.cluster.as_ref().filter(|it| it.nodes.load().has_majority()) else { return };
+        let Some(cluster) = self.cluster().filter(|it| it.nodes.load().has_majority()) else { return };
         let mailbox = Arc::new(Mailbox::default());
         if cluster
             .proposals
-            .wait_until_known(true, (Arc::clone(&mailbox), self.clock.now().after_milliseconds(500)))
+            .wait_until_known(true, (Arc::clone(&mailbox), self.clock().now().after_milliseconds(500)))
         {
             mailbox.next().await;
         }

@@ -29,7 +29,7 @@ impl Cluster {
                 return Some(self.follow_topology(broker, &ensure_host(broker, &host), &commands));
             }
             Change::Administered(records) => {
-                broker.set_administered(map.administered.clone());
+                broker.metadata().set_administered(map.administered.clone());
                 records.iter().for_each(|record| follow_administered(broker, record));
             }
             Change::ReplyAddress(token, queue) => self.follow_reply_address(broker, &token, queue),
@@ -69,7 +69,7 @@ impl Cluster {
         create: bool,
         next: impl FnOnce(&Topology) -> Topology,
     ) -> TopologyPair {
-        let (now, nodes) = (broker.clock.now(), self.nodes.load());
+        let (now, nodes) = (broker.clock().now(), self.nodes.load());
         let mut change = host.change();
         let before = Arc::clone(&change.current);
         let after = Arc::new(next(&before));
@@ -79,10 +79,10 @@ impl Cluster {
             let (id, name, settings) = (queue.id(), Arc::clone(queue.name()), Arc::clone(queue.settings()));
             if let Some(node) = nodes.home_of(id) {
                 let home = Home { node, durable: outlives_restart(&settings) };
-                broker.acknowledgement_timeouts.set(id, queue.effective_limits().consumer_timeout);
-                broker.queues.insert(QueueCell::proxy(broker, (id, name), host, home));
+                broker.queues().acknowledgement_timeouts().set(id, queue.effective_limits().consumer_timeout);
+                broker.queues().registry().insert(QueueCell::proxy(broker.queues(), (id, name), host, home));
             } else if create {
-                let cell = broker.create_cell(host, &after, &name, now);
+                let cell = broker.queues().create_cell(host, &after, &name, now);
                 if let Some(owner) = settings.exclusive {
                     match self.exclusive.lock().get_mut(&owner) {
                         Some(queues) => drop(queues.insert(id)),
@@ -99,10 +99,10 @@ impl Cluster {
         gone.into_iter().for_each(|queue| self.remove_queue(broker, queue));
         for cell in ownerless {
             // This cannot be refused: there are no conditions.
-            let _ = broker.delete_cell(&cell, DeleteIf::ALWAYS, None, now);
+            let _ = broker.queues().delete_cell(&cell, DeleteIf::ALWAYS, None, now);
         }
         if after.exchange_count() < before.exchange_count() {
-            broker.forget_histories(host);
+            broker.hosts().forget_histories(host);
         }
         (before, after)
     }
@@ -113,24 +113,25 @@ impl Cluster {
         }
         // A queue that was deleted here may still be sending its messages to its alternate exchange.
         let was_deleted = self.deleted.lock().remove(&queue.id());
-        if let Some(cell) = broker.queues.get(queue.id()).filter(|_| !was_deleted) {
-            broker.delete_outright(&cell, None, broker.clock.now());
+        if let Some(cell) = broker.queues().get(queue.id()).filter(|_| !was_deleted) {
+            broker.queues().delete_outright(&cell, None, broker.clock().now());
         }
     }
 
     fn follow_reply_address(&self, broker: &Broker, token: &str, queue: Option<QueueId>) {
         let Some(id) = queue else {
-            if broker.replies.get(token).is_some_and(|cell| cell.home.is_some()) {
-                broker.replies.remove(token);
+            if broker.replies().get(token).is_some_and(|cell| cell.home.is_some()) {
+                broker.replies().remove(token);
             }
             return;
         };
         if let Some(node) = self.nodes.load().home_of(id) {
             // Replies are found by their token alone, so any virtual host will do.
             let (name, host) = (format!("{REPLY_PREFIX}{token}").into(), ensure_host(broker, DEFAULT_HOST));
-            broker
-                .replies
-                .insert(token, QueueCell::proxy(broker, (id, name), &host, Home { node, durable: false }));
+            broker.replies().insert(
+                token,
+                QueueCell::proxy(broker.queues(), (id, name), &host, Home { node, durable: false }),
+            );
         }
     }
 
@@ -138,10 +139,10 @@ impl Cluster {
     pub(super) fn align(&self, broker: &Broker, map: &Map) {
         // A new cluster has no users until a node has proposed its own.
         if map.administered.basis.is_some() {
-            broker.set_administered(map.administered.clone());
+            broker.metadata().set_administered(map.administered.clone());
         }
         // Before the first run, the broker has only the virtual hosts of its configuration.
-        for name in broker.hosts.load().keys().filter(|name| !map.hosts.contains_key(*name)) {
+        for name in broker.hosts().load().keys().filter(|name| !map.hosts.contains_key(*name)) {
             if self.is_following() && **name != *DEFAULT_HOST {
                 remove_host(broker, name);
             }
@@ -152,11 +153,11 @@ impl Cluster {
                 host.topology().queues().chain(agreed.queues()).map(|it| Arc::clone(it.name())).collect();
             let (before, after) =
                 self.publish(broker, &host, names, false, |before| aligned(broker, before, agreed));
-            broker.forget_histories(&host);
+            broker.hosts().forget_histories(&host);
             after.exchanges().for_each(|it| broker.send_last_message(&host, it.name(), &before, &after));
             broker.renew_policies(name);
         }
-        for token in broker.replies.tokens().iter().chain(map.replies.keys()) {
+        for token in broker.replies().tokens().iter().chain(map.replies.keys()) {
             self.follow_reply_address(broker, token, map.replies.get(token).copied());
         }
     }
@@ -177,9 +178,11 @@ impl Cluster {
     /// Delete queues from the map that it places here, and that are not here. A run has ended between their deletion
     /// and its agreement, or before their declaration was on disk and answered.
     pub(super) fn delete_missing_queues(&self, broker: &Broker) {
-        for host in broker.hosts.load().values() {
+        for host in broker.hosts().load().values() {
             for queue in host.topology().queues().filter(|queue| broker.is_home_of(queue.id())) {
-                if broker.queues.get(queue.id()).is_none() || broker.emptying_queues.contains(queue.id()) {
+                if broker.queues().get(queue.id()).is_none()
+                    || broker.queues().emptying_queues().contains(queue.id())
+                {
                     let (vhost, name) = (&**host.name(), queue.name());
                     tracing::warn!(
                         vhost,
@@ -226,22 +229,23 @@ fn follow_administered(broker: &Broker, record: &AdministeredChange) {
 }
 
 fn ensure_host(broker: &Broker, name: &str) -> Arc<VirtualHost> {
-    broker.host(name).unwrap_or_else(|| {
-        let _reloading = broker.reloading.lock();
-        let mut hosts = (**broker.hosts.load()).clone();
-        let host = Arc::clone(hosts.entry(name.into()).or_insert_with(|| broker.new_host(name.into())));
-        broker.hosts.store(Arc::new(hosts));
+    broker.hosts().host(name).unwrap_or_else(|| {
+        let _reloading = broker.hosts().lock_changes();
+        let mut hosts = (**broker.hosts().load()).clone();
+        let host =
+            Arc::clone(hosts.entry(name.into()).or_insert_with(|| broker.hosts().new_host(name.into())));
+        broker.hosts().publish(Arc::new(hosts));
         host
     })
 }
 
 fn remove_host(broker: &Broker, name: &str) {
-    let _reloading = broker.reloading.lock();
-    let mut hosts = (**broker.hosts.load()).clone();
+    let _reloading = broker.hosts().lock_changes();
+    let mut hosts = (**broker.hosts().load()).clone();
     let Some(host) = hosts.remove(name) else { return };
     let change = host.change();
     host.mark_gone();
     drop(change);
-    broker.hosts.store(Arc::new(hosts));
+    broker.hosts().publish(Arc::new(hosts));
     broker.end_all_in(&host, None);
 }

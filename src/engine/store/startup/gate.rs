@@ -40,8 +40,8 @@ impl StartupGate {
         for cell in paused {
             Scratch::with(|scratch| {
                 // A queue that was deleted meanwhile has nothing to do.
-                let _ = cell.enter(broker, scratch, now, |q| q.queue.tick(&mut q.turn));
-                broker.follow_up(scratch, now);
+                let _ = cell.enter(broker.queues(), scratch, now, |q| q.queue.tick(&mut q.turn));
+                broker.queues().follow_up(scratch, now);
             });
         }
     }
@@ -50,7 +50,7 @@ impl StartupGate {
 impl Broker {
     /// Lets recovered queues act, after an import that [`crate::Settings::awaits_definitions`] has announced.
     pub fn definitions_applied(&self) {
-        self.startup_gate.awaits_definitions.store(false, Ordering::Release);
-        self.startup_gate.open_if_ready(self, self.clock.now());
+        self.startup_gate().awaits_definitions.store(false, Ordering::Release);
+        self.startup_gate().open_if_ready(self, self.clock().now());
     }
 }

@@ -6,6 +6,7 @@
 
 use super::recovered_queue::RecoveredQueue;
 use crate::Broker;
+use crate::SettingsError;
 use crate::administration::AdministeredState;
 use crate::cluster::{Cluster, NodeSettings};
 use crate::queue::cell::QueueCell;
@@ -16,8 +17,8 @@ use crate::settings::Settings;
 use crate::store::records::prepared_branches::BranchesByNumber;
 use crate::store::{Fatal, Recovered, RecoveredQueues, Store, TransactionOutcome, recover};
 use crate::topology::virtual_host::VirtualHost;
+use crate::topology::virtual_hosts::Hosts;
 use crate::transaction::OVERHEAD;
-use crate::{SettingsError, broker::Hosts};
 use bytes::Bytes;
 use fairlead_cluster_api::NodeId;
 use fairlead_journal::{Backend, Keeper, Options, Writer};
@@ -109,10 +110,10 @@ impl Broker {
             });
         }
         let broker = Broker::empty(&settings, readers, clock, Some(Arc::clone(&store)), administered, None);
-        broker.record_basis();
-        broker.queues.continue_at(next_queue);
-        broker.continue_transactions_at(next_transaction);
-        broker.hosts.store(Arc::new(hosts));
+        broker.user_administration().record_basis();
+        broker.queues().registry().continue_at(next_queue);
+        broker.queues().continue_transactions_at(next_transaction);
+        broker.hosts().publish(Arc::new(hosts));
         // There are no queues yet that could act by limits without the policies.
         broker.take_first_settings(settings)?;
         broker.register_queues(queues);
@@ -120,7 +121,7 @@ impl Broker {
             // The cluster does not know what happens here from now on, so the node must not come back with this journal.
             store.record_node(NodeId(0));
         }
-        broker.startup_gate.open_if_ready(&broker, broker.clock.now());
+        broker.startup_gate().open_if_ready(&broker, broker.clock().now());
         Ok(Opened { broker, writer, keeper, found })
     }
 
@@ -146,7 +147,7 @@ impl Broker {
         let cluster = Some(Cluster::new(node, queues));
         let broker =
             Broker::empty(&settings, readers, clock, Some(store), AdministeredState::default(), cluster);
-        broker.record_basis();
+        broker.user_administration().record_basis();
         broker.take_first_settings(settings)?;
         Ok(Opened { broker, writer, keeper, found })
     }
@@ -154,21 +155,21 @@ impl Broker {
     /// Registers the recovered queues in the paused state, and ends their transactions.
     pub(crate) fn register_queues(&self, recovered: RecoveredQueues) {
         let RecoveredQueues { mut queues, emptying_queues, recorded, transactions, prepared } = recovered;
-        let Some(store) = &self.store else { return };
+        let Some(store) = self.store() else { return };
         let now = self.clock().now();
-        let hosts = self.hosts.load_full();
+        let hosts = self.hosts().load().clone();
         let mut found_queues = Vec::new();
         for host in hosts.values() {
             for record in host.topology().queues() {
                 let Some(queue) = queues.remove(&record.id()) else { continue };
                 let cell = self.register_recovered(store, queue, record.effective_limits(), host, now);
-                let unreadable = self.load_needed_messages(store, &cell, now);
+                let unreadable = self.pager().load_needed_messages(store, &cell, now);
                 found_queues.push((cell, Arc::clone(record.settings()), unreadable));
             }
         }
         let mut register = |host: Arc<str>, id, settings: &QueueSettings| {
             let queue = queues.remove(&id)?;
-            let host = hosts.get(&host).cloned().unwrap_or_else(|| self.new_host(host));
+            let host = hosts.get(&host).cloned().unwrap_or_else(|| self.hosts().new_host(host));
             Some(self.register_recovered(store, queue, &settings.limits, &host, now))
         };
         let deleted: Vec<_> =
@@ -176,17 +177,17 @@ impl Broker {
         let mut left = Vec::new();
         for (host, id, settings) in emptying_queues {
             let Some(cell) = register(host, id, &settings) else { continue };
-            self.emptying_queues.insert(EmptyingQueue { cell: Arc::clone(&cell), settings });
+            self.queues().emptying_queues().insert(EmptyingQueue { cell: Arc::clone(&cell), settings });
             left.push(cell);
         }
-        self.startup_gate
+        self.startup_gate()
             .hold(found_queues.iter().map(|(cell, ..)| cell).chain(&left).chain(&deleted).cloned());
         self.end_open_transactions(transactions, prepared, now);
         for (cell, settings, unreadable) in found_queues {
-            self.continue_without(&cell, &unreadable, now);
+            self.pager().continue_without(&cell, &unreadable, now);
             self.begin_auto_delete_delay(&settings, &cell, now);
         }
-        left.iter().for_each(|cell| self.resume_emptying(cell, now));
+        left.iter().for_each(|cell| self.queues().resume_emptying(cell, now));
         for cell in deleted {
             tracing::info!(
                 vhost = &**cell.host.name(),
@@ -194,7 +195,7 @@ impl Broker {
                 "the cluster has deleted this queue"
             );
             // This cannot be refused: there are no conditions.
-            let _ = self.delete_cell(&cell, DeleteIf::ALWAYS, None, now);
+            let _ = self.queues().delete_cell(&cell, DeleteIf::ALWAYS, None, now);
         }
     }
 
@@ -211,7 +212,7 @@ impl Broker {
         let (mut queue, log) = queue.into_parts(store);
         queue.set_paused(true);
         store.resume(&mut queue, noted, limits, host, now);
-        self.add_cell(queue, log, host, now)
+        self.queues().add_cell(queue, log, host, now)
     }
 
     /// Start the delay of an unused auto-delete queue. It begins anew with each start, because nobody knows
@@ -220,7 +221,7 @@ impl Broker {
         let delay = settings.extensions.as_ref().map_or(0, |extensions| extensions.auto_delete_delay);
         if settings.auto_delete && delay > 0 {
             Scratch::with(|scratch| {
-                cell.enter(self, scratch, now, |q| {
+                cell.enter(self.queues(), scratch, now, |q| {
                     // This cannot fail: nobody can have deleted the queue yet.
                     let _ = q.queue.disown(&mut q.turn);
                 });
@@ -237,9 +238,9 @@ impl Broker {
     ) {
         let mut waiting: BTreeMap<u64, Vec<(Arc<QueueCell>, u64)>> = BTreeMap::new();
         for (queue, transaction, outcome) in transactions {
-            let Some(cell) = self.queues.get(queue) else { continue };
+            let Some(cell) = self.queues().get(queue) else { continue };
             Scratch::with(|scratch| {
-                cell.enter(self, scratch, now, |q| {
+                cell.enter(self.queues(), scratch, now, |q| {
                     // This cannot fail: nobody can have deleted the queue yet.
                     let _ = match outcome {
                         TransactionOutcome::Committed => q.queue.commit_transaction(transaction, &mut q.turn),
@@ -253,14 +254,14 @@ impl Broker {
                         }
                     };
                 });
-                self.follow_up(scratch, now);
+                self.queues().follow_up(scratch, now);
             });
         }
         for (number, (host, xid, owner)) in prepared {
             let queues = waiting.remove(&number).unwrap_or_default();
-            if let Some(host) = self.host(&host) {
+            if let Some(host) = self.hosts().host(&host) {
                 tracing::info!(vhost = &**host.name(), %xid, queues = queues.len(), "a branch is prepared and waits");
-                self.add_prepared(&host, (xid, owner), number, queues);
+                self.coordinator().add_prepared(&host, (xid, owner), number, queues);
             }
         }
     }

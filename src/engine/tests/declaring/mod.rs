@@ -135,7 +135,7 @@ fn a_declaration_waits_until_a_queue_that_is_going_has_gone() {
     let (mut client, mut deleting) = (Client::new(&broker), Client::new(&broker));
     client.declare("q", QueueSettings::default()).unwrap();
     client.publish(&[publish("", "q", "x")]);
-    let host = broker.host("/").unwrap();
+    let host = broker.hosts().host("/").unwrap();
     let mut change = host.change();
     let old = delete_cell_only(&mut deleting, "q");
     let settings = QueueSettings::default();
@@ -146,7 +146,7 @@ fn a_declaration_waits_until_a_queue_that_is_going_has_gone() {
         let declaring = scope.spawn(|| client.declare("q", QueueSettings::default()));
         change.prepare(vec![TopologyCommand::DeleteQueue { id: old, name: "q".into() }]);
         change.publish();
-        broker.queues.remove(old);
+        broker.queues().registry().remove(old);
         drop(change);
         declaring.join().unwrap()
     });

@@ -85,11 +85,11 @@ fn a_new_binding_brings_the_last_message_that_it_matches() {
 #[test]
 fn what_an_exchange_remembers_goes_with_it() {
     let mut client = with_exchange(ExchangeKind::Fanout);
-    let used = client.connection.broker.memory.used();
+    let used = client.connection.broker.runtime().memory().used();
     client.publish(&[publish("e", "", "before")]);
-    assert!(client.connection.broker.memory.used() > used);
+    assert!(client.connection.broker.runtime().memory().used() > used);
     client.ask(Request::DeleteExchange { name: "e".to_owned(), if_unused: false }).unwrap();
-    assert_eq!(client.connection.broker.memory.used(), used);
+    assert_eq!(client.connection.broker.runtime().memory().used(), used);
     declare(&mut client, ExchangeKind::Fanout);
     bind(&mut client, "q", "");
     client.publish(&[publish("e", "", "after")]);

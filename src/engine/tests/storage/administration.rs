@@ -116,7 +116,7 @@ fn a_virtual_host_is_deleted_whole_or_not_at_all_wherever_a_crash_comes() {
         administer(&opened, in_orders(&format!("q{number}")));
     }
     let mut client = Client::new(&opened.broker);
-    client.connection.host = opened.broker.host("orders");
+    client.connection.host = opened.broker.hosts().host("orders");
     let body = "x".repeat(20_000);
     for number in 0..20 {
         client.publish(&[persistent("", &format!("q{number}"), &body); 5]);
@@ -132,7 +132,7 @@ fn a_virtual_host_is_deleted_whole_or_not_at_all_wherever_a_crash_comes() {
         }
         let after = open(&disk.crash(seed));
         let hosts = after.broker.virtual_hosts().len();
-        match (hosts, after.broker.queues().iter().map(|queue| queue.ready).sum::<u64>()) {
+        match (hosts, Source::queues(&*after.broker).iter().map(|queue| queue.ready).sum::<u64>()) {
             (2, 100) => whole += 1,
             (1, 0) => gone += 1,
             other => panic!("seed {seed}: {other:?}"),
@@ -146,12 +146,12 @@ fn a_virtual_host_is_deleted_whole_or_not_at_all_wherever_a_crash_comes() {
     administer(&opened, put_host("orders"));
     administer(&opened, in_orders("q0"));
     let mut client = Client::new(&opened.broker);
-    client.connection.host = opened.broker.host("orders");
+    client.connection.host = opened.broker.hosts().host("orders");
     client.publish(&[persistent("", "q0", "new")]);
     sync(&mut opened);
     for seed in 0..2 {
         let after = open(&filled.crash(seed));
-        let queues = after.broker.queues();
+        let queues = Source::queues(&*after.broker);
         assert_eq!(queues.iter().map(|queue| (&*queue.name, queue.ready)).collect::<Vec<_>>(), [("q0", 1)]);
         opened.broker.checkpoint().unwrap();
         sync(&mut opened);
@@ -218,7 +218,7 @@ fn a_data_folder_of_format_2_opens_whole() {
     assert_eq!(may_use("bob"), [false, false], "his were taken away");
     // The record of a user as format 2 has it.
     let old = b"\x81\xa4User\x92\xa3cyd\x84\xa4tags\x90\xa4hash\xc0\xa9verifiers\xc0\xa8built_in\xc2";
-    broker.change_administered(|_, records| records.push(rmp_serde::from_slice(old).unwrap()));
+    broker.metadata().change_administered(|_, records| records.push(rmp_serde::from_slice(old).unwrap()));
     assert_eq!(may_use("cyd"), [true, true], "who never had any keeps all");
     administer(&opened, Command::DeletePermission { vhost: "orders".into(), user: "ann".into() });
     assert_eq!(may_use("ann"), [false, false], "who loses the last one has none");

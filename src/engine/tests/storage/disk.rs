@@ -213,7 +213,7 @@ fn the_reserve_is_for_what_makes_room_and_consumers_end_the_alarm() {
         assert_eq!(opened.write(), Step::Idle);
         opened.look();
     }
-    assert_eq!(opened.broker.pressure.disk(), Space::Full);
+    assert_eq!(opened.broker.runtime().pressure().disk(), Space::Full);
     client.consume("q", acknowledging(None));
     // Messages that wait in the sockets of paused connections are all that can still come.
     publish_persistent(&mut client, published, 200);
@@ -293,12 +293,12 @@ fn dead_letters_of_many_that_expire_at_once_wait_for_the_disk() {
         dead_letter_key: Some("graves".to_owned()),
         ..Limits::default()
     };
-    opened.broker.reconfigure(queue, &limits, client.now);
+    opened.broker.queues().reconfigure(queue, &limits, client.now);
     let mut now = client.now.after_milliseconds(1000);
     let mut rounds = 0;
     while client.counts_without_walking("graves").0 < MESSAGES {
         while opened.broker.run_due(now).is_some_and(|next| next <= now) || opened.broker.fetch_next(now) {}
-        let store = opened.broker.store.as_ref().unwrap();
+        let store = opened.broker.store().unwrap();
         assert!(!store.is_behind(MESSAGES * BODY as u64 / 2), "too much waits for the disk");
         assert_eq!(opened.write(), Step::Idle);
         now = now.after_milliseconds(10);

@@ -92,7 +92,7 @@ fn segments_go_although_some_queue_has_some_of_the_bodies() {
         client.publish(&publishes);
         sync(&mut opened);
     }
-    let held = opened.broker.memory.used();
+    let held = opened.broker.runtime().memory().used();
     assert!(held < 300_000, "{held} bytes for what would be 576,000 of entries alone");
     let mut left = Vec::new();
     for (round, queue) in queues.iter().enumerate() {
@@ -189,7 +189,8 @@ fn queues_of_all_kinds_have_the_same_messages_and_bytes_after_a_crash() {
     let depths = |opened: &Opened| -> Vec<Volume> {
         opened
             .broker
-            .queues
+            .queues()
+            .registry()
             .sorted_by_id()
             .iter()
             .map(|cell| cell.with_log(|queue, _| queue.depth()))

@@ -2,12 +2,13 @@
 //! start adds prepared branches.
 
 use super::{BranchCell, BranchWork, Branches, TIMEOUT_MOST};
-use crate::Broker;
 use crate::connection::Connection;
 use crate::management::counters::Counter;
+use crate::queue::TURN;
 use crate::queue::cell::QueueCell;
 use crate::runtime::scratch::Scratch;
 use crate::topology::virtual_host::VirtualHost;
+use crate::transaction::Coordinator;
 use crate::transaction::{EndingTransaction, PreparedParts};
 use fairlead_kernel::branch::{Branch, BranchFault, Next, Standing, Xid};
 use fairlead_kernel::refusal::Refusal;
@@ -55,13 +56,13 @@ impl Connection {
                 let mut state = cell.state.lock();
                 state.prepared_parts = prepared_parts;
                 state.branch.prepared();
-                self.broker.branches.set_deadline(cell, &mut state, None);
+                self.broker.coordinator().branches().set_deadline(cell, &mut state, None);
                 drop(state);
-                self.broker.counters.add(Counter::BranchesPrepared, 1);
+                self.broker.counters().add(Counter::BranchesPrepared, 1);
                 Ok(Standing::Sound)
             }
             Err(refusal) => {
-                self.broker.branch_refused(cell, work, &refusal, now);
+                self.broker.coordinator().branch_refused(cell, work, &refusal, now);
                 Ok(Standing::RolledBack)
             }
         }
@@ -76,7 +77,7 @@ impl Connection {
         now: Time,
     ) -> Result<Standing, Refusal> {
         if !one_phase {
-            return self.broker.commit_prepared(cell, now);
+            return self.broker.coordinator().commit_prepared(cell, now);
         }
         let next = cell.state.lock().branch.commit(true)?;
         let standing = match next {
@@ -85,17 +86,17 @@ impl Connection {
                 let work = std::mem::take(&mut cell.state.lock().work);
                 match self.give_to_queues(session, cell, &work, false, now) {
                     Ok(prepared_parts) => {
-                        self.broker.branch_committed(cell, &prepared_parts);
+                        self.broker.coordinator().branch_committed(cell, &prepared_parts);
                         Standing::Sound
                     }
                     Err(refusal) => {
-                        self.broker.branch_refused(cell, work, &refusal, now);
+                        self.broker.coordinator().branch_refused(cell, work, &refusal, now);
                         Standing::RolledBack
                     }
                 }
             }
         };
-        self.broker.branches.forget(cell);
+        self.broker.coordinator().branches().forget(cell);
         Ok(standing)
     }
 
@@ -119,7 +120,7 @@ impl Connection {
     }
 }
 
-impl Broker {
+impl Coordinator {
     /// Commit a prepared branch.
     ///
     /// # Errors
@@ -135,7 +136,7 @@ impl Broker {
                 let prepared_parts = std::mem::take(&mut cell.state.lock().prepared_parts);
                 Scratch::with(|scratch| {
                     self.commit_parts(&prepared_parts, scratch, now);
-                    self.follow_up(scratch, now);
+                    self.queues.follow_up(scratch, now);
                 });
                 self.branch_committed(cell, &prepared_parts);
                 Standing::Sound
@@ -149,8 +150,8 @@ impl Broker {
         let (_, bytes) = cell.take_work();
         self.count_freed(cell, bytes);
         self.count_committed(prepared_parts);
-        self.counters.add(Counter::Acknowledged, prepared_parts.settled);
-        self.counters.add(Counter::BranchesCommitted, 1);
+        self.runtime.counters().add(Counter::Acknowledged, prepared_parts.settled);
+        self.runtime.counters().add(Counter::BranchesCommitted, 1);
     }
 
     /// Roll a branch back, prepared or not. `back` is the outcome of the deliveries that it had accepted.
@@ -190,22 +191,22 @@ impl Broker {
         let (prepared_parts, bytes) = cell.take_prepared_parts();
         Scratch::with(|scratch| {
             for queue in prepared_parts.cells.values() {
-                queue.enter(self, scratch, now, |q| {
+                queue.enter(&self.queues, scratch, now, |q| {
                     // If the queue was deleted, its part went with it.
                     let _ = q.queue.undo_transaction(prepared_parts.number, back, &mut q.turn);
                 });
             }
-            self.follow_up(scratch, now);
+            self.queues.follow_up(scratch, now);
         });
         self.count_freed(cell, bytes);
-        self.counters.add(Counter::BranchesRolledBack, 1);
+        self.runtime.counters().add(Counter::BranchesRolledBack, 1);
     }
 
     fn undo_open(&self, cell: &Arc<BranchCell>, back: Outcome, now: Time) {
         let (work, bytes) = cell.take_work();
         self.drop_work(work, back, now);
         self.count_freed(cell, bytes);
-        self.counters.add(Counter::BranchesRolledBack, 1);
+        self.runtime.counters().add(Counter::BranchesRolledBack, 1);
     }
 
     /// Roll a branch back because a queue has refused its work, or an exchange has gone.
@@ -214,7 +215,7 @@ impl Broker {
         self.drop_work(work, FAILED, now);
         let (_, bytes) = cell.take_work();
         self.count_freed(cell, bytes);
-        self.counters.add(Counter::BranchesRolledBack, 1);
+        self.runtime.counters().add(Counter::BranchesRolledBack, 1);
         let mut state = cell.state.lock();
         state.branch.refused();
         self.branches.set_deadline(cell, &mut state, Some(now.after(KNOWN_FOR)));
@@ -253,7 +254,7 @@ impl Broker {
                 xid = %cell.xid,
                 "a branch took too long and is rolled back"
             );
-            self.counters.add(Counter::BranchesTimedOut, 1);
+            self.runtime.counters().add(Counter::BranchesTimedOut, 1);
             self.fail_branch(cell, true, FAILED, now);
         } else if !cell.state.lock().branch.is_kept() {
             self.branches.forget(cell);
@@ -292,7 +293,17 @@ impl Broker {
             state.prepared_parts.cells = queues.into_iter().map(|(queue, _)| (queue.id(), queue)).collect();
         }
         host.branches.bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.memory_changed(bytes as i64);
+        self.runtime.memory_changed(bytes as i64);
         Branches::insert(&mut self.branches.known.lock(), &cell);
+    }
+
+    /// End distributed transactions whose timeout has come. Returns false if one turn cannot handle all of
+    /// them.
+    pub(crate) fn end_branches(&self, now: Time) -> bool {
+        for _ in 0..TURN {
+            let Some(branch) = self.branches.due(now) else { return true };
+            self.branch_is_due(&branch, now);
+        }
+        false
     }
 }

@@ -1,9 +1,9 @@
 //! Branches for operators: reports of them, and how to end one whose transaction manager is gone.
 
 use super::BranchCell;
-use crate::Broker;
 use crate::management::report::{BranchEnded, BranchReport};
 use crate::store::with_recorded_position;
+use crate::transaction::Coordinator;
 use fairlead_kernel::branch::{BranchFault, Xid};
 use fairlead_kernel::{Refusal, Time};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ impl BranchCell {
     }
 }
 
-impl Broker {
+impl Coordinator {
     pub(crate) fn branch_reports(&self) -> Vec<BranchReport> {
         self.branches.prepared(None).iter().map(|cell| cell.report()).collect()
     }
@@ -33,7 +33,7 @@ impl Broker {
         commit: bool,
         now: Time,
     ) -> Result<BranchEnded, Refusal> {
-        let host = self.host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
+        let host = self.hosts.host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
         let cell = self.branch(&host, xid)?;
         if !cell.state.lock().branch.is_prepared() {
             return Err(BranchFault::NotPrepared.into());

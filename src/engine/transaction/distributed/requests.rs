@@ -42,7 +42,7 @@ impl Connection {
             }
             BranchStep::RollBack => {
                 let cell = self.known_branch(xid)?;
-                self.broker.roll_back_branch(&cell, super::ending::FAILED, now)?
+                self.broker.coordinator().roll_back_branch(&cell, super::ending::FAILED, now)?
             }
             // The broker never decides without the transaction manager. Only an operator may, and answers for
             // it.
@@ -66,14 +66,14 @@ impl Connection {
 
     /// The branches that wait for their transaction manager.
     pub(crate) fn recover_branches(&self) -> Answer {
-        let prepared = self.broker.branches.prepared(Some(self.opened_host()?.name()));
+        let prepared = self.broker.coordinator().branches().prepared(Some(self.opened_host()?.name()));
         Ok(Reply::Branches(
             prepared.iter().filter(|cell| self.may_touch(cell)).map(|cell| cell.xid.clone()).collect(),
         ))
     }
 
     fn known_branch(&self, xid: &Xid) -> Result<Arc<BranchCell>, Refusal> {
-        let cell = self.broker.branch(self.opened_host()?, xid)?;
+        let cell = self.broker.coordinator().branch(self.opened_host()?, xid)?;
         if !self.may_touch(&cell) {
             return Err(self.refused(Refusal::Forbidden(format!("access to branch {xid} of another user"))));
         }
@@ -100,7 +100,7 @@ impl Connection {
         }
         tell(&cell.xid, state.moved_to.replace(to).is_none().then_some(state.timeout));
         drop(state);
-        self.broker.branches.forget(&cell);
+        self.broker.coordinator().branches().forget(&cell);
         self.session(session).branch = None;
         Some(cell.xid.clone())
     }
@@ -127,8 +127,13 @@ impl Connection {
         } else {
             let limit = self.broker.settings().branches;
             let host = Arc::clone(self.opened_host()?);
-            let number = self.broker.next_transaction();
-            let cell = self.broker.branches.start((&host, xid), number, (by, self.user.clone()), limit)?;
+            let number = self.broker.queues().next_transaction();
+            let cell = self.broker.coordinator().branches().start(
+                (&host, xid),
+                number,
+                (by, self.user.clone()),
+                limit,
+            )?;
             self.set_branch_timeout(&cell, 0, now)?;
             (cell, Standing::Sound)
         };
@@ -183,7 +188,7 @@ impl Connection {
             }
         };
         if fail {
-            self.broker.fail_branch(&cell, false, FAILED, now);
+            self.broker.coordinator().fail_branch(&cell, false, FAILED, now);
         }
         let standing = cell.state.lock().branch.end(by)?;
         Ok(standing)
@@ -200,10 +205,10 @@ impl Connection {
             return Ok(());
         }
         let deadline = now.after(Duration::from_secs(seconds.into()));
-        let is_first = self.broker.branches.set_deadline(cell, &mut state, Some(deadline));
+        let is_first = self.broker.coordinator().branches().set_deadline(cell, &mut state, Some(deadline));
         drop(state);
         if is_first {
-            self.broker.janitor.wake();
+            self.broker.runtime().janitor().wake();
         }
         Ok(())
     }
@@ -212,7 +217,7 @@ impl Connection {
     /// `outcome`.
     pub(crate) fn leave_branches(&self, session: &Session, outcome: Outcome, now: Time) {
         for cell in session.branch.iter().chain(&session.suspended) {
-            self.broker.fail_branch(cell, false, outcome, now);
+            self.broker.coordinator().fail_branch(cell, false, outcome, now);
             // The branch may be forgotten already.
             let _ = cell.state.lock().branch.end((self.id, session.id));
         }

@@ -2,11 +2,11 @@
 
 use super::ending::FAILED;
 use super::{BranchCell, BranchWork};
-use crate::Broker;
 use crate::connection::Connection;
 use crate::consume::settle::sort_by_queue;
 use crate::management::counters::Counter;
 use crate::runtime::scratch::Scratch;
+use crate::transaction::Coordinator;
 use crate::transaction::{OVERHEAD, QueueSettlements, WaitingPublish};
 use fairlead_kernel::refusal::{Bound, Refusal};
 use fairlead_kernel::session::{Outcome, Unsettled};
@@ -14,7 +14,7 @@ use fairlead_kernel::{SessionId, Time};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-impl Broker {
+impl Coordinator {
     /// Keep a publish until the branch ends. If the branch was rolled back meanwhile the publish is dropped,
     /// and the session is told when it ends its work on the branch.
     pub(crate) fn hold_in_branch(
@@ -34,7 +34,7 @@ impl Broker {
         work: impl FnOnce(&mut BranchWork),
     ) -> Result<bool, Refusal> {
         let (limit, of_host) = {
-            let settings = self.settings();
+            let settings = self.runtime.settings();
             (settings.transaction_bytes, settings.branch_bytes)
         };
         let mut state = cell.state.lock();
@@ -51,27 +51,27 @@ impl Broker {
         state.bytes += bytes;
         work(&mut state.work);
         drop(state);
-        self.memory_changed(bytes as i64);
+        self.runtime.memory_changed(bytes as i64);
         Ok(true)
     }
 
     /// Count `bytes` less for the branch.
     pub(super) fn count_freed(&self, cell: &BranchCell, bytes: u64) {
         cell.host.branches.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        self.memory_changed(-(bytes as i64));
+        self.runtime.memory_changed(-(bytes as i64));
     }
 
     /// Drop the branch's work. Its deliveries go back to their queues.
     pub(super) fn drop_work(&self, work: BranchWork, back: Outcome, now: Time) {
         for (queue, part) in work.accepted.into_values() {
             for (_, deliveries) in part {
-                self.counters.add(Counter::Released, deliveries.len() as u64);
+                self.runtime.counters().add(Counter::Released, deliveries.len() as u64);
                 Scratch::with(|scratch| {
-                    queue.enter(self, scratch, now, |q| {
+                    queue.enter(&self.queues, scratch, now, |q| {
                         // A queue that is gone has nothing to take back.
                         let _ = q.queue.settle(&deliveries, back, &mut q.turn);
                     });
-                    self.follow_up(scratch, now);
+                    self.queues.follow_up(scratch, now);
                 });
             }
         }
@@ -94,7 +94,7 @@ impl Connection {
             let mut delivered = Vec::new();
             self.with_slots(of_queue, &mut delivered);
             let bytes = delivered.len() as u64 * OVERHEAD;
-            let taken = self.broker.add_work(cell, bytes, |work| {
+            let taken = self.broker.coordinator().add_work(cell, bytes, |work| {
                 let (_, part) = work
                     .accepted
                     .entry(queue.id())
@@ -103,7 +103,7 @@ impl Connection {
             });
             if let Err(refusal) = &taken {
                 tracing::warn!(xid = %cell.xid, session = session.0, "a branch is rolled back: {refusal}");
-                self.broker.fail_branch(cell, false, FAILED, now);
+                self.broker.coordinator().fail_branch(cell, false, FAILED, now);
             }
             if !taken.unwrap_or(false) {
                 self.settle_all(FAILED, of_queue.to_vec(), now);

@@ -1,0 +1,54 @@
+//! The cluster as the queues of this node see it.
+
+use super::Cluster;
+use super::departures::{Source, as_publish};
+use super::link::wire::Record;
+use crate::queue::cell::QueueCell;
+use crate::queue::remote::RemoteQueues;
+use crate::runtime::Runtime;
+use crate::topology::virtual_host::Change;
+use fairlead_kernel::Time;
+use fairlead_kernel::command::NewEntry;
+use fairlead_kernel::topology::TopologyCommand;
+use std::sync::Arc;
+
+impl RemoteQueues for Cluster {
+    fn has_other_nodes(&self) -> bool {
+        true
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.nodes.load().is_cut_off()
+    }
+
+    fn has_registered_queues(&self) -> bool {
+        self.is_following()
+    }
+
+    fn send(
+        &self,
+        runtime: &Runtime,
+        targets: &[Arc<QueueCell>],
+        entry: &NewEntry<'_>,
+        source: Option<Source>,
+        now: Time,
+    ) -> bool {
+        self.begin_departures(runtime, targets, entry, source, now)
+    }
+
+    fn forward_last_message(&self, targets: &[Arc<QueueCell>], entry: &NewEntry<'_>, now: Time) {
+        for peer in self.nodes.load().peers.values().filter(|peer| !peer.is_far_behind()) {
+            let mut there = targets.to_vec();
+            there.retain(|cell| cell.home.is_some_and(|home| home.node == peer.node));
+            if !there.is_empty() {
+                peer.publish([(as_publish(entry, now), None)].into_iter(), Record::publish_one(&there));
+            }
+        }
+    }
+
+    fn commit_deletion(&self, change: &mut Change<'_>, queue: &QueueCell, commands: Vec<TopologyCommand>) {
+        // The journal records the deletion at once. The topology changes when the cluster has committed it.
+        change.replace(Arc::clone(&change.current), commands);
+        self.propose_deletion(&queue.host, queue.id(), Arc::clone(&queue.name));
+    }
+}
