@@ -126,7 +126,7 @@ impl Connection {
         // Whoever deletes a virtual host closes its connections.
         let host = self.host.clone().filter(|host| !host.is_gone());
         self.access.expires = NEVER;
-        let (Some(host), None, false) = (host, &self.internal, self.access.shut_out) else { return };
+        let (Some(host), true, false) = (host, self.role.has_login(), self.access.shut_out) else { return };
         self.renew_accounts(now);
         let token = self.access.principal.as_ref().and_then(|principal| principal.token.as_ref());
         self.access.expires = token.map_or(NEVER, |token| token.expires);
@@ -168,7 +168,7 @@ impl Connection {
         self.set_rights(Arc::clone(&NOTHING));
         (self.access.shut_out, self.access.expires) = (true, NEVER);
         let close = Event::Close { reason: CloseReason::NotAllowed(reason) };
-        if self.counted {
+        if !self.role.is_unlisted() {
             return self.outbox().send_urgently(close);
         }
         // A session's own handle outlives its connection. It must get nothing more when it is resumed.

@@ -192,7 +192,7 @@ impl Connection {
     pub(crate) fn close_accounts(&mut self, now: Time) {
         self.count_sessions(now);
         self.set_pause(None);
-        if let (Some([_, host]), true) = (self.access.accounts.take(), self.counted) {
+        if let (Some([_, host]), false) = (self.access.accounts.take(), self.role.is_unlisted()) {
             host.usage.connections.fetch_sub(1, Relaxed);
         }
     }

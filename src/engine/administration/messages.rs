@@ -3,6 +3,7 @@
 use crate::Broker;
 use crate::access::Principal;
 use crate::connection::Connection;
+use crate::connection::Role;
 use crate::connection::registry::Endpoints;
 use crate::management::events::Actor;
 use fairlead_kernel::Refusal;
@@ -30,7 +31,7 @@ impl Broker {
         let endpoints = Endpoints { peer: by.peer, local: by.local, loopback: by.peer.ip().is_loopback() };
         let mut connection =
             Connection::new(Arc::clone(&broker), self.connections().unlisted(endpoints, now));
-        connection.counted = false;
+        connection.role = Role::Unlisted;
         connection.user = Some(Arc::clone(&by.user));
         connection.access.principal = principal;
         connection.host = Some(host);

@@ -9,6 +9,7 @@ use crate::administration::AdministeredState;
 use crate::administration::Logins;
 use crate::cluster::Cluster;
 use crate::connection::Connection;
+use crate::connection::Role;
 use crate::connection::internal::InternalQueue;
 use crate::connection::registry::{Connections, Endpoints};
 use crate::consume::reply_to::ReplyAddresses;
@@ -215,7 +216,7 @@ impl Broker {
     }
 
     pub(crate) fn disconnect(&self, connection: &Connection) {
-        if connection.internal.is_some() || !connection.counted {
+        if !matches!(connection.role, Role::Client) {
             return;
         }
         self.connections.close(connection.id, connection.user.as_ref());

@@ -5,6 +5,7 @@
 //! internal connection is its only consumer. [`Broker::publish_own`] publishes the broker's own messages,
 //! routed as any client's.
 
+use super::Role;
 use crate::Broker;
 use crate::access::connection::Access;
 use crate::connection::Connection;
@@ -146,22 +147,6 @@ impl Broker {
     }
 }
 
-/// What only an internal connection has.
-#[derive(Debug, Default)]
-pub(crate) struct InternalConnection {
-    /// The client for which the connection acts; `None` for the broker itself.
-    actor: Option<Actor>,
-    /// For the guest of another node's client: whether that client lacks some rights.
-    guest: Option<bool>,
-}
-
-impl InternalConnection {
-    /// An internal connection that acts for a client, or for the broker itself.
-    pub(crate) fn acting_for(actor: Option<Actor>) -> InternalConnection {
-        InternalConnection { actor, guest: None }
-    }
-}
-
 impl Connection {
     /// Create an internal connection with all rights, which acts for a client or for the broker itself.
     pub(crate) fn acting_for(
@@ -176,23 +161,24 @@ impl Connection {
             broker.connections().unlisted(Endpoints { peer, local, loopback: true }, broker.clock().now());
         let mut connection = Connection::new(Arc::clone(broker), entry);
         connection.id = id.unwrap_or(connection.id);
-        connection.internal = Some(InternalConnection::acting_for(actor));
+        connection.role = Role::Internal(actor);
         connection.host = host;
         connection
     }
 
-    /// Let an internal connection work for another node. That node counts its sessions, deliveries and confirms.
-    pub(crate) fn become_guest(&mut self, restricted: bool) {
-        self.internal.get_or_insert_default().guest = Some(restricted);
+    /// Turns an internal connection into one that works for another node.
+    pub(crate) fn become_forwarded(&mut self, is_restricted: bool) {
+        self.role = Role::Forwarded { actor: self.actor(), is_restricted };
     }
 
-    pub(crate) fn is_guest(&self) -> bool {
-        self.internal.as_ref().is_some_and(|internal| internal.guest.is_some())
+    #[inline]
+    pub(crate) fn is_forwarded(&self) -> bool {
+        self.role.is_forwarded()
     }
 
     /// Whether the client has all rights in its virtual host.
     pub(crate) fn has_all_rights(&self) -> bool {
-        self.access.allows_everything() && self.internal.as_ref().is_none_or(|it| it.guest != Some(true))
+        self.access.allows_everything() && !matches!(self.role, Role::Forwarded { is_restricted: true, .. })
     }
 
     /// Let the internal connection act for one that has sent it a message: it has that client's rights from now on,
@@ -203,15 +189,15 @@ impl Connection {
                 queue.senders.lock().iter().find_map(|some| some.get(&connection)).cloned()
             });
         let (actor, access) = sender.unzip();
-        self.internal = Some(InternalConnection::acting_for(actor));
+        self.role = Role::Internal(actor);
         self.take_rights_of(access.as_ref());
     }
 
     /// The client that acts through this connection; `None` for the broker itself.
     pub(crate) fn actor(&self) -> Option<Actor> {
-        match &self.internal {
-            Some(internal) => internal.actor.clone(),
-            None => Some(self.own_actor()),
+        match &self.role {
+            Role::Internal(actor) | Role::Forwarded { actor, .. } => actor.clone(),
+            Role::Client | Role::Unlisted => Some(self.own_actor()),
         }
     }
 }

@@ -12,12 +12,14 @@ pub(crate) mod login;
 pub mod outbox;
 pub(crate) mod registry;
 pub(crate) mod requests;
+mod role;
 pub(crate) mod session_handle;
+
+pub(crate) use role::Role;
 
 use crate::Broker;
 use crate::access::connection::Access;
 use crate::cluster::client::Client;
-use crate::connection::internal::InternalConnection;
 use crate::connection::login::Login;
 use crate::connection::outbox::{Outbox, TakenEvents};
 use crate::connection::registry::{Description, Entry, Transactions};
@@ -48,8 +50,8 @@ pub struct Connection {
     pub(crate) broker: Arc<Broker>,
     pub(crate) id: ConnectionId,
     pub(crate) entry: Arc<Entry>,
-    /// Whether the broker counts and lists it. It does not for a session's own handle.
-    pub(crate) counted: bool,
+
+    pub(crate) role: Role,
     pub(crate) user: Option<Arc<str>>,
     pub(crate) access: Access,
     /// The state of a login of several steps.
@@ -86,8 +88,7 @@ pub struct Connection {
     incomplete: u64,
     /// Bytes of incomplete messages on all connections of its user.
     pub(crate) user_incomplete: Arc<AtomicU64>,
-    /// Set on the broker's internal connection.
-    pub(crate) internal: Option<InternalConnection>,
+
     /// Whether an event has told of the connection's opening.
     pub(crate) announced: bool,
     /// Whether its consumers get nothing more because it is about to end.
@@ -148,7 +149,7 @@ impl Connection {
             broker,
             id: entry.id,
             entry,
-            counted: true,
+            role: Role::Client,
             has_changed_topology: AtomicBool::new(false),
             user: None,
             access: Access::default(),
@@ -169,7 +170,6 @@ impl Connection {
             taken_events: TakenEvents::default(),
             incomplete: 0,
             user_incomplete: Arc::default(),
-            internal: None,
             announced: false,
             leaving: false,
             ended: false,
@@ -220,7 +220,7 @@ impl Connection {
             return;
         }
         self.broker.runtime().memory_changed(bytes as i64 - before as i64);
-        if self.counted {
+        if !self.role.is_unlisted() {
             self.broker.connections().note_arriving(
                 &self.entry,
                 bytes,
@@ -350,7 +350,7 @@ impl Connection {
                 settled += count;
             }
         });
-        if self.is_guest() {
+        if self.is_forwarded() {
             return;
         }
         if waiting + settled > 0 {

@@ -333,6 +333,6 @@ impl Connection {
         self.remove_reply_address(session.reply_token.as_deref(), now);
         self.disown(&session.owned, now);
         self.broker.runtime().memory_changed(-(session.waiting_bytes as i64));
-        self.broker.counters().add(Counter::SessionsClosed, u64::from(!self.is_guest()));
+        self.broker.counters().add(Counter::SessionsClosed, u64::from(!self.is_forwarded()));
     }
 }

@@ -4,6 +4,7 @@
 //! session holds the handle and ends it.
 
 use crate::connection::Connection;
+use crate::connection::Role;
 use crate::connection::registry::{ConsumerDescription, Transactions};
 use fairlead_kernel::{SessionId, Time};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ impl Connection {
     pub fn session_handle(&self, now: Time) -> Connection {
         let entry = self.broker.connections().unlisted(self.entry.endpoints, now);
         let mut handle = Connection::new(Arc::clone(&self.broker), entry);
-        handle.counted = false;
+        handle.role = Role::Unlisted;
         handle.user.clone_from(&self.user);
         handle.access = self.access.for_handle();
         handle.host.clone_from(&self.host);

@@ -62,7 +62,7 @@ impl Connection {
 
     fn may_hold(&self, delivery: &Unsettled) -> bool {
         // A session's own handle is not polled while it is detached. A confirm promises that earlier settlements are stored.
-        if !self.counted || self.held_confirms.is_waiting() {
+        if self.role.is_unlisted() || self.held_confirms.is_waiting() {
             return false;
         }
         let consumer = delivery.consumer.and_then(|id| self.consumer(id)).filter(|it| !it.cancelled);

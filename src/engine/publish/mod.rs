@@ -370,7 +370,7 @@ impl Connection {
     /// such a queue counts as deleted afterwards: a refusal could not reach their sessions.
     #[inline]
     pub(crate) fn publish_missed(&mut self, batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
-        if !scratch.batch.missed.is_empty() && !self.is_guest() {
+        if !scratch.batch.missed.is_empty() && !self.is_forwarded() {
             self.route_missed(batch, scratch);
         }
     }
@@ -468,7 +468,7 @@ impl Connection {
             }
         }
         batch.events.extend(open.map(confirmed));
-        self.broker.counters().add(Counter::Confirmed, if self.is_guest() { 0 } else { count });
+        self.broker.counters().add(Counter::Confirmed, if self.is_forwarded() { 0 } else { count });
         to_delay
     }
 }

@@ -97,7 +97,7 @@ fn declaring(host: DeclaredHost) -> Settings {
 }
 
 fn names(broker: &Broker) -> Vec<String> {
-    Source::queues(&*broker).iter().map(|report| report.name.to_string()).collect()
+    Source::queues(broker).iter().map(|report| report.name.to_string()).collect()
 }
 
 #[test]

@@ -140,7 +140,7 @@ impl Connection {
                 false => client.relay_publishes(self, (home, host), &postponed, batch, scratch),
             };
         }
-        let relayed = self.is_guest() && !commits;
+        let relayed = self.is_forwarded() && !commits;
         for index in postponed {
             let publish = batch.publishes[index as usize];
             let cells = match self.find_living_queues(&publish, batch, scratch) {

@@ -137,7 +137,7 @@ impl Client {
             (std::mem::take(&mut self.state.lock().decision), (Arc::clone(&self.mailbox), asked.until));
         match decision {
             Decision::Wanted(host, commands) => {
-                if declares_exclusive(&asked.request) == Some(true) && !connection.is_guest() {
+                if declares_exclusive(&asked.request) == Some(true) && !connection.is_forwarded() {
                     self.cluster.exclusive.lock().entry(connection.id).or_default();
                 }
                 let mut proposal = Proposal::new(basis, Change::Topology(Arc::clone(&host), commands));

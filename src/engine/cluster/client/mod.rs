@@ -199,7 +199,7 @@ impl Client {
             return false;
         }
         self.end_visits(connection, end);
-        if !connection.is_guest() {
+        if !connection.is_forwarded() {
             let exclusive = self.cluster.exclusive.lock().remove(&connection.id).unwrap_or_default();
             connection.exclusive =
                 exclusive.into_iter().filter_map(|id| connection.broker.queues().get(id)).collect();

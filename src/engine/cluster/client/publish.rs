@@ -156,7 +156,7 @@ impl Client {
                 let message = batch.entry(index as u32).message;
                 // The other node refuses a mandatory message if one of its queues has just gone. An operator's move
                 // needs that, and a client does not expect it.
-                let mandatory = batch.publishes[index].mandatory && !connection.counted;
+                let mandatory = batch.publishes[index].mandatory && connection.role.is_unlisted();
                 let publish = Publish { message, mandatory, ..batch.publishes[index] };
                 Some((publish, confirms[index].clone().map(|confirm| Unconfirmed::Publish(confirm, durable))))
             });
@@ -251,7 +251,7 @@ fn confirms(
                 session,
                 ended,
                 position: recorded_so_far(),
-                relayed: connection.is_guest(),
+                relayed: connection.is_forwarded(),
             })
         });
         Some(Arc::new(Confirm { publisher: Arc::clone(publisher), number, refused: AtomicBool::new(false) }))

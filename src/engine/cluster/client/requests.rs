@@ -63,7 +63,7 @@ impl Client {
         if queue_of(&asked.request).is_some() {
             return self.dispatch_by_queue(connection, asked, now);
         }
-        if connection.is_guest() {
+        if connection.is_forwarded() {
             return self.execute_here(connection, asked, now);
         }
         let session = asked.session;
@@ -119,7 +119,8 @@ impl Client {
         };
         let queue = queue_of(&asked.request).and_then(|name| host.topology().queue(name).cloned());
         let home = queue.as_ref().and_then(|queue| nodes.home_of(queue.id()));
-        if connection.is_guest() && (home.is_some() || (queue.is_none() && !self.state.lock().may_create)) {
+        if connection.is_forwarded() && (home.is_some() || (queue.is_none() && !self.state.lock().may_create))
+        {
             self.state.lock().moved_away = true;
             return None;
         }
@@ -154,7 +155,7 @@ impl Client {
                 return self.wait_for_map(asked);
             }
             (None, _, Some(place))
-                if declares_exclusive(&asked.request) == Some(false) && !connection.is_guest() =>
+                if declares_exclusive(&asked.request) == Some(false) && !connection.is_forwarded() =>
             {
                 match nodes.names.iter().find(|(_, name)| ***name == **place) {
                     Some((node, _)) if Some(*node) == nodes.own => {}

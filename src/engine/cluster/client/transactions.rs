@@ -123,7 +123,7 @@ impl Client {
     ) -> Result<Option<NodeId>, Refusal> {
         self.follow_branch(connection, session)?;
         let present = self.state.lock().branches.get(&session).map(|(node, _)| *node);
-        if connection.is_guest() || (present.is_none() && connection.branch_of(session).is_none()) {
+        if connection.is_forwarded() || (present.is_none() && connection.branch_of(session).is_none()) {
             return Ok(None);
         }
         let node = match Vec::from_iter(touched(connection)?)[..] {
@@ -139,7 +139,7 @@ impl Client {
     fn follow_branch(&self, connection: &mut Connection, session: SessionId) -> Result<(), Refusal> {
         let moved_to = connection.branch_of(session).and_then(|branch| branch.moved_to());
         moved_to
-            .filter(|_| !connection.is_guest())
+            .filter(|_| !connection.is_forwarded())
             .map_or(Ok(()), |node| self.move_branch(connection, session, node))
     }
 

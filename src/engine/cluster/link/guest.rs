@@ -47,7 +47,7 @@ impl Guest {
         let user = actor.as_ref().map(|actor| Arc::clone(&actor.user));
         let mut connection = Connection::acting_for(broker, broker.hosts().host(host), actor, Some(id));
         connection.user = user;
-        connection.become_guest(restricted);
+        connection.become_forwarded(restricted);
         let waker = Waker::from(Arc::new(Ready(Arc::clone(peer), id)));
         Guest {
             connection,

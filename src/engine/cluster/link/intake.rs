@@ -34,7 +34,7 @@ impl Intake {
     pub(super) fn new(broker: &Arc<Broker>) -> Intake {
         // For publishes that are routed already, any virtual host will do.
         let mut connection = Connection::acting_for(broker, broker.hosts().host(DEFAULT_HOST), None, None);
-        connection.become_guest(false);
+        connection.become_forwarded(false);
         Intake { connection, taken: 0 }
     }
 
