@@ -306,7 +306,8 @@ fn too_many(bound: Bound, limit: u64, vhost: &str, user: &str) -> (ReplyCode, St
         Bound::RoutingSteps => (
             Code::PreconditionFailed,
             format!(
-                "message needs more than {limit} steps to be routed: its keys fit too much of too many bindings"
+                "message needs more than {limit} steps to be routed: its keys partially match too many \
+                 bindings"
             ),
         ),
         Bound::Branches | Bound::BranchBytes => (

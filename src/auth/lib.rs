@@ -31,17 +31,18 @@ pub enum LoginFault {
     Anonymous,
     /// The password came without TLS from another machine.
     #[error(
-        "a password without TLS is taken from this machine only, unless authentication.plain_without_tls is true"
+        "passwords without TLS are accepted from this machine only, unless authentication.plain_without_tls \
+         is true"
     )]
     WithoutTls,
     /// [`GUEST`] came from another machine.
-    #[error("guest may come from this machine only, unless authentication.guest_from_anywhere is true")]
+    #[error("guest may log in from this machine only, unless authentication.guest_from_anywhere is true")]
     GuestFromElsewhere,
     /// There is no user of that name.
-    #[error("there is no user of that name")]
+    #[error("unknown user")]
     UnknownUser,
     /// The password is wrong.
-    #[error("the password is another one")]
+    #[error("wrong password")]
     WrongSecret,
     /// SCRAM needs data that only the password gives, and the user has not logged in with it by another
     /// mechanism yet.
@@ -51,10 +52,10 @@ pub enum LoginFault {
     #[error(transparent)]
     Scram(#[from] ScramFault),
     /// The client continues a login that was not begun.
-    #[error("an answer came to a question that was not asked")]
+    #[error("the client sent a SASL response without a challenge")]
     NotBegun,
     /// EXTERNAL came without a certificate that names a user.
-    #[error("the client has no certificate with the name that tls.user_from asks for")]
+    #[error("the client has no certificate with the name that tls.user_from selects")]
     NoCertificate,
     /// A token is not valid.
     #[error("the token is not valid: {0}")]

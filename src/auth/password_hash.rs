@@ -98,7 +98,8 @@ impl fmt::Display for PasswordHash {
 /// The error for a string that is not a [`PasswordHash`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "not a password's hash, expected base64 of 4 bytes of salt and the SHA-256, SHA-512 or MD5 of salt and password"
+    "invalid password hash, expected base64 of a 4-byte salt followed by the SHA-256, SHA-512 or MD5 of \
+     salt and password"
 )]
 pub struct BadHash;
 

@@ -31,16 +31,16 @@ pub const ROUNDS: u32 = 4096;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScramFault {
     /// The message does not have the form of the RFC.
-    #[error("a SCRAM message is not of the form of RFC 5802: {0}")]
+    #[error("malformed SCRAM message (see RFC 5802): {0}")]
     Malformed(&'static str),
     /// The message binds the login to a TLS channel, or needs an extension.
     #[error("SCRAM {0} is not supported")]
     NotSupported(&'static str),
     /// The message belongs to another exchange.
-    #[error("a SCRAM message repeats other than what was sent: {0}")]
+    #[error("a SCRAM message does not match the earlier messages: {0}")]
     OtherExchange(&'static str),
     /// The proof was made with another password.
-    #[error("the password is another one")]
+    #[error("wrong password")]
     WrongProof,
 }
 

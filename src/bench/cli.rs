@@ -7,10 +7,10 @@ use clap::{Args, Parser, Subcommand};
 use fairlead_client::Address;
 use std::path::PathBuf;
 
-/// Load generator and comparison for brokers of AMQP 0-9-1, and of 0-10 beside it.
+/// Load generator and comparison tool for AMQP 0-9-1 and AMQP 0-10 brokers.
 ///
-/// Brokers on this machine are found by their port and bound to one core, the generator to another. CPU time and
-/// memory are those of the broker's process.
+/// Local brokers are found by their port and pinned to one core, and the generator is pinned to another. CPU
+/// time and memory are measured for the broker's process.
 #[derive(Debug, Parser)]
 #[command(name = "fairlead-bench", version)]
 pub struct Arguments {
@@ -18,7 +18,7 @@ pub struct Arguments {
     pub command: Command,
 }
 
-/// What to do.
+/// The command to run.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// List the scenarios
@@ -27,9 +27,9 @@ pub enum Command {
     Run(Run),
     /// Measure a broker and its peers alternately, in one call
     Compare(Compare),
-    /// Measure the relay, which only copies: what this machine and this generator allow at most
+    /// Measure the relay, which only copies bytes, to find the upper limit of this machine and generator
     Limit(Common),
-    /// Be the relay
+    /// Run as the relay
     #[command(hide = true)]
     Relay,
 }
@@ -51,14 +51,14 @@ pub struct Run {
 pub struct Compare {
     #[command(flatten)]
     pub broker: Broker,
-    /// A running broker to measure beside it; may be given more than once
+    /// A running broker to compare with; may be repeated
     #[arg(long, required_unless_present_any = ["peer_binary", "peer_nodes"], value_name = "URL")]
     pub peer: Vec<Address>,
-    /// Another Fairlead to start and measure beside it, such as an older version; may be given more than once. The
-    /// results call the first one `peer 1`. It gets no --binary-arg
+    /// Another Fairlead binary to start and compare with, such as an older version; may be repeated. The
+    /// results call the first one `peer 1`. --binary-arg does not apply to it
     #[arg(long, value_name = "FILE")]
     pub peer_binary: Vec<PathBuf>,
-    /// Two running nodes of one cluster to measure beside it: consumers use the first, publishers the second
+    /// Two running nodes of one cluster to compare with: consumers use the first, publishers the second
     #[arg(long, num_args = 2, value_name = "URL")]
     pub peer_nodes: Vec<Address>,
     /// Measure the relay too
@@ -74,21 +74,22 @@ pub struct Broker {
     /// A running broker: amqp://user:password@host:port/vhost, or amqps://...?cacertfile=FILE[&certfile=FILE&keyfile=FILE]
     #[arg(long, default_value = "amqp://guest:guest@127.0.0.1:5672", value_name = "URL")]
     pub url: Address,
-    /// A Fairlead to start instead, on free ports; memory is then measured on fresh ones
+    /// A Fairlead binary to start on free ports instead; memory is then measured on fresh processes
     #[arg(long, conflicts_with = "url", value_name = "FILE")]
     pub binary: Option<PathBuf>,
-    /// How messages go through it. Given twice, both are measured in turn and compared; peers are measured by 0-9-1
+    /// The protocol to use. If given twice, both are measured in turn and compared; peers always use 0-9-1
     #[arg(long, value_enum, default_value = "0-9-1", value_name = "PROTOCOL")]
     pub protocol: Vec<Protocol>,
-    /// How the Fairlead of --binary is reached. Given twice, both are measured in turn and compared
+    /// The transport to the broker of --binary. If given twice, both are measured in turn and compared
     #[arg(long, value_enum, default_value = "plain", requires = "binary", conflicts_with = "url")]
     pub transport: Vec<Transport>,
-    /// How many nodes of --binary are started. With 2, publishers use one and consumers the other, both on the broker's
-    /// core; only transient flows and latency are run. Given twice, both are measured in turn and compared
+    /// Number of nodes of --binary to start. With 2, publishers use one node and consumers the other, both on
+    /// the broker's core, and only transient flows and latency are run. If given twice, both are measured in
+    /// turn and compared
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u8).range(1..=2))]
     #[arg(requires = "binary", conflicts_with = "url")]
     pub nodes: Vec<u8>,
-    /// An argument for it, such as --binary-arg=--config=FILE; may be given more than once
+    /// An argument for --binary, such as --binary-arg=--config=FILE; may be repeated
     #[arg(long, requires = "binary", allow_hyphen_values = true, value_name = "ARGUMENT")]
     pub binary_arg: Vec<String>,
 }
@@ -96,16 +97,17 @@ pub struct Broker {
 /// Arguments of all measurements.
 #[derive(Args, Debug)]
 pub struct Common {
-    /// A scenario's name, or the beginning of several [default: all but those that `list` calls "only when named"]
+    /// A scenario name, or a prefix that selects several [default: all except those that `list` marks "only
+    /// when named"]
     #[arg(long, value_name = "NAME")]
     pub scenario: Vec<String>,
-    /// Write all figures to this file as JSON
+    /// Write all measurements to this file as JSON
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
     /// The cores of broker and generator
     #[arg(long, default_value = "0,1", value_parser = cores, value_name = "BROKER,GENERATOR")]
     pub cores: Cores,
-    /// Bind nothing to a core
+    /// Do not pin processes to cores
     #[arg(long, conflicts_with = "cores")]
     pub no_pin: bool,
     #[command(flatten)]

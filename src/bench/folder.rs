@@ -26,7 +26,7 @@ impl Folder {
                 Err(source) => return Err(Error::File { path, source }),
             }
         }
-        Err(Error::Usage(format!("{} is full of left-over folders", parent.display())))
+        Err(Error::Usage(format!("{} is full of leftover directories", parent.display())))
     }
 
     /// Where it is.

@@ -30,7 +30,7 @@ pub async fn get(port: u16, path: &str) -> Result<Answer, Error> {
         stream.write_all(request.as_bytes()).await?;
         let mut answer = Vec::new();
         stream.take(ANSWER_MAX).read_to_end(&mut answer).await?;
-        parse(&String::from_utf8_lossy(&answer)).ok_or_else(|| std::io::Error::other("no HTTP answer"))
+        parse(&String::from_utf8_lossy(&answer)).ok_or_else(|| std::io::Error::other("no HTTP response"))
     };
     match tokio::time::timeout(PATIENCE, asked).await {
         Ok(answer) => answer.map_err(failed),

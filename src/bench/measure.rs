@@ -242,7 +242,7 @@ pub fn histogram() -> Result<Histogram<u64>, Error> {
 
 /// For `map_err`: an error of a histogram.
 pub fn no_histogram(fault: impl std::fmt::Display) -> Error {
-    Error::Usage(format!("no histogram: {fault}"))
+    Error::Usage(format!("cannot create a histogram: {fault}"))
 }
 
 /// The median of each figure; of two in the middle their mean. The growth is the last round's.

@@ -12,25 +12,28 @@ pub struct Settings {
     /// Seconds that a flow is measured
     #[arg(long, default_value = "3", value_parser = seconds, value_name = "SECONDS")]
     pub duration: Duration,
-    /// How often each scenario is run against each target; the medians count
+    /// Number of runs of each scenario against each target; the medians are reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rounds: u32,
-    /// Consume with acknowledgements instead of without; in persistent-*, where nobody consumes otherwise, empty the queues
+    /// Consume with acknowledgements. In persistent-*, which otherwise has no consumers, also drain the
+    /// queues
     #[arg(long)]
     pub ack: bool,
-    /// With --ack: deliveries that a consumer may have unacknowledged; it acknowledges each quarter, or each message below 8
+    /// With --ack: maximum unacknowledged deliveries per consumer. Consumers acknowledge every quarter of
+    /// this number, or every message if it is below 8
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..))]
     pub prefetch: u16,
-    /// Messages between a publisher and its consumers at most [default: 8 MiB of bodies, 128 to 50,000]
+    /// Maximum messages in flight between a publisher and its consumers [default: 8 MiB of bodies, 128 to
+    /// 50,000]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub window: Option<u64>,
     /// With two nodes: declare queues on the publishers' node instead of the consumers'
     #[arg(long)]
     pub queues_with_publishers: bool,
-    /// Messages in a second in the scenarios latency and logins
+    /// Messages per second in the latency and logins scenarios
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub rate: u32,
-    /// Logins in a second in the logins scenario
+    /// Logins per second in the logins scenario
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub login_rate: u32,
     /// Connections in idle-connections
@@ -48,17 +51,17 @@ pub struct Settings {
     /// Messages that are stored in restart
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     pub restart_messages: u64,
-    /// Bytes of each of them
+    /// Size in bytes of each message in restart
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(8..=65_536))]
     pub restart_size: u32,
-    /// Restart a second time, with nothing in the page cache: that of the whole machine is emptied where that is
-    /// permitted, else the data folder's files are taken out of it
+    /// Restart a second time with a cold page cache. Drops the whole machine's cache if permitted, otherwise
+    /// evicts the files of the data directory
     #[arg(long)]
     pub cold: bool,
-    /// Bytes of the messages that pass an unacknowledged one in unacked-pin
+    /// Bytes to send through the queue while one message stays unacknowledged in unacked-pin
     #[arg(long, default_value_t = 2 << 30, value_parser = clap::value_parser!(u64).range(1 << 20..=1 << 40))]
     pub pin_bytes: u64,
-    /// Seconds that restart, large-restart and unacked-pin may take in all
+    /// Total timeout in seconds for restart, large-restart and unacked-pin
     #[arg(long, default_value = "900", value_parser = seconds, value_name = "SECONDS")]
     pub at_most: Duration,
 }

@@ -375,8 +375,5 @@ fn on_core<T>(core: Option<usize>, start: impl FnOnce() -> Result<T, Error>) -> 
 }
 
 fn not_ours() -> Error {
-    Error::Usage(
-        "only a Fairlead that is started for the measurement (--binary) can be killed and started again"
-            .to_owned(),
-    )
+    Error::Usage("only a broker that was started with --binary can be killed and restarted".to_owned())
 }

@@ -11,12 +11,12 @@ use std::path::Path;
 /// The name of the configuration's file.
 pub const CONFIGURATION: &str = "tls.yaml";
 
-/// What carries the bytes.
+/// The transport of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Transport {
-    /// TCP alone
+    /// TCP without TLS
     Plain,
-    /// TLS 1.3, with a certificate of ECDSA P-256 that is made for the measurement
+    /// TLS 1.3, with an ECDSA P-256 certificate that is generated for the measurement
     Tls,
 }
 
@@ -28,7 +28,7 @@ pub fn prepare(folder: &Path) -> Result<Tls, Error> {
     let (certificate, key) = made.map_err(io::Error::other).map_err(Error::system("make a certificate"))?;
     let write = |name: &str, text: String| {
         let path =
-            std::path::absolute(folder.join(name)).map_err(Error::system("find the current folder"))?;
+            std::path::absolute(folder.join(name)).map_err(Error::system("find the current directory"))?;
         match std::fs::write(&path, text) {
             Ok(()) => Ok(path),
             Err(source) => Err(Error::File { path, source }),

@@ -12,35 +12,35 @@ use std::process::ExitCode;
 
 /// An AMQP message broker.
 ///
-/// Without a command it starts the broker; it needs no configuration. Each flag takes the place of a key of
-/// the configuration file, and can be given as an environment variable.
+/// Without a command, starts the broker. No configuration is required. Each flag overrides a key of the
+/// configuration file, and can also be set as an environment variable.
 #[derive(Debug, Parser)]
 #[command(name = "fairlead", version)]
 pub struct Arguments {
-    /// In place of keys of the configuration.
+    /// Overrides for configuration keys.
     #[command(flatten)]
     pub overrides: Overrides,
-    /// Something else than starting the broker.
+    /// A command to run instead of starting the broker.
     #[command(subcommand)]
     pub command: Option<Command>,
 }
 
-/// Something else than starting the broker.
+/// A command to run instead of starting the broker.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Look whether a configuration can be used, without starting
+    /// Validate a configuration without starting the broker
     CheckConfig {
-        /// YAML files, or folders of them; those of --config if none is given
+        /// YAML files, or directories of YAML files [default: those of --config]
         #[arg(value_name = "PATH")]
         files: Vec<PathBuf>,
     },
     #[command(flatten)]
     Tool(Tool),
-    /// Print a script that completes commands and options
+    /// Print a shell completion script
     ///
     /// For bash: fairlead completion bash > /etc/bash_completion.d/fairlead
     Completion {
-        /// Of which shell
+        /// The shell to generate the script for
         shell: Shell,
     },
 }

@@ -17,8 +17,8 @@ mod net;
 use clap::Parser;
 use std::process::ExitCode;
 
-/// The arguments that start the broker. They are tried first, so that a broker does not pay for the
-/// definitions of all commands with time and memory.
+/// The arguments that start the broker. They are parsed first, so that startup does not spend time and memory
+/// on the definitions of all other commands.
 #[derive(Parser)]
 struct Start {
     #[command(flatten)]

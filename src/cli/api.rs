@@ -22,13 +22,13 @@ const ANSWER_BYTES: u64 = 1 << 30;
 /// The environment variable for the password, for users who do not want it on the command line.
 const PASSWORD: &str = "FAIRLEAD_PASSWORD";
 
-/// Where a broker is, and who asks it.
+/// The broker's URL and the credentials for it.
 #[derive(Args, Clone, Debug)]
 pub struct Target {
-    /// Where the broker listens for HTTP or HTTPS
+    /// The broker's HTTP or HTTPS URL
     #[arg(long, value_name = "URL", default_value = DEFAULT_URL, env = "FAIRLEAD_URL", hide_env_values = true, global = true)]
     pub url: String,
-    /// Log in as this user; the password may stand in FAIRLEAD_PASSWORD instead
+    /// Log in as this user; the password can also be set in FAIRLEAD_PASSWORD
     #[arg(
         long,
         value_name = "NAME[:PASSWORD]",
@@ -37,7 +37,7 @@ pub struct Target {
         global = true
     )]
     pub user: Option<String>,
-    /// For https: a file in PEM with the authorities to trust [default: those of the system]
+    /// For https: a PEM file with the CA certificates to trust [default: those of the OS]
     #[arg(long, value_name = "FILE", env = "FAIRLEAD_CACERT", global = true)]
     pub cacert: Option<OsString>,
 }
@@ -52,10 +52,13 @@ pub enum CtlError {
     #[error(transparent)]
     Authorities(#[from] TlsError),
     /// Authorities were given for an address without TLS, where the password would go in clear.
-    #[error("{0}: --cacert is given for an address without TLS, expected --url https://HOST:PORT")]
+    #[error("{0}: --cacert is given for a URL without TLS, expected --url https://HOST:PORT")]
     NotHttps(String),
     /// The TLS handshake failed.
-    #[error("{url}: {source}; is --url the broker's HTTPS address, and --cacert its authority?")]
+    #[error(
+        "{url}: {source}; check that --url is the broker's HTTPS URL and that --cacert contains its CA \
+         certificate"
+    )]
     Handshake {
         /// The address.
         url: String,
@@ -71,7 +74,7 @@ pub enum CtlError {
         reason: String,
     },
     /// The broker did not answer, or not in HTTP.
-    #[error("{url}: {source}; is a broker running there, and --url its HTTP address?")]
+    #[error("{url}: {source}; check that the broker is running and that --url is its HTTP URL")]
     Unreachable {
         /// The address.
         url: String,
@@ -97,7 +100,7 @@ pub enum CtlError {
         reason: String,
     },
     /// The answer does not come from this API.
-    #[error("{url}: the answer is not the JSON of a broker's API: {reason}")]
+    #[error("{url}: invalid response, expected JSON from the broker's API: {reason}")]
     Unexpected {
         /// The address of the request.
         url: String,
@@ -260,7 +263,7 @@ fn accepted(url: &str, answer: Result<Response<Body>, ureq::Error>) -> Result<Re
     let told = serde_json::from_str::<Value>(&text).ok();
     let mut reason = told.and_then(|told| told["reason"].as_str().map(str::to_owned)).unwrap_or(text);
     if status == StatusCode::UNAUTHORIZED {
-        reason += "; the login is given by --user or FAIRLEAD_USER";
+        reason += "; set the credentials with --user or FAIRLEAD_USER";
     }
     Err(CtlError::Refused { url: url.to_owned(), status, reason })
 }

@@ -8,22 +8,23 @@ use serde_json::{Value, json};
 const SUMMARY: [&str; 7] = ["name", "cluster", "phase", "leader", "has_majority", "cut_off", "waiting_for"];
 const NODES: [&str; 8] = ["name", "state", "address", "voter", "run", "applied", "format", "problem"];
 
-/// What to do with a cluster.
+/// A cluster command.
 #[derive(Debug, Subcommand)]
 pub enum Cluster {
-    /// Show the cluster as the asked node sees it
+    /// Show the cluster as seen by the node at --url
     Status,
-    /// Remove a stopped node for good; its queues and their messages are given up
+    /// Remove a stopped node permanently; its queues and their messages are lost
     Forget {
-        /// Its name
+        /// The node's name
         node: String,
-        /// Do it without a majority too. Only for a node that will never run on its data folder again
+        /// Remove the node even without a majority. Use only if the node will never start from its data
+        /// directory again
         #[arg(long)]
         lost: bool,
     },
-    /// Found the cluster without peers that were never started
+    /// Bootstrap the cluster without waiting for peers that were never started
     Found {
-        /// Such a peer; may be given more than once
+        /// A peer to leave out; may be repeated
         #[arg(long, required = true, value_name = "NODE")]
         without: Vec<String>,
     },
@@ -43,11 +44,11 @@ impl Cluster {
             }
             Cluster::Forget { node, lost } => (
                 api.post("cluster/forget", &json!({ "name": node, "lost": lost }))?,
-                format!("forgot node {node:?}\n"),
+                format!("removed node {node:?}\n"),
             ),
             Cluster::Found { without } => (
                 api.post("cluster/found", &json!({ "without": without }))?,
-                format!("founding does not wait for {} any more\n", without.join(", ")),
+                format!("cluster bootstrap no longer waits for {}\n", without.join(", ")),
             ),
         };
         Ok(if as_json { format!("{answer:#}\n") } else { text })

@@ -6,7 +6,7 @@ use super::definitions::Definitions;
 use super::objects::{Call, Filter, Kind, Objects};
 use clap::{Args, Subcommand, ValueEnum};
 
-/// Ask or tell a running broker.
+/// Inspect or manage a running broker.
 #[derive(Args, Debug)]
 pub struct Ctl {
     #[command(flatten)]
@@ -14,7 +14,7 @@ pub struct Ctl {
     /// Print the broker's JSON instead of a table or a sentence
     #[arg(long, global = true)]
     json: bool,
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     action: Action,
 }
@@ -23,43 +23,43 @@ pub struct Ctl {
 enum Action {
     #[command(flatten)]
     Objects(Objects),
-    /// List what the broker has
+    /// List the broker's objects
     List {
-        /// Of what
+        /// The type of object to list
         kind: Kind,
-        /// Only of this virtual host
+        /// List only this virtual host
         #[arg(long)]
         vhost: Option<String>,
     },
     /// Drop the ready messages of a queue
     Purge {
-        /// Its name
+        /// The queue's name
         queue: String,
-        /// Its virtual host
+        /// The queue's virtual host
         #[arg(long, default_value = "/")]
         vhost: String,
     },
-    /// End a prepared branch of a distributed transaction, in place of its transaction manager
+    /// Commit or roll back a prepared branch of a distributed transaction without its transaction manager
     Branch {
-        /// How
+        /// Whether to commit or roll back
         outcome: Outcome,
-        /// Its name, as `list branches` shows it: FORMAT:GLOBAL:BRANCH
+        /// The branch's xid, as shown by `list branches`: FORMAT:GLOBAL:BRANCH
         xid: String,
-        /// Its virtual host
+        /// The branch's virtual host
         #[arg(long, default_value = "/")]
         vhost: String,
     },
-    /// Save or load all that is declared and administered, as RabbitMQ's tools do
+    /// Export or import definitions in RabbitMQ's format
     #[command(subcommand)]
     Definitions(Definitions),
-    /// Show the nodes of a cluster, or decide about those that are away
+    /// Show the nodes of a cluster, remove a node, or bootstrap without some peers
     #[command(subcommand)]
     Cluster(Cluster),
     /// Close a connection
     Close {
-        /// Its name, as `list connections` shows it
+        /// The connection's name, as shown by `list connections`
         connection: String,
-        /// What its client is told with the code 320, and the log says [default: Closed via management]
+        /// The reason, which is logged and sent to the client with code 320 [default: Closed via management]
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
     },

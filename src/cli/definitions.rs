@@ -24,14 +24,15 @@ pub enum Definitions {
         #[arg(long)]
         vhost: Option<String>,
     },
-    /// Make what a file has, and overwrite users, permissions and policies by it: all of it, or nothing
+    /// Create the objects in a file, overwriting existing users, permissions and policies; imports all or
+    /// nothing
     Import {
-        /// An export, of RabbitMQ or of Fairlead; - is standard input
+        /// A file exported by RabbitMQ or Fairlead; - is standard input
         file: PathBuf,
-        /// Into this virtual host, from an export of one
+        /// Import a single virtual host's export into this virtual host
         #[arg(long)]
         vhost: Option<String>,
-        /// Only list what would be made, what differs, and what has no counterpart
+        /// Only list what would be created, what differs, and what is not supported
         #[arg(long)]
         dry_run: bool,
     },
@@ -73,7 +74,7 @@ fn load(file: &Path) -> Result<Value, CtlError> {
         std::fs::read(file).map_err(|error| unusable(file, &error))?
     };
     let text = definitions_text(&bytes).map_err(|error| unusable(file, &error))?;
-    serde_json::from_str(&text).map_err(|error| unusable(file, &format!("this is no JSON: {error}")))
+    serde_json::from_str(&text).map_err(|error| unusable(file, &format!("invalid JSON: {error}")))
 }
 
 /// A new file is for its owner alone, because it has hashes of passwords.
@@ -85,10 +86,10 @@ fn save(file: &Path, text: &str) -> Result<(), CtlError> {
 /// What was done, or would be, one thing a line.
 fn in_words(imported: &Value, dry_run: bool) -> String {
     let lists = [
-        ("made", if dry_run { "would make" } else { "made" }),
+        ("made", if dry_run { "would create" } else { "created" }),
         ("changed", if dry_run { "would change" } else { "changed" }),
-        ("differing", "differs, and stays:"),
-        ("left_out", "no counterpart for"),
+        ("differing", "differs, left unchanged:"),
+        ("left_out", "skipped unsupported"),
     ];
     let mut text = String::new();
     for (list, word) in lists {
@@ -115,7 +116,7 @@ mod tests {
             "left_out": ["parameters 'up'"],
             "unchanged": 3,
         });
-        assert!(in_words(&imported, true).starts_with("would make queue 'a?b' in virtual host '/'\n"));
-        assert!(in_words(&imported, false).ends_with("no counterpart for parameters 'up'\n3 unchanged\n"));
+        assert!(in_words(&imported, true).starts_with("would create queue 'a?b' in virtual host '/'\n"));
+        assert!(in_words(&imported, false).ends_with("skipped unsupported parameters 'up'\n3 unchanged\n"));
     }
 }

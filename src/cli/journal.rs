@@ -23,25 +23,25 @@ const DAMAGED: u8 = 1;
 /// How often to ask for the progress of a snapshot.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
-/// Look at what is kept, or copy it.
+/// Inspect or copy the journal.
 #[derive(Args, Debug)]
 pub struct Journal {
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     action: Action,
 }
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Read everything that a stopped broker keeps, and check it; exit code 1 if something is damaged
+    /// Check the whole journal of a stopped broker; the exit code is 1 if it is damaged
     Verify(Place),
-    /// List the records that a stopped broker keeps, one a line, without the contents of messages
+    /// List the journal records of a stopped broker, one per line, without message contents
     Dump(Place),
-    /// Count what a stopped broker keeps, by queue
+    /// Show statistics per queue for the journal of a stopped broker
     Stats(Place),
-    /// Have a running broker copy what it keeps to an empty folder, on which another can start
+    /// Copy the journal of a running broker to an empty directory, from which another broker can start
     Snapshot {
-        /// The folder, on the broker's machine
+        /// The destination directory, on the broker's machine
         folder: PathBuf,
         #[command(flatten)]
         target: Target,
@@ -51,10 +51,10 @@ enum Action {
     },
 }
 
-/// Where to look, and how to show it.
+/// The data directory and the output format.
 #[derive(Args, Debug)]
 struct Place {
-    /// The data folder; the configuration's if not given
+    /// The data directory [default: data_dir of the configuration]
     #[arg(long = "data-dir", id = "place", value_name = "DIR")]
     data_dir: Option<String>,
     /// Print JSON
@@ -69,7 +69,10 @@ enum Failure {
     #[error("{0}")]
     Config(String),
     /// There is no journal.
-    #[error("{} is no folder, expected the data folder of a broker, with a folder `{JOURNAL_FOLDER}` in it", .0.display())]
+    #[error(
+        "{} is not a directory, expected a broker's data directory with a `{JOURNAL_FOLDER}` subdirectory",
+        .0.display()
+    )]
     NoJournal(PathBuf),
     /// The journal cannot be read, or is damaged in a place that makes it unusable.
     #[error("{}: {source}", folder.display())]
@@ -86,7 +89,7 @@ enum Failure {
     #[error(transparent)]
     Broker(#[from] CtlError),
     /// The broker tried, but failed.
-    #[error("no snapshot could be made: {0}")]
+    #[error("cannot create the snapshot: {0}")]
     Snapshot(String),
 }
 
@@ -213,7 +216,7 @@ impl StoppedJournal {
         let checkpoint = report.checkpoint.map_or("none".to_owned(), |position| position.to_string());
         writeln!(
             out,
-            "{}: life {}, records up to position {}, checkpoint at {checkpoint}, a start reads from {}",
+            "{}: epoch {}, records up to position {}, checkpoint at {checkpoint}, recovery reads from {}",
             self.folder.display(),
             report.epoch,
             report.end,
@@ -378,7 +381,7 @@ fn snapshot(folder: &Path, target: &Target, json: bool, out: &mut impl Write) ->
     match (answer["state"].as_str(), answer["position"].as_u64()) {
         (Some("done"), Some(_)) if json => writeln!(out, "{answer}")?,
         (Some("done"), Some(position)) => {
-            writeln!(out, "copied what was on disk, up to position {position}, to {}", folder.display())?;
+            writeln!(out, "copied the journal, up to position {position}, to {}", folder.display())?;
         }
         (Some("failed"), _) => {
             return Err(Failure::Snapshot(answer["reason"].as_str().unwrap_or_default().to_owned()));

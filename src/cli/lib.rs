@@ -32,9 +32,9 @@ pub type FindDataDir<'a> = &'a dyn Fn(Option<String>) -> Result<PathBuf, String>
 #[derive(Debug, Subcommand)]
 #[allow(missing_docs, reason = "a doc comment on a variant would replace the help text of its type")]
 pub enum Tool {
-    /// Ask or tell a running broker
+    /// Inspect or manage a running broker
     Ctl(ctl::Ctl),
-    /// Look at what a stopped broker keeps, or copy what a running one does
+    /// Inspect the journal of a stopped broker, or take a snapshot of a running broker
     Journal(journal::Journal),
     Config(qpid::Config),
     Stat(Box<qpid::Stat>),

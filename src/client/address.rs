@@ -52,7 +52,7 @@ pub enum AddressError {
     #[error("`{0}` is not an AMQP address: expected amqp://user:password@host:port/vhost")]
     Scheme(String),
     /// Parameters of TLS in a plain address.
-    #[error("the address has parameters of TLS: expected amqps:// with them")]
+    #[error("the address has TLS parameters: expected the scheme amqps://")]
     Tls,
     /// The parameters of TLS.
     #[error(transparent)]
@@ -67,7 +67,7 @@ pub enum AddressError {
     #[error("`{0}` is not UTF-8 after percent decoding")]
     Encoding(String),
     /// Another `?query` in a plain address.
-    #[error("`?{0}` is not understood: addresses without TLS take no options")]
+    #[error("`?{0}` is not supported: addresses without TLS take no options")]
     Query(String),
 }
 

@@ -24,13 +24,13 @@ pub struct Tls {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParameterError {
     /// No parameter has this name.
-    #[error("`{0}` is no parameter of an address: expected one of {all}", all = PARAMETERS.join(", "))]
+    #[error("unknown address parameter `{0}`: expected one of {all}", all = PARAMETERS.join(", "))]
     Unknown(String),
     /// This parameter is empty, is not UTF-8, or is given twice.
-    #[error("the parameter `{0}` cannot be read: expected it once, with a value in UTF-8")]
+    #[error("invalid parameter `{0}`: expected it once, with a UTF-8 value")]
     Value(String),
     /// A key without a certificate.
-    #[error("`keyfile` stands alone: expected `certfile` with it")]
+    #[error("`keyfile` is set without `certfile`: expected both")]
     KeyAlone,
 }
 

@@ -32,11 +32,11 @@ pub async fn tick(shared: Arc<Shared>) {
             (due.then(|| status::waiting_for(&shared, state)).flatten(), cut_off.unwrap_or(was_cut_off))
         });
         if let Some(waiting) = waiting {
-            tracing::warn!("This node is waiting for {waiting}");
+            tracing::warn!("this node is waiting for {waiting}");
         }
         match (std::mem::replace(&mut was_cut_off, cut_off), cut_off) {
-            (false, true) => tracing::warn!("This node is cut off from the cluster"),
-            (true, false) => tracing::info!("This node is no longer cut off from the cluster"),
+            (false, true) => tracing::warn!("this node is partitioned from the cluster"),
+            (true, false) => tracing::info!("this node is no longer partitioned from the cluster"),
             (false, false) | (true, true) => {}
         }
     }
@@ -153,7 +153,7 @@ fn tell_application(shared: &Arc<Shared>, known: u64) {
         shared.published.run.store(run, Ordering::Release);
         application.begin(RunId(run), Arc::new(RunLog { shared: Arc::downgrade(shared), run }));
         links.into_iter().for_each(link::LinkTask::spawn);
-        tracing::info!(run, "This node has joined the cluster");
+        tracing::info!(run, "this node has joined the cluster");
     }
     let is_news = shared.lock().known < known;
     if is_news {

@@ -112,7 +112,7 @@ async fn keep_asking(shared: Arc<Shared>, contact: Contact, redial: Arc<Notify>)
         wait = if answer.is_ok() && !was_reached { MIN_PAUSE } else { (wait * 2).min(MAX_PAUSE) };
         was_reached = answer.is_ok();
         if let Err(Failure::Rejected(reason)) | Ok((_, Reply::Refused(reason))) = &answer {
-            shared.warn(format!("Cannot form a cluster with {contact}: {}", printable(reason)));
+            shared.warn(format!("cannot form a cluster with {contact}: {}", printable(reason)));
         }
         shared.change(|state| note(&shared, state, &contact.name, answer));
         pause(&shared, wait, &redial).await;
@@ -151,7 +151,7 @@ fn note(shared: &Shared, state: &mut State, name: &str, answer: Result<(Hello, R
         }
         Reply::Refused(reason) | Reply::NotYet(reason) => Some(printable(&reason)),
         Reply::Failed | Reply::Done | Reply::Raft(_) | Reply::Applied(_) => {
-            Some("it does not answer the question".into())
+            Some("it sent an unexpected response".into())
         }
     };
 }
@@ -165,7 +165,7 @@ pub fn answer(shared: &Shared, state: &mut State, from: &Hello, names: &BTreeSet
             Some(id) if state.sees(id) => Reply::Refused(handshake::same_name(name)),
             Some(_) => Reply::Refused(handshake::other_disk(name)),
             None if state.roster.members.len().max(state.requests.len()) >= MAX_NODES => {
-                Reply::Refused(format!("the cluster is full: it can have {MAX_NODES} nodes"))
+                Reply::Refused(format!("the cluster is full: the limit is {MAX_NODES} nodes"))
             }
             None => {
                 state
@@ -178,7 +178,7 @@ pub fn answer(shared: &Shared, state: &mut State, from: &Hello, names: &BTreeSet
     if !names.iter().eq(shared.options.peers.keys()) {
         let ours: BTreeSet<_> = shared.options.peers.keys().collect();
         return Reply::Refused(format!(
-            "{name} has the peers {names:?} and {own} has {ours:?}; expected the same"
+            "{name} has the peers {names:?} and {own} has {ours:?}; expected the same peers on both"
         ));
     }
     let founding = &state.founding;
@@ -196,17 +196,19 @@ pub fn answer(shared: &Shared, state: &mut State, from: &Hello, names: &BTreeSet
 pub fn leave_out(shared: &Shared, state: &mut State, names: &[String]) -> Result<(), Error> {
     let founding = &mut state.founding;
     if state.charter.is_some() || founding.chosen.is_some() {
-        return Err(Error::Refused("this node belongs to a cluster already".into()));
+        return Err(Error::Refused("this node already belongs to a cluster".into()));
     }
     if let Some((name, _)) = founding.peers.iter().find(|(_, peer)| peer.has_cluster) {
-        return Err(Error::Refused(format!("{name} belongs to a cluster already")));
+        return Err(Error::Refused(format!("{name} already belongs to a cluster")));
     }
     for name in names {
         if !shared.options.peers.contains_key(name) {
             return Err(Error::UnknownNode(name.clone()));
         }
         if *name == shared.options.name || founding.peers.get(name).is_some_and(|peer| peer.found.is_some()) {
-            return Err(Error::Refused(format!("{name} answers; only a silent node can be left out")));
+            return Err(Error::Refused(format!(
+                "{name} is reachable; only an unreachable node can be left out"
+            )));
         }
     }
     founding.without.extend(names.iter().cloned());

@@ -42,7 +42,7 @@ pub enum Error {
     #[error("{0}")]
     Options(String),
     /// The folder cannot be used.
-    #[error("the cluster's log cannot be opened: {0}")]
+    #[error("cannot open the Raft log: {0}")]
     Storage(String),
     /// No node has this name.
     #[error("the cluster has no node {0:?}")]

@@ -51,7 +51,7 @@ pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
         Some(Identity::OldCopy) => return Err(Error::Refused(rollback::old_copy(&options.name))),
         Some(Identity::Member { name, .. }) => {
             return Err(Error::Options(format!(
-                "the data directory belongs to node {name}; expected that of {}",
+                "the data directory belongs to node {name}; expected the directory of node {}",
                 options.name
             )));
         }
@@ -81,7 +81,7 @@ pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
     scope.spawn(driver::tick(Arc::clone(&shared)));
     scope.spawn(async move {
         if let Err(error) = take_part(&shared, charter).await {
-            shared.scope.fail(&format!("the cluster's log cannot be started: {error}"));
+            shared.scope.fail(&format!("cannot start the Raft log: {error}"));
         }
     });
     Ok(Started { node, writer: opened.writer, keeper: opened.keeper })
@@ -105,7 +105,7 @@ async fn take_part(shared: &Arc<Shared>, charter: Option<Charter>) -> Result<(),
         let identity = Identity::Member { id, name: shared.options.name.clone(), charter: charter.clone() };
         store.save_identity(identity.encode()).await?;
         shared.change(|state| adopt(state, &charter));
-        tracing::info!("This node belongs to cluster {:016x}", charter.cluster);
+        tracing::info!("this node belongs to cluster {:016x}", charter.cluster);
         charter
     };
     let mut founders: Vec<_> =

@@ -67,7 +67,7 @@ impl Options {
         } else if self.peers.len() > MAX_NODES {
             format!("there are {} peers; expected at most {MAX_NODES}", self.peers.len())
         } else if let Some(text) = texts.find(|text| !is_name(text)) {
-            format!("{text:?} is no name or address; expected 1 to {MAX_NAME} printable bytes")
+            format!("{text:?} is not a valid name or address; expected 1 to {MAX_NAME} printable bytes")
         } else {
             return Ok(());
         };

@@ -32,7 +32,8 @@ pub struct OwnLog {
 
 pub fn old_copy(name: &str) -> String {
     format!(
-        "{name} has an old copy of its data directory, and could vote twice; bring the newest one back, or give it up with `fairlead ctl cluster forget {name}`"
+        "{name} has an old copy of its data directory, and could vote twice; restore the newest copy, or \
+         remove the node with `fairlead ctl cluster forget {name}`"
     )
 }
 

@@ -239,16 +239,16 @@ pub(crate) fn waiting_for(shared: &Shared, state: &State) -> Option<String> {
     }
     let describe = |node: NodeStatus| {
         let silent = matches!(node.state, NodeState::Silent | NodeState::Down);
-        let problem = node.problem.or_else(|| silent.then(|| "it does not answer".into()))?;
+        let problem = node.problem.or_else(|| silent.then(|| "it does not respond".into()))?;
         Some(format!("{} at {} ({problem})", node.name, node.address))
     };
     let missing: Vec<String> = nodes(shared, state).into_iter().filter_map(describe).collect();
     Some(match &state.charter {
         _ if state.roster.last_run == MAX_RUN => {
-            format!("a run, but the cluster has used all {MAX_RUN} numbers")
+            format!("an incarnation number, but the cluster has used all {MAX_RUN}")
         }
-        None if missing.is_empty() => "the node with the first name to found the cluster".into(),
-        Some(_) if missing.is_empty() => "the cluster to agree on its run".into(),
+        None if missing.is_empty() => "the node whose name sorts first to bootstrap the cluster".into(),
+        Some(_) if missing.is_empty() => "the cluster to commit its new incarnation".into(),
         None | Some(_) => missing.join(", "),
     })
 }

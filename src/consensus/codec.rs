@@ -35,7 +35,7 @@ pub trait Codec: Sized {
         let value = Self::get(&mut input)?;
         match input.len() {
             0 => Ok(value),
-            left => Err(Error::Malformed(format!("{left} bytes follow the end; expected none"))),
+            left => Err(Error::Malformed(format!("{left} trailing bytes; expected none"))),
         }
     }
 }
@@ -150,7 +150,7 @@ impl Codec for String {
 
     fn get(input: &mut Bytes) -> Result<Self, Error> {
         Self::from_utf8(Bytes::get(input)?.to_vec())
-            .map_err(|_| Error::Malformed("a text is not UTF-8".into()))
+            .map_err(|_| Error::Malformed("a string is not UTF-8".into()))
     }
 }
 

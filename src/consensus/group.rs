@@ -163,7 +163,7 @@ impl Group {
             let group = Self { raft, store, installing: Arc::default() };
             group.in_background(|group| async move {
                 let Err(error) = group.watch(&*host).await;
-                group.store.scope.fail(&format!("the cluster's log has stopped: {error}"));
+                group.store.scope.fail(&format!("the Raft log has stopped: {error}"));
             });
             Ok(group)
         }))
@@ -283,10 +283,11 @@ impl Group {
                 .zip([Payload::Normal(Data { bytes }), Payload::Membership(membership)])
                 .map(|(index, payload)| Entry { log_id: log_id(term, index), payload })
                 .collect();
-            let vote = Vote::new_committed(term, *lost.first().ok_or_else(|| refused("no node is lost"))?);
+            let vote =
+                Vote::new_committed(term, *lost.first().ok_or_else(|| refused("no node is marked as lost"))?);
             let request = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None };
             let answer = group.raft.append_entries(request).await.map_err(refused)?;
-            answer.is_success().then_some(()).ok_or_else(|| refused("the log has changed meanwhile"))
+            answer.is_success().then_some(()).ok_or_else(|| refused("the log changed during the operation"))
         })
     }
 

@@ -68,7 +68,7 @@ impl Scope {
             if let Ok(Err(panic)) = task.await {
                 let text = panic.downcast_ref::<String>().map(String::as_str);
                 let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-                scope.fail(&format!("a task of the cluster has panicked: {text}"));
+                scope.fail(&format!("a cluster task panicked: {text}"));
             }
             scope.tasks.lock().running.remove(&number);
         }));

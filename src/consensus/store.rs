@@ -180,7 +180,7 @@ impl Events for Listener {
     }
 
     fn fatal(&self, error: &fairlead_journal::Error) {
-        self.1.fail(&format!("the cluster's log cannot be written: {error}"));
+        self.1.fail(&format!("cannot write the Raft log: {error}"));
     }
 }
 

@@ -135,15 +135,13 @@ impl ConnectionStatus {
             // late.
             Event::Blocked { .. } | Event::Unblocked => return false,
             Event::Close { reason: CloseReason::Shutdown } => {
-                self.set_end_reason(|| "the broker stops".to_owned());
+                self.set_end_reason(|| "the broker is shutting down".to_owned());
             }
             Event::Close { reason: CloseReason::Operator(text) } => {
-                self.set_end_reason(|| format!("an operator asked for it: {text}"));
+                self.set_end_reason(|| format!("requested by an operator: {text}"));
             }
             Event::Close { reason: CloseReason::IncompleteMessages(most) } => {
-                self.set_end_reason(|| {
-                    format!("incomplete messages of its user hold more than {most} bytes")
-                });
+                self.set_end_reason(|| format!("the user's incomplete messages exceed {most} bytes"));
             }
             Event::Close { reason: CloseReason::ArrivingMessages(most) } => {
                 self.set_end_reason(|| CloseReason::arriving_text(*most))
@@ -158,9 +156,11 @@ impl ConnectionStatus {
     /// Records that a timeout has closed the connection.
     pub fn timed_out(&mut self, was_open: bool, was_authenticated: bool) {
         let why = match (was_open, was_authenticated) {
-            (true, _) => "no byte from its client for two intervals of its heartbeat",
-            (false, true) => "its client did not open it, or did not answer its close, in time",
-            (false, false) => "its client did not log in within timeouts.handshake",
+            (true, _) => "heartbeat timeout: nothing received from the client for two intervals",
+            (false, true) => {
+                "timed out waiting for the client to open the connection or to confirm the close"
+            }
+            (false, false) => "the client did not log in within timeouts.handshake",
         };
         self.set_end_reason(|| why.to_owned());
     }

@@ -18,7 +18,7 @@ pub enum Error {
         source: io::Error,
     },
     /// Another process uses the folder.
-    #[error("the data folder is in use by {}", holder.map_or("another process".to_owned(), |pid| format!("process {pid}")))]
+    #[error("the data directory is in use by {}", holder.map_or("another process".to_owned(), |pid| format!("process {pid}")))]
     Locked {
         /// The id of that process, if the lock file has it.
         holder: Option<u32>,
@@ -42,7 +42,7 @@ pub enum Error {
         why: String,
     },
     /// The file was written by a newer program.
-    #[error("{file} is of format {found}; this program knows formats up to {known}")]
+    #[error("{file} has format {found}; this version supports formats up to {known}")]
     Version {
         /// The name of the file.
         file: String,
@@ -55,7 +55,7 @@ pub enum Error {
     #[error("{0}")]
     Options(String),
     /// The owner of a stream does not understand a record that it is given back.
-    #[error("the record at position {position} is not understood: {reason}")]
+    #[error("cannot decode the record at position {position}: {reason}")]
     Rejected {
         /// The position of the record.
         position: Position,
@@ -79,10 +79,10 @@ pub struct Rejected(pub String);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// The disk is full. Only records that free space are taken.
-    #[error("the disk is full: only what frees space is taken")]
+    #[error("the disk is full: only records that free space are accepted")]
     Full,
     /// Too many bytes wait for the disk already.
-    #[error("{pending} bytes wait for the disk, at most {limit} may")]
+    #[error("{pending} bytes are waiting to be written, the limit is {limit}")]
     Busy {
         /// Bytes that wait.
         pending: u64,
@@ -90,7 +90,7 @@ pub enum Refused {
         limit: u64,
     },
     /// The record is too large. Split it into several records.
-    #[error("a record of {length} bytes, at most {limit} are possible")]
+    #[error("a record of {length} bytes exceeds the limit of {limit}")]
     TooLarge {
         /// Bytes of payload.
         length: usize,
@@ -127,7 +127,7 @@ pub enum ReadError {
         expected: String,
     },
     /// No segment has this position. The record was released, or never appended.
-    #[error("position {0} is in no segment")]
+    #[error("no segment contains position {0}")]
     NotFound(Position),
 }
 
@@ -138,7 +138,7 @@ impl From<ReadError> for Error {
             ReadError::Corrupt { file, offset, expected } => Self::Corrupt { file, offset, expected },
             ReadError::NotFound(position) => Self::Missing {
                 file: "a segment".to_owned(),
-                why: format!("position {position} should be in it"),
+                why: format!("it should contain position {position}"),
             },
         }
     }

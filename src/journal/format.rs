@@ -108,7 +108,7 @@ fn checksum(payload_checksum: u32, header: &[u8; RECORD_HEADER]) -> u32 {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// There are fewer bytes than the record needs.
-    #[error("a record that fits in the {left} bytes that are left, found a length of {needed}")]
+    #[error("a record that fits in the remaining {left} bytes, found a length of {needed}")]
     Short {
         /// Bytes that the record needs.
         needed: u64,
@@ -141,7 +141,7 @@ pub enum Fault {
         found: u32,
     },
     /// The checksum is right, but no known version has this class or these flags.
-    #[error("a class and flags that are known, found {class} and {flags}")]
+    #[error("a known class and flags, found {class} and {flags}")]
     Unknown {
         /// The class.
         class: u8,

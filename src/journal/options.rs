@@ -66,19 +66,19 @@ impl Options {
         let record = BATCH_HEADER as u64 + space(self.record_most);
         if SEGMENT_HEADER + record > self.segment_size {
             return Err(Error::Options(format!(
-                "a segment of {} bytes has no room for a record of {}",
+                "a segment of {} bytes is too small for a record of {}",
                 self.segment_size, self.record_most
             )));
         }
         if self.batch_bytes as u64 + record > BATCH_MOST {
             return Err(Error::Options(format!(
-                "a batch of {} bytes and a record of {} are more than {BATCH_MOST}",
+                "a batch of {} bytes plus a record of {} exceeds {BATCH_MOST}",
                 self.batch_bytes, self.record_most
             )));
         }
         if self.first_segment_size < SEGMENT_HEADER + BATCH_HEADER as u64 {
             return Err(Error::Options(format!(
-                "a first segment of {} bytes has no room for a batch",
+                "a first segment of {} bytes is too small for a batch",
                 self.first_segment_size
             )));
         }

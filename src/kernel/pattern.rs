@@ -18,7 +18,7 @@ const MAX_INSTRUCTIONS: usize = 10_000;
 
 /// The pattern needs too many steps for this name, so it is not known whether it matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the pattern takes more than {MAX_STEPS} steps with the name")]
+#[error("matching the pattern against the name takes more than {MAX_STEPS} steps")]
 pub struct TooManySteps;
 
 /// A regular expression for names. Cloning is cheap.
@@ -72,7 +72,10 @@ impl Pattern {
         if text.len() > MAX_TEXT {
             return Err(match is_known {
                 true => reason.to_owned(),
-                false => format!("with look-around it may have {MAX_TEXT} octets, not {}", text.len()),
+                false => format!(
+                    "a pattern with look-around may have at most {MAX_TEXT} bytes, not {}",
+                    text.len()
+                ),
             });
         }
         let backtracking = fancy_regex::RegexBuilder::new(text)
@@ -189,7 +192,7 @@ mod tests {
         let reason = |text: &str| pattern(text).expect_err("it is none");
         assert_eq!(reason("("), "unclosed group");
         assert!(reason("(?:(?:a{100}){100}){100}").contains("size limit"));
-        assert!(reason(&format!("(?!a){}", "b".repeat(1020))).contains("1024 octets, not 1025"));
+        assert!(reason(&format!("(?!a){}", "b".repeat(1020))).contains("1024 bytes, not 1025"));
         assert!(!reason("(?!a)(").contains("not supported"));
         assert!(reason(&"(".repeat(100_000)).len() < 200);
     }

@@ -93,7 +93,7 @@ pub enum Refusal {
     #[error("no {0} '{1}'")]
     NotFound(Resource, String),
     /// The object exists with other properties.
-    #[error("{resource} '{name}' exists with other properties")]
+    #[error("{resource} '{name}' exists with different properties")]
     Inequivalent {
         /// The kind of object.
         resource: Resource,
@@ -115,7 +115,7 @@ pub enum Refusal {
     #[error("queue '{0}' is not empty")]
     NotEmpty(String),
     /// A transaction could not be committed, because a queue refuses messages beyond its limit.
-    #[error("queue '{0}' has no room for all messages of the transaction")]
+    #[error("queue '{0}' cannot hold all messages of the transaction")]
     QueueFull(String),
     /// A predeclared exchange cannot be deleted.
     #[error("deletion of system exchange '{0}' is not allowed")]
@@ -147,10 +147,10 @@ pub enum Refusal {
     #[error("the session has no reply consumer")]
     NoReplyConsumer,
     /// The session has a window of its own, and queues of this kind allow only windows for each consumer.
-    #[error("queue '{0}' cannot keep to a session's window")]
+    #[error("queue '{0}' does not support a session-wide prefetch limit")]
     SessionWindow(String),
     /// A limit was reached.
-    #[error("{bound:?} are bounded by {limit}")]
+    #[error("the limit for {bound:?} ({limit}) is reached")]
     TooMany {
         /// The limit that was reached.
         bound: Bound,
@@ -189,10 +189,10 @@ impl Refusal {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Unavailable {
     /// The node of that name has what was asked for.
-    #[error("home node '{0}' is down or cannot be reached")]
+    #[error("owner node '{0}' is down or cannot be reached")]
     Node(String),
     /// Too few nodes have answered. A change may still happen later.
-    #[error("no majority of the cluster's nodes has answered")]
+    #[error("a majority of the cluster's nodes did not respond")]
     Majority,
     /// This node does not know yet what the cluster has.
     #[error("this node has not joined its cluster yet")]
@@ -223,7 +223,7 @@ pub enum BadBinding {
     #[error("binding key '{0}' is not a whole number from 1 to {max}", max = crate::router::MAX_WEIGHT)]
     Weight(String),
     /// There is already a binding of that queue and key with other arguments.
-    #[error("a binding with key '{0}' has other arguments")]
+    #[error("a binding with key '{0}' exists with different arguments")]
     OtherArguments(String),
     /// The selector of a binding at a JMS topic exchange cannot be used, for this reason.
     #[error("invalid argument 'rjms_erlang_selector': {0}")]

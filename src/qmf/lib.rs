@@ -133,7 +133,7 @@ impl Agent {
         let message = outgoing.into_message();
         if self.broker.publish_own(&self.vhost, &message, Some(ANSWER_LIVES), self.now()) == 0 {
             let (exchange, key) = (&*message.exchange, &*message.routing_key);
-            tracing::debug!(exchange, key, "a management answer reached no queue");
+            tracing::debug!(exchange, key, "a management response could not be routed to a queue");
         }
     }
 
@@ -287,7 +287,9 @@ impl AgentTask {
             }
             // This is an answer to somebody else, a question without an address for the answer, or an opcode
             // of later versions.
-            (opcode, _) => return tracing::debug!(opcode, "a management message that asks for nothing"),
+            (opcode, _) => {
+                return tracing::debug!(opcode, "ignoring a management message that is not a request");
+            }
         }
         self.agent.broker.counters().add(Counter::ManagementRequests, 1);
     }

@@ -45,10 +45,10 @@ pub struct Request {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadBody {
     /// The body is too long.
-    #[error("a request's body may have {BODY_MAX} bytes at most")]
+    #[error("the request body is too large, expected at most {BODY_MAX} bytes")]
     TooLong,
     /// The body is not a map.
-    #[error("the body is no amqp/map")]
+    #[error("the body is not an amqp/map")]
     NoMap,
 }
 

@@ -318,7 +318,7 @@ impl AgentTask {
     pub async fn handle_qmf1(&mut self, request: &Request, to: &ReplyTo) {
         let body = request.body.as_deref().unwrap_or_default();
         if let Err(error) = self.try_qmf1(body, to).await {
-            tracing::debug!(%error, "a management request that cannot be read");
+            tracing::debug!(%error, "cannot decode a management request");
         }
     }
 
@@ -348,7 +348,7 @@ impl AgentTask {
             }
             b'M' => out = self.qmf1_method(&mut reader, sequence).await?,
             other => {
-                tracing::debug!(opcode = %char::from(other), "a management request of no known kind");
+                tracing::debug!(opcode = %char::from(other), "unknown type of management request");
                 return Ok(());
             }
         }

@@ -13,10 +13,10 @@ struct Arguments {
     /// Run clusters only. Without this, `--seeds`, `--seed` and `--bug` run single brokers only.
     #[arg(long)]
     cluster: bool,
-    /// How many seeds [default: 10,000 of single brokers, 1,000 of clusters].
+    /// Number of seeds [default: 10,000 for single brokers, 1,000 for clusters].
     #[arg(long)]
     seeds: Option<u64>,
-    /// The first one.
+    /// The first seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
     /// Only this seed.
@@ -25,13 +25,13 @@ struct Arguments {
     /// Print what happens, line by line.
     #[arg(long)]
     trace: bool,
-    /// Run each seed twice and demand the same.
+    /// Run each seed twice and require identical results.
     #[arg(long)]
     twice: bool,
-    /// Put a bug in, by its name in src/sim/bug.rs or src/sim/cluster/bug.rs.
+    /// Inject a bug, by its name in src/sim/bug.rs or src/sim/cluster/bug.rs.
     #[arg(long)]
     bug: Option<String>,
-    /// Go on after a seed that fails.
+    /// Continue after a seed fails.
     #[arg(long)]
     all: bool,
 }
@@ -39,7 +39,7 @@ struct Arguments {
 fn bug_of<B: Copy + Debug + Default>(arguments: &Arguments, all: &[B]) -> B {
     let name = arguments.bug.as_deref().unwrap_or("None");
     all.iter().copied().chain([B::default()]).find(|bug| format!("{bug:?}") == name).unwrap_or_else(|| {
-        let words = format!("there is no bug {name:?}; expected None, or one of {all:?}\n");
+        let words = format!("unknown bug {name:?}; expected None, or one of {all:?}\n");
         clap::Error::raw(clap::error::ErrorKind::InvalidValue, words).exit()
     })
 }
@@ -66,7 +66,7 @@ impl<S: Debug + Default> Simulation<'_, S> {
         ran.lines.iter().for_each(|line| println!("{line}"));
         let summary = ran.result.map_err(|violation| violation.to_string())?;
         if arguments.twice && (self.run)(number, false).hash != ran.hash {
-            return Err("it does not do the same again".to_owned());
+            return Err("the second run differs from the first".to_owned());
         }
         Ok(summary)
     }

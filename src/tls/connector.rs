@@ -70,7 +70,8 @@ impl Connector {
 
     fn session(&self, host: &str) -> io::Result<ClientConnection> {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
-            let text = format!("no certificate can be for `{host}`: expected a DNS name or an IP address");
+            let text =
+                format!("`{host}` is not a valid TLS server name: expected a DNS name or an IP address");
             io::Error::new(io::ErrorKind::InvalidInput, text)
         })?;
         ClientConnection::new(self.0.clone(), name).map_err(io::Error::other)

@@ -36,7 +36,7 @@ impl InputLimit {
 
     fn take(&mut self, bytes: usize) -> Result<(), String> {
         let InputLimit { remaining, total, phase } = self;
-        let exceeded = || format!("the peer sends too much {phase}: expected at most {total} bytes");
+        let exceeded = || format!("the peer sent too much data {phase}: expected at most {total} bytes");
         *remaining = remaining.checked_sub(bytes).ok_or_else(exceeded)?;
         Ok(())
     }

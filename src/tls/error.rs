@@ -19,10 +19,10 @@ pub enum TlsError {
     #[error("require_client_certificate is set without authorities: expected a file in client_authorities")]
     NoClientAuthorities,
     /// The system's store is missing or empty.
-    #[error("this system trusts no certificate authorities: expected a file in PEM that names them")]
+    #[error("the OS has no trusted CA certificates: expected a PEM file with the CAs to trust")]
     NoSystemAuthorities,
     /// rustls refuses the setup.
-    #[error("TLS cannot be set up: {0}")]
+    #[error("cannot set up TLS: {0}")]
     Setup(String),
 }
 

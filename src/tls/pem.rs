@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// The largest file, in bytes. All public authorities together take a twentieth of it.
 const FILE_MAX: u64 = 4 * 1024 * 1024;
 const CERTIFICATES: &str = "X.509 certificates in PEM, each from `BEGIN CERTIFICATE` to `END CERTIFICATE`";
-const KEY: &str = "a private key in PEM without a passphrase, as `openssl pkey -in FILE` writes it";
+const KEY: &str = "a private key in PEM without a passphrase, as written by `openssl pkey -in FILE`";
 const KEY_KINDS: &str = "RSA of 2048 to 4096 bits, ECDSA on P-256 or P-384, or Ed25519";
 
 /// A file as it was read. It has no `Debug`, since it may be a key.
@@ -28,7 +28,7 @@ pub struct PemFile {
 
 impl PemFile {
     pub fn read(path: &Path) -> Result<PemFile, TlsError> {
-        let expected = "a readable file in PEM of at most 4 MiB";
+        let expected = "a readable PEM file of at most 4 MiB";
         let refused = |fault: String| TlsError::File { path: path.to_owned(), fault, expected };
         let unreadable = |error| refused(format!("cannot be read ({error})"));
         let metadata = fs::metadata(path).map_err(unreadable)?;
@@ -75,12 +75,12 @@ impl PemFile {
         match pair.keys_match() {
             Ok(()) => Ok(Arc::new(pair.into())),
             Err(rustls::Error::InconsistentKeys(_)) => Err(key.refused(
-                format!("has a key that does not fit `{}`", self.path.display()),
+                format!("has a key that does not match `{}`", self.path.display()),
                 "the key of the first certificate in that file",
             )),
             Err(error) => Err(self.refused(
                 format!("begins with a certificate that cannot be used ({error})"),
-                "a certificate of X.509 version 3",
+                "an X.509 version 3 certificate",
             )),
         }
     }
@@ -88,17 +88,17 @@ impl PemFile {
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         // The parser would skip the second certificate, and clients would get an incomplete chain.
         if self.text.contains("----------BEGIN") {
-            return Err(self.refused("has no line end between two of its parts", CERTIFICATES));
+            return Err(self.refused("has no line break between two PEM sections", CERTIFICATES));
         }
         match CertificateDer::pem_slice_iter(self.text.as_bytes()).collect::<Result<Vec<_>, _>>() {
             Ok(found) if found.is_empty() && self.text.contains("BEGIN TRUSTED CERTIFICATE") => Err(self
                 .refused(
                     "has only `TRUSTED CERTIFICATE` sections",
-                    "plain certificates, as `openssl x509 -in FILE -clrtrust` writes them",
+                    "plain certificates, as written by `openssl x509 -in FILE -clrtrust`",
                 )),
             Ok(found) if found.is_empty() => Err(self.refused("has no certificate", CERTIFICATES)),
             Ok(found) => Ok(found),
-            Err(_) => Err(self.refused("is cut off or malformed", CERTIFICATES)),
+            Err(_) => Err(self.refused("is truncated or malformed", CERTIFICATES)),
         }
     }
 
@@ -108,7 +108,7 @@ impl PemFile {
         }
         PrivateKeyDer::from_pem_slice(self.text.as_bytes()).map_err(|error| {
             let missing = matches!(error, pem::Error::NoItemsFound);
-            self.refused(if missing { "has no private key" } else { "is cut off or malformed" }, KEY)
+            self.refused(if missing { "has no private key" } else { "is truncated or malformed" }, KEY)
         })
     }
 

@@ -21,8 +21,11 @@ const USUAL_FAULTS: [(&str, &str); 3] = [
         "UnsupportedSignatureAlgorithm",
         "is signed by an algorithm that is not supported, such as ECDSA with SHA-512: expected ECDSA with SHA-256 or SHA-384, RSA with SHA-2, or Ed25519",
     ),
-    ("UnsupportedCertVersion", "is of X.509 version 1: expected version 3, which any extension makes it"),
-    ("CaUsedAsEndEntity", "is an authority's: expected one with CA:FALSE"),
+    (
+        "UnsupportedCertVersion",
+        "is X.509 version 1: expected version 3; reissue it with at least one extension",
+    ),
+    ("CaUsedAsEndEntity", "is a CA certificate: expected one with CA:FALSE"),
 ];
 
 #[derive(Debug)]

@@ -29,7 +29,7 @@ pub fn url(url: &str, authorities: Option<&Path>) -> Result<Vec<u8>, String> {
     let failed = |error: io::Error| format!("jwks_url cannot be fetched: {error}");
     let answer = agent(url, authorities)?.get(url).call().map_err(|error| failed(error.into_io()))?;
     if answer.status() != StatusCode::OK {
-        return Err(format!("jwks_url answers {}: expected 200 OK", answer.status()));
+        return Err(format!("jwks_url returned {}: expected 200 OK", answer.status()));
     }
     limited(answer.into_body().into_reader()).map_err(failed)
 }
@@ -64,7 +64,7 @@ pub fn provider() -> Arc<rustls::crypto::CryptoProvider> {
 }
 
 fn roots(path: &Path) -> Result<RootCerts, String> {
-    let refused = || format!("{} has no authorities: expected certificates in PEM", path.display());
+    let refused = || format!("{} has no CA certificates: expected certificates in PEM", path.display());
     let mut certificates = Vec::new();
     for item in ureq::tls::parse_pem(&file(path)?) {
         if let PemItem::Certificate(certificate) = item.map_err(|_| refused())? {

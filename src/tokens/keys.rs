@@ -39,13 +39,15 @@ impl KeySet {
         let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
         let set: Value =
             serde_json::from_slice(json).map_err(|error| format!("its keys are not JSON: {error}"))?;
-        let all = set["keys"].as_array().ok_or("its keys are no JWKS: expected {\"keys\": [...]}")?;
+        let all = set["keys"].as_array().ok_or("its keys are not a JWKS: expected {\"keys\": [...]}")?;
         let usable = |jwk| algorithms.iter().filter_map(move |algorithm| Key::parse(jwk, *algorithm));
         let keys: Vec<Key> = all.iter().flat_map(usable).collect();
         if keys.is_empty() {
-            return Err("it has no usable key: expected one for signatures by one of its algorithms \
-                        (RSA of 2048 to 8192 bits, P-256, P-384 or Ed25519)"
-                .into());
+            return Err(
+                "it has no usable key: expected a signing key for one of its algorithms (RSA of 2048 to \
+                 8192 bits, P-256, P-384 or Ed25519)"
+                    .into(),
+            );
         }
         Ok(Self(keys))
     }

@@ -117,7 +117,7 @@ impl Export {
     pub fn finish(self) {
         drop(self.running);
         if self.stopped.recv_timeout(PATIENCE) == Err(RecvTimeoutError::Timeout) {
-            tracing::warn!("the last spans are lost: their receiver has not answered");
+            tracing::warn!("the last spans were dropped: the trace receiver did not respond");
         }
     }
 }
@@ -237,7 +237,7 @@ impl Client {
         }
         let partial = ExportTraceServiceResponse::decode(&content[..]).ok().and_then(|it| it.partial_success);
         partial.filter(|it| it.rejected_spans > 0).map_or(Ok(()), |it| {
-            let reason = format!("the receiver has rejected them: {:.300}", it.error_message);
+            let reason = format!("the trace receiver rejected the spans: {:.300}", it.error_message);
             Err(Failure { rejected: Some(it.rejected_spans.unsigned_abs()), ..failure(reason, false) })
         })
     }
@@ -248,7 +248,7 @@ impl Client {
             return;
         }
         (self.logged, self.logged_losses) = (Some(Instant::now()), self.logged_losses + spans);
-        let why = self.failure.take().unwrap_or_else(|| "too many wait".to_owned());
-        tracing::warn!(spans, url = self.url, why, "spans are lost");
+        let why = self.failure.take().unwrap_or_else(|| "the export queue is full".to_owned());
+        tracing::warn!(spans, url = self.url, why, "spans were dropped");
     }
 }

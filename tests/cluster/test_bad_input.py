@@ -44,7 +44,7 @@ def is_refused(stranger, member, *words):
 
 def test_another_secret(two_of_three, stranger, members):
     stranger.section["secret_file"] = members.secret
-    is_refused(stranger, two_of_three[0], "another secret")
+    is_refused(stranger, two_of_three[0], "different cluster secret")
 
 
 def test_a_node_of_another_cluster(two_of_three, stranger):
@@ -52,8 +52,8 @@ def test_a_node_of_another_cluster(two_of_three, stranger):
     stranger.section = {**section, "listen": address, "peers": {"c3": address}}
     together(stranger.start())[0].terminate()
     stranger.section = section
-    stranger.start().logs("another cluster")
-    two_of_three[0].logs("c3", "another cluster")
+    stranger.start().logs("belongs to a different cluster")
+    two_of_three[0].logs("c3", "belongs to a different cluster")
 
 
 def test_two_nodes_of_one_name(two_of_three, stranger):
@@ -67,7 +67,7 @@ def sized(data):
     return struct.pack(">I", len(data)) + data
 
 
-@pytest.mark.parametrize(("formats", "ahead", "fault"), [((98, 99), 0, "another version"), ((1, 2), 3 * 3600 + 20, "180 minutes apart")])
+@pytest.mark.parametrize(("formats", "ahead", "fault"), [((98, 99), 0, "incompatible version"), ((1, 2), 3 * 3600 + 20, "180 minutes apart")])
 def test_another_version_or_a_clock_that_is_hours_away(two_of_three, stranger, formats, ahead, fault):
     """There is only one version so far, and a static binary takes no false clock. So the test greets as such a node would."""
     hello = struct.pack(">II16s", *formats, random.randbytes(16)) + sized(b"c3") + sized(stranger.section["listen"].encode())
@@ -83,7 +83,7 @@ def test_another_version_or_a_clock_that_is_hours_away(two_of_three, stranger, f
 
 @pytest.mark.parametrize(
     ("sent", "fault"),
-    [(b"\xff" * 8, "garbage"), (b"AMQP\0\0\x09\x01", "sends AMQP"), (b"FAIRLEAD\xff\xff\xff\xff", "4096 bytes"), (b"", "not finished")],
+    [(b"\xff" * 8, "garbage"), (b"AMQP\0\0\x09\x01", "sent AMQP"), (b"FAIRLEAD\xff\xff\xff\xff", "4096 bytes"), (b"", "not finished")],
 )
 def test_a_caller_that_sends_garbage_or_nothing(two_of_three, stranger, sent, fault):
     with socket.create_connection(host_and_port(two_of_three[0])) as peer:
@@ -106,7 +106,7 @@ def test_nothing_is_founded_while_a_peer_is_silent_until_an_operator_says_so(mem
     c1, c2, c3 = members.planned(3)
     with socket.create_server(host_and_port(c3)):
         start(c1, c2)
-        c1.logs("waiting for", "c3", "does not answer")
+        c1.logs("waiting for", "c3", "does not respond")
         assert [(node.status()["cluster"], node.is_ready()) for node in (c1, c2)] == [(None, False)] * 2
         c2.ctl("found", "--without", "c3")
         together(c1, c2)
@@ -117,7 +117,7 @@ def test_an_empty_disk_under_a_known_name_waits_until_the_old_one_is_forgotten(m
     c1, c2, c3 = members.started(3)
     c3.terminate()
     shutil.rmtree(c3.folder / "data")
-    is_refused(c3, c1, "empty disk")
+    is_refused(c3, c1, "empty or different data directory")
     check_flow(c1, c2)
     c1.ctl("forget", "c3")
     together(c1, c2, c3)

@@ -192,7 +192,7 @@ def test_a_home_that_catches_up_by_a_snapshot_keeps_its_histories(members):
         finally:
             home.process.send_signal(signal.SIGCONT)
         binding.result()
-    home.logs("snapshot of the cluster's log")
+    home.logs("snapshot of the Raft log")
     together(home, other)
     channel.basic_publish("news", "k", "after")
     assert [numbered(get_one(channel, "late")) for _ in range(2)] == [(1, b"before"), (2, b"after")]

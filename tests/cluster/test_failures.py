@@ -112,14 +112,14 @@ def test_a_node_joins_and_is_forgotten(members):
     c3.channel().queue_declare("kept", durable=True)
     c3.terminate()
     until(lambda: c1.states()["c3"] == "down", "it is down")
-    assert "forgot" in c1.ctl("forget", "c3")
+    assert "removed node" in c1.ctl("forget", "c3")
     until(lambda: list(c2.states()) == ["c1", "c2"], "it is no member")
     with channel_refused(404):
         depth(c2.channel(), "kept")
     assert queues(c2) == []
     c3.spawn()
     assert c3.ended() == 1
-    assert "the cluster has forgotten node c3" in c3.log()
+    assert "node c3 was removed from the cluster" in c3.log()
     # `members` fails a test in whose logs a node ends by itself.
     c3.log_path.unlink()
 

@@ -47,7 +47,7 @@ def test_a_node_without_tls_is_refused(nodes):
     del c2.section["tls"]
     start(c1, c2)
     c1.logs("does not speak TLS")
-    c2.logs("it sends TLS")
+    c2.logs("it sent TLS")
     assert c1.status()["cluster"] is None
 
 

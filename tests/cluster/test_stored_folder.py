@@ -19,7 +19,7 @@ def test_a_folder_of_format_1_opens_whole(members):
     with tarfile.open(Path(__file__).parent / "fixtures/format-1.tar.xz") as archive:
         archive.extractall(node.folder)
     together(node.start())
-    node.logs("snapshot of the cluster's log")
+    node.logs("snapshot of the Raft log")
     assert (node.states(), node.status()["run"]) == ({"c1": "up"}, 3)
     for host in ("before", "after"):
         assert [(queue["name"], queue["policy"]) for queue in node.api.get(f"queues/{host}")] == [("stocks", "short")]

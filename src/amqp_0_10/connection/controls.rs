@@ -74,7 +74,7 @@ impl Connection {
     fn attach(&mut self, channel: u16, attach: &Attach<'_>) -> Result<(), ProtocolError> {
         let name = attach.name.unwrap_or_default();
         if name.len() > NAME_MAX {
-            let text = format!("a session's name has {} bytes, expected {NAME_MAX} at most", name.len());
+            let text = format!("the session name has {} bytes, expected at most {NAME_MAX}", name.len());
             return Err(ProtocolError::connection(CloseCode::FRAMING_ERROR, text));
         }
         let most = self.opened.as_deref().map_or(0, |opened| opened.tuned.channel_max);
@@ -124,8 +124,8 @@ impl Connection {
             Control::SessionCommandPoint(point) => {
                 if point.command_offset.is_some_and(|offset| offset != 0) {
                     // We only ever ask for whole commands with `expected`.
-                    let text =
-                        "commands go on within one of which nothing was kept: it begins again, at offset 0";
+                    let text = "cannot resume in the middle of a command: expected the whole \
+                                command again, from offset 0";
                     return Err(illegal(channel, text.to_owned()));
                 }
                 let pointed = session.completed.point(point.command_id.unwrap_or(0));

@@ -61,7 +61,7 @@ impl Connection {
             session.completed.complete_range(from, to);
             return;
         }
-        let reason = "a queue has no room for the message, or a cluster cannot confirm it";
+        let reason = "a queue is full, or a cluster cannot confirm it";
         let fault = Fault::new(ErrorCode::RESOURCE_LIMIT_EXCEEDED, reason);
         let error = ProtocolError::session(channel, fault, Some(from as u32), TRANSFER);
         self.handle_error(error, now);

@@ -103,7 +103,7 @@ impl Connection {
                 self.send_control(0, &Secure { challenge: Some(&message) });
             }
             Err(refusal) => self.refuse_connection(CloseCode::CONNECTION_FORCED, &refusal, now),
-            Ok(_) => debug_assert!(false, "not an answer to Authenticate"),
+            Ok(_) => debug_assert!(false, "unexpected reply to Authenticate"),
         }
     }
 

@@ -109,7 +109,7 @@ impl Connection {
 
     pub(super) fn handle_reply(&mut self, session: SessionId, result: Result<Reply, Refusal>, now: Time) {
         let Some(index) = self.pending_replies.iter().position(|pending| pending.session == session) else {
-            debug_assert!(false, "an answer that nobody waits for");
+            debug_assert!(false, "unexpected reply: no request is pending");
             return;
         };
         let Some(PendingReply { number, on_reply, .. }) = self.pending_replies.remove(index) else { return };
@@ -197,7 +197,7 @@ impl Connection {
                 self.bound_for_session(channel, *scoped);
             }
             (OnReply::DeleteUnless { .. }, Reply::IsAlternate(true)) => {
-                let text = "the exchange is the alternate of an exchange or of a queue";
+                let text = "the exchange is in use as the alternate exchange of an exchange or a queue";
                 return Err(Fault::new(ErrorCode::NOT_ALLOWED, text));
             }
             (OnReply::DeleteUnless { request }, _) => {

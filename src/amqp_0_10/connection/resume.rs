@@ -191,11 +191,12 @@ impl Connection {
         let Some(replay) = session.replay.as_mut().filter(|replay| replay.held) else { return Ok(()) };
         let numbers = expected.ranges().filter_map(|(first, _)| extend(next, first));
         let Some(number) = numbers.min() else {
-            let text = "a session is resumed of which the peer has kept nothing".to_owned();
+            let text = "cannot resume the session: the peer has kept no state for it".to_owned();
             return Err(illegal(channel, text));
         };
         let Some(commands) = replay.from(number) else {
-            let text = format!("command {number} is expected, which is complete, or not sent yet");
+            let text =
+                format!("cannot replay from command {number}: it is already complete, or has not been sent");
             return Err(illegal(channel, text));
         };
         let mut output = fairlead_kernel::output::Output::default();

@@ -213,7 +213,7 @@ impl AwaitTuneOk {
         if frame_max < FRAME_MAX_LEAST {
             return Err(ProtocolError::connection(
                 CloseCode::FRAMING_ERROR,
-                format!("max-frame-size {frame_max} is below {FRAME_MAX_LEAST}, the least there is"),
+                format!("max-frame-size {frame_max} is below the minimum of {FRAME_MAX_LEAST}"),
             ));
         }
         let frame_max = frame_max.min(config.frame_max);

@@ -101,7 +101,7 @@ impl Assembly {
             SegmentKind::Header => self.assembled.header.extend_from_slice(frame.payload),
             SegmentKind::Body if frame.payload.is_empty() => {}
             SegmentKind::Body => self.take_body(frame.payload),
-            SegmentKind::Control => return FeedResult::Illegal("a control on the track of commands"),
+            SegmentKind::Control => return FeedResult::Illegal("a control on the command track"),
         }
         if self.assembled.command.len() > SEGMENT_MAX || self.assembled.header.len() > SEGMENT_MAX {
             return FeedResult::Illegal("a command or header segment of more than 1 MiB");
@@ -138,16 +138,16 @@ impl Assembly {
         let begins = frame.has(FIRST_FRAME);
         match self.at {
             None if !frame.has(FIRST_SEGMENT | FIRST_FRAME) || frame.kind != SegmentKind::Command => {
-                Some("a frame that continues nothing")
+                Some("a continuation frame outside a command")
             }
             None => None,
             Some(_) if frame.has(FIRST_SEGMENT) && (begins || frame.kind != SegmentKind::Command) => {
-                Some("a command within another")
+                Some("a command starts before the previous command has ended")
             }
             Some(Place { kind, ended: false }) if frame.kind != kind || begins => {
-                Some("a segment within another")
+                Some("a segment starts before the previous segment has ended")
             }
-            Some(Place { ended: true, .. }) if !begins => Some("a frame that continues no segment"),
+            Some(Place { ended: true, .. }) if !begins => Some("a continuation frame outside a segment"),
             Some(Place { kind, ended: true }) if frame.kind as u8 <= kind as u8 => {
                 Some("segments in the wrong order")
             }

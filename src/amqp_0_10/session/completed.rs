@@ -13,9 +13,9 @@ const TOLD_MOST: u64 = 1 << 30;
 /// Why commands cannot continue from a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CommandPointError {
-    #[error("commands from {number} on: those below {known} are complete, and the peer knows it")]
+    #[error("cannot continue from command {number}: the commands below {known} are known to be complete")]
     Over { number: u32, known: u32 },
-    #[error("commands from {number} on: {expected} is expected, and those between would be lost")]
+    #[error("cannot continue from command {number}: expected {expected}, so commands would be lost")]
     Gap { number: u32, expected: u32 },
 }
 

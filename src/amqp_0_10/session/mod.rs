@@ -136,9 +136,9 @@ impl Session {
     pub(crate) fn check_excess(&self, replay_bytes: u64) -> Result<(), Fault> {
         let answers = self.replay.as_ref().map_or(0, |replay| replay.bare_bytes());
         let text = if self.outgoing.is_abused() {
-            "sets name transfers again and again of which nothing is to come"
+            "sequence sets repeatedly name transfers that need no further action"
         } else if answers > replay_bytes {
-            "answers that the peer has not completed take more than the session may keep"
+            "responses that the peer has not completed exceed the session's replay buffer"
         } else {
             return Ok(());
         };

@@ -31,7 +31,7 @@ impl ScopedBindings {
         if self.0.len() < SCOPED_MAX {
             return Ok(());
         }
-        let text = format!("a session may have {SCOPED_MAX} bindings with x-scope");
+        let text = format!("a session may have at most {SCOPED_MAX} bindings with x-scope");
         Err(Fault::new(ErrorCode::RESOURCE_LIMIT_EXCEEDED, text))
     }
 

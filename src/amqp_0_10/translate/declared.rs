@@ -31,7 +31,7 @@ pub(crate) fn exchange_name(name: Option<&str>) -> Result<&str, Fault> {
 pub(crate) fn check_new_exchange(name: &str) -> Result<(), Fault> {
     exchange_name(Some(name))?;
     if RESERVED.iter().any(|prefix| name.starts_with(prefix)) {
-        let text = format!("'{name}': names that begin with amq. or qpid. are the broker's own");
+        let text = format!("'{name}': names that begin with amq. or qpid. are reserved");
         return Err(Fault::new(ErrorCode::NOT_ALLOWED, text));
     }
     Ok(())
@@ -44,7 +44,7 @@ pub(crate) fn exchange_kind(name: &str) -> Result<ExchangeKind, Fault> {
         "topic" => Ok(ExchangeKind::Topic),
         "fanout" => Ok(ExchangeKind::Fanout),
         "headers" => Ok(ExchangeKind::Headers),
-        other => Err(Fault::new(ErrorCode::NOT_FOUND, format!("there is no exchange type '{other}'"))),
+        other => Err(Fault::new(ErrorCode::NOT_FOUND, format!("unknown exchange type '{other}'"))),
     }
 }
 

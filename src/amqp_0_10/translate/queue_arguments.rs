@@ -78,7 +78,7 @@ impl Arguments {
         let mut found = Vec::new();
         for (name, value) in &self.0 {
             if let Some(rest) = name.strip_prefix(prefix) {
-                let wrong = || Fault::invalid(format!("{name}: expected a whole number behind {prefix}"));
+                let wrong = || Fault::invalid(format!("{name}: expected a whole number after {prefix}"));
                 found.push((rest.parse().map_err(|_| wrong())?, number(name, value)?));
             }
         }
@@ -114,9 +114,9 @@ fn number(name: &str, value: &Value) -> Result<u64, Fault> {
     number.ok_or_else(|| {
         let found = match (value.as_integer(), value.as_bytes()) {
             (Some(number), _) => number.to_string(),
-            (None, Some(text)) => format!("the text \"{}\"", text.escape_ascii()),
+            (None, Some(text)) => format!("the string \"{}\"", text.escape_ascii()),
             (None, None) => format!("{value:?}"),
         };
-        Fault::invalid(format!("{name} is {found}, expected a whole number from 0"))
+        Fault::invalid(format!("{name} is {found}, expected a non-negative integer"))
     })
 }

@@ -41,7 +41,7 @@ pub(crate) fn queue_settings(command: &queue::Declare<'_>) -> Result<QueueSettin
     let given = Arguments(to_map(command.arguments.unwrap_or_default())?);
     let group_header = given.text("qpid.group_header_key");
     if group_header.is_some() && !given.flag("qpid.shared_msg_group")? {
-        return Err(Fault::invalid("qpid.group_header_key is known with qpid.shared_msg_group=1 only"));
+        return Err(Fault::invalid("qpid.group_header_key is only supported with qpid.shared_msg_group=1"));
     }
     let auto_delete_delay = given.number("qpid.auto_delete_timeout")?;
     let lifetime = lifetime(&given)?;
@@ -145,7 +145,7 @@ fn order(given: &Arguments) -> Result<Order, Fault> {
         }
     }
     match (key, levels(given)?) {
-        (Some(_), Some(_)) => Err(Fault::invalid("a queue of last values has no qpid.priorities")),
+        (Some(_), Some(_)) => Err(Fault::invalid("a last-value queue cannot have qpid.priorities")),
         (Some(key), None) => Ok(Order::LastValue { key }),
         (None, Some(levels)) => Ok(Order::Priority { levels }),
         (None, None) => Ok(Order::Fifo),
@@ -167,7 +167,9 @@ fn fairshare(given: &Arguments, order: &Order) -> Result<Vec<u32>, Fault> {
     let mut shares = vec![share(every); levels.into()];
     for (level, of_level) in single {
         let there = usize::try_from(level).ok().and_then(|level| shares.get_mut(level));
-        let none = || Fault::invalid(format!("qpid.fairshare-{level}: there are {levels} levels, from 0 on"));
+        let none = || {
+            Fault::invalid(format!("qpid.fairshare-{level}: the queue has {levels} levels, numbered from 0"))
+        };
         *there.ok_or_else(none)? = share(of_level);
     }
     let any = shares.iter().any(|share| *share > 0);
@@ -209,7 +211,7 @@ fn flow(given: &Arguments, limits: &Limits) -> Result<Hysteresis, Fault> {
         let up = given.number(stop)?.unwrap_or(0);
         let down = given.number(resume)?.filter(|down| *down > 0).unwrap_or(up);
         if down > up {
-            return Err(Fault::invalid(format!("{resume} is {down}, expected at most {stop}, {up}")));
+            return Err(Fault::invalid(format!("{resume} is {down}, expected at most {stop} ({up})")));
         }
         if let Some(limit) = limit.filter(|limit| *limit < up) {
             return Err(Fault::invalid(format!(
@@ -231,7 +233,9 @@ fn alerts(given: &Arguments) -> Result<Alerts, Fault> {
         let up = given.number_of(up)?.or(limit).unwrap_or(0);
         let given_down = given.number(down)?.filter(|down| *down > 0);
         if let Some(wrong) = given_down.filter(|down| *down > up) {
-            return Err(Fault::invalid(format!("{down} is {wrong}, expected at most the upper mark, {up}")));
+            return Err(Fault::invalid(format!(
+                "{down} is {wrong}, expected at most the upper threshold, {up}"
+            )));
         }
         Ok((up > 0).then_some(Marks { up, down: given_down.unwrap_or(up / 2) }))
     };

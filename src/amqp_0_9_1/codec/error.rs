@@ -126,10 +126,10 @@ pub enum DecodeError {
         method_id: u16,
     },
     /// The bytes end inside a field.
-    #[error("cannot decode: the last field is cut short")]
+    #[error("cannot decode: the last field is truncated")]
     Truncated,
     /// Bytes are left after the last field.
-    #[error("cannot decode: {0} octets behind the last field")]
+    #[error("cannot decode: {0} octets after the last field")]
     Trailing(usize),
     /// A short string or a table's field name is not UTF-8.
     #[error("Malformed UTF-8 in shortstr")]

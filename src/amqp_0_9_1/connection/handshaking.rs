@@ -131,7 +131,7 @@ impl Connection {
                 }
             }
             Err(refusal) => self.refuse_connection(&refusal, &phase.claimed_user, now),
-            Ok(_) => debug_assert!(false, "not an answer to Authenticate"),
+            Ok(_) => debug_assert!(false, "unexpected reply to Authenticate"),
         }
     }
 

@@ -99,7 +99,7 @@ impl Connection {
 
     pub(super) fn handle_reply(&mut self, session: SessionId, result: Result<Reply, Refusal>, now: Time) {
         let Some(PendingReply { session, id, on_reply }) = self.take_pending_reply(session) else {
-            debug_assert!(false, "an answer that nobody waits for");
+            debug_assert!(false, "unexpected reply: no request is pending");
             return;
         };
         match on_reply {
@@ -218,7 +218,7 @@ impl Connection {
 
     fn queue_declared(&mut self, number: u16, no_wait: bool, reply: Reply) {
         let Reply::Queue { name, messages, consumers } = reply else {
-            debug_assert!(false, "not an answer to DeclareQueue");
+            debug_assert!(false, "unexpected reply to DeclareQueue");
             return;
         };
         if let Some(channel) = self.channels.get_mut(number) {

@@ -20,7 +20,7 @@ pub(crate) fn consumer_priority(arguments: Table<'_>, queue: &str, vhost: &str) 
 pub(crate) fn consumer_selector(arguments: Table<'_>) -> Result<Option<Selector>, Fault> {
     let given = selector::ARGUMENTS.into_iter().filter_map(|name| Some((name, arguments.get(name)?)));
     let texts = given.map(|(name, field)| {
-        let no_text = || Fault::precondition(format!("{name}: expected text, got {}", field.type_name()));
+        let no_text = || Fault::precondition(format!("{name}: expected a string, got {}", field.type_name()));
         (name, field.as_str().ok_or_else(no_text))
     });
     Selector::only_of(texts, Fault::precondition)

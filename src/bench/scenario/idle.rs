@@ -111,7 +111,7 @@ impl Baseline {
     pub fn take(target: &Target) -> Result<Self, Error> {
         let Some(process) = target.process else {
             return Err(Error::Usage(format!(
-                "{}: memory can only be measured of a broker on this machine whose process may be looked at",
+                "{}: measuring memory requires a broker on this machine whose process can be inspected",
                 target.name
             )));
         };

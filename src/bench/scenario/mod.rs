@@ -86,7 +86,7 @@ macro_rules! scenarios {
 
 // Memory comes first: a broker that has carried load holds memory that would hide what is measured.
 scenarios! {
-    "start", StartMilliseconds, Work::Start, "start of the program to its ready line; memory when empty (--binary only)";
+    "start", StartMilliseconds, Work::Start, "time from process start to the ready line; memory when empty (--binary only)";
     "idle-connections", BytesEach, Work::Idle(idle::What::Connections), "10,000 connections with one channel: bytes each";
     "idle-queues", BytesEach, Work::Idle(idle::What::Queues), "10,000 queues never used: bytes each";
     "queued-messages", BytesEach, Work::Stored { body_size: 16, share: 1 }, "1,000,000 queued messages of 16 B: bytes each";
@@ -98,8 +98,8 @@ scenarios! {
     "10x10-16b", MessagesPerSecond, Work::Flow(flow::Shape::pairs(10, 16)), "10 publishers, 10 queues, 10 consumers, 16 B";
     "fan-out-10", MessagesPerSecond, Work::Flow(flow::Shape::fan_out(10, 16)), "1 publisher, fanout to 10 queues and consumers, 16 B; messages out";
     "topic-10000", MessagesPerSecond, Work::Flow(flow::Shape::topic(10_000, 16)), "topic exchange with 10,000 bindings, 1,000 keys in turn, 16 B";
-    "fairness-queues", SlowestShare, Work::Flow(flow::Shape::pairs(10, 16)), "ten equal publishers and consumers: slowest consumer by fastest";
-    "fairness-shared", SlowestShare, Work::Flow(flow::Shape::shared(10, 16)), "ten equal consumers of one queue: slowest by fastest";
+    "fairness-queues", SlowestShare, Work::Flow(flow::Shape::pairs(10, 16)), "ten equal publishers and consumers: ratio of slowest to fastest consumer";
+    "fairness-shared", SlowestShare, Work::Flow(flow::Shape::shared(10, 16)), "ten equal consumers of one queue: ratio of slowest to fastest";
     "persistent-1", MessagesPerSecond, persistent(1, 1), "persistent 1 KB to a durable queue, each confirm awaited; share of the disk's limit";
     "persistent-100", MessagesPerSecond, persistent(1, 100), "the same, 100 unconfirmed";
     "persistent-1000", MessagesPerSecond, persistent(1, 1000), "the same, 1,000 unconfirmed";
@@ -108,21 +108,21 @@ scenarios! {
     "persistent-100-quorum", MessagesPerSecond, quorum(1, 100), "the same, 100 unconfirmed";
     "persistent-1000-quorum", MessagesPerSecond, quorum(1, 1000), "the same, 1,000 unconfirmed";
     "persistent-10x10-quorum", MessagesPerSecond, quorum(10, 1000), "the same, ten publishers to ten queues";
-    "work-queue-1", MessagesPerSecond, work_queue(1, false), "a backlog of 16 B, one consumer with prefetch 1, each message acknowledged by itself (only when named)";
+    "work-queue-1", MessagesPerSecond, work_queue(1, false), "a backlog of 16 B messages, one consumer with prefetch 1, individual acknowledgements (only when named)";
     "work-queue-10", MessagesPerSecond, work_queue(10, false), "the same with prefetch 10";
     "work-queue-100", MessagesPerSecond, work_queue(100, false), "the same with prefetch 100";
     "work-queue-1-durable", MessagesPerSecond, work_queue(1, true), "work-queue-1 with persistent messages in a durable queue (only when named)";
     "work-queue-10-durable", MessagesPerSecond, work_queue(10, true), "the same with prefetch 10";
     "work-queue-100-durable", MessagesPerSecond, work_queue(100, true), "the same with prefetch 100";
-    "crowd", BrokerCpuPerMessage, Work::Crowd(crowd::Shape::Shared), "50 publishers, 1 queue, 50 consumers, 10,000 messages/s in all: broker's CPU time a message (only when named)";
+    "crowd", BrokerCpuPerMessage, Work::Crowd(crowd::Shape::Shared), "50 publishers, 1 queue, 50 consumers, 10,000 messages/s in total: broker CPU time per message (only when named)";
     "crowd-durable", BrokerCpuPerMessage, Work::Crowd(crowd::Shape::Durable), "the same, persistent messages with confirms in a durable queue";
-    "crowd-queues", BrokerCpuPerMessage, Work::Crowd(crowd::Shape::Queues), "the same by 1,000 connections, each with a queue of its own";
+    "crowd-queues", BrokerCpuPerMessage, Work::Crowd(crowd::Shape::Queues), "the same with 1,000 connections, each with its own queue";
     "latency", LatencyP99, Work::Latency, "publish to delivery at a fixed 20,000 messages/s of 16 B";
-    "logins", LatencyP50Factor, Work::Logins, "p50 of latency during 1,000 logins/s by SCRAM-SHA-256 over 0-10, as a multiple of that without (only when named)";
+    "logins", LatencyP50Factor, Work::Logins, "p50 latency during 1,000 SCRAM-SHA-256 logins/s over 0-10, relative to no logins (only when named)";
     "open-close", OperationsPerSecond, Work::Calls(calls::What::Connections), "connections opened with a channel and closed again, one at a time (only when named)";
-    "bind", OperationsPerSecond, Work::Calls(calls::What::Bindings { durable: false }), "bindings of one queue to a direct exchange, each answer awaited (only when named)";
+    "bind", OperationsPerSecond, Work::Calls(calls::What::Bindings { durable: false }), "bindings of one queue to a direct exchange, one at a time (only when named)";
     "bind-durable", OperationsPerSecond, Work::Calls(calls::What::Bindings { durable: true }), "the same, durable queue and exchange";
-    "declare", OperationsPerSecond, Work::Calls(calls::What::Queues { durable: false }), "queues declared and deleted again, each answer awaited (only when named)";
+    "declare", OperationsPerSecond, Work::Calls(calls::What::Queues { durable: false }), "queues declared and deleted again, one at a time (only when named)";
     "declare-durable", OperationsPerSecond, Work::Calls(calls::What::Queues { durable: true }), "the same, durable queues";
     "large-message", BodyCopies, Work::Large { queues: 1 }, "a message of 1 GiB in and out (only when named: brokers' limits are lower)";
     "large-message-10", BodyCopies, Work::Large { queues: 10 }, "the same to ten queues";
@@ -147,7 +147,10 @@ impl Scenario {
         if let Some(unknown) = wanted.iter().find(|word| !ALL.iter().any(|scenario| matches(word, scenario)))
         {
             let names: Vec<_> = ALL.iter().map(|scenario| scenario.name).collect();
-            return Err(Error::Usage(format!("no scenario `{unknown}`; there are {}", names.join(", "))));
+            return Err(Error::Usage(format!(
+                "unknown scenario `{unknown}`; expected one of {}",
+                names.join(", ")
+            )));
         }
         Ok(ALL.iter().filter(|scenario| wanted.iter().any(|word| matches(word, scenario))).collect())
     }

@@ -59,7 +59,7 @@ fn window(size: usize) -> usize {
 
 /// The process of a broker that was started here.
 pub fn process(target: &Target) -> Result<Process, Error> {
-    target.process.ok_or_else(|| Error::Usage(format!("{}: its process cannot be seen", target.name)))
+    target.process.ok_or_else(|| Error::Usage(format!("{}: cannot inspect its process", target.name)))
 }
 
 /// Makes the durable queue, with a publisher of persistent messages to it.

@@ -17,7 +17,8 @@ use std::path::PathBuf;
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     /// The secret cannot be used.
-    #[error("cluster.secret_file: `{}` {fault}: expected a file with 16 to 4096 bytes, as `openssl rand -hex 32` prints them", path.display())]
+    #[error("cluster.secret_file: `{}` {fault}: expected a file with 16 to 4096 bytes, such as the output \
+         of `openssl rand -hex 32`", path.display())]
     Secret {
         /// The file.
         path: PathBuf,
@@ -28,12 +29,15 @@ pub enum SetupError {
     #[error("cluster.tls: {0}")]
     Tls(#[from] fairlead_tls::TlsError),
     /// A node was given the folder of a single broker.
-    #[error("data_dir: {} has the data of a single broker, and `cluster` is set; nothing was changed: give the node an empty folder, or leave `cluster` out", .0.display())]
+    #[error("data_dir: {} has the data of a single broker, but `cluster` is set; nothing was changed: use \
+         an empty directory, or remove `cluster`", .0.display())]
     FolderOfSingleBroker(PathBuf),
     /// A single broker was given the folder of a node.
-    #[error("data_dir: {} has the data of a node of a cluster, and `cluster` is not set; nothing was changed: set it as before, or give the broker another folder", .0.display())]
+    #[error("data_dir: {} has the data of a cluster node, but `cluster` is not set; nothing was changed: \
+         restore the `cluster` section, or use another directory", .0.display())]
     FolderOfNode(PathBuf),
     /// The node has its identity, and has lost its queues.
-    #[error("data_dir: {} has the identity of a node, but no journal; nothing was changed: put the journal back, or empty the folder to begin as a new node", .0.display())]
+    #[error("data_dir: {} has the identity of a node, but no journal; nothing was changed: restore the \
+         journal, or empty the directory to start as a new node", .0.display())]
     JournalLost(PathBuf),
 }

@@ -41,7 +41,7 @@ impl Transport for Tcp {
             let (socket, from) = loop {
                 match listener.accept().await {
                     Ok(accepted) => break accepted,
-                    Err(error) => tracing::warn!(%error, "cannot accept a connection of another node"),
+                    Err(error) => tracing::warn!(%error, "cannot accept a connection from another node"),
                 }
                 tokio::time::sleep(PAUSE).await;
             };

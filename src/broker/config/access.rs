@@ -61,7 +61,7 @@ impl Authentication {
             guest_from_anywhere: section.required("guest_from_anywhere", boolean),
         };
         if authentication.mechanisms.is_empty() {
-            section.fault("mechanisms", "none that can be offered, expected at least one");
+            section.fault("mechanisms", "no usable mechanism, expected at least one");
         }
         authentication
     }
@@ -123,7 +123,10 @@ pub(super) fn read_users(root: &Section) -> Vec<User> {
 fn read_credential(section: &Section) -> Credential {
     if section.optional("passwordless", boolean) == Some(true) {
         if section.has("password") | section.has("password_hash") {
-            section.fault("passwordless", "true beside a password or its hash, expected one of them");
+            section.fault(
+                "passwordless",
+                "cannot be true together with password or password_hash, expected only one of them",
+            );
         }
         return Credential::Hash(PasswordHash::OF_NOTHING);
     }
@@ -131,7 +134,7 @@ fn read_credential(section: &Section) -> Credential {
         return Credential::Password(section.required_secret("password", secret));
     }
     if section.has("password") {
-        section.fault("password_hash", "a hash beside a password, expected one of them");
+        section.fault("password_hash", "set together with password, expected only one of them");
     }
     let hash = section.required_secret("password_hash", secret);
     if hash.reveal().is_empty() {
@@ -143,8 +146,8 @@ fn read_credential(section: &Section) -> Credential {
         Err(BadHash) => {
             section.fault(
                 "password_hash",
-                "a text that is no such hash, expected the base64 of 4 bytes of salt, and SHA-256, SHA-512 or MD5 over salt and \
-                 password",
+                "invalid password hash, expected the base64 of a 4-byte salt followed by the SHA-256, \
+                 SHA-512 or MD5 of salt and password",
             );
             Credential::default()
         }

@@ -54,7 +54,7 @@ impl Cluster {
             Some(cluster)
         })?;
         if config.data_dir.as_os_str().is_empty() {
-            root.fault("data_dir", "empty in a cluster, expected a folder: a node keeps its identity there");
+            root.fault("data_dir", "empty, expected a directory: a cluster node stores its identity there");
         }
         Some(cluster)
     }
@@ -79,7 +79,7 @@ impl Cluster {
             ("place", place.is_some()),
         ];
         if let Some((key, _)) = given.into_iter().find(|(_, is_given)| *is_given) {
-            section.fault(key, "given without cluster.name, expected the name of this node too");
+            section.fault(key, "set without cluster.name, expected the name of this node too");
         }
         None
     }
@@ -89,7 +89,7 @@ impl Cluster {
             if let Some(name) = name.filter(|name| !self.peers.contains_key(*name)) {
                 section.fault(
                     key,
-                    format!("{name:?} is not in cluster.peers, expected it there with its address"),
+                    format!("{name:?} is not in cluster.peers, expected an entry with its address"),
                 );
             }
         }
@@ -98,13 +98,17 @@ impl Cluster {
         }
         let mut seen = BTreeSet::new();
         if let Some(address) = self.peers.values().find(|address| !seen.insert(*address)) {
-            section.fault("peers", format!("two nodes at {address}, expected an address for each"));
+            section.fault(
+                "peers",
+                format!("two nodes have the address {address}, expected a different address for each"),
+            );
         }
     }
 
     /// Whoever is taken for a node may do everything, so other machines have to prove that they are one.
     fn check_protection(&self, section: &Section) {
-        const EXPECTED: &str = "is no loopback address, expected cluster.secret_file or cluster.tls with it";
+        const EXPECTED: &str =
+            "is not a loopback address, expected cluster.secret_file or cluster.tls to be set";
         if self.is_protected() {
             return;
         }
@@ -122,7 +126,7 @@ impl Cluster {
             if super::overlap(self.listen, other) {
                 section.fault(
                     "listen",
-                    format!("{} is taken by listeners.{key}, expected a port of its own", self.listen),
+                    format!("{} is already used by listeners.{key}, expected a different port", self.listen),
                 );
             }
         }
@@ -148,7 +152,7 @@ impl ClusterTls {
         let given = files.iter().position(Option::is_some)?;
         if let Some(missing) = files.iter().position(Option::is_none) {
             let text = format!(
-                "given without cluster.tls.{}, expected certificate, key and authorities",
+                "set without cluster.tls.{}, expected certificate, key and authorities",
                 KEYS[missing]
             );
             section.fault(KEYS[given], text);
@@ -191,5 +195,5 @@ fn peer(name: &str, value: &Value) -> Parsed<String> {
     text(value)
         .ok()
         .filter(can_be_dialled)
-        .ok_or_else(|| unexpected(value, "HOST:PORT where the others reach that node"))
+        .ok_or_else(|| unexpected(value, "HOST:PORT at which other nodes reach that node"))
 }

@@ -54,8 +54,10 @@ impl Journal {
             && stop < keep
         {
             let [keep, stop] = [keep, stop].map(show_bytes);
-            let text =
-                format!("stop_publishers_below is {stop} and keep_free {keep}, expected at least as much");
+            let text = format!(
+                "stop_publishers_below is {stop} and keep_free is {keep}, expected \
+                     stop_publishers_below to be at least keep_free"
+            );
             section.conflict(["stop_publishers_below", "keep_free"], text);
         }
         if let Some(size) = journal.segment_size

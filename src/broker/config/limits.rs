@@ -81,8 +81,8 @@ impl Limits {
             let [incomplete, message, frame] =
                 [incomplete, message, limits.frame_size.into()].map(show_bytes);
             let text = format!(
-                "incomplete_message_bytes is {incomplete}, message_size {message} and frame_size {frame}, expected at \
-                 least both together"
+                "incomplete_message_bytes is {incomplete}, expected at least the sum of message_size \
+                 ({message}) and frame_size ({frame})"
             );
             section.conflict(["incomplete_message_bytes", "message_size"], text);
         }

@@ -66,16 +66,14 @@ impl MemoryMarks {
         let is_default = |key| *section.place_of(key) == Place::BuiltIn;
         match (marks.page_out_above, marks.stop_publishers_above) {
             (Mark::Percent(first), Mark::Percent(second)) if first > second => {
-                let text = format!(
-                    "page_out_above is {first}% and stop_publishers_above {second}%, expected at most as much"
-                );
+                let text =
+                    format!("page_out_above is {first}%, expected at most stop_publishers_above ({second}%)");
                 section.conflict(keys, text);
             }
             (Mark::Bytes(first), Mark::Bytes(second)) if first > second => {
                 let (first, second) = (show_bytes(first), show_bytes(second));
-                let text = format!(
-                    "page_out_above is {first} and stop_publishers_above {second}, expected at most as much"
-                );
+                let text =
+                    format!("page_out_above is {first}, expected at most stop_publishers_above ({second})");
                 section.conflict(keys, text);
             }
             (Mark::Percent(_), Mark::Percent(_)) | (Mark::Bytes(_), Mark::Bytes(_)) => {}
@@ -86,7 +84,11 @@ impl MemoryMarks {
             // Which limit is lower depends on the machine, but whether a configuration is valid must not
             // depend on it.
             (Mark::Percent(_), Mark::Bytes(_)) | (Mark::Bytes(_), Mark::Percent(_)) => {
-                section.conflict(keys, "of page_out_above and stop_publishers_above, one mark is a size and one a percentage, expected two of a kind");
+                section.conflict(
+                    keys,
+                    "page_out_above and stop_publishers_above mix a size and a percentage, expected two \
+                     sizes or two percentages",
+                );
             }
         }
         marks
@@ -102,7 +104,7 @@ fn mark(value: &Value) -> Parsed<Mark> {
         _ => None,
     };
     mark.filter(|mark| *mark != Mark::Bytes(0))
-        .ok_or_else(|| unexpected(value, "a size as 2 GiB, or a percentage from 1% to 100%"))
+        .ok_or_else(|| unexpected(value, "a size such as 2 GiB, or a percentage from 1% to 100%"))
 }
 
 /// The memory that this process may use, in bytes: that of the machine, or less if a control group or `ulimit -d` says so.

@@ -232,7 +232,8 @@ impl Listeners {
         };
         let (amqp, http) = (listeners.amqp, listeners.http);
         if overlap(amqp, http) {
-            let text = format!("amqp is {amqp} and http {http}, expected addresses that can be had at once");
+            let text =
+                format!("amqp ({amqp}) conflicts with http ({http}), expected different addresses or ports");
             section.conflict(["amqp", "http"], text);
         }
         listeners
@@ -258,7 +259,10 @@ impl Logging {
         if let Err(error) = crate::logging::filter(&logging.level) {
             section.fault(
                 "level",
-                format!("{error}, expected one as info, or by module as info,fairlead_engine=debug"),
+                format!(
+                    "{error}, expected a level such as info, or levels by module such as \
+                     info,fairlead_engine=debug"
+                ),
             );
         }
         logging

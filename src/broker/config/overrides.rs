@@ -5,26 +5,26 @@ use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use std::path::PathBuf;
 
-/// What is said on the command line or in the environment; each takes the place of a key of the file. What is empty,
-/// as a variable that a script has cleared, counts as not said.
+/// Settings from the command line or the environment. Each overrides a key of the configuration file. An
+/// empty value counts as not set.
 #[derive(Args, Clone, Debug, Default)]
 pub struct Overrides {
-    /// Read the configuration from this YAML file, or from all of a folder; may be given several times
+    /// Read the configuration from this YAML file, or from all YAML files in this directory; may be repeated
     #[arg(long, value_name = "PATH", env = "FAIRLEAD_CONFIG", value_parser = OsStringValueParser::new().map(PathBuf::from))]
     pub config: Vec<PathBuf>,
-    /// Keep the broker's data in this folder
+    /// Store the broker's data in this directory
     #[arg(long, value_name = "DIR", env = "FAIRLEAD_DATA_DIR")]
     pub data_dir: Option<String>,
-    /// Listen for AMQP here; port 0 takes a free one
+    /// Listen for AMQP on this address; port 0 selects a free port
     #[arg(long, value_name = "ADDR:PORT", env = "FAIRLEAD_AMQP")]
     pub amqp: Option<String>,
-    /// Listen for HTTP (metrics, health, management) here; port 0 takes a free one
+    /// Listen for HTTP (metrics, health, management) on this address; port 0 selects a free port
     #[arg(long, value_name = "ADDR:PORT", env = "FAIRLEAD_HTTP")]
     pub http: Option<String>,
-    /// Log from this level on: error, warn, info, debug, trace, or by module
+    /// Minimum log level: error, warn, info, debug, trace, or levels by module
     #[arg(long, value_name = "LEVEL", env = "FAIRLEAD_LOG")]
     pub log: Option<String>,
-    /// Log as text, json or auto
+    /// Log format: text, json or auto
     #[arg(long, value_name = "FORMAT", env = "FAIRLEAD_LOG_FORMAT")]
     pub log_format: Option<String>,
 }

@@ -129,13 +129,13 @@ fn files_of(given: &Path) -> Result<Vec<PathBuf>, Problem> {
     let entries = fs::read_dir(given).and_then(|entries| {
         entries.map(|entry| entry.map(|entry| entry.path())).collect::<io::Result<Vec<_>>>()
     });
-    let entries = entries.map_err(|error| whole(&name, format!("the folder cannot be read: {error}")))?;
+    let entries = entries.map_err(|error| whole(&name, format!("the directory cannot be read: {error}")))?;
     let mut files: Vec<_> = entries.into_iter().filter(is_yaml).collect();
     files.sort_unstable();
     if files.is_empty() {
         return Err(whole(
             &name,
-            "a folder without a file *.yaml or *.yml, expected at least one".to_owned(),
+            "the directory has no *.yaml or *.yml file, expected at least one".to_owned(),
         ));
     }
     Ok(files)

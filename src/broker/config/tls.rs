@@ -49,7 +49,7 @@ impl Tls {
             ),
         ] {
             if is_given && file.is_none() {
-                section.fault(name, format!("given without tls.{needed}, expected both"));
+                section.fault(name, format!("set without tls.{needed}, expected both"));
             }
         }
         let settings = Settings {

@@ -17,6 +17,6 @@ pub(super) fn read(section: &Section) -> Settings {
 fn endpoint(value: &Value) -> Parsed<String> {
     match text(value)? {
         text if text.is_empty() || is_endpoint(&text) => Ok(text),
-        _ => Err("a text of another form, expected http://HOST[:PORT][/PATH] or \"\"".to_owned()),
+        _ => Err("invalid URL, expected http://HOST[:PORT][/PATH] or \"\"".to_owned()),
     }
 }

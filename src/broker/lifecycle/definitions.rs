@@ -40,10 +40,10 @@ pub(super) fn import(file: &Path, broker: &Broker, node: &str) -> Result<(), Sta
             tracing::warn!(reason, "a part of the definitions was not applied");
         }
         for what in imported.differing {
-            tracing::warn!(what, "this differs from the definitions, and stays as it is");
+            tracing::warn!(what, "existing object differs from the definitions; left unchanged");
         }
         for what in imported.left_out {
-            tracing::warn!(what, "this is in the definitions, and has no counterpart here");
+            tracing::warn!(what, "unsupported item in the definitions; skipped");
         }
         Ok(())
     })
@@ -55,7 +55,7 @@ pub(super) async fn import_when_joined(file: PathBuf, broker: Arc<Broker>, node:
         broker.joined().await;
         match block_in_place(|| import(&file, &broker, &node)) {
             Ok(()) => return,
-            Err(error) => tracing::error!("{error}; the node is not ready, and tries again"),
+            Err(error) => tracing::error!("{error}; the node is not ready and will retry the import"),
         }
         tokio::time::sleep(RETRY).await;
     }

@@ -52,7 +52,7 @@ impl Keys {
     pub(super) async fn refresh_issuers(&self) {
         let Some(verifier) = self.tokens.load_full() else { return };
         for error in spawn_blocking(move || verifier.refresh(unix_seconds())).await.unwrap_or_default() {
-            tracing::error!("keys of a token issuer not read, the ones before stay: {error}");
+            tracing::error!("cannot reload the keys of a token issuer; keeping the previous keys: {error}");
         }
     }
 
@@ -86,7 +86,7 @@ async fn warn_of_expiry(tls: Arc<Acceptor>) {
         let expired = tls.expiry().filter(|expiry| *expiry < unix_seconds().cast_signed());
         if std::mem::replace(&mut known, expired) != expired && expired.is_some() {
             tracing::warn!(
-                "a certificate in tls.certificate has expired: clients that check it cannot connect"
+                "a certificate in tls.certificate has expired: clients that verify it cannot connect"
             );
         }
         tokio::time::sleep(CHECK_EVERY).await;
@@ -104,7 +104,7 @@ pub(super) async fn follow_certificates(
                 tracing::info!(target: "audit", audit = "change", "certificates reloaded")
             }
             Ok(Err(error)) => {
-                tracing::error!("certificates not reloaded, the ones before stay: {error}")
+                tracing::error!("certificates not reloaded; keeping the previous certificates: {error}")
             }
             Ok(Ok(false)) | Err(_) => {}
         }
@@ -140,7 +140,8 @@ impl TokenVerifier for Keys {
                     user,
                     issuer,
                     withheld,
-                    "no scopes were found in a token, so it gives no rights: see scope_claim and scope_prefix"
+                    "no scopes were found in a token, so it grants no permissions: check scope_claim and \
+                     scope_prefix"
                 );
             }
             Token {
@@ -161,7 +162,8 @@ impl TokenVerifier for Keys {
     fn problems(&self) -> Vec<String> {
         let problem = |issuer: &Issuer| {
             format!(
-                "the keys of token issuer '{}' have not been fetched, so its tokens are refused; the log says why",
+                "the keys of token issuer '{}' have not been fetched, so its tokens are refused; see the \
+                 log for the cause",
                 issuer.issuer
             )
         };

@@ -68,13 +68,13 @@ pub enum StartError {
     #[error(transparent)]
     System(#[from] io::Error),
     /// The system gave no random bytes. Names that can be guessed would be worse than none.
-    #[error("no random bytes from the system: {0}")]
+    #[error("cannot get random bytes from the OS: {0}")]
     Randomness(getrandom::Error),
     /// The settings contradict each other.
     #[error(transparent)]
     Settings(#[from] SettingsError),
     /// The data folder does not exist and cannot be created.
-    #[error("data_dir: the folder {} cannot be made: {source}", folder.display())]
+    #[error("data_dir: cannot create the directory {}: {source}", folder.display())]
     DataFolder {
         /// The path of the folder.
         folder: PathBuf,
@@ -139,7 +139,11 @@ impl StartError {
 }
 
 fn hint(error: &io::Error) -> &'static str {
-    if error.kind() == io::ErrorKind::AddrInUse { "; another program listens there" } else { "" }
+    if error.kind() == io::ErrorKind::AddrInUse {
+        "; another process is listening on that address"
+    } else {
+        ""
+    }
 }
 
 /// Reads the heads of stored messages.
@@ -378,12 +382,15 @@ async fn leave(life: &Life, time: Duration, signals: &mut Signals) {
     if time.is_zero() {
         return;
     }
-    tracing::info!(seconds = time.as_secs_f64(), "leaving: not ready any more, and serving on");
+    tracing::info!(
+        seconds = time.as_secs_f64(),
+        "shutdown delay started: reporting not ready, but still serving clients"
+    );
     life.leave();
     let end = Instant::now() + time;
     while let Ok(action) = timeout_at(end, signals.next()).await {
         if action == SignalAction::Stop {
-            tracing::warn!("told to stop once more: not serving on");
+            tracing::warn!("second stop signal received; skipping the shutdown delay");
             return;
         }
     }
@@ -399,11 +406,14 @@ async fn drain(broker: &Broker, time: Duration, signals: &mut Signals) {
         tokio::select! {
             () = sleep(DRAIN_STEP) => {}
             () = sleep_until(end) => {
-                tracing::warn!(connections = broker.connection_count(), "the time to drain is over");
+                tracing::warn!(connections = broker.connection_count(), "connection drain timed out");
                 return;
             }
             action = signals.next() => if action == SignalAction::Stop {
-                tracing::warn!(connections = broker.connection_count(), "told to stop once more: not waiting");
+                tracing::warn!(
+                    connections = broker.connection_count(),
+                    "second stop signal received; skipping connection drain"
+                );
                 return;
             }
         }

@@ -46,7 +46,8 @@ pub fn start(
     tracing::info!(name = cluster.name, "Listening for other nodes on {}", listener.local_addr()?);
     if !cluster.is_protected() {
         tracing::warn!(
-            "no cluster.secret_file and no cluster.tls: every program on this machine can act as a node"
+            "neither cluster.secret_file nor cluster.tls is set: any process on this machine can act as a \
+             node"
         );
     }
     if let Some(tls) = tls.clone() {
@@ -59,7 +60,7 @@ pub fn start(
         backend: Arc::new(Folder::new(&folder).map_err(|source| StartError::Journal { folder, source })?),
         application,
         fatal: Arc::new(|reason: &str| {
-            tracing::error!(reason, "this node cannot go on: ending at once");
+            tracing::error!(reason, "fatal cluster error; exiting immediately");
             // No orderly stop: that needs the cluster, and all that was confirmed is on disk.
             logging::finish();
             std::process::exit(1);

@@ -31,7 +31,7 @@ pub async fn run(broker: Arc<Broker>) {
         steps.tick().await;
         if let Some(bytes) = watch.observe(broker.message_memory()) {
             let given = tokio::task::spawn_blocking(release).await.unwrap_or(false);
-            tracing::info!(bytes, given, "messages have left memory: what is free goes back to the system");
+            tracing::info!(bytes, given, "message memory has shrunk; returning free memory to the OS");
         }
     }
 }

@@ -165,7 +165,7 @@ fn files(versions: &[FileVersion]) -> Vec<File> {
 fn log_changes(lines: &[String], level: &str, levels: &Levels) {
     let set = || {
         if let Err(error) = levels.set(level) {
-            tracing::error!(%error, "logging.level is left as it was");
+            tracing::error!(%error, "cannot change logging.level; keeping the previous level");
         }
     };
     let shown_before = tracing::enabled!(tracing::Level::INFO);
@@ -179,7 +179,7 @@ fn log_changes(lines: &[String], level: &str, levels: &Levels) {
         tracing::info!(target: "audit", "reloaded {line}");
     }
     if lines.len() > MOST_LINES {
-        tracing::info!("reloaded {} more, which are not listed", lines.len() - MOST_LINES);
+        tracing::info!("reloaded {} more changes, which are not listed", lines.len() - MOST_LINES);
     }
     tracing::info!(target: "audit", changes = lines.len(), audit = "change", "configuration reloaded");
     if shown_before {

@@ -25,7 +25,7 @@ pub enum Stage {
 pub fn notify(stage: Stage) {
     let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = send(Path::new(&path), stage) {
-        tracing::warn!(%error, ?stage, "cannot tell the service manager");
+        tracing::warn!(%error, ?stage, "cannot notify the service manager");
     }
 }
 

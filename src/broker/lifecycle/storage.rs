@@ -41,11 +41,14 @@ pub fn open(
         spare_segments = options.spares_most,
         keep_free = options.keep_free,
         stop_publishers_below = options.low_below,
-        "journal's share of the disk, in bytes"
+        "disk space available to the journal, in bytes"
     );
     let settings = translate::settings(config);
     let fatal = Box::new(|error: &Error| {
-        tracing::error!(%error, "the journal cannot be written: ending at once, so that nothing is promised that is not kept");
+        tracing::error!(
+            %error,
+            "cannot write the journal; exiting immediately so that no unwritten data is confirmed"
+        );
         logging::abort();
     });
     let storage = Storage { backend, options, clock: Clock::from_machine(), fatal };
@@ -70,7 +73,10 @@ pub fn open(
     let threads = vec![
         spawn("journal-writer", move || {
             if let Err(error) = time_slice::shorten() {
-                tracing::debug!(%error, "the journal's writer keeps the usual time slice");
+                tracing::debug!(
+                    %error,
+                    "cannot shorten the time slice of the journal writer; using the default"
+                );
             }
             writer.run();
         })?,
@@ -91,7 +97,7 @@ fn run(name: &str, work: impl FnOnce(), end: impl FnOnce()) {
     if catch_unwind(AssertUnwindSafe(work)).is_err() {
         tracing::error!(
             thread = name,
-            "a thread of the journal has failed: ending at once, since clients would wait for it for ever"
+            "a journal thread has failed; exiting immediately so that clients do not wait forever"
         );
         end();
     }
@@ -100,17 +106,17 @@ fn run(name: &str, work: impl FnOnce(), end: impl FnOnce()) {
 /// Says what an operator can do about a journal that cannot be opened.
 pub fn advice_for(error: &Error) -> &'static str {
     match error {
-        Error::Locked { .. } => "stop the broker that runs there, or give this one a data_dir of its own",
+        Error::Locked { .. } => "stop the broker that uses it, or give this broker its own data_dir",
         Error::Corrupt { .. } | Error::Missing { .. } => {
-            "nothing was changed: `fairlead journal verify` lists all that is damaged, and a snapshot can be put in \
-             the folder's place"
+            "nothing was changed: run `fairlead journal verify` to list the damage, or replace the \
+             directory with a snapshot"
         }
         Error::Version { .. } => "nothing was changed: start the version that wrote it, or a later one",
         Error::Rejected { .. } => {
             "nothing was changed: `fairlead journal dump` shows the record; start the version that wrote it"
         }
-        Error::Io { .. } => "nothing was confirmed: mend that and start again",
-        Error::Options(_) => "mend the section `journal` of the configuration",
+        Error::Io { .. } => "nothing was confirmed: fix the I/O error and start again",
+        Error::Options(_) => "fix the `journal` section of the configuration",
     }
 }
 

@@ -182,7 +182,7 @@ fn product(product: Product) -> Vec<(String, String)> {
         Product::Fairlead => ("Fairlead", version, "Rust".to_owned()),
     };
     let information =
-        format!("Fairlead {version}, a message broker that speaks as RabbitMQ {RABBITMQ_VERSION} does");
+        format!("Fairlead {version}, a message broker compatible with RabbitMQ {RABBITMQ_VERSION}");
     [
         ("product", name.to_owned()),
         ("version", shown.to_owned()),

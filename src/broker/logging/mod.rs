@@ -85,8 +85,8 @@ impl Levels {
 }
 
 /// The levels that AMQP 0-10 consoles may set.
-const LEVELS: &str =
-    "trace, debug, info, notice, warning, error, critical, or levels by module as info,fairlead_engine=debug";
+const LEVELS: &str = "trace, debug, info, notice, warning, error, critical, or levels by module such as \
+     info,fairlead_engine=debug";
 
 /// Consoles also use the levels of Apache Qpid, where `notice+` is a level with all above it. Qpid's
 /// categories, as in `debug:Broker`, do not match our modules.

@@ -69,7 +69,7 @@ impl Output {
         let _ = writer.write_all(&text);
         let lost = std::mem::take(&mut self.0.waiting.lock().lost);
         if lost > 0 {
-            tracing::warn!(lines = lost, "nobody read the log for a while: lines are lost");
+            tracing::warn!(lines = lost, "log lines were dropped because the log output was blocked");
         }
     }
 

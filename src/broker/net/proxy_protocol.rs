@@ -37,7 +37,7 @@ pub async fn read(stream: &mut TcpStream) -> io::Result<Option<SocketAddr>> {
         if !fits(&SIGNATURE) && !fits(TEXT_SIGNATURE) {
             let sent = head[..filled].escape_ascii();
             return Err(invalid(&format!(
-                "listeners.proxy_protocol is true, and \"{sent}\" is no PROXY protocol header"
+                "listeners.proxy_protocol is true, but \"{sent}\" is not a PROXY protocol header"
             )));
         }
     }
@@ -45,7 +45,9 @@ pub async fn read(stream: &mut TcpStream) -> io::Result<Option<SocketAddr>> {
         return read_text(stream, head.to_vec()).await;
     }
     if head[12] >> 4 != 2 {
-        return Err(invalid("the binary PROXY protocol header is not of version 2"));
+        return Err(invalid(
+            "the binary PROXY protocol header has an unsupported version, expected version 2",
+        ));
     }
     let length = u64::from(u16::from_be_bytes([head[14], stream.read_u8().await?]));
     let mut block = vec![0u8; length.min(ADDRESS_BYTES) as usize];

@@ -56,7 +56,10 @@ impl Tls {
         } else if is_closed || matches!(self, Tls::Optional(_)) {
             Ok(stream.into())
         } else {
-            Err(io::Error::new(io::ErrorKind::InvalidData, "no TLS, which this port expects"))
+            Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the client did not start TLS, which this port requires",
+            ))
         }
     }
 }
@@ -96,7 +99,7 @@ impl Service {
                     tokio::spawn(Arc::clone(&self).serve(stream, peer, tls.clone()));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "a connection could not be accepted");
+                    tracing::warn!(%error, "cannot accept a connection");
                     tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
@@ -108,7 +111,12 @@ impl Service {
         self.broker.counters().add(Counter::ConnectionsRefused, 1);
         if let Some(withheld) = self.may_log() {
             let peer = canonical(peer);
-            tracing::warn!(%peer, withheld, "connection turned away: the process may not open more files (ulimit -n, LimitNOFILE)");
+            tracing::warn!(
+                %peer,
+                withheld,
+                "connection rejected: the limit of open files is reached; \
+                 raise it with ulimit -n or LimitNOFILE"
+            );
         }
     }
 
@@ -123,7 +131,13 @@ impl Service {
             Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
                 self.broker.counters().add(Counter::ConnectionsRefused, 1);
                 if let Some(withheld) = self.may_log() {
-                    tracing::warn!(target: "audit", audit = "refusal", %peer, withheld, "connection turned away: {error}");
+                    tracing::warn!(
+                        target: "audit",
+                        audit = "refusal",
+                        %peer,
+                        withheld,
+                        "connection rejected: {error}"
+                    );
                 }
                 return;
             }
@@ -141,7 +155,7 @@ impl Service {
             Err(_) => {
                 self.broker.counters().add(Counter::ConnectionsRefused, 1);
                 if let Some(withheld) = self.may_log() {
-                    tracing::info!(%peer, withheld, "no protocol header within the handshake's time");
+                    tracing::info!(%peer, withheld, "timed out waiting for the protocol header");
                 }
                 return;
             }
@@ -184,14 +198,15 @@ impl Service {
                 connection,
                 key,
                 withheld,
-                "PLAIN is not offered: without TLS, passwords are taken from this machine only"
+                "PLAIN is not offered: without TLS, passwords are accepted from this machine only"
             );
         } else {
             tracing::warn!(
                 connection,
                 key,
                 withheld,
-                "no way to log in is offered: without TLS, passwords are taken from this machine only"
+                "no authentication mechanism is offered: without TLS, passwords are accepted from this \
+                 machine only"
             );
         }
     }
@@ -226,7 +241,11 @@ impl Service {
             && transport.certificate_user.is_none()
             && let Some(withheld) = self.may_log()
         {
-            tracing::info!(%peer, withheld, "EXTERNAL is not offered: tls.user_from finds no name in the client's certificate");
+            tracing::info!(
+                %peer,
+                withheld,
+                "EXTERNAL is not offered: tls.user_from finds no name in the client's certificate"
+            );
         }
         let sniffed = sniff::sniff(&mut stream).await?;
         match &sniffed {
@@ -240,7 +259,7 @@ impl Service {
                 if let Some(withheld) = self.may_log() {
                     let hint = sniff::hint(sent);
                     let sent = sent.escape_ascii();
-                    tracing::warn!(%peer, %sent, withheld, "connection turned away: {hint}");
+                    tracing::warn!(%peer, %sent, withheld, "connection rejected: {hint}");
                 }
                 return Ok(None);
             }
@@ -257,7 +276,7 @@ impl Service {
             Ok(engine) => engine,
             Err(refusal) => {
                 if let Some(withheld) = self.may_log() {
-                    tracing::warn!(%peer, withheld, "connection turned away: {}", explain(&refusal));
+                    tracing::warn!(%peer, withheld, "connection rejected: {}", explain(&refusal));
                 }
                 return Ok(None);
             }
@@ -352,7 +371,7 @@ fn log_end(connection: &str, end: io::Result<End>, authenticated: bool, withheld
                 connection,
                 key,
                 withheld,
-                "connection closed by the broker: too many bytes before a login"
+                "connection closed by the broker: the client sent too many bytes before logging in"
             );
         }
         Err(error) => tracing::info!(connection, %error, withheld, "connection lost"),

@@ -59,15 +59,15 @@ pub async fn sniff(stream: &mut Stream) -> io::Result<Sniffed> {
 /// Guesses from the first bytes what the client wanted, and says where to find it.
 pub fn hint(sent: &[u8]) -> &'static str {
     match sent {
-        [b'A', b'M', b'Q', b'P', ..] => "a version of AMQP that is not spoken here: 0-9-1 and 0-10 are",
-        [0x16, 3, ..] => "TLS, which is at tls.amqp once tls.certificate is set",
+        [b'A', b'M', b'Q', b'P', ..] => "unsupported AMQP version, expected 0-9-1 or 0-10",
+        [0x16, 3, ..] => "TLS on a plaintext port; set tls.certificate and connect to tls.amqp",
         [b'\r', b'\n', b'\r', b'\n', 0, ..] | [b'P', b'R', b'O', b'X', b'Y', ..] => {
-            "a PROXY protocol header, which is expected only with listeners.proxy_protocol"
+            "unexpected PROXY protocol header; set listeners.proxy_protocol to accept it"
         }
         [b'G', b'E', b'T', b' ', ..] | [b'P', b'O', b'S', b'T', ..] | [b'H', b'E', b'A', b'D', ..] => {
-            "HTTP, which is at listeners.http"
+            "HTTP on the AMQP port; connect to listeners.http"
         }
-        _ => "no header of AMQP 0-9-1 or 0-10",
+        _ => "unknown protocol header, expected AMQP 0-9-1 or 0-10",
     }
 }
 
@@ -82,7 +82,7 @@ mod tests {
             (b"\x16\x03\x01\x02\x00\x01\x00\x01", "TLS"),
             (b"\r\n\r\n\x00\r\nQ", "listeners.proxy_protocol"),
             (b"GET /api", "listeners.http"),
-            (b"\xff", "no header"),
+            (b"\xff", "unknown protocol header"),
         ] {
             assert!(hint(sent).contains(word), "{}", sent.escape_ascii());
         }

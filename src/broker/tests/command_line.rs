@@ -62,7 +62,7 @@ fn a_wrong_configuration_is_exit_code_2_with_every_fault_whether_checked_or_star
     let file = File::new("wrong.yaml", "limits:\n  quues: 5\n  bindings: many\n");
     let faults = format!(
         "{path}:2:3: limits.quues: unknown key; did you mean \"queues\"?\n\
-         {path}:3:13: limits.bindings: the text \"many\", expected a whole number from 1 to 1000000000\n",
+         {path}:3:13: limits.bindings: the string \"many\", expected a whole number from 1 to 1000000000\n",
         path = file.path()
     );
     check(&fairlead(&["check-config", file.path()], &[]), 2, "", &faults);
@@ -73,8 +73,8 @@ fn a_wrong_configuration_is_exit_code_2_with_every_fault_whether_checked_or_star
 fn a_flag_comes_before_its_variable_and_both_before_the_file() {
     let file = File::new("address.yaml", "listeners:\n  amqp: nowhere\n");
     let environment = [("FAIRLEAD_CONFIG", file.path()), ("FAIRLEAD_AMQP", "neither here")];
-    let fault = "--amqp or FAIRLEAD_AMQP: listeners.amqp: the text \"neither here\", \
-                 expected ADDRESS:PORT, as 127.0.0.1:5672 or [::]:5672\n";
+    let fault = "--amqp or FAIRLEAD_AMQP: listeners.amqp: the string \"neither here\", \
+                 expected ADDRESS:PORT, such as 127.0.0.1:5672 or [::]:5672\n";
     check(&fairlead(&["check-config"], &environment), 2, "", fault);
     let output = fairlead(&["--amqp", "127.0.0.1:0", "check-config"], &environment);
     check(&output, 0, &format!("{}: the configuration is valid\n", file.path()), "");
@@ -88,7 +88,7 @@ fn what_cannot_be_declared_is_found_by_the_check_and_by_the_start() {
     );
     let faults = format!(
         "{path}:3:16: topology.bindings[0].source: no exchange \"orders\" is declared in \"/\", \
-         expected one of topology.exchanges, or a predeclared one as amq.direct\n\
+         expected one of topology.exchanges, or a predeclared exchange such as amq.direct\n\
          {path}:3:37: topology.bindings[0].destination: no queue \"invoices\" is declared in \"/\", \
          expected one of topology.queues\n\
          {path}:4:19: listeners.amqp: amqp is 127.0.0.1:9 and http 127.0.0.1:9, \
@@ -136,7 +136,7 @@ fn a_port_that_is_taken_is_named_with_its_key_whatever_is_logged() {
         let arguments = ["--http", http, "--amqp", amqp, "--log", "off", "--data-dir", data.path()];
         let told = format!(
             "error: cannot start: listeners.{key}: cannot listen on {address}: Address already in use (os error 98); \
-             another program listens there\n"
+             another process is listening on that address\n"
         );
         check(&fairlead(&arguments, &[]), 1, "", &told);
     }

@@ -9,12 +9,12 @@ use serde_json::json;
 pub enum Users {
     /// List users
     List(Filter),
-    /// Make or change a user; what is not given stays
+    /// Create or update a user; omitted settings are left unchanged
     Set {
         /// The user's name
         #[arg(value_parser = not_empty)]
         name: String,
-        /// The password, which others on this machine can see here
+        /// The password; other users of this machine can see it in the process list
         #[arg(long, group = "secret")]
         password: Option<String>,
         /// Read the password from standard input
@@ -23,7 +23,7 @@ pub enum Users {
         /// RabbitMQ's SHA-256 hash of the password
         #[arg(long, group = "secret", value_name = "HASH")]
         password_hash: Option<String>,
-        /// With commas between them: administrator, monitoring, policymaker, management
+        /// Comma-separated tags: administrator, monitoring, policymaker, management
         #[arg(long)]
         tags: Option<String>,
     },
@@ -75,7 +75,7 @@ pub enum Permissions {
         #[arg(long, value_name = "PATTERN")]
         read: String,
     },
-    /// Take a virtual host away from the user NAME
+    /// Revoke the access of the user NAME to a virtual host
     Delete(Named),
 }
 
@@ -99,10 +99,10 @@ pub enum Connections {
     List(Filter),
     /// Close a connection
     Close {
-        /// Its name, as the list shows it
+        /// The connection's name, as shown by `connections list`
         #[arg(value_parser = not_empty)]
         name: String,
-        /// What its client is told
+        /// The reason that is sent to the client
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
     },

@@ -4,10 +4,10 @@ use super::Call;
 use crate::api::{CtlError, segment};
 use clap::{Args, ValueEnum};
 
-/// Which part of a list is wanted.
+/// A filter for a list.
 #[derive(Args, Debug, Default)]
 pub struct Filter {
-    /// Only of this virtual host
+    /// List only this virtual host
     #[arg(long)]
     pub vhost: Option<String>,
 }

@@ -24,7 +24,7 @@ pub enum Objects {
     /// List, set and delete users
     #[command(subcommand)]
     Users(access::Users),
-    /// List, set and delete what users may do in virtual hosts
+    /// List, set and delete the permissions of users in virtual hosts
     #[command(subcommand)]
     Permissions(access::Permissions),
     /// List, set and delete virtual hosts
@@ -33,7 +33,7 @@ pub enum Objects {
     /// List, set and delete policies
     #[command(subcommand)]
     Policies(topology::Policies),
-    /// The same for upper limits of queues that no policy can raise
+    /// List, set and delete operator policies: queue limits that no policy can raise
     #[command(subcommand)]
     OperatorPolicies(topology::Policies),
     /// List, declare and delete queues; publish, read and move their messages
@@ -65,10 +65,10 @@ impl Objects {
     }
 }
 
-/// Something in a virtual host.
+/// An object in a virtual host.
 #[derive(Args, Debug)]
 pub struct Named {
-    /// Its name
+    /// The object's name
     #[arg(value_parser = not_empty)]
     name: String,
     /// The virtual host
@@ -102,7 +102,7 @@ pub(super) fn standard_input(most: u64) -> Result<Vec<u8>, CtlError> {
     let mut bytes = Vec::new();
     let reason = match std::io::stdin().take(most + 1).read_to_end(&mut bytes) {
         Ok(length) if length as u64 <= most => return Ok(bytes),
-        Ok(_) => format!("too long, expected {most} bytes at most"),
+        Ok(_) => format!("too long, expected at most {most} bytes"),
         Err(error) => error.to_string(),
     };
     Err(CtlError::File { file: "standard input".into(), reason })
@@ -134,7 +134,7 @@ impl Call<'_> {
         let created = self.api.put(path, body)?;
         Ok(self.done(
             &json!({ "created": created }),
-            &format!("{} {what}", if created { "made" } else { "set" }),
+            &format!("{} {what}", if created { "created" } else { "set" }),
         ))
     }
 

@@ -25,10 +25,10 @@ pub enum Queues {
     Delete {
         #[command(flatten)]
         queue: Named,
-        /// Only if it has no ready messages
+        /// Delete the queue only if it has no ready messages
         #[arg(long)]
         if_empty: bool,
-        /// Only if it has no consumers
+        /// Delete the queue only if it has no consumers
         #[arg(long)]
         if_unused: bool,
     },
@@ -41,33 +41,33 @@ pub enum Queues {
         #[command(flatten)]
         message: Message,
     },
-    /// Get messages, and put them back as redelivered
+    /// Get messages, and requeue them as redelivered
     Get {
         #[command(flatten)]
         shown: Shown,
-        /// Remove them instead
+        /// Remove the messages instead of requeueing them
         #[arg(long, conflicts_with = "reject")]
         ack: bool,
-        /// Dead-letter or drop them instead
+        /// Dead-letter or drop the messages instead of requeueing them
         #[arg(long)]
         reject: bool,
     },
-    /// Look at messages without taking them
+    /// Show messages without removing them
     Browse {
         #[command(flatten)]
         shown: Shown,
-        /// Only those that this selects, such as "region = 'eu'"
+        /// Only messages that match this selector, such as "region = 'eu'"
         #[arg(long)]
         selector: Option<String>,
     },
-    /// Move messages to another queue; the exit code is 3 if that stops early
+    /// Move messages to another queue; the exit code is 3 if the move stops early
     Move {
         #[command(flatten)]
         from: Selection,
-        /// The other queue
+        /// The destination queue
         destination: String,
     },
-    /// Send dead letters back to the queues where they died; the exit code is 3 if that stops early
+    /// Move dead letters back to their original queues; the exit code is 3 if the move stops early
     Retry(Selection),
 }
 
@@ -112,7 +112,8 @@ impl Queues {
 pub struct Message {
     /// The body [default: standard input]
     payload: Option<String>,
-    /// Such as '{"headers": {"region": "eu"}}'; the message is persistent unless delivery_mode is 1
+    /// Message properties, such as '{"headers": {"region": "eu"}}'; the message is persistent unless
+    /// delivery_mode is 1
     #[arg(long, value_name = "JSON", default_value = "{}", value_parser = object)]
     properties: Value,
 }
@@ -136,7 +137,7 @@ impl Message {
         }
         Err(CtlError::Unmet {
             output: call.done(&answer, "dropped"),
-            reason: format!("the key {key:?} leads to no queue"),
+            reason: format!("the routing key {key:?} matches no queue"),
         })
     }
 }
@@ -146,10 +147,10 @@ impl Message {
 pub struct Shown {
     #[command(flatten)]
     queue: Named,
-    /// How many messages at most
+    /// Maximum number of messages
     #[arg(long, default_value_t = 1)]
     count: u64,
-    /// Show only this much of each body
+    /// Truncate each body to this length
     #[arg(long, value_name = "BYTES")]
     truncate: Option<u64>,
 }
@@ -167,10 +168,10 @@ impl Shown {
 pub struct Selection {
     #[command(flatten)]
     queue: Named,
-    /// How many messages at most [default: all that are ready]
+    /// Maximum number of messages [default: all that are ready]
     #[arg(long)]
     count: Option<u64>,
-    /// Only those that this selects, such as "region = 'eu'"
+    /// Only messages that match this selector, such as "region = 'eu'"
     #[arg(long)]
     selector: Option<String>,
 }

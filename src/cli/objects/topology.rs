@@ -12,21 +12,21 @@ use serde_json::{Value, json};
 pub enum Vhosts {
     /// List virtual hosts
     List,
-    /// Make a virtual host, or change its description and tags
+    /// Create a virtual host, or change its description and tags
     Set {
-        /// Its name
+        /// The virtual host's name
         #[arg(value_parser = not_empty)]
         name: String,
-        /// A text for people
+        /// A free-form description
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
-        /// Words for people, with commas between them
+        /// Comma-separated free-form tags
         #[arg(long)]
         tags: Option<String>,
     },
     /// Delete a virtual host with all its queues and messages
     Delete {
-        /// Its name
+        /// The virtual host's name
         #[arg(value_parser = not_empty)]
         name: String,
     },
@@ -51,19 +51,19 @@ impl Vhosts {
 pub enum Policies {
     /// List policies
     List(Filter),
-    /// Make or replace a policy
+    /// Create or replace a policy
     Set {
         #[command(flatten)]
         policy: Named,
-        /// A regular expression for names
+        /// A regular expression that selects queues and exchanges by name
         pattern: String,
         /// A JSON object, such as '{"max-length": 1000}'
         #[arg(value_parser = object)]
         definition: Value,
-        /// What it applies to
+        /// The type of object that the policy applies to
         #[arg(long, default_value = "all", value_parser = PossibleValuesParser::new(AppliesTo::NAMES.map(|it| it.0)))]
         apply_to: String,
-        /// Of the policies that match a name, the highest is in force
+        /// If several policies match a name, the one with the highest priority applies
         #[arg(long, default_value_t = 0, allow_negative_numbers = true)]
         priority: i32,
     },
@@ -86,18 +86,18 @@ impl Policies {
     }
 }
 
-/// What queues and exchanges are both declared with.
+/// Options for declaring both queues and exchanges.
 #[derive(Args, Debug)]
 pub struct Declaration {
     #[command(flatten)]
     pub(super) named: Named,
-    /// It does not survive a restart
+    /// Do not keep it across a restart
     #[arg(long)]
     transient: bool,
-    /// It goes with its last consumer or binding
+    /// Delete it when its last consumer or binding is removed
     #[arg(long)]
     auto_delete: bool,
-    /// The arguments of AMQP 0-9-1
+    /// Optional arguments, as in AMQP 0-9-1
     #[arg(long, value_name = "JSON", value_parser = object)]
     arguments: Option<Value>,
 }
@@ -160,7 +160,7 @@ pub enum Exchanges {
     Delete(Named),
     /// Bind a queue to the exchange NAME
     Bind(Binding),
-    /// Delete such a binding
+    /// Delete a binding from the exchange NAME to a queue
     Unbind(Binding),
     /// Publish a message; the exit code is 3 if it reaches no queue
     Publish {

@@ -17,13 +17,13 @@ const CAPACITY: u32 = 200;
 pub struct Drain {
     #[command(flatten)]
     broker: BrokerArgument,
-    /// Stop after so many messages; 0 is all
+    /// Stop after this many messages; 0 means no limit
     #[arg(short, long, value_name = "COUNT")]
     count: Option<u64>,
-    /// Wait for ever
+    /// Wait forever
     #[arg(short, long)]
     forever: bool,
-    /// Seconds to wait for a message before it ends
+    /// Seconds to wait for a message before exiting
     #[arg(short, long, value_name = "SECONDS", default_value = "0", value_parser = words::seconds)]
     timeout: Duration,
     /// How a message is printed: %(M)s is the message, %(P)s its properties, %(C)s its content
@@ -87,7 +87,8 @@ fn parse_format(format: &str) -> Result<Vec<Piece>, ToolError> {
             (_, Some("(C)s")) => (Piece::Content { as_it_is: true }, 4),
             (_, Some("(C)r")) => (Piece::Content { as_it_is: false }, 4),
             _ => {
-                let fault = format!("format `{format}`: behind a % is (M)s, (P)s, (C)s or %, not `{behind}`");
+                let fault =
+                    format!("format `{format}`: expected (M)s, (P)s, (C)s or % after a %, not `{behind}`");
                 return Err(ToolError::Usage(fault));
             }
         };
@@ -130,7 +131,7 @@ mod tests {
         let line = formatted(&parse_format("%(M)s|%(P)s|%(C)s|%%").unwrap(), &shown);
         assert_eq!(String::from_utf8(line).unwrap(), "Message('100%')|{}|100%|%");
         let fault = parse_format("%(X)s").unwrap_err().to_string();
-        assert_eq!(fault, "format `%(X)s`: behind a % is (M)s, (P)s, (C)s or %, not `(X)s`");
+        assert_eq!(fault, "format `%(X)s`: expected (M)s, (P)s, (C)s or % after a %, not `(X)s`");
         assert!(parse_format("100%").is_err());
     }
 }

@@ -50,7 +50,7 @@ pub enum ToolError {
     #[error("{0}")]
     Client(#[from] Error),
     /// There was no connection in time.
-    #[error("cannot connect to {address}: no answer within {seconds} s")]
+    #[error("cannot connect to {address}: no response within {seconds} s")]
     NoAnswer {
         /// The broker's address.
         address: String,

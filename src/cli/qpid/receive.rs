@@ -19,13 +19,13 @@ pub struct Receive {
     broker: BrokerArgument,
     #[command(flatten)]
     address: AddressArgument,
-    /// Seconds to wait for a message before it ends
+    /// Seconds to wait for a message before exiting
     #[arg(long, value_name = "SECONDS", default_value = "0", value_parser = words::seconds)]
     timeout: Duration,
-    /// Wait for ever
+    /// Wait forever
     #[arg(short, long)]
     forever: bool,
-    /// Stop after so many messages; 0 is all
+    /// Stop after this many messages; 0 means no limit
     #[arg(
         short,
         long,
@@ -35,37 +35,37 @@ pub struct Receive {
         default_value_t = 0
     )]
     messages: u64,
-    /// Pass over messages whose property sn has come before
+    /// Skip messages whose sn property was already seen
     #[arg(long)]
     ignore_duplicates: bool,
-    /// End with an error at a gap in the property sn
+    /// Fail if there is a gap in the sn property
     #[arg(long)]
     verify_sequence: bool,
-    /// End with an error at a duplicate that is not flagged as redelivered
+    /// Fail if a duplicate is not flagged as redelivered
     #[arg(long, requires = "ignore_duplicates")]
     check_redelivered: bool,
-    /// Messages that are on their way before they are printed
+    /// Number of messages to prefetch
     #[arg(long, value_name = "N", default_value_t = 1000)]
     capacity: u32,
     /// Accept every N messages; 0 accepts none until the end
     #[arg(long, value_name = "N", default_value_t = 100)]
     ack_frequency: u64,
-    /// Messages of a transaction; 0 is without transactions
+    /// Messages per transaction; 0 disables transactions
     #[arg(long, value_name = "N", default_value_t = 0)]
     tx: u64,
-    /// Roll back every N-th transaction; 0 is none
+    /// Roll back every Nth transaction; 0 means never
     #[arg(long, value_name = "N", default_value_t = 0)]
     rollback_frequency: u64,
     /// Print the content
     #[arg(long, value_name = "yes|no", default_value = "yes", value_parser = words::yes_or_no, action = clap::ArgAction::Set)]
     print_content: bool,
-    /// Print subject, properties and others
+    /// Print the subject, properties and other headers
     #[arg(long, value_name = "yes|no", default_value = "no", value_parser = words::yes_or_no, action = clap::ArgAction::Set)]
     print_headers: bool,
     /// Send a message to this address when ready to receive
     #[arg(long, value_name = "ADDRESS")]
     ready_address: Option<String>,
-    /// Messages a second at most; 0 is as fast as they come
+    /// Maximum messages per second; 0 means no limit
     #[arg(long, value_name = "N", default_value_t = 0)]
     receive_rate: u32,
 }

@@ -18,7 +18,7 @@ pub struct Send {
     broker: BrokerArgument,
     #[command(flatten)]
     address: AddressArgument,
-    /// How many messages; 0 is without end
+    /// Number of messages to send; 0 means no limit
     #[arg(
         short,
         long,
@@ -28,13 +28,13 @@ pub struct Send {
         default_value_t = 1
     )]
     messages: u64,
-    /// Where answers should go: NAME or NAME/KEY; {node: {type: topic}}
+    /// The reply-to address: NAME or NAME/KEY; {node: {type: topic}}
     #[arg(long, value_name = "ADDRESS")]
     reply_to: Option<String>,
-    /// So many messages `eos` at the end
+    /// Send this many `eos` messages at the end
     #[arg(long, value_name = "N", default_value_t = 0)]
     send_eos: u64,
-    /// Persistent messages
+    /// Send persistent messages
     #[arg(long, value_name = "yes|no", default_value = "no", value_parser = words::yes_or_no, action = clap::ArgAction::Set)]
     durable: bool,
     /// Time to live, in milliseconds
@@ -49,46 +49,46 @@ pub struct Send {
     /// Correlation id
     #[arg(long, value_name = "ID")]
     correlation_id: Option<String>,
-    /// User id, which must be that of the login
+    /// User id, which must match the authenticated user
     #[arg(long, value_name = "USER")]
     user_id: Option<String>,
     /// The content
     #[arg(long, visible_alias = "content", value_name = "CONTENT", default_value = "")]
     content_string: String,
-    /// A content of so many bytes
+    /// Generate content of this many bytes
     #[arg(long, value_name = "N", default_value_t = 0)]
     content_size: usize,
-    /// An entry of the map that is the content
+    /// An entry of the map to send as the content
     #[arg(short = 'M', long = "content-map", value_name = "NAME=VALUE")]
     entries: Vec<String>,
-    /// A message for each line of standard input
+    /// Send one message per line of standard input
     #[arg(long)]
     content_stdin: bool,
-    /// Messages on their way before the first is known to be there
+    /// Maximum number of unconfirmed messages in flight
     #[arg(long, value_name = "N", default_value_t = 1000)]
     capacity: usize,
-    /// Messages of a transaction; 0 is without transactions
+    /// Messages per transaction; 0 disables transactions
     #[arg(long, value_name = "N", default_value_t = 0)]
     tx: u64,
-    /// Roll back every N-th transaction; 0 is none
+    /// Roll back every Nth transaction; 0 means never
     #[arg(long, value_name = "N", default_value_t = 0)]
     rollback_frequency: u64,
-    /// Messages a second at most; 0 is as fast as can be
+    /// Maximum messages per second; 0 means no limit
     #[arg(long, value_name = "N", default_value_t = 0)]
     send_rate: u32,
-    /// Number them, in the property sn
+    /// Add a sequence number in the sn property
     #[arg(long, value_name = "yes|no", default_value = "yes", value_parser = words::yes_or_no, action = clap::ArgAction::Set)]
     sequence: bool,
-    /// Nanoseconds since the Unix epoch, in the property ts
+    /// Add the time, in nanoseconds since the Unix epoch, in the ts property
     #[arg(long, value_name = "yes|no", default_value = "yes", value_parser = words::yes_or_no, action = clap::ArgAction::Set)]
     timestamp: bool,
     /// The property with the name of a message's group
     #[arg(long, value_name = "KEY")]
     group_key: Option<String>,
-    /// What the names of groups begin with
+    /// The prefix of group names
     #[arg(long, value_name = "TEXT", default_value = "GROUP-")]
     group_prefix: String,
-    /// Messages of a group
+    /// Messages per group
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     group_size: u64,
 }

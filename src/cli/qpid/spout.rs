@@ -19,28 +19,28 @@ const TEXT: &str = "text/plain";
 pub struct Spout {
     #[command(flatten)]
     broker: BrokerArgument,
-    /// How many messages; 0 is without end
+    /// Number of messages to send; 0 means no limit
     #[arg(short, long, value_name = "COUNT", default_value_t = 1)]
     count: u64,
-    /// Persistent messages
+    /// Send persistent messages
     #[arg(short, long)]
     durable: bool,
-    /// End after so many seconds
+    /// Exit after this many seconds
     #[arg(short, long, value_name = "SECONDS", value_parser = words::seconds)]
     timeout: Option<Duration>,
-    /// The text that the property spout-id begins with; a random one unless given
+    /// The prefix of the spout-id property; random by default
     #[arg(short = 'I', long)]
     id: Option<String>,
-    /// The subject, in place of the address's
+    /// The subject, which overrides the subject of the address
     #[arg(short = 'S', long)]
     subject: Option<String>,
-    /// Where answers should go: NAME or NAME/KEY; {node: {type: topic}}
+    /// The reply-to address: NAME or NAME/KEY; {node: {type: topic}}
     #[arg(short = 'R', long, value_name = "ADDRESS")]
     reply_to: Option<String>,
     /// A property of each message
     #[arg(short = 'P', long = "property", value_name = "NAME=VALUE")]
     properties: Vec<String>,
-    /// An entry of the map that is the content
+    /// An entry of the map to send as the content
     #[arg(short = 'M', long = "map", value_name = "KEY=VALUE")]
     entries: Vec<String>,
     /// NAME[/SUBJECT][; {OPTIONS}]

@@ -9,13 +9,13 @@ use std::time::Duration;
 /// Where the broker is.
 #[derive(Args, Clone, Debug)]
 pub struct BrokerArgument {
-    /// The broker's address: [user/password@]host[:port]. With TLS: amqps:// before it, and if needed
-    /// ?cacertfile=FILE&certfile=FILE&keyfile=FILE behind it
+    /// The broker's address: [user/password@]host[:port]. For TLS, prefix it with amqps:// and optionally
+    /// append ?cacertfile=FILE&certfile=FILE&keyfile=FILE
     #[arg(short, long, value_name = "BROKER", default_value = super::DEFAULT_BROKER, env = "FAIRLEAD_BROKER")]
     pub broker: String,
 }
 
-/// Where messages go or come from: the address stands alone, or behind an option.
+/// The source or target address, given as a positional argument or as an option.
 #[derive(Args, Clone, Debug)]
 pub struct AddressArgument {
     /// NAME[/SUBJECT][; {OPTIONS}]
@@ -56,5 +56,5 @@ pub fn seconds(text: &str) -> Result<Duration, String> {
     number
         .ok()
         .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
-        .ok_or_else(|| format!("`{text}` is no number of seconds"))
+        .ok_or_else(|| format!("`{text}` is not a number of seconds"))
 }

@@ -34,7 +34,7 @@ pub struct Address {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     /// Another scheme than `amqp` and `amqps`.
-    #[error("`{0}://` is not spoken by this client: {FORM}")]
+    #[error("`{0}://` is not supported by this client: {FORM}")]
     Scheme(String),
     /// No host.
     #[error("`{0}` names no host: {FORM}")]
@@ -43,7 +43,7 @@ pub enum AddressError {
     #[error("`{0}` is not a port: expected a number from 1 to 65535")]
     Port(String),
     /// Parameters in a plain address.
-    #[error("the address has parameters, which are for TLS: expected amqps:// with them")]
+    #[error("the address has TLS parameters: expected the scheme amqps://")]
     Tls,
     /// The parameters of TLS.
     #[error(transparent)]

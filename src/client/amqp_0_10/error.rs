@@ -83,10 +83,10 @@ pub enum Error {
         source: io::Error,
     },
     /// No randomness for names.
-    #[error("the system has no randomness for names: {0}")]
+    #[error("cannot get random bytes from the OS: {0}")]
     Randomness(getrandom::Error),
     /// The broker closed the socket without a word.
-    #[error("the broker closed the connection without a word")]
+    #[error("the broker closed the connection without giving a reason")]
     EndOfStream,
     /// The broker does not speak AMQP 0-10 and offers another protocol header.
     #[error("the broker does not speak AMQP 0-10; it offers {}", header_name(.0))]
@@ -138,7 +138,7 @@ pub enum Error {
     #[error("{0}")]
     Address(#[from] super::messaging::NodeAddressError),
     /// What an address names is not there.
-    #[error("no such {kind}: {name}; the option {{create: always}} behind the address would create it")]
+    #[error("no such {kind}: {name}; add the option {{create: always}} to the address to create it")]
     NoNode {
         /// `queue` or `topic`.
         kind: &'static str,
@@ -164,7 +164,7 @@ pub enum Error {
         text: String,
     },
     /// The broker's management agent did not answer.
-    #[error("the broker's management agent (QMF2) does not answer: {0}")]
+    #[error("the broker's management agent (QMF2) does not respond: {0}")]
     NoAgent(&'static str),
 }
 
@@ -182,7 +182,7 @@ fn header_name(header: &[u8; 8]) -> String {
         b"AMQP\0\0\x09\x01" => "AMQP 0-9-1".to_owned(),
         b"AMQP\0\x01\0\0" => "AMQP 1.0".to_owned(),
         b"AMQP\x03\x01\0\0" => "AMQP 1.0 with SASL".to_owned(),
-        [b'H', b'T', b'T', b'P', ..] => "HTTP: the port of AMQP is another".to_owned(),
+        [b'H', b'T', b'T', b'P', ..] => "HTTP, so this is not its AMQP port".to_owned(),
         other => format!("the header `{}`", other.escape_ascii()),
     }
 }

@@ -30,7 +30,7 @@ impl Assembly {
             SegmentKind::Body => (&mut self.body, BODY_MAX),
         };
         if !frame.has(FIRST_SEGMENT) && matches!(frame.kind, SegmentKind::Command) {
-            let found = "a command within another".to_owned();
+            let found = "the start of a command inside another command".to_owned();
             return Err(Error::Unexpected { found, expected: "a header or a body" });
         }
         if part.len() + frame.payload.len() > most {

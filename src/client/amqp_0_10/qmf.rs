@@ -170,7 +170,7 @@ impl Agent {
     async fn answer(&self, connection: &mut Connection, until: Instant) -> Result<Delivery, Error> {
         loop {
             let Ok(delivery) = timeout_at(until, connection.receive(self.session)).await else {
-                return Err(Error::NoAgent("no answer in time"));
+                return Err(Error::NoAgent("timed out"));
             };
             let delivery = delivery?;
             connection.complete(self.session, &[delivery.number]).await?;

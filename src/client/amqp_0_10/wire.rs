@@ -47,7 +47,10 @@ impl Wire {
         self.buffer.drain(..self.start);
         self.start = 0;
         if self.buffer.len() > HELD_MAX {
-            return Err(Error::TooMuch { maximum: HELD_MAX, what: "while it did not read what we sent" });
+            return Err(Error::TooMuch {
+                maximum: HELD_MAX,
+                what: "while it was not reading from the connection",
+            });
         }
         self.buffer.reserve(READ);
         match self.stream.try_read_buf(&mut self.buffer) {

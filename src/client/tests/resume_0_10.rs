@@ -306,7 +306,7 @@ fn completions_that_a_full_queue_withholds_follow_the_session() {
             let mut detached = first.take(held);
             drop(first);
             if while_detached {
-                broker.await_log(|log| log.contains("session detached, and kept")).unwrap();
+                broker.await_log(|log| log.contains("session detached; keeping it")).unwrap();
                 other.purge_queue(session, "q").await.unwrap();
             }
             let mut second = open(address).await;
@@ -342,9 +342,9 @@ fn a_session_whose_time_is_over_gives_its_messages_back() {
         drop(first);
         let mut second = open(address).await;
         let session = second.attach_anew().await.unwrap();
-        broker.await_log(|log| log.contains("session detached, and kept")).unwrap();
+        broker.await_log(|log| log.contains("session detached; keeping it")).unwrap();
         assert_eq!(second.query_queue(session, "q").await.unwrap().unwrap().messages, 0, "it is kept");
-        broker.await_log(|log| log.contains("nobody attached it in its time")).unwrap();
+        broker.await_log(|log| log.contains("not resumed before its timeout")).unwrap();
         second.subscribe(session, &subscription).await.unwrap();
         second.grant(session, "d", credit).await.unwrap();
         let again = second.receive(session).await.unwrap();

@@ -121,7 +121,7 @@ pub fn close(shared: &Shared, peer: u32, end: LinkEnd) {
     handle.task.abort();
     handle.close(end);
     if end == LinkEnd::PeerEnded {
-        tracing::info!(run = peer, "The run of node {} has ended", handle.name);
+        tracing::info!(run = peer, "the incarnation of node {} has ended", handle.name);
     }
 }
 
@@ -184,7 +184,7 @@ impl Session {
         let connection =
             unless(connection, self.shared.runtime.sleep_until(self.heard.saturating_add(timeout))).await;
         if connection.is_none() {
-            self.lose(&format!("it was silent for {timeout:?}"));
+            self.lose(&format!("it sent nothing for {timeout:?}"));
         }
         connection.flatten()
     }
@@ -222,7 +222,7 @@ impl Session {
             return Ok(());
         }
         if resume.generation > self.generation {
-            self.lose("it has closed its end");
+            self.lose("it has closed the link");
             self.generation = resume.generation;
         }
         let received = if resume.generation == self.generation { resume.received } else { 0 };
@@ -251,7 +251,7 @@ impl Session {
 
     fn lose(&mut self, reason: &str) {
         if self.is_open() {
-            self.shared.warn(format!("The link to node {} is lost: {reason}", self.handle.name));
+            self.shared.warn(format!("lost the link to node {}: {reason}", self.handle.name));
             let _turn = self.shared.turn.lock();
             self.handle.close(LinkEnd::Lost);
             self.generation = self.generation.saturating_add(1);

@@ -89,7 +89,7 @@ impl<'a> Pump<'a> {
             self.silent_periods += 1;
         } else if now.saturating_sub(self.session.heard) >= timeout {
             return Err(Failure::Rejected(format!(
-                "this node has been behind it in the log for {timeout:?}"
+                "this node has lagged behind it in the Raft log for {timeout:?}"
             )));
         }
         if self.silent_periods >= MAX_SILENT_PERIODS { Err(Failure::Silent) } else { Ok(()) }
@@ -121,9 +121,8 @@ impl<'a> Pump<'a> {
             }
             if flags & DATA != 0 {
                 let taken = session.handle.gate.lock().as_ref().ok_or_else(closed)?.receive(&frame[HEADER..]);
-                taken.map_err(|error| {
-                    Failure::Rejected(format!("it has sent what is not understood: {error}"))
-                })?;
+                taken
+                    .map_err(|error| Failure::Rejected(format!("it has sent an invalid message: {error}")))?;
                 session.received += 1;
                 session.traffic.received.fetch_add((length - HEADER) as u64, Ordering::Relaxed);
             }
@@ -163,7 +162,7 @@ impl<'a> Pump<'a> {
             let (length, limit) = (body.len(), shared.options.max_frame.min(u32::MAX as usize));
             if length > limit {
                 return Err(Failure::Rejected(format!(
-                    "a frame for it has {length} bytes; expected at most {limit}"
+                    "an outgoing frame has {length} bytes; expected at most {limit}"
                 )));
             }
             let flags = DATA | self.owed.take().unwrap_or(0) | if self.flushing { ASK } else { 0 };

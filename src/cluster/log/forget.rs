@@ -15,13 +15,14 @@ const TIME_LIMIT: Duration = Duration::from_secs(10);
 pub async fn forget(shared: &Shared, name: &str, lost: bool) -> Result<(), Error> {
     shared.runtime.within(TIME_LIMIT, remove(shared, name, lost)).await.unwrap_or_else(|| {
         Err(Error::TimedOut(format!(
-            "the cluster has not agreed within {TIME_LIMIT:?} to forget {name}; it still may"
+            "the removal of {name} was not committed within {TIME_LIMIT:?}; it may still complete"
         )))
     })
 }
 
 async fn remove(shared: &Shared, name: &str, lost: bool) -> Result<(), Error> {
-    let no_cluster = || Error::Refused("this node belongs to no cluster yet; ask a member".into());
+    let no_cluster =
+        || Error::Refused("this node has not joined a cluster yet; send the request to a member".into());
     let group = shared.group.get().ok_or_else(no_cluster)?;
     let node = shared.lock().roster.find(name).ok_or_else(|| Error::UnknownNode(name.into()))?;
     // A node that has just started has not heard the others yet.
@@ -39,7 +40,7 @@ async fn remove(shared: &Shared, name: &str, lost: bool) -> Result<(), Error> {
         shared.runtime.within(Duration::from_secs(1), done).await;
     }
     shared.until(|state| !state.applied_members.nodes.contains(&node)).await;
-    tracing::warn!("The cluster has forgotten node {name}");
+    tracing::warn!("removed node {name} from the cluster");
     Ok(())
 }
 
@@ -53,13 +54,13 @@ fn decide(
 ) -> Result<Option<(u64, BTreeSet<u64>)>, Error> {
     let refuse = |reason| Err(Error::Refused(reason));
     if state.sees(node) {
-        return refuse(format!("{name} is running; stop it first, and ask another node"));
+        return refuse(format!("{name} is running; stop it first, and send the request to another node"));
     }
     if state.has_majority() {
         let may_live = state.other_runs().any(|(id, member)| id == node && !state.is_gone(id, member));
         if may_live && !lost {
             return refuse(format!(
-                "{name} is silent, but its run has not ended; wait for that, or add --lost"
+                "{name} is unreachable, but has not been declared down yet; wait and retry, or add --lost"
             ));
         }
         return Ok(None);
@@ -76,11 +77,14 @@ fn decide(
         // A silent node may have agreed on entries that this one would replace.
         if !state.sees(*id) && !peer.lost {
             return refuse(format!(
-                "{other} is silent too; bring it back, or forget it with --lost on this node, which then forgets both"
+                "{other} is also unreachable; restart it, or forget it with --lost on this node, which \
+                 removes both nodes"
             ));
         }
         if state.sees(*id) && (heartbeat.last_entry > shared.store.last()) {
-            return refuse(format!("{other} has a longer log than this node; ask {other}"));
+            return refuse(format!(
+                "{other} has a longer Raft log than this node; send the request to {other}"
+            ));
         }
         term = term.max(heartbeat.term);
     }

@@ -26,7 +26,7 @@ impl LogHost {
         drop(state);
         if let Some(own) = own {
             link::open(&self.0, application, own, node, run).spawn();
-            tracing::info!(run, "Node {name} has joined the cluster");
+            tracing::info!(run, "node {name} has joined the cluster");
         }
     }
 
@@ -44,7 +44,7 @@ impl LogHost {
         drop(state);
         peers.into_iter().for_each(|peer| link::close(&self.0, peer, LinkEnd::Lost));
         if stopping == Stopping::No {
-            tracing::warn!(run, "The cluster has ended this node's run; it will join again");
+            tracing::warn!(run, "the cluster has declared this node down; it will rejoin");
         }
     }
 
@@ -91,7 +91,7 @@ impl Host for LogHost {
                         self.check_format(format)?;
                         tracing::info!(
                             format,
-                            "the cluster format is raised; nodes of older versions are refused"
+                            "the cluster format was raised; nodes of older versions are now refused"
                         );
                     }
                     Agreed::RunBegan(..) | Agreed::NodeForgotten(_) | Agreed::Change(..) => {}
@@ -132,7 +132,7 @@ impl Host for LogHost {
             self.run_ends(member.run);
         }
         application.restore(&bytes).map_err(|error| error.0)?;
-        tracing::info!(index, "This node goes on from a snapshot of the cluster's log");
+        tracing::info!(index, "this node is restoring a snapshot of the Raft log");
         for (node, member) in
             roster.members.iter().filter(|(_, member)| member.running && member.run > before.last_run)
         {
@@ -146,7 +146,7 @@ impl Host for LogHost {
         let (term, leader) = (view.term, view.leader);
         let before = self.0.change(|state| std::mem::replace(&mut state.view, view));
         if leader == Some(self.0.id) && before.leader != leader {
-            tracing::info!(term, "This node leads the cluster");
+            tracing::info!(term, "this node is now the cluster leader");
         }
     }
 

@@ -42,7 +42,7 @@ async fn serve(
     let greeting = async {
         let mut stream = incoming.stream.await.map_err(|reason| Failure::Rejected(printable(&reason)))?;
         let hello = handshake::accept(&shared, &mut *stream, &mut name).await?;
-        let full = |_| Failure::Rejected(format!("{MAX_CONNECTIONS} connections are open already"));
+        let full = |_| Failure::Rejected(format!("the limit of {MAX_CONNECTIONS} connections is reached"));
         Ok((stream, hello, places.try_acquire().map_err(full)?))
     };
     let greeted = match unless(shared.runtime.within(TIME_LIMIT, greeting), displaced).await {
@@ -50,7 +50,9 @@ async fn serve(
         Some(None) => {
             Err(Failure::Rejected(format!("it has not finished the handshake within {TIME_LIMIT:?}")))
         }
-        None => Err(Failure::Rejected(format!("it is the slowest of {MAX_HANDSHAKES} handshakes"))),
+        None => Err(Failure::Rejected(format!(
+            "it is the oldest of {MAX_HANDSHAKES} pending handshakes, which is the limit"
+        ))),
     };
     let failure = match greeted {
         Ok((stream, hello, _place)) if hello.purpose == Purpose::Link => shared
@@ -66,6 +68,6 @@ async fn serve(
         let host = incoming.from.rsplit_once(':').map_or(&*incoming.from, |(host, _)| host);
         let name = name.map(|name| format!(" of {name:?}")).unwrap_or_default();
         shared.lock().refused_connections += 1;
-        shared.warn(format!("Refused a cluster connection{name} from {host}: {reason}"));
+        shared.warn(format!("refused a cluster connection{name} from {host}: {reason}"));
     }
 }

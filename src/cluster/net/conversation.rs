@@ -247,7 +247,7 @@ impl<'a> Conversation<'a> {
             (Request::Introduce(names), _) => {
                 let reply = shared.change(|state| founding::answer(shared, state, peer, &names));
                 if let Reply::Refused(reason) = &reply {
-                    shared.warn(format!("Refused node {}: {}", peer.contact, printable(reason)));
+                    shared.warn(format!("refused node {}: {}", peer.contact, printable(reason)));
                 }
                 return Ok(Some(reply));
             }

@@ -62,7 +62,7 @@ async fn keep_connected(shared: Arc<Shared>, node: u64, redial: Arc<Notify>) {
         });
         let Some((contact, is_trouble)) = noted else { return };
         if is_trouble {
-            shared.warn(format!("Cannot reach node {contact}: {failure}"));
+            shared.warn(format!("cannot reach node {contact}: {failure}"));
         }
         wait = match (was_connected, shared.runtime.now() >= began + MAX_PAUSE) {
             (true, true) => MIN_PAUSE,

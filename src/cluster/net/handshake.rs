@@ -88,16 +88,17 @@ pub fn same_name(name: &str) -> String {
 
 pub fn other_disk(name: &str) -> String {
     format!(
-        "{name} has an empty disk, or another one than before; bring the old one back, or give it up with `fairlead ctl cluster forget {name}`"
+        "{name} has an empty or different data directory; restore the original, or remove the node with \
+         `fairlead ctl cluster forget {name}`"
     )
 }
 
 pub fn forgotten(name: &str) -> String {
-    format!("the cluster has forgotten node {name}; it can only join again with an empty data directory")
+    format!("node {name} was removed from the cluster; it can only rejoin with an empty data directory")
 }
 
 fn other_secret() -> Failure {
-    Failure::Rejected("it has another secret".into())
+    Failure::Rejected("it has a different cluster secret".into())
 }
 
 async fn write(stream: &mut dyn Stream, bytes: &[u8]) -> Result<(), Failure> {
@@ -157,7 +158,7 @@ async fn receive_hello(stream: &mut dyn Stream) -> Result<(Hello, Bytes), Failur
             [b'A', b'M', b'Q', b'P', ..] => "AMQP",
             _ => "garbage",
         };
-        return Err(Failure::Rejected(format!("it sends {what}; expected the greeting of a Fairlead node")));
+        return Err(Failure::Rejected(format!("it sent {what}; expected the handshake of a Fairlead node")));
     }
     let bytes = receive(stream).await?;
     let hello = Hello::get(&mut bytes.clone())?;
@@ -196,7 +197,10 @@ pub async fn dial(
     let greeting = shared.runtime.within(TIME_LIMIT, greet(shared, &mut *stream, purpose));
     let (hello, verdict) = greeting.await.ok_or(Failure::Silent)??;
     if hello.contact.name != to.name {
-        return Err(Failure::Rejected(format!("{} answers there; expected {}", hello.contact.name, to.name)));
+        return Err(Failure::Rejected(format!(
+            "the node at that address is {}; expected {}",
+            hello.contact.name, to.name
+        )));
     }
     let is_other = id.is_some_and(|id| id != hello.id);
     let verdict = match verdict {
@@ -281,7 +285,8 @@ fn judge(shared: &Shared, state: &mut State, hello: &Hello) -> Verdict {
     let format = newest.min(to);
     if format < oldest.max(from) {
         return Verdict::Refused(format!(
-            "{name} is of another version: it speaks the formats {from} to {to}, and {own} {oldest} to {newest}"
+            "{name} runs an incompatible version: it supports formats {from} to {to}, and {own} supports \
+             {oldest} to {newest}"
         ));
     }
     let (apart, limit) =
@@ -296,12 +301,12 @@ fn judge(shared: &Shared, state: &mut State, hello: &Hello) -> Verdict {
     let clusters = state.charter.as_ref().map(|charter| charter.cluster).zip(hello.cluster);
     match clusters {
         Some((ours, theirs)) if ours != theirs => Verdict::Refused(format!(
-            "{name} belongs to another cluster ({theirs:016x}) than {own} ({ours:016x})"
+            "{name} belongs to a different cluster ({theirs:016x}) than {own} ({ours:016x})"
         )),
         _ if state.roster.forgotten.contains(&hello.id) => Verdict::Forgotten,
         _ if name == own => Verdict::Refused(same_name(name)),
         _ if hello.id == shared.id => {
-            Verdict::Refused(format!("{name} and {own} have copies of one data directory"))
+            Verdict::Refused(format!("{name} and {own} have copies of the same data directory"))
         }
         _ if hello.purpose == Purpose::Introduction => Verdict::Accepted,
         Some(_) if shared.group.get().is_some() => meet(state, hello, format),
@@ -313,7 +318,7 @@ fn judge(shared: &Shared, state: &mut State, hello: &Hello) -> Verdict {
 fn meet(state: &mut State, hello: &Hello, format: u32) -> Verdict {
     let name = &hello.contact.name;
     if state.peers.len() >= 2 * MAX_NODES && !state.peers.contains_key(&hello.id) {
-        return Verdict::Refused(format!("the cluster is full: it can have {MAX_NODES} nodes"));
+        return Verdict::Refused(format!("the cluster is full: the limit is {MAX_NODES} nodes"));
     }
     let connected = state.sees(hello.id) && state.connection(hello.id).is_some();
     let logged = state.roster.members.get(&hello.id).map_or(0, |member| member.process);

@@ -27,7 +27,7 @@ pub enum Failure {
     /// One side will not talk to the other. An operator has to know.
     #[error("{0}")]
     Rejected(String),
-    #[error("it does not answer")]
+    #[error("it does not respond")]
     Silent,
     #[error("{0}")]
     Broken(String),
@@ -42,7 +42,7 @@ impl From<io::Error> for Failure {
 
 impl From<fairlead_consensus::Error> for Failure {
     fn from(error: fairlead_consensus::Error) -> Self {
-        Self::Rejected(format!("it has sent what is not understood: {error}"))
+        Self::Rejected(format!("it has sent an invalid message: {error}"))
     }
 }
 

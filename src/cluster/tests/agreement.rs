@@ -128,7 +128,7 @@ async fn a_node_that_was_away_gets_a_snapshot_and_all_start_from_theirs() {
 async fn an_unknown_entry_is_fatal() {
     let world = World::founded(1).await;
     world.toy(0).propose(NONSENSE);
-    world.until(10, |world| world.fatal.lock().concat().ends_with("cannot be applied: nonsense")).await;
+    world.until(10, |world| world.fatal.lock().concat().ends_with("of the Raft log: nonsense")).await;
 }
 
 #[tokio::test(start_paused = true)]

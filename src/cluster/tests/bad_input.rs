@@ -25,8 +25,8 @@ async fn comes_back(prepare: impl FnOnce(&mut World), change: impl FnOnce(&mut O
 
 #[tokio::test(start_paused = true)]
 async fn another_secret_version_or_clock() {
-    comes_back(|_| {}, |options| options.secret.clear(), "another secret").await;
-    comes_back(|_| {}, |options| options.formats = 3..=4, "another version").await;
+    comes_back(|_| {}, |options| options.secret.clear(), "different cluster secret").await;
+    comes_back(|_| {}, |options| options.formats = 3..=4, "incompatible version").await;
     comes_back(|world| world.network.ahead.lock().extend([(2, 7200)]), |_| {}, "120 minutes apart").await;
 }
 
@@ -36,8 +36,12 @@ async fn another_cluster() {
     (0..1000).for_each(|_| _ = other.network.random());
     (0..3).for_each(|at| other.start(at));
     other.until(300, World::is_whole).await;
-    comes_back(|world| drop(world.disks.insert(2, other.disks[&2].killed())), |_| {}, "another cluster")
-        .await;
+    comes_back(
+        |world| drop(world.disks.insert(2, other.disks[&2].killed())),
+        |_| {},
+        "belongs to a different cluster",
+    )
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -81,7 +85,7 @@ async fn founders_with_other_peers_or_without_an_answer() {
     world.start_with(1, |options| drop(options.peers.remove("c2")));
     world.pass(8000).await;
     assert!(world.has_warned(1, "expected the same"));
-    assert!(world.status(0).waiting_for.unwrap().ends_with("c2 at 2 (it does not answer)"));
+    assert!(world.status(0).waiting_for.unwrap().ends_with("c2 at 2 (it does not respond)"));
     assert_eq!(world.status(1).cluster, None);
 }
 
@@ -89,10 +93,10 @@ async fn founders_with_other_peers_or_without_an_answer() {
 async fn garbage_and_silence_of_strangers() {
     let world = World::founded(2).await;
     for (bytes, fault) in [
-        (&b"GET / HTTP/1.1\r\n"[..], "it sends garbage"),
-        (b"AMQP\0\0\x09\x01", "it sends AMQP"),
+        (&b"GET / HTTP/1.1\r\n"[..], "it sent garbage"),
+        (b"AMQP\0\0\x09\x01", "it sent AMQP"),
         (b"FAIRLEAD\xff\xff\xff\xff", "more than 4096 bytes"),
-        (b"FAIRLEAD\0\0\0\x01x", "not understood"),
+        (b"FAIRLEAD\0\0\0\x01x", "invalid message"),
         (b"FAIR", "within 5s"),
     ] {
         let mut stream = Arc::clone(&world.network).connect(9, 0).await.unwrap();

@@ -44,7 +44,7 @@ async fn a_frame_that_is_not_understood_closes_both_ends() {
         world.until(100, |world| (0..2).all(|at| world.toy(at).ends() == [Some(Lost), None])).await;
         world.toy(from).send("next");
         world.until(10, |world| world.toy(to).links[1].received == ["next"]).await;
-        assert!(world.has_warned(to, "not understood: nonsense"));
+        assert!(world.has_warned(to, "invalid message: nonsense"));
     }
 }
 

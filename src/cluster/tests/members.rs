@@ -41,7 +41,9 @@ async fn nodes_join_by_one_member_and_outlive_the_founder() {
     world.until(1000, World::is_whole).await;
     assert_eq!((voters(&world, 2), world.toy(2).answered()), (2, 1));
     world.start(0);
-    world.until(1000, |world| world.fatal.lock().concat().contains("has forgotten node c0")).await;
+    world
+        .until(1000, |world| world.fatal.lock().concat().contains("node c0 was removed from the cluster"))
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -54,7 +56,11 @@ async fn an_empty_disk_under_a_known_name_waits_until_the_old_node_is_forgotten(
         world.start(lost);
         world.pass(20_000).await;
         assert_eq!(world.status(lost).phase, Phase::Founding);
-        assert!([lost, other].iter().all(|at| world.has_warned(*at, &format!("{name} has an empty disk"))));
+        assert!(
+            [lost, other]
+                .iter()
+                .all(|at| world.has_warned(*at, &format!("{name} has an empty or different data directory")))
+        );
         if size == 2 {
             assert!(refusal(&world, other, &name, false).await.contains("add --lost"));
         }
@@ -70,7 +76,7 @@ async fn a_minority_goes_on_only_when_all_others_are_declared_lost() {
     (0..3).for_each(|at| world.kill(at));
     world.start(0);
     world.pass(10).await;
-    assert!(refusal(&world, 0, "c1", true).await.contains("c2 is silent too"));
+    assert!(refusal(&world, 0, "c1", true).await.contains("c2 is also unreachable"));
     world.node(0).forget("c2", true).await.unwrap();
     world.until(100, World::is_whole).await;
     world.change(0, 0).await;

@@ -39,9 +39,9 @@ impl Request {
             Self::Vote(request) | Self::PreVote(request) => !request.vote.committed,
             Self::Snapshot(vote, meta, _) => vote.committed && meta.last_log_id.is_some(),
         };
-        sound.then_some(()).ok_or_else(|| {
-            Error::Malformed("the vote and the entries of a request do not fit together".into())
-        })
+        sound
+            .then_some(())
+            .ok_or_else(|| Error::Malformed("the vote and the entries of a request are inconsistent".into()))
     }
 }
 
@@ -61,7 +61,7 @@ pub struct Client {
 }
 
 fn no_answer() -> Unreachable<Types> {
-    Unreachable::new(&Error::Refused("no answer".into()))
+    Unreachable::new(&Error::Refused("no response".into()))
 }
 
 impl Client {

@@ -104,7 +104,7 @@ impl<F: Future> Future for Timeout<F> {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         match self.future.as_mut().poll(context) {
             Poll::Ready(result) => Poll::Ready(Ok(result)),
-            Poll::Pending => self.end.as_mut().poll(context).map(|()| Err("the time is over")),
+            Poll::Pending => self.end.as_mut().poll(context).map(|()| Err("timed out")),
         }
     }
 }

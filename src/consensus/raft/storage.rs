@@ -114,7 +114,7 @@ pub struct Machine {
 
 /// Stop with the host's own words, before openraft wraps them in its own.
 fn stop(what: &str, index: u64, reason: &str) -> io::Error {
-    let text = format!("{what} {index} of the cluster's log cannot be applied: {reason}");
+    let text = format!("cannot apply {what} {index} of the Raft log: {reason}");
     Scope::current().fail(&text);
     io::Error::other(text)
 }

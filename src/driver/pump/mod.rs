@@ -195,7 +195,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         if timeouts_apply && self.unread_due().is_some_and(|due| due <= now) {
             self.driver
                 .status
-                .set_end_reason(|| "its client has read nothing for timeouts.unread".to_owned());
+                .set_end_reason(|| "the client has read nothing within timeouts.unread".to_owned());
             return Poll::Ready(Ok(Turn::End(TurnEnd::Unread)));
         }
         if moved {

@@ -350,7 +350,13 @@ impl SessionRegistry {
             inner.names.remove(name);
             if let Some(withheld) = self.may_log() {
                 let (user, name) = (&*name.user, name.for_log());
-                tracing::info!(user, %name, key, withheld, "session ended: no more are kept without a connection");
+                tracing::info!(
+                    user,
+                    %name,
+                    key,
+                    withheld,
+                    "session ended: the limit of detached sessions is reached"
+                );
             }
             return Some(kept);
         }
@@ -369,7 +375,7 @@ impl SessionRegistry {
         inner.names.insert(Arc::clone(name), holder);
         if let Some(withheld) = self.may_log() {
             let (user, name, seconds) = (&*name.user, name.for_log(), timeout.as_secs());
-            tracing::info!(user, %name, seconds, withheld, "session detached, and kept");
+            tracing::info!(user, %name, seconds, withheld, "session detached; keeping it for resumption");
         }
         None
     }
@@ -387,7 +393,7 @@ impl SessionRegistry {
         self.broker.counters().add(Counter::SessionsExpired, 1);
         if let Some(withheld) = self.may_log() {
             let (user, name) = (&*name.user, name.for_log());
-            tracing::info!(user, %name, withheld, "session ended: nobody attached it in its time");
+            tracing::info!(user, %name, withheld, "session ended: not resumed before its timeout");
         }
         self.end_session(*kept);
     }

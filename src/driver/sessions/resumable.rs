@@ -379,7 +379,7 @@ impl Amqp010 {
                 self.store_session(channel, session, SessionEnd::Broken);
                 "session taken over by another connection"
             }
-            Err(true) => "session ended: another connection wants it",
+            Err(true) => "session ended: another connection is attaching it",
             // The session can be given up after its next answer, or when the connection ends.
             Err(false) => return self.sessions.to_give_up.push(name),
         };

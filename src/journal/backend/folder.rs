@@ -52,7 +52,7 @@ impl Folder {
     /// The system returns an error.
     pub fn disk_bytes(&self) -> Result<u64, Error> {
         let told = rustix::fs::statvfs(&self.path)
-            .map_err(|error| Error::io("asking for the size of", "the disk")(error.into()))?;
+            .map_err(|error| Error::io("reading the size of", "the disk")(error.into()))?;
         Ok(told.f_blocks.saturating_mul(told.f_frsize))
     }
 

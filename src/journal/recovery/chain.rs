@@ -66,7 +66,7 @@ impl Chain {
     pub fn read(backend: &dyn Backend) -> Result<Self, Error> {
         let (segments, not_begun, numbers) = Default::default();
         let mut chain = Self { segments, not_begun, numbers, tail: None, root: Root::default() };
-        for name in backend.list().map_err(Error::io("listing", "the folder"))? {
+        for name in backend.list().map_err(Error::io("listing", "the directory"))? {
             if let Some(sequence) = parse_file_name(&name) {
                 chain.add(backend, sequence, name)?;
             }
@@ -115,7 +115,7 @@ impl Chain {
         };
         // The second file is prepared only when the first is begun, and is deleted before it.
         if self.not_begun.contains_key(&(after + 1)) && !self.not_begun.contains_key(&after) {
-            let why = format!("{} was prepared behind it", file_name(after + 1));
+            let why = format!("the next segment, {}, exists", file_name(after + 1));
             return Err(Error::Missing { file: file_name(after), why });
         }
         for (sequence, file) in &self.not_begun {

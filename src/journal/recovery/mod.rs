@@ -183,7 +183,7 @@ fn make_durable(backend: &dyn Backend, chain: &Chain) -> Result<(), Error> {
     if let Some((_, last)) = chain.segments.last_key_value() {
         last.file.sync_data().map_err(Error::io("syncing", &last.name))?;
     }
-    backend.sync_folder().map_err(Error::io("syncing", "the folder"))
+    backend.sync_folder().map_err(Error::io("syncing", "the directory"))
 }
 
 /// The existing segments, and those that were recycled since the checkpoint, so that positions in them can be
@@ -306,7 +306,7 @@ fn missing(table: &mut SegmentTable, live: &LiveCounts) -> impl Iterator<Item = 
             Some(segment) => segment.name(),
             None => "a segment".to_owned(),
         };
-        Some(Error::Missing { file: name, why: format!("{count} live records are in it") })
+        Some(Error::Missing { file: name, why: format!("it contains {count} live records") })
     })
 }
 
@@ -376,7 +376,7 @@ fn file_pool_of(backend: &dyn Backend, chain: &Chain, options: &Options) -> Resu
             backend.remove(&name).map_err(Error::io("removing", &name))?;
         }
     }
-    let names = backend.list().map_err(Error::io("listing", "the folder"))?;
+    let names = backend.list().map_err(Error::io("listing", "the directory"))?;
     if names.iter().any(|name| name == UNFINISHED) {
         backend.remove(UNFINISHED).map_err(Error::io("removing", UNFINISHED))?;
     }

@@ -43,9 +43,11 @@ impl Journal {
     /// The folder is in use or has segments, or the disk fails.
     pub fn copy_to(&self, target: &dyn Backend) -> Result<Position, Error> {
         let _lock = target.lock()?;
-        let names = target.list().map_err(Error::io("listing", "the folder of the copy"))?;
+        let names = target.list().map_err(Error::io("listing", "the destination directory"))?;
         if let Some(name) = names.iter().find(|name| parse_file_name(name).is_some()) {
-            return Err(Error::Options(format!("the folder of the copy must be empty; it has {name}")));
+            return Err(Error::Options(format!(
+                "the destination directory must be empty, but contains {name}"
+            )));
         }
         let _hold = SegmentGuard::new(&self.shared);
         let durable = self.durable();
@@ -59,7 +61,7 @@ impl Journal {
                 copy(&**file, &*made, length, segment.size).map_err(Error::io("copying", &name))?;
             }
         }
-        target.sync_folder().map_err(Error::io("syncing", "the folder of the copy"))?;
+        target.sync_folder().map_err(Error::io("syncing", "the destination directory"))?;
         Ok(durable)
     }
 }

@@ -103,7 +103,7 @@ impl FilePool {
             create_zeroed(backend, keep_free, size).map_err(Error::io("pre-writing", &name))?;
             backend.rename(UNFINISHED, &name).map_err(Error::io("renaming", UNFINISHED))?;
         }
-        backend.sync_folder().map_err(Error::io("syncing the folder of", &name))?;
+        backend.sync_folder().map_err(Error::io("syncing the directory of", &name))?;
         let file = backend.open(&name).map_err(Error::io("opening", &name))?;
         self.prepared = Some(Prepared { sequence, size, file });
         Ok(())
@@ -201,7 +201,8 @@ impl Keeper {
         };
         shared.spare_files.store(file_pool.files() as u64, Ordering::Relaxed);
         drop(file_pool);
-        let free = shared.backend.free_bytes().map_err(Error::io("asking for the space of", "the folder"))?;
+        let free =
+            shared.backend.free_bytes().map_err(Error::io("reading the disk space of", "the directory"))?;
         shared.free_bytes.store(free, Ordering::Relaxed);
         let space = match prepared {
             Ok(()) if shared.blocked.load(Ordering::Acquire) => Space::Full,

@@ -230,7 +230,7 @@ impl LiveCounts {
     /// Count this many more live records in the segment of that position.
     pub fn add(&mut self, position: Position, records: u64) {
         let segment = self.segment(position);
-        debug_assert!(segment.is_some(), "position {position} is in no segment");
+        debug_assert!(segment.is_some(), "no segment contains position {position}");
         if let Some(first) = segment {
             *self.counts.entry(first).or_default() += records;
         }

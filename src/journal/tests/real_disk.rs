@@ -113,7 +113,7 @@ fn a_second_broker_is_refused_and_told_which_process_has_the_folder() {
         &mut Owner::default(),
     );
     let error = second.err().expect("it is locked");
-    let words = format!("the data folder is in use by process {}", std::process::id());
+    let words = format!("the data directory is in use by process {}", std::process::id());
     assert_eq!(error.to_string(), words);
     drop(first);
     drop(open(temporary.folder(), &Reached::default(), &mut Owner::default()));

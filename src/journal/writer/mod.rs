@@ -280,6 +280,7 @@ impl Writer {
 
 /// Every failed sync is fatal. Even "no space" means that something is lost that was written.
 fn sync_failed(file: &str, source: std::io::Error) -> Error {
-    let source = std::io::Error::other(format!("{source} (after a failed sync nothing written is certain)"));
+    let source =
+        std::io::Error::other(format!("{source} (after a failed sync, written data may not be on disk)"));
     Error::Io { action: "syncing", file: file.to_owned(), source }
 }

@@ -75,7 +75,7 @@ pub enum BranchFault {
     #[error("there is no such branch")]
     Unknown,
     /// The branch exists, and the request did not ask to join it.
-    #[error("there is such a branch already")]
+    #[error("the branch already exists")]
     Known,
     /// The session does not work on the branch.
     #[error("the session is not associated with the branch")]
@@ -102,7 +102,7 @@ pub enum BranchFault {
     #[error("the branch was not ended heuristically")]
     NotHeuristic,
     /// The branch may not take that many seconds.
-    #[error("a branch may take {limit} seconds at most")]
+    #[error("the branch timeout must be at most {limit} seconds")]
     TimeoutTooLong {
         /// The most seconds that are allowed.
         limit: u32,

@@ -29,7 +29,7 @@ impl fmt::Display for Xid {
 
 /// The text is not the name of a branch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected FORMAT:GLOBAL:BRANCH, a number and two texts of hexadecimal digits")]
+#[error("expected FORMAT:GLOBAL:BRANCH, a number and two hexadecimal strings")]
 pub struct NoXid;
 
 impl FromStr for Xid {

@@ -42,7 +42,7 @@ pub struct Turn<'t, L, W> {
 
 /// The queue is deleted. It answers nothing else, because its name may belong to another queue by now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the queue is gone")]
+#[error("the queue was deleted")]
 pub struct QueueGone;
 
 /// Why a queue did not do what it was asked to do.

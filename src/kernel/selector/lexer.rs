@@ -145,7 +145,7 @@ impl Lexer<'_> {
                     self.at += 1;
                     return Ok(text);
                 }
-                None => return Err(fault(begin, "expected a quote at the end of this text")),
+                None => return Err(fault(begin, "expected a closing quote for this string")),
             }
         }
     }
@@ -184,7 +184,7 @@ impl Lexer<'_> {
             _ => {}
         }
         if self.peek(0).is_some_and(continues_name) {
-            return Err(fault(begin + 1, "expected a number here, and a space or a sign behind it"));
+            return Err(fault(begin + 1, "expected a number here, followed by a space or an operator"));
         }
         if approximate {
             let number = digits.parse().ok().filter(|number: &f64| number.is_finite());
@@ -198,7 +198,7 @@ impl Lexer<'_> {
         };
         let most = i64::MAX.unsigned_abs() + 1;
         let number = u64::from_str_radix(digits, radix).ok().filter(|number| *number <= most);
-        number.map(Token::Exact).ok_or_else(|| fault(begin + 1, "expected a whole number of 64 bits here"))
+        number.map(Token::Exact).ok_or_else(|| fault(begin + 1, "expected a 64-bit integer here"))
     }
 
     fn operator(&mut self) -> Result<Token, SelectorError> {

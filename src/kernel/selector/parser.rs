@@ -104,9 +104,7 @@ impl Parser<'_> {
     /// Parse a part that is nested one level deeper.
     fn deeper(&mut self, parse: impl FnOnce(&mut Self) -> Parsed) -> Parsed {
         if self.depth == DEPTH_MOST {
-            return Err(
-                self.expected(&format!("at most {DEPTH_MOST} parentheses and signs within each other"))
-            );
+            return Err(self.expected(&format!("at most {DEPTH_MOST} nested parentheses and signs")));
         }
         self.depth += 1;
         let parsed = parse(self);
@@ -202,7 +200,7 @@ impl Parser<'_> {
         }
         Pattern::new(&pattern, escape).ok_or_else(|| {
             self.next = begin;
-            self.expected("a pattern with a character behind each escape character")
+            self.expected("a pattern with a character after each escape character")
         })
     }
 
@@ -258,7 +256,7 @@ impl Parser<'_> {
             Some(Token::Text(text)) => Expression::Value(Literal::Text(text.as_str().into())),
             Some(Token::Exact(number)) => match i64::try_from(*number) {
                 Ok(number) => Expression::Value(Literal::Exact(number)),
-                Err(_) => return Err(self.expected("a whole number of 64 bits")),
+                Err(_) => return Err(self.expected("a 64-bit integer")),
             },
             Some(Token::Approximate(number)) => Expression::Value(Literal::Approximate(*number)),
             Some(Token::Keyword(Keyword::True)) => Expression::Value(Literal::Boolean(true)),

@@ -15,7 +15,7 @@ fn number(arguments: &Fields, name: &str) -> Result<Option<u64>, Fault> {
         None => Ok(None),
         Some(_) => match arguments.number(name) {
             Some(number) => Ok(Some(number).filter(|number| *number != 0)),
-            None => Err(Fault::parameter(format!("{name} is no whole number from 0"))),
+            None => Err(Fault::parameter(format!("{name} is not a non-negative integer"))),
         },
     }
 }
@@ -68,8 +68,7 @@ impl AgentTask {
         let operated = self.agent.broker.operate(&self.agent.vhost, queue, operation).map_err(missing)?;
         let what = if operation.to.is_some() { "moved" } else { "purged" };
         let messages = operated.messages;
-        self.connection
-            .audit_change(queue, &format!("{messages} messages {what} at a management console's word"));
+        self.connection.audit_change(queue, &format!("{messages} messages {what} by a management console"));
         self.agent.broker.operated(&operated).await;
         nothing()
     }

@@ -148,14 +148,14 @@ impl AgentTask {
                 self.connection.permit_operation(method)?;
                 let level = arguments.text("level").unwrap_or_default();
                 // This comes first, because the new level may hide it.
-                self.connection.audit_change(level, "a management console sets the log level");
+                self.connection.audit_change(level, "log level set by a management console");
                 self.agent.logging.set_level(level).map_err(Fault::parameter)?;
                 nothing()
             }
             "getTimestampConfig" => one("receive", Value::Boolean(self.agent.broker.stamps_messages())),
             "setTimestampConfig" => {
                 self.connection.permit_operation(method)?;
-                self.connection.audit_change(method, "time stamps set by a management console");
+                self.connection.audit_change(method, "timestamping set by a management console");
                 self.agent.broker.stamp_messages(arguments.flag("receive"));
                 nothing()
             }

@@ -286,7 +286,7 @@ async fn swapped_files_hold_for_new_connections_and_bad_ones_do_not() {
         assert_eq!(acceptor.reload_if_changed(), Ok(false));
     };
     fs::copy(authority.files("one").key, &key).unwrap();
-    refused_once("does not fit");
+    refused_once("does not match");
     fs::remove_file(&key).unwrap();
     refused_once("cannot be read");
     meet(&acceptor, &ann, "two").await.unwrap();
@@ -341,7 +341,7 @@ fn faults_of_files_are_named() {
         (&settings.key, &certificate, "has no private key"),
         (&settings.key, &certificate.replace("CERTIFICATE", "PRIVATE KEY"), "has a key that cannot be used"),
         (&settings.certificate, "", "has no certificate"),
-        (&settings.certificate, &certificate[..200], "is cut off or malformed"),
+        (&settings.certificate, &certificate[..200], "is truncated or malformed"),
     ] {
         fs::write(path, text).unwrap();
         let error = Acceptor::new(settings.clone()).unwrap_err().to_string();

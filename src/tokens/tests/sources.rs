@@ -56,7 +56,7 @@ fn wrong_issuers_are_refused_at_once() {
     for wrong in ["", "/keys", "ftp://localhost/", "http://id.invalid/", "http://localhost@id.invalid/"] {
         assert!(fault(url(wrong)).contains("expected https"), "{wrong}");
     }
-    assert!(fault(KeySource::Text("[]".into())).contains("no JWKS"));
+    assert!(fault(KeySource::Text("[]".into())).contains("not a JWKS"));
     assert!(fault(KeySource::File("tests".into())).contains("expected a regular file"));
     let keys = KeySource::Url { url: "https://localhost/".into(), authorities: Some("Cargo.toml".into()) };
     assert!(fault(keys).contains("expected certificates"));

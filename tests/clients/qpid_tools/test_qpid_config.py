@@ -102,9 +102,9 @@ def test_what_cannot_be_is_refused_in_words(config):
     config("add", "queue", "q")
     for arguments, word in [
         (("add", "queue", "q"), "object already exists: q"),
-        (("add", "exchange", "topic", "amq.mine"), "broker's own"),
-        (("add", "exchange", "none", "e"), "no exchange type 'none'"),
-        (("add", "queue", "w", "--argument", "qpid.max_count=many"), 'qpid.max_count is the text "many"'),
+        (("add", "exchange", "topic", "amq.mine"), "are reserved"),
+        (("add", "exchange", "none", "e"), "unknown exchange type 'none'"),
+        (("add", "queue", "w", "--argument", "qpid.max_count=many"), 'qpid.max_count is the string "many"'),
         (("del", "exchange", "amq.topic"), "amq.topic"),
         (("del", "queue", "none"), "none"),
         (("bind", "none", "q"), "none"),

@@ -93,12 +93,16 @@ def test_an_answer_goes_where_a_message_says(ours):
 
 
 FAULTS = [
-    (["drain", "nosuch"], 1, "no such queue: nosuch; the option {create: always} behind the address would create it"),
-    (["spout", "q; {create: maybe}"], 2, "error in options: create: `maybe` is none of always, sender, receiver, never"),
-    (["drain", "-p", "%(X)s", "q"], 2, "format `%(X)s`: behind a % is (M)s, (P)s, (C)s or %, not `(X)s`"),
+    (["drain", "nosuch"], 1, "no such queue: nosuch; add the option {create: always} to the address to create it"),
+    (["spout", "q; {create: maybe}"], 2, "error in options: create: `maybe` is not one of always, sender, receiver, never"),
+    (["drain", "-p", "%(X)s", "q"], 2, "format `%(X)s`: expected (M)s, (P)s, (C)s or % after a %, not `(X)s`"),
     (["receive", "amq.topic; {assert: always, node: {type: queue}}"], 1, "amq.topic: expected queue, got topic"),
     (["config", "del", "queue", "nosuch"], 1, "the broker refused queue.delete: not-found (404): no queue 'nosuch'"),
-    (["config", "bind", "amq.match", "q", "k", "some"], 2, "`some` is neither all nor any; a headers exchange wants all or any, and NAME=VALUE"),
+    (
+        ["config", "bind", "amq.match", "q", "k", "some"],
+        2,
+        "`some` is neither all nor any; a headers exchange expects all or any, followed by NAME=VALUE",
+    ),
 ]
 
 

@@ -27,7 +27,7 @@ fn a_drain_is_the_brokers_doing() {
     // Without a close-ok: its client just goes.
     drop(socket);
     broker.wait().unwrap();
-    await_line(&broker, &["connection closed by the broker", &name, "the broker stops"]);
+    await_line(&broker, &["connection closed by the broker", &name, "the broker is shutting down"]);
     assert!(!broker.log().contains("connection lost"));
 }
 
@@ -93,7 +93,7 @@ fn clients_that_do_not_read_do_not_hold_up_a_stop() {
     let mut flooded = Socket::open(&broker, 0);
     flooded.consume("q");
     assert!(broker.terminate().unwrap().success());
-    assert!(!broker.log().contains("the time to drain is over"), "{}", broker.log());
+    assert!(!broker.log().contains("connection drain timed out"), "{}", broker.log());
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn who_sent_heartbeats_while_the_broker_stood_still_stays() {
     socket.heartbeat();
     broker.signal(Signal::CONT).unwrap();
     socket.declare("q");
-    assert!(!broker.log().contains("two intervals of its heartbeat"), "{}", broker.log());
+    assert!(!broker.log().contains("heartbeat timeout"), "{}", broker.log());
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn what_a_worker_acknowledges_while_the_broker_stops_does_not_come_back() {
 fn silence_and_faults_are_told_apart_from_a_client_that_goes() {
     let broker = Broker::start_with("timeouts: {handshake: 1 s}").expect("a broker");
     let silent = Socket::open(&broker, 1);
-    await_line(&broker, &["closed by the broker", &silent.name(), "two intervals of its heartbeat"]);
+    await_line(&broker, &["closed by the broker", &silent.name(), "heartbeat timeout"]);
 
     let mut wrong = Socket::open(&broker, 0);
     wrong.send(&[9, 0, 0, 0, 0, 0, 0, 0xce]);
@@ -174,10 +174,9 @@ fn silence_and_faults_are_told_apart_from_a_client_that_goes() {
 #[test]
 fn a_refused_login_says_why_and_never_the_password() {
     let broker = Broker::start().expect("a broker");
-    for (user, password, why) in [
-        ("guest", "s3cret-guess", "the password is another one"),
-        ("nobody", "s3cret-guess", "there is no user of that name"),
-    ] {
+    for (user, password, why) in
+        [("guest", "s3cret-guess", "wrong password"), ("nobody", "s3cret-guess", "unknown user")]
+    {
         Socket::new(&broker).log_in(user, password);
         await_line(&broker, &["WARN", "login refused", &format!("user=\"{user}\""), why]);
     }
@@ -197,7 +196,10 @@ fn a_client_from_elsewhere_is_told_the_keys() {
     let broker = Broker::start_with("listeners: {proxy_protocol: true}").expect("a broker");
     let mut socket = proxied(&broker);
     socket.send(HEADER);
-    await_line(&broker, &["WARN", "192.0.2.7:12345", "no way to log in", "authentication.plain_without_tls"]);
+    await_line(
+        &broker,
+        &["WARN", "192.0.2.7:12345", "no authentication mechanism", "authentication.plain_without_tls"],
+    );
 
     // Over AMQP 0-10 there is SCRAM.
     let broker = Broker::start_with("listeners: {proxy_protocol: true}").expect("a broker");
@@ -234,7 +236,7 @@ fn a_wrong_header_is_logged_as_it_came() {
         let mut socket = Socket::new(&broker);
         socket.send(sent);
         assert_eq!(socket.next_header(), HEADER);
-        await_line(&broker, &["WARN", "connection turned away", &socket.address(), shown, hint]);
+        await_line(&broker, &["WARN", "connection rejected", &socket.address(), shown, hint]);
     }
 }
 

@@ -61,7 +61,7 @@ fn a_close_is_told_to_its_client_and_to_the_log() {
     assert_eq!(id, (10, 50), "connection.close");
     assert!(String::from_utf8_lossy(&arguments).contains("CONNECTION_FORCED - maintenance"));
     drop(socket);
-    await_line(&broker, &["connection closed by the broker", &name, "an operator asked for it: maintenance"]);
+    await_line(&broker, &["connection closed by the broker", &name, "requested by an operator: maintenance"]);
     let output = broker.ctl(&["close", "nobody"]).unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).ends_with("404 Not Found: no connection 'nobody'\n"));
 }

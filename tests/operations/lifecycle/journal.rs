@@ -50,7 +50,7 @@ fn a_folder_is_one_brokers() {
     let data = broker.data_dir().to_str().unwrap();
     let second = ["--data-dir", data, "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0"];
     let (_, error, code) = told(&Broker::command(&second).unwrap());
-    let reason = format!("data_dir: {data}: the data folder is in use by process {}", broker.process());
+    let reason = format!("data_dir: {data}: the data directory is in use by process {}", broker.process());
     assert!(code == 1 && error.contains(&reason), "{code}: {error}");
     let (_, error, code) = told(&journal("verify", broker.data_dir(), &[]));
     assert!(code == 2 && error.contains(&format!("in use by process {}", broker.process())), "{error}");
@@ -82,7 +82,7 @@ fn what_is_kept_can_be_verified_listed_and_counted_when_the_broker_has_stopped()
     assert_eq!((code, &words[1..3], words[4]), (0, &["/", "orders"][..], "3"), "{counts}");
 
     let (_, error, code) = told(&journal("verify", &data.join("nowhere"), &[]));
-    assert!(code == 2 && error.contains("nowhere/journal is no folder"), "{code}: {error}");
+    assert!(code == 2 && error.contains("nowhere/journal is not a directory"), "{code}: {error}");
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_snapshot_of_a_running_broker_starts() {
         told(&Broker::command(&["journal", "snapshot", folder.to_str().unwrap(), "--url", &url]).unwrap())
     };
     let (answer, error, code) = snapshot(&copy);
-    assert!(code == 0 && answer.starts_with("copied what was on disk"), "{code}: {answer}{error}");
+    assert!(code == 0 && answer.starts_with("copied the journal"), "{code}: {answer}{error}");
     await_line(&broker, &["INFO", "snapshot made", copy.to_str().unwrap()]);
     let (_, error, code) = snapshot(&copy);
     assert!(code == 1 && error.contains("copy is not empty"), "{code}: {error}");

@@ -24,8 +24,6 @@ fn it_does_not_take_those_of_the_journal_and_of_probes() {
         let _ = socket.shutdown(Shutdown::Write);
         let _ = socket.read_to_end(&mut Vec::new());
     }
-    broker
-        .await_log(|log| log.contains("connection turned away: the process may not open more files"))
-        .unwrap();
+    broker.await_log(|log| log.contains("connection rejected: the limit of open files is reached")).unwrap();
     Socket::open(&broker, 0);
 }

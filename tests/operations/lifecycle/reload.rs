@@ -24,7 +24,7 @@ fn a_file_that_contradicts_what_lives_is_refused_as_a_whole() {
     // guest is still there, ann is not.
     Socket::open(&broker, 0);
     Socket::new(&broker).log_in("ann", "s3cret");
-    broker.await_log(|log| log.contains("no user of that name")).unwrap();
+    broker.await_log(|log| log.contains("unknown user")).unwrap();
     assert!(!broker.log().contains("reloaded users"), "{}", broker.log());
 }
 
@@ -54,7 +54,7 @@ fn of_many_changes_the_first_are_listed_and_the_others_counted() {
     let queues: String = (0..250).map(|number| format!("  - {{name: q{number}}}\n")).collect();
     let told = broker.reload(&format!("limits: {{queues: 1000}}\ntopology:\n  queues:\n{queues}")).unwrap();
     assert_eq!(told.matches("INFO reloaded ").count(), 101, "{told}");
-    assert!(told.contains("INFO reloaded 150 more, which are not listed\n"), "{told}");
+    assert!(told.contains("INFO reloaded 150 more changes, which are not listed\n"), "{told}");
     assert!(told.contains("configuration reloaded changes=250"), "{told}");
 }
 
@@ -104,7 +104,7 @@ fn a_broker_that_leaves_is_not_ready_and_serves() {
     let mut broker = Broker::start_with("timeouts: {leave: 1 h}\n").expect("a broker");
     assert_eq!(get(&broker, "/health/ready").status, 200);
     broker.signal(Signal::TERM).unwrap();
-    broker.await_log(|log| log.contains("serving on")).unwrap();
+    broker.await_log(|log| log.contains("still serving clients")).unwrap();
     let ready = get(&broker, "/health/ready");
     assert!(ready.status == 503 && ready.body.contains("\"reason\":\"draining\""), "{ready:?}");
     assert_eq!(get(&broker, "/health/live").status, 200);

@@ -36,7 +36,7 @@ def test_each_kind_is_made_listed_and_deleted(node, ctl):
         ("queues", "declare", "orders --vhost a/b", ""),
     ]
     for kind, verb, name, rest in made:
-        assert ctl(f"{kind} {verb} {name} {rest}", given=b"secret\n").startswith("made ")
+        assert ctl(f"{kind} {verb} {name} {rest}", given=b"secret\n").startswith("created ")
         assert name.split()[0] in ctl(f"{kind} list").split()
     assert Client(node, "ann:secret").get("whoami")["tags"] == ["management"]
     assert ctl("permissions list --vhost a/b").splitlines()[1].split() == ["a/b", "ann", "-", "^w", "^r"]

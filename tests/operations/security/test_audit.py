@@ -25,7 +25,7 @@ def test_logins_and_refused_ones(broker, connect, issuer, name, face):
     connect(face, broker, "any", issuer.token(sub=name), tls=True)
     broker.logged(audit="login", user=name, tls=True, token=True)
     outcome(connect, face, broker, name, "wrong")
-    assert_from_here(broker.logged("login refused: the password is another one", audit="refusal", user=name))
+    assert_from_here(broker.logged("login refused: wrong password", audit="refusal", user=name))
     broker.admin("DELETE", "permissions", "/", name)
     outcome(connect, face, broker, name)
     broker.logged("access refused", audit="refusal", user=name, reason="access to virtual host '/' is refused")

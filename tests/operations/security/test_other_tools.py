@@ -46,7 +46,7 @@ def test_an_ec_key_without_its_public_point_gets_that_of_the_certificate(start, 
 def test_joined_and_trusted_certificates_are_named(make_node, authority, tmp_path):
     pair, trusted = authority.server(), tmp_path / "trusted.pem"
     pair.certificate.write_text(pair.certificate.read_text().rstrip() + authority.file.read_text())
-    assert "no line end" in refusal(make_node, authority, **files(pair))
+    assert "no line break" in refusal(make_node, authority, **files(pair))
     trusted.write_text(authority.file.read_text().replace(" CERTIFICATE", " TRUSTED CERTIFICATE"))
     assert "-clrtrust" in refusal(make_node, authority, client_authorities=trusted)
 

@@ -78,11 +78,11 @@ def test_on_plain_port_takes_both_kinds(start, connect, face):
 def test_the_log_explains_the_wrong_port(broker, authority):
     with pytest.raises(TURNED_AWAY):
         broker.greeted(authority.context(), port=broker.port)
-    broker.logged("connection turned away: TLS, which is at tls.amqp")
+    broker.logged("connection rejected: TLS on a plaintext port; set tls.certificate and connect to tls.amqp")
     with Raw(broker.socket(port=broker.tls_port), 30) as raw:
         raw.send(PROTOCOL_HEADER)
         assert b"PLAIN" not in raw.drain()
-    broker.logged("connection turned away: no TLS, which this port expects")
+    broker.logged("connection rejected: the client did not start TLS, which this port requires")
 
 
 @pytest.mark.parametrize("kind", ["rsa", "ec", "ed25519"])

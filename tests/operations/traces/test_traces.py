@@ -218,9 +218,9 @@ def test_a_dead_receiver_disturbs_nobody(start, listens):
         node = start(endpoint=f"http://127.0.0.1:{dead.getsockname()[1]}")
         # More spans than may wait. Trying to send them all would take longer than `terminate` waits.
         flow(node, 3500)
-        until(lambda: "spans are lost" in node.log())
+        until(lambda: "spans were dropped" in node.log())
         node.terminate()
-        assert node.log().count("spans are lost") == 1 + listens
+        assert node.log().count("spans were dropped") == 1 + listens
 
 
 @pytest.mark.parametrize("status", [429, 502, 503, 504])

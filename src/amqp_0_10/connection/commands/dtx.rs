@@ -21,7 +21,7 @@ fn invalid(text: &str) -> Fault {
 }
 
 fn xid_of(xid: Option<&Xid<'_>>) -> Result<branch::Xid, Fault> {
-    let xid = xid.ok_or_else(|| Fault::new(ErrorCode::ILLEGAL_ARGUMENT, "no xid is given"))?;
+    let xid = xid.ok_or_else(|| Fault::new(ErrorCode::ILLEGAL_ARGUMENT, "the xid is missing"))?;
     Ok(branch::Xid {
         format: xid.format.unwrap_or(0),
         global: xid.global_id.unwrap_or_default().into(),
@@ -33,7 +33,7 @@ impl Connection {
     pub(super) fn dtx_select(&mut self, context: CommandContext) -> CommandResult {
         let Some(session) = self.sessions.get_mut(&context.channel) else { return Ok(Progress::Complete) };
         if session.transaction.is_some() {
-            return Err(invalid("the session has selected transactions of its own"));
+            return Err(invalid("the session has selected local transactions"));
         }
         session.selects_branches = true;
         Ok(Progress::Complete)

@@ -29,7 +29,7 @@ fn selector(arguments: &[(String, Value)]) -> Result<Option<Selector>, Fault> {
         .filter(|(name, value)| selector::ARGUMENTS.contains(&name.as_str()) && *value != Value::Void);
     let texts = given.map(|(name, value)| {
         let text = value.as_bytes().and_then(|text| std::str::from_utf8(text).ok());
-        (name.as_str(), text.ok_or_else(|| Fault::invalid(format!("{name}: expected text in UTF-8"))))
+        (name.as_str(), text.ok_or_else(|| Fault::invalid(format!("{name}: expected a UTF-8 string"))))
     });
     Selector::only_of(texts, Fault::invalid)
 }
@@ -41,11 +41,11 @@ impl Connection {
         let most = self.config.subscriptions_max;
         let Some(session) = self.sessions.get_mut(&context.channel) else { return Ok(Progress::Complete) };
         if session.subscriptions.has(destination) {
-            let text = format!("a subscription has destination '{destination}' already");
+            let text = format!("a subscription with destination '{destination}' already exists");
             return Err(Fault::new(ErrorCode::NOT_ALLOWED, text));
         }
         if session.subscriptions.len() >= most as usize {
-            let text = format!("a session may have {most} subscriptions");
+            let text = format!("a session may have at most {most} subscriptions");
             return Err(Fault::new(ErrorCode::RESOURCE_LIMIT_EXCEEDED, text));
         }
         let arguments = to_map(command.arguments.unwrap_or_default())?;
@@ -107,7 +107,7 @@ impl Connection {
         subscription.flow = match command.flow_mode.unwrap_or_default() {
             message::FlowMode::CREDIT => FlowMode::Credit,
             message::FlowMode::WINDOW => FlowMode::Window,
-            message::FlowMode(other) => return Err(Fault::invalid(format!("there is no flow-mode {other}"))),
+            message::FlowMode(other) => return Err(Fault::invalid(format!("unknown flow-mode {other}"))),
         };
         Ok(Progress::Complete)
     }
@@ -120,7 +120,7 @@ impl Connection {
         let (messages, bytes) = match command.unit.unwrap_or_default() {
             CreditUnit::MESSAGE => (finite, Some(0)),
             CreditUnit::BYTE => (Some(0), finite.map(u64::from)),
-            CreditUnit(other) => return Err(Fault::invalid(format!("there is no credit-unit {other}"))),
+            CreditUnit(other) => return Err(Fault::invalid(format!("unknown credit-unit {other}"))),
         };
         subscription.granted(messages, bytes);
         self.request(context.session(), Request::Grant { consumer, messages, bytes });

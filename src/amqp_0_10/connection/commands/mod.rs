@@ -73,7 +73,7 @@ impl Connection {
     ) -> Result<(), ProtocolError> {
         let Some(session) = self.sessions.get_mut(&channel) else { return Ok(()) };
         let number = session.completed.next();
-        let fault = Fault::new(ErrorCode::COMMAND_INVALID, "content behind a command that has none");
+        let fault = Fault::new(ErrorCode::COMMAND_INVALID, "content after a command that takes no content");
         Err(ProtocolError::session(channel, fault, Some(number as u32), code_of(payload)))
     }
 
@@ -168,5 +168,5 @@ impl Connection {
 /// The queue that a command names. The error code without a name is 531, as Qpid's test suite expects.
 fn queue_name(name: Option<&str>) -> Result<&str, Fault> {
     name.filter(|name| !name.is_empty())
-        .ok_or_else(|| Fault::new(ErrorCode::ILLEGAL_ARGUMENT, "no queue is named"))
+        .ok_or_else(|| Fault::new(ErrorCode::ILLEGAL_ARGUMENT, "the queue name is missing"))
 }

@@ -49,7 +49,7 @@ impl Connection {
         if frame.flags != ALONE {
             // Even the longest control, a `completed` with the most ranges that a set can have, fits into the
             // largest frame.
-            return Err(framing("a control of several frames"));
+            return Err(framing("a control spans several frames, expected one frame"));
         }
         let code = code_of(frame.payload);
         let fields = frame.payload.get(2..).unwrap_or_default();

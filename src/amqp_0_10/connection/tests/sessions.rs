@@ -281,7 +281,7 @@ fn an_invalid_selector_is_refused_with_what_is_wrong() {
     check(jms, text(""), None);
     check(jms, Value::Void, None);
     check("x-apache-selector", text("a = 1"), None);
-    let no_text = "x-filter-jms-selector: expected text in UTF-8";
+    let no_text = "x-filter-jms-selector: expected a UTF-8 string";
     check(jms, Value::Int32(1), Some((ErrorCode::INVALID_ARGUMENT, no_text)));
     check(jms, Value::Bytes(vec![0xff]), Some((ErrorCode::INVALID_ARGUMENT, no_text)));
     let long = "x-filter-jms-selector: selector, character 1: expected at most 8192 bytes, not 8193";

@@ -40,7 +40,8 @@ pub(crate) fn read(item: &Section, of: ItemKind) -> Option<Vec<(String, Value)>>
     let is_quorum =
         |(name, value): &(String, Value)| name == "x-queue-type" && value.as_bytes() == Some(b"quorum");
     if of == ItemKind::Queue && has("x-delivery-limit") && !arguments.iter().any(is_quorum) {
-        let text = "x-delivery-limit without x-queue-type: quorum, expected both, or the key delivery-limit of a policy";
+        let text =
+            "x-delivery-limit without x-queue-type: quorum, expected both, or a policy with delivery-limit";
         item.fault("arguments", text);
         return None;
     }

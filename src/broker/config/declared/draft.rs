@@ -131,7 +131,9 @@ impl Draft {
             return;
         }
         let (what, expected) = match kind {
-            Kind::Exchange => ("exchange", "one of topology.exchanges, or a predeclared one as amq.direct"),
+            Kind::Exchange => {
+                ("exchange", "one of topology.exchanges, or a predeclared exchange such as amq.direct")
+            }
             Kind::Queue => ("queue", "one of topology.queues"),
         };
         item.fault(key, format!("no {what} {name:?} is declared in {vhost:?}, expected {expected}"));

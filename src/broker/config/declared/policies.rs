@@ -96,18 +96,16 @@ fn check_definition(section: &Section, definition: &PolicyDefinition, given: boo
     let for_queues = definition.limits != Limits::default();
     let for_exchanges = definition.alternate.is_some();
     if !given {
-        section.fault("definition", "nothing, expected at least one key");
+        section.fault("definition", "empty, expected at least one key");
     }
     if for_exchanges && !definition.applies_to.has_exchanges() {
         section.fault("definition", "alternate-exchange is for exchanges, but apply_to is queues");
     }
     if for_queues && definition.applies_to == AppliesTo::Exchanges {
-        section.fault("definition", "keys for queues, but apply_to is exchanges");
+        section.fault("definition", "has keys for queues, but apply_to is exchanges");
     }
     if let Err(bad) = Policy::new(definition.clone()) {
-        section.fault(
-            "pattern",
-            format!("{:?} is no regular expression that can be used: {}", bad.pattern, bad.reason),
-        );
+        section
+            .fault("pattern", format!("{:?} is not a valid regular expression: {}", bad.pattern, bad.reason));
     }
 }

@@ -26,22 +26,22 @@ fn peers_have_host_names_or_addresses() {
 #[test]
 fn each_fault_is_named_once() {
     for (text, fault) in [
-        ("{peers: {a: 'localhost:1'}}", "cluster.peers: given without cluster.name"),
+        ("{peers: {a: 'localhost:1'}}", "cluster.peers: set without cluster.name"),
         ("{name: a}", "cluster.name: \"a\" is not in cluster.peers"),
-        ("{name: a b}", "cluster.name: the text \"a b\", expected a name"),
-        ("{name: a, peers: {a: localhost}}", "cluster.peers.a: the text \"localhost\", expected HOST:PORT"),
+        ("{name: a b}", "cluster.name: the string \"a b\", expected a name"),
+        ("{name: a, peers: {a: localhost}}", "cluster.peers.a: the string \"localhost\", expected HOST:PORT"),
         ("{name: a, peers: {a: '0.0.0.0:1'}}", "expected HOST:PORT"),
-        ("{name: a, peers: {a: 'localhost:1', b: 'localhost:1'}}", "two nodes at localhost:1"),
+        ("{name: a, peers: {a: 'localhost:1', b: 'localhost:1'}}", "two nodes have the address localhost:1"),
         (
             "{name: a, peers: {a: 'a.example:1'}}",
-            "a.example:1 is no loopback address, expected cluster.secret_file",
+            "a.example:1 is not a loopback address, expected cluster.secret_file",
         ),
-        ("{NODE, listen: '[::]:1'}", "cluster.listen: [::]:1 is no loopback address"),
-        ("{NODE, listen: '127.0.0.1:5672'}", "is taken by listeners.amqp"),
+        ("{NODE, listen: '[::]:1'}", "cluster.listen: [::]:1 is not a loopback address"),
+        ("{NODE, listen: '127.0.0.1:5672'}", "is already used by listeners.amqp"),
         ("{NODE, place: b}", "cluster.place: \"b\" is not in cluster.peers"),
         ("{NODE, node_timeout: 1 s}", "expected a duration from 3 s"),
-        ("{NODE, tls: {certificate: c, key: k}}", "given without cluster.tls.authorities"),
-        ("{NODE}\ndata_dir: ''", "data_dir: empty in a cluster"),
+        ("{NODE, tls: {certificate: c, key: k}}", "set without cluster.tls.authorities"),
+        ("{NODE}\ndata_dir: ''", "data_dir: empty, expected a directory: a cluster node"),
         (
             "{NODE}\nlimits: {message_size: 4 GiB, incomplete_message_bytes: 5 GiB}",
             "at most 3 GiB in a cluster",

@@ -9,9 +9,9 @@ fn declared_objects_have_their_required_keys_and_unique_names() {
         "topology:\n  queues:\n    - {name: a}\n    - {name: a, vhost: /}\n    - {durable: true}\n    - {name: amq.b}\n  exchanges:\n    - {name: e, type: topical}\n    - {name: f, type: direct, vhost: nowhere}\n",
         &[
             "broker.yaml:4:14: topology.queues[1].name: a second queue \"a\" in \"/\", expected each name once",
-            "broker.yaml:5:7: topology.queues[2].name: nothing, expected a text",
+            "broker.yaml:5:7: topology.queues[2].name: nothing, expected a string",
             "broker.yaml:6:14: topology.queues[3].name: \"amq.b\" begins with the reserved \"amq.\", expected another name",
-            "broker.yaml:8:23: topology.exchanges[0].type: the text \"topical\", expected one of direct, topic, fanout, headers, x-consistent-hash, x-random, x-modulus-hash, x-jms-topic",
+            "broker.yaml:8:23: topology.exchanges[0].type: the string \"topical\", expected one of direct, topic, fanout, headers, x-consistent-hash, x-random, x-modulus-hash, x-jms-topic",
             "broker.yaml:9:38: topology.exchanges[1].vhost: \"nowhere\" is not declared, expected \"/\" or one of topology.vhosts",
         ],
     );
@@ -19,7 +19,7 @@ fn declared_objects_have_their_required_keys_and_unique_names() {
         "users: [{name: ann, password: x}, {name: ann, password: y}, {name: bob}]",
         &[
             "broker.yaml:1:42: users[1].name: a second user \"ann\", expected each name once",
-            "broker.yaml:1:61: users[2].password: nothing, expected a text",
+            "broker.yaml:1:61: users[2].password: nothing, expected a string",
         ],
     );
 }
@@ -29,10 +29,10 @@ fn policies_are_checked() {
     check(
         "policies:\n  - name: p\n    pattern: \"(\"\n    definition: {max-lenght: 1}\n  - name: q\n    pattern: a\n    apply_to: exchanges\n    definition: {overflow: never, dead-letter-routing-key: k}\n",
         &[
-            "broker.yaml:3:14: policies[0].pattern: \"(\" is no regular expression that can be used: unclosed group",
+            "broker.yaml:3:14: policies[0].pattern: \"(\" is not a valid regular expression: unclosed group",
             "broker.yaml:4:18: policies[0].definition.max-lenght: unknown key; did you mean \"max-length\"?",
             "broker.yaml:8:17: policies[1].definition: keys for queues, but apply_to is exchanges",
-            "broker.yaml:8:28: policies[1].definition.overflow: the text \"never\", expected one of drop-head, reject-publish, reject-publish-dlx",
+            "broker.yaml:8:28: policies[1].definition.overflow: the string \"never\", expected one of drop-head, reject-publish, reject-publish-dlx",
         ],
     );
 }
@@ -72,13 +72,13 @@ fn arguments_are_checked_by_their_meaning() {
          exchanges: [{name: e, type: direct, arguments: {alternate-exchange: 5}}]\n  \
          bindings: [{source: amq.headers, destination: q, arguments: {x-match: some}}]\n",
         &[
-            "broker.yaml:4:33: topology.queues[0].arguments.x-max-length: the text \"many\", expected a whole number from 0 to 9223372036854775807",
+            "broker.yaml:4:33: topology.queues[0].arguments.x-max-length: the string \"many\", expected a whole number from 0 to 9223372036854775807",
             "broker.yaml:4:55: topology.queues[0].arguments.x-max-priority: the number 256, expected a whole number from 0 to 255",
-            "broker.yaml:5:43: topology.queues[1].arguments.x-queue-type: the text \"stream\", expected one of classic, quorum, undefined",
+            "broker.yaml:5:43: topology.queues[1].arguments.x-queue-type: the string \"stream\", expected one of classic, quorum, undefined",
             "broker.yaml:6:28: topology.queues[2].arguments: x-dead-letter-routing-key without x-dead-letter-exchange, expected both",
-            "broker.yaml:7:28: topology.queues[3].arguments: x-delivery-limit without x-queue-type: quorum, expected both, or the key delivery-limit of a policy",
-            "broker.yaml:8:71: topology.exchanges[0].arguments.alternate-exchange: the number 5, expected a text: put it in quotes",
-            "broker.yaml:9:73: topology.bindings[0].arguments.x-match: the text \"some\", expected one of all, any, all-with-x, any-with-x",
+            "broker.yaml:7:28: topology.queues[3].arguments: x-delivery-limit without x-queue-type: quorum, expected both, or a policy with delivery-limit",
+            "broker.yaml:8:71: topology.exchanges[0].arguments.alternate-exchange: the number 5, expected a string: put it in quotes",
+            "broker.yaml:9:73: topology.bindings[0].arguments.x-match: the string \"some\", expected one of all, any, all-with-x, any-with-x",
         ],
     );
 }
@@ -103,9 +103,9 @@ fn what_is_declared_can_be_declared() {
         &[
             "broker.yaml:5:14: topology.exchanges[1].name: a second exchange \"e\" in \"/\", expected each name once",
             "broker.yaml:7:14: topology.exchanges[3].name: there may be 2 exchanges in a virtual host at most",
-            "broker.yaml:10:16: topology.bindings[0].source: no exchange \"nowhere\" is declared in \"/\", expected one of topology.exchanges, or a predeclared one as amq.direct",
+            "broker.yaml:10:16: topology.bindings[0].source: no exchange \"nowhere\" is declared in \"/\", expected one of topology.exchanges, or a predeclared exchange such as amq.direct",
             "broker.yaml:11:32: topology.bindings[1].destination: no queue \"nothing\" is declared in \"/\", expected one of topology.queues",
-            "broker.yaml:12:32: topology.bindings[2].destination: no exchange \"q\" is declared in \"/\", expected one of topology.exchanges, or a predeclared one as amq.direct",
+            "broker.yaml:12:32: topology.bindings[2].destination: no exchange \"q\" is declared in \"/\", expected one of topology.exchanges, or a predeclared exchange such as amq.direct",
             "broker.yaml:13:51: topology.bindings[3].routing_key: binding key 'heavy' is not a whole number from 1 to 1000",
         ],
     );
@@ -128,11 +128,11 @@ fn a_mistake_is_reported_once_without_what_follows_from_it() {
         ),
         (
             "topology: {exchanges: [{name: e, type: topical}], queues: [{name: q}], bindings: [{source: e, destination: q}]}",
-            "broker.yaml:1:40: topology.exchanges[0].type: the text \"topical\", expected one of direct, topic, fanout, headers, x-consistent-hash, x-random, x-modulus-hash, x-jms-topic",
+            "broker.yaml:1:40: topology.exchanges[0].type: the string \"topical\", expected one of direct, topic, fanout, headers, x-consistent-hash, x-random, x-modulus-hash, x-jms-topic",
         ),
         (
             "policies: [{name: p, pattern: a, apply_to: queues, definition: {overflow: never}}]",
-            "broker.yaml:1:75: policies[0].definition.overflow: the text \"never\", expected one of drop-head, reject-publish, reject-publish-dlx",
+            "broker.yaml:1:75: policies[0].definition.overflow: the string \"never\", expected one of drop-head, reject-publish, reject-publish-dlx",
         ),
         (
             "policies: [{name: p, pattern: a, definition: {dead-leter-exchange: d, dead-letter-routing-key: k}}]",

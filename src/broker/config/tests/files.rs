@@ -133,7 +133,7 @@ fn mistakes_in_all_files_are_reported() {
     assert_eq!(
         refusals(&folder),
         "a.yaml:1:9: limits: the number 5, expected a mapping of keys to values\n\
-         a.yaml:2:8: users: a text, expected a sequence"
+         a.yaml:2:8: users: a string, expected a sequence"
     );
     fs::write(folder.path("a.yaml"), b"users:\r\n  - {name: Zo\xeb}\r\n").unwrap();
     fs::write(folder.path("b.yaml"), "[]").unwrap();
@@ -144,7 +144,7 @@ fn mistakes_in_all_files_are_reported() {
     );
     let empty = Folder::new("empty", &[("notes.txt", "")]);
     let error = load(&of([empty.0.clone()])).unwrap_err().to_string();
-    assert!(error.ends_with("a folder without a file *.yaml or *.yml, expected at least one"), "{error}");
+    assert!(error.ends_with("the directory has no *.yaml or *.yml file, expected at least one"), "{error}");
 }
 
 #[test]

@@ -108,32 +108,32 @@ fn a_wrong_type_or_value_says_what_was_expected() {
     check(
         "limits: {connections: many, channels_per_connection: 70000, frame_size: 1 KiB, queues: 1.5}",
         &[
-            "broker.yaml:1:23: limits.connections: the text \"many\", expected a whole number from 1 to 10000000",
+            "broker.yaml:1:23: limits.connections: the string \"many\", expected a whole number from 1 to 10000000",
             "broker.yaml:1:54: limits.channels_per_connection: the number 70000, expected a whole number from 1 to 65535",
-            "broker.yaml:1:73: limits.frame_size: the text \"1 KiB\", expected a size from 4 KiB to 16 MiB, as 128 MiB",
+            "broker.yaml:1:73: limits.frame_size: the string \"1 KiB\", expected a size from 4 KiB to 16 MiB, such as 128 MiB",
             "broker.yaml:1:88: limits.queues: the number 1.5, expected a whole number from 1 to 100000000",
         ],
     );
     check(
         "timeouts:\n  heartbeat: 60\n  drain: 2 h\nlisteners:\n  amqp: 5672\n  proxy_protocol: yes\n",
         &[
-            "broker.yaml:2:14: timeouts.heartbeat: the number 60, expected a duration from 0 to 65535 s, as 30 s",
-            "broker.yaml:3:10: timeouts.drain: the text \"2 h\", expected a duration from 0 to 1 h, as 30 s",
-            "broker.yaml:5:9: listeners.amqp: the number 5672, expected ADDRESS:PORT, as 127.0.0.1:5672 or [::]:5672",
-            "broker.yaml:6:19: listeners.proxy_protocol: the text \"yes\", expected true or false",
+            "broker.yaml:2:14: timeouts.heartbeat: the number 60, expected a duration from 0 to 65535 s, such as 30 s",
+            "broker.yaml:3:10: timeouts.drain: the string \"2 h\", expected a duration from 0 to 1 h, such as 30 s",
+            "broker.yaml:5:9: listeners.amqp: the number 5672, expected ADDRESS:PORT, such as 127.0.0.1:5672 or [::]:5672",
+            "broker.yaml:6:19: listeners.proxy_protocol: the string \"yes\", expected true or false",
         ],
     );
     check(
         "management: {publish_interval: 1500 ms}",
         &["broker.yaml:1:32: management.publish_interval: 1500 ms, expected whole seconds"],
     );
-    check("users: guest", &["broker.yaml:1:8: users: a text, expected a sequence"]);
+    check("users: guest", &["broker.yaml:1:8: users: a string, expected a sequence"]);
     check("limits: [1]", &["broker.yaml:1:9: limits: a sequence, expected a mapping of keys to values"]);
     check("[1, 2]", &["broker.yaml:1:1: a sequence, expected a mapping of keys to values"]);
     check(
         "logging: {level: inof}",
         &[
-            "broker.yaml:1:18: logging.level: \"inof\" is not a level, expected one as info, or by module as info,fairlead_engine=debug",
+            "broker.yaml:1:18: logging.level: \"inof\" is not a level, expected a level such as info, or levels by module such as info,fairlead_engine=debug",
         ],
     );
 }
@@ -143,9 +143,9 @@ fn the_journal_is_checked_as_its_opening_will() {
     check(
         "journal: {segment_size: 1 MiB, spare_segments: -1, keep_free: lots}",
         &[
-            "broker.yaml:1:25: journal.segment_size: the text \"1 MiB\", expected a size from 8 MiB to 16 GiB, as 128 MiB, or auto",
+            "broker.yaml:1:25: journal.segment_size: the string \"1 MiB\", expected a size from 8 MiB to 16 GiB, such as 128 MiB, or auto",
             "broker.yaml:1:48: journal.spare_segments: the number -1, expected a whole number from 0 to 1000, or auto",
-            "broker.yaml:1:63: journal.keep_free: the text \"lots\", expected a size from 0 bytes to 1 TiB, as 128 MiB, or auto",
+            "broker.yaml:1:63: journal.keep_free: the string \"lots\", expected a size from 0 bytes to 1 TiB, such as 128 MiB, or auto",
         ],
     );
     check(
@@ -157,7 +157,7 @@ fn the_journal_is_checked_as_its_opening_will() {
     check(
         "journal: {keep_free: 2 GiB, stop_publishers_below: 1 GiB}",
         &[
-            "broker.yaml:1:52: journal.stop_publishers_below: stop_publishers_below is 1 GiB and keep_free 2 GiB, expected at least as much",
+            "broker.yaml:1:52: journal.stop_publishers_below: stop_publishers_below is 1 GiB and keep_free is 2 GiB, expected stop_publishers_below to be at least keep_free",
         ],
     );
     let options = read("journal: {segment_size: 8 MiB, spare_segments: 0}").unwrap().journal.options(0);
@@ -182,11 +182,11 @@ fn broken_yaml_is_placed() {
 fn passwords_are_not_shown() {
     check(
         "users: [{name: ann, password: 4711}]",
-        &["broker.yaml:1:31: users[0].password: a number, expected a text: put it in quotes"],
+        &["broker.yaml:1:31: users[0].password: a number, expected a string: put it in quotes"],
     );
     check(
         "users: ['ann:s3cret']",
-        &["broker.yaml:1:9: users[0]: a text, expected a mapping of keys to values"],
+        &["broker.yaml:1:9: users[0]: a string, expected a mapping of keys to values"],
     );
     for typed in ["password:s3cret", "password: a,s3cret", "password=s3cret", "password s3cret: x"] {
         let error = read(&format!("users: [{{name: ann, {typed}}}]")).unwrap_err().to_string();
@@ -205,8 +205,8 @@ fn values_are_checked_against_each_other() {
     check(
         "limits: {message_size: 1 GiB}\nmemory: {page_out_above: 60%}\n",
         &[
-            "broker.yaml:1:24: limits.message_size: incomplete_message_bytes is 256 MiB, message_size 1 GiB and frame_size 128 KiB, expected at least both together",
-            "broker.yaml:2:26: memory.page_out_above: page_out_above is 60% and stop_publishers_above 50%, expected at most as much",
+            "broker.yaml:1:24: limits.message_size: incomplete_message_bytes is 256 MiB, expected at least the sum of message_size (1 GiB) and frame_size (128 KiB)",
+            "broker.yaml:2:26: memory.page_out_above: page_out_above is 60%, expected at most stop_publishers_above (50%)",
         ],
     );
     assert!(
@@ -215,7 +215,7 @@ fn values_are_checked_against_each_other() {
     );
     check(
         "authentication: {mechanisms: []}",
-        &["broker.yaml:1:30: authentication.mechanisms: none that can be offered, expected at least one"],
+        &["broker.yaml:1:30: authentication.mechanisms: no usable mechanism, expected at least one"],
     );
 }
 
@@ -226,7 +226,7 @@ fn flags_come_before_the_file_and_are_named_when_wrong() {
     let error = load(&overrides("localhost")).unwrap_err().to_string();
     assert_eq!(
         error,
-        "--amqp or FAIRLEAD_AMQP: listeners.amqp: the text \"localhost\", expected ADDRESS:PORT, as 127.0.0.1:5672 or [::]:5672"
+        "--amqp or FAIRLEAD_AMQP: listeners.amqp: the string \"localhost\", expected ADDRESS:PORT, such as 127.0.0.1:5672 or [::]:5672"
     );
     let missing = Overrides { config: vec!["no/such/file.yaml".into()], ..Overrides::default() };
     let error = load(&missing).unwrap_err().to_string();
@@ -301,7 +301,7 @@ fn listeners_need_addresses_that_can_be_had_at_once() {
     check(
         "listeners:\n  http: '[::]:5672'\n",
         &[
-            "broker.yaml:2:9: listeners.http: amqp is [::]:5672 and http [::]:5672, expected addresses that can be had at once",
+            "broker.yaml:2:9: listeners.http: amqp ([::]:5672) conflicts with http ([::]:5672), expected different addresses or ports",
         ],
     );
 }
@@ -342,8 +342,8 @@ fn a_hash_stands_in_place_of_a_password() {
             "users:\n  - {{name: a, password_hash: {hash}, password: x}}\n  - {{name: b, password_hash: s3cret}}\n"
         ),
         &[
-            "broker.yaml:2:30: users[0].password_hash: a hash beside a password, expected one of them",
-            "broker.yaml:3:30: users[1].password_hash: a text that is no such hash, expected the base64 of 4 bytes of salt, and SHA-256, SHA-512 or MD5 over salt and password",
+            "broker.yaml:2:30: users[0].password_hash: set together with password, expected only one of them",
+            "broker.yaml:3:30: users[1].password_hash: invalid password hash, expected the base64 of a 4-byte salt followed by the SHA-256, SHA-512 or MD5 of salt and password",
         ],
     );
 }

@@ -188,7 +188,7 @@ impl<'de> Visitor<'de> for RawVisitor {
     type Value = Raw;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a boolean, a number, a text, a sequence or a mapping")
+        f.write_str("a boolean, a number, a string, a sequence or a mapping")
     }
 
     fn visit_unit<E: Error>(self) -> Result<Raw, E> {

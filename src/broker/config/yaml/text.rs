@@ -53,14 +53,18 @@ fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NoText> {
             Ok(character) => text.push(character),
             Err(half) => {
                 let half = half.unpaired_surrogate();
-                let message = format!("0x{half:04X} is half a character of UTF-16, expected both halves");
+                let message =
+                    format!("0x{half:04X} is an unpaired UTF-16 surrogate, expected a surrogate pair");
                 return Err(no_text(&text, message));
             }
         }
     }
     match odd {
         [] => Ok(text),
-        _ => Err(no_text(&text, "half a character of UTF-16 at the end, expected all of it".to_owned())),
+        _ => Err(no_text(
+            &text,
+            "the file ends inside a UTF-16 character, expected a complete character".to_owned(),
+        )),
     }
 }
 
@@ -109,8 +113,8 @@ mod tests {
             assert!(error.message.contains(words), "{error:?}");
         };
         check(b"a: 1\nb: Zo\xeb\n", (2, 6), "the byte 0xEB is not UTF-8");
-        check(b"\xff\xfea\0\n\0b\0\x00\xd8c\0", (2, 2), "0xD800 is half a character");
-        check(b"\xff\xfea\0b", (1, 2), "half a character of UTF-16 at the end");
+        check(b"\xff\xfea\0\n\0b\0\x00\xd8c\0", (2, 2), "0xD800 is an unpaired UTF-16 surrogate");
+        check(b"\xff\xfea\0b", (1, 2), "the file ends inside a UTF-16 character");
         check(b"\xff\xfe\0\0a\0\0\0", (1, 1), "UTF-32");
         check(b"a\0\0\0", (1, 1), "UTF-32");
     }

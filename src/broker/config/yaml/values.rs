@@ -63,7 +63,7 @@ pub fn word(words: &'static [&'static str]) -> impl Fn(&Value) -> Parsed<usize> 
 pub fn name(value: &Value) -> Parsed<String> {
     match text(value)? {
         text if (1..=255).contains(&text.len()) => Ok(text),
-        text => Err(format!("a text of {} bytes, expected 1 to 255", text.len())),
+        text => Err(format!("a string of {} bytes, expected 1 to 255", text.len())),
     }
 }
 
@@ -71,18 +71,18 @@ pub fn name(value: &Value) -> Parsed<String> {
 pub fn key(value: &Value) -> Parsed<String> {
     match text(value)? {
         text if text.len() <= 255 => Ok(text),
-        text => Err(format!("a text of {} bytes, expected at most 255", text.len())),
+        text => Err(format!("a string of {} bytes, expected at most 255", text.len())),
     }
 }
 
 /// A secret text that is not empty.
 pub fn secret(value: &Value) -> Parsed<Secret> {
     match value {
-        Value::Text(text) if text.is_empty() => Err("an empty text, expected a secret".to_owned()),
+        Value::Text(text) if text.is_empty() => Err("an empty string, expected a secret".to_owned()),
         Value::Text(text) => Ok(Secret(text.clone())),
-        Value::Null => Err(unexpected(value, "a text")),
+        Value::Null => Err(unexpected(value, "a string")),
         // The message does not repeat the value, because it may be a secret.
-        other => Err(format!("{}, expected a text: put it in quotes", kind(other))),
+        other => Err(format!("{}, expected a string: put it in quotes", kind(other))),
     }
 }
 
@@ -90,8 +90,8 @@ pub fn secret(value: &Value) -> Parsed<Secret> {
 pub fn text(value: &Value) -> Parsed<String> {
     match value {
         Value::Text(text) => Ok(text.clone()),
-        other @ (Value::Null | Value::List(_) | Value::Map(_)) => Err(unexpected(other, "a text")),
-        other => Err(unexpected(other, "a text: put it in quotes")),
+        other @ (Value::Null | Value::List(_) | Value::Map(_)) => Err(unexpected(other, "a string")),
+        other => Err(unexpected(other, "a string: put it in quotes")),
     }
 }
 
@@ -101,7 +101,7 @@ pub fn address(value: &Value) -> Parsed<SocketAddr> {
         Value::Text(text) => text.parse().ok(),
         _ => None,
     };
-    parsed.ok_or_else(|| unexpected(value, "ADDRESS:PORT, as 127.0.0.1:5672 or [::]:5672"))
+    parsed.ok_or_else(|| unexpected(value, "ADDRESS:PORT, such as 127.0.0.1:5672 or [::]:5672"))
 }
 
 /// A number of bytes within `range`.
@@ -114,7 +114,7 @@ pub fn size(range: RangeInclusive<u64>) -> impl Fn(&Value) -> Parsed<u64> {
         };
         bytes.filter(|bytes| range.contains(bytes)).ok_or_else(|| {
             let (from, to) = (units::show_bytes(*range.start()), units::show_bytes(*range.end()));
-            unexpected(value, &format!("a size from {from} to {to}, as 128 MiB"))
+            unexpected(value, &format!("a size from {from} to {to}, such as 128 MiB"))
         })
     }
 }
@@ -129,7 +129,7 @@ pub fn duration(range: RangeInclusive<Duration>) -> impl Fn(&Value) -> Parsed<Du
         };
         duration.filter(|duration| range.contains(duration)).ok_or_else(|| {
             let (from, to) = (units::show_duration(*range.start()), units::show_duration(*range.end()));
-            unexpected(value, &format!("a duration from {from} to {to}, as 30 s"))
+            unexpected(value, &format!("a duration from {from} to {to}, such as 30 s"))
         })
     }
 }
@@ -158,7 +158,7 @@ fn describe(value: &Value) -> String {
         Value::Boolean(value) => format!("the boolean {value}"),
         Value::Integer(number) => format!("the number {number}"),
         Value::Float(number) => format!("the number {number}"),
-        Value::Text(text) => format!("the text {text:?}"),
+        Value::Text(text) => format!("the string {text:?}"),
         other => kind(other).to_owned(),
     }
 }
@@ -169,7 +169,7 @@ pub fn kind(value: &Value) -> &'static str {
         Value::Null => "nothing",
         Value::Boolean(_) => "a boolean",
         Value::Integer(_) | Value::Float(_) => "a number",
-        Value::Text(_) => "a text",
+        Value::Text(_) => "a string",
         Value::List(_) => "a sequence",
         Value::Map(_) => "a mapping",
     }

@@ -34,14 +34,15 @@ fn main() -> ExitCode {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let outcome = match words[..] {
         [stage, rounds] => {
-            rounds.parse().map_err(|_| format!("`{rounds}` is no number")).and_then(|rounds: u32| match stage
-            {
-                "codec" => Ok(codec::run(rounds)),
-                "kernel" => kernel::run(rounds),
-                "engine" => engine::run::<Amqp091Client>(rounds),
-                "engine-0-10" => engine::run::<Amqp010Client<false>>(rounds),
-                "engine-0-10-explicit" => engine::run::<Amqp010Client<true>>(rounds),
-                other => Err(format!("no stage `{other}`; see the head of this program's source")),
+            rounds.parse().map_err(|_| format!("`{rounds}` is not a number")).and_then(|rounds: u32| {
+                match stage {
+                    "codec" => Ok(codec::run(rounds)),
+                    "kernel" => kernel::run(rounds),
+                    "engine" => engine::run::<Amqp091Client>(rounds),
+                    "engine-0-10" => engine::run::<Amqp010Client<false>>(rounds),
+                    "engine-0-10-explicit" => engine::run::<Amqp010Client<true>>(rounds),
+                    other => Err(format!("no stage `{other}`; see the head of this program's source")),
+                }
             })
         }
         _ => Err("expected a stage and a number of rounds".to_owned()),

@@ -8,16 +8,16 @@ use fairlead_kernel::Value;
 
 type Arguments = Vec<(String, Value)>;
 
-/// What queues and exchanges have alike.
+/// Options for both queues and exchanges.
 #[derive(Args, Clone, Debug)]
 struct Common {
-    /// The exchange for what cannot be routed, or is rejected or orphaned
+    /// The exchange for unroutable, rejected or orphaned messages
     #[arg(long, value_name = "EXCHANGE")]
     alternate_exchange: Option<String>,
-    /// It survives a restart
+    /// Keep it across a restart
     #[arg(long)]
     durable: bool,
-    /// An argument that there is no option for; auto-delete=true too
+    /// An additional argument that has no option of its own, such as auto-delete=true
     #[arg(long = "argument", value_name = "NAME=VALUE")]
     arguments: Vec<String>,
     /// Replication in a cluster of qpidd: none, configuration or all
@@ -37,32 +37,32 @@ enum LimitPolicy {
 /// `add queue`
 #[derive(Args, Clone, Debug)]
 pub struct AddQueue {
-    /// Its name
+    /// The queue's name
     name: String,
     #[command(flatten)]
     common: Common,
-    /// Bytes at most
+    /// Maximum queue size in bytes
     #[arg(long, value_name = "N")]
     max_queue_size: Option<u64>,
-    /// Messages at most
+    /// Maximum number of messages
     #[arg(long, value_name = "N")]
     max_queue_count: Option<u64>,
-    /// What happens at a limit
+    /// The action when a limit is reached
     #[arg(long, value_name = "POLICY")]
     limit_policy: Option<LimitPolicy>,
-    /// Only the last message of each value of this header stays
+    /// Keep only the last message for each value of this header
     #[arg(long, value_name = "HEADER")]
     lvq_key: Option<String>,
-    /// Stop publishers above so many bytes
+    /// Stop publishers above this many bytes
     #[arg(long, value_name = "N")]
     flow_stop_size: Option<u64>,
-    /// Let them go on below so many bytes
+    /// Resume publishers below this many bytes
     #[arg(long, value_name = "N")]
     flow_resume_size: Option<u64>,
-    /// Stop publishers above so many messages
+    /// Stop publishers above this many messages
     #[arg(long, value_name = "N")]
     flow_stop_count: Option<u64>,
-    /// Let them go on below so many messages
+    /// Resume publishers below this many messages
     #[arg(long, value_name = "N")]
     flow_resume_count: Option<u64>,
     /// The header with the name of a message's group
@@ -71,10 +71,10 @@ pub struct AddQueue {
     /// Groups are shared among consumers
     #[arg(long)]
     shared_groups: bool,
-    /// Files of the queue's journal, for brokers that have one a queue
+    /// Number of journal files, for brokers that have a journal per queue
     #[arg(long, value_name = "N")]
     file_count: Option<u64>,
-    /// Pages of a file of that journal
+    /// Size of each journal file, in pages
     #[arg(long, value_name = "N")]
     file_size: Option<u64>,
 }
@@ -82,10 +82,10 @@ pub struct AddQueue {
 /// `add exchange`
 #[derive(Args, Clone, Debug)]
 pub struct AddExchange {
-    /// direct, topic, fanout, headers, or another type of the broker's
+    /// direct, topic, fanout, headers, or another type that the broker supports
     #[arg(value_name = "TYPE")]
     kind: String,
-    /// Its name
+    /// The exchange's name
     name: String,
     #[command(flatten)]
     common: Common,
@@ -100,7 +100,7 @@ pub struct AddExchange {
 /// `del queue`
 #[derive(Args, Clone, Debug)]
 pub struct DelQueue {
-    /// Its name
+    /// The queue's name
     name: String,
     /// Even if it is used or not empty
     #[arg(long)]
@@ -195,7 +195,7 @@ impl Change {
 /// Reads the arguments of a binding to a headers exchange: `all` or `any`, and `name=value`.
 fn header_arguments(conditions: &[String]) -> Result<Arguments, ToolError> {
     let usage = |text: String| {
-        ToolError::Usage(format!("{text}; a headers exchange wants all or any, and NAME=VALUE"))
+        ToolError::Usage(format!("{text}; a headers exchange expects all or any, followed by NAME=VALUE"))
     };
     let [kind @ ("all" | "any"), conditions @ ..] =
         &*conditions.iter().map(String::as_str).collect::<Vec<_>>()
@@ -211,7 +211,7 @@ fn header_arguments(conditions: &[String]) -> Result<Arguments, ToolError> {
             continue;
         }
         let (name, value) =
-            condition.split_once('=').ok_or_else(|| usage(format!("`{condition}` is no condition")))?;
+            condition.split_once('=').ok_or_else(|| usage(format!("`{condition}` is not a condition")))?;
         arguments.push((name.to_owned(), Value::Text(value.to_owned())));
     }
     if arguments.len() == 1 {
@@ -327,6 +327,6 @@ mod tests {
         assert!(fault("").starts_with("nothing is neither all nor any"));
         assert!(fault("some a=1").starts_with("`some` is neither"));
         assert!(fault("all").starts_with("conditions are missing"));
-        assert!(fault("all a").starts_with("`a` is no condition"));
+        assert!(fault("all a").starts_with("`a` is not a condition"));
     }
 }

@@ -16,19 +16,19 @@ use fairlead_client::amqp_0_10::qmf::BROKER;
 use fairlead_kernel::Value;
 use std::process::ExitCode;
 
-/// Make, delete and list queues, exchanges and bindings
+/// Create, delete and list queues, exchanges and bindings
 ///
-/// Without a command it counts exchanges and queues.
+/// Without a command, counts exchanges and queues.
 #[derive(Args, Debug)]
 pub struct Config {
-    /// The broker's address: [user/password@]host[:port]. With TLS: amqps:// before it, and if needed
-    /// ?cacertfile=FILE&certfile=FILE&keyfile=FILE behind it
+    /// The broker's address: [user/password@]host[:port]. For TLS, prefix it with amqps:// and optionally
+    /// append ?cacertfile=FILE&certfile=FILE&keyfile=FILE
     #[arg(short, long, value_name = "BROKER", env = "FAIRLEAD_BROKER", global = true)]
     broker: Option<String>,
-    /// The same, as older tools have it
+    /// The broker's address, under the option name of older tools
     #[arg(short = 'a', long, value_name = "BROKER", global = true)]
     broker_addr: Option<String>,
-    /// Seconds to wait for the connection; 0 is for ever
+    /// Connection timeout in seconds; 0 waits forever
     #[arg(short, long, value_name = "SECONDS", default_value_t = 10, global = true)]
     timeout: u64,
     /// Show bindings in the lists of queues and exchanges
@@ -47,17 +47,17 @@ enum Action {
     Summary,
     /// List exchanges
     Exchanges {
-        /// Only those with this text in their name
+        /// List only exchanges whose name contains this string
         #[arg(default_value = "")]
         filter: String,
     },
     /// List queues
     Queues {
-        /// Only those with this text in their name
+        /// List only queues whose name contains this string
         #[arg(default_value = "")]
         filter: String,
     },
-    /// Make a queue or an exchange
+    /// Create a queue or an exchange
     #[command(subcommand)]
     Add(Add),
     /// Delete a queue or an exchange
@@ -65,38 +65,38 @@ enum Action {
     Del(Del),
     /// Bind a queue to an exchange
     Bind {
-        /// From which exchange
+        /// The source exchange
         exchange: String,
-        /// To which queue
+        /// The destination queue
         queue: String,
         /// The binding key
         #[arg(default_value = "")]
         key: String,
-        /// Of a headers exchange: all or any, and conditions
+        /// For a headers exchange: all or any, followed by conditions
         #[arg(value_name = "all|any NAME=VALUE")]
         conditions: Vec<String>,
     },
-    /// Take a binding away
+    /// Remove a binding
     Unbind {
-        /// From which exchange
+        /// The source exchange
         exchange: String,
-        /// To which queue
+        /// The destination queue
         queue: String,
         /// The binding key
         #[arg(default_value = "")]
         key: String,
     },
-    /// List objects of a class of the broker's management: queue, exchange, binding, connection, ...
+    /// List the management objects of a class: queue, exchange, binding, connection, ...
     List {
         /// The class
         class: String,
-        /// A property to show, in place of the usual ones
+        /// A property to show instead of the default properties
         #[arg(long = "show-property", value_name = "NAME")]
         properties: Vec<String>,
     },
-    /// Show or set what is logged
+    /// Show or set the log level
     Log {
-        /// As the broker has it: debug, or a filter
+        /// A level such as debug, or a filter in the broker's syntax
         level: Option<String>,
     },
     /// Stop the broker
@@ -105,9 +105,9 @@ enum Action {
 
 #[derive(Debug, Subcommand)]
 enum Add {
-    /// Make a queue
+    /// Create a queue
     Queue(AddQueue),
-    /// Make an exchange
+    /// Create an exchange
     Exchange(AddExchange),
 }
 
@@ -117,7 +117,7 @@ enum Del {
     Queue(DelQueue),
     /// Delete an exchange
     Exchange {
-        /// Its name
+        /// The exchange's name
         name: String,
     },
 }

@@ -15,16 +15,16 @@ use fairlead_kernel::Value;
 use std::cmp::Ordering;
 use std::process::ExitCode;
 
-/// Show what a broker has, and what it has done
+/// Show a broker's objects and statistics
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("what").required(true))]
 pub struct Stat {
     #[command(flatten)]
     broker: BrokerArgument,
-    /// Seconds to wait for the connection; 0 is for ever
+    /// Connection timeout in seconds; 0 waits forever
     #[arg(short, long, value_name = "SECONDS", default_value_t = 10)]
     timeout: u64,
-    /// The broker as a whole
+    /// General broker statistics
     #[arg(short, long, group = "what")]
     general: bool,
     /// Connections
@@ -33,7 +33,7 @@ pub struct Stat {
     /// Exchanges
     #[arg(short, long, group = "what")]
     exchanges: bool,
-    /// Queues, or the one that is named
+    /// All queues, or the named queue
     #[arg(short, long, group = "what")]
     queues: bool,
     /// Subscriptions
@@ -48,10 +48,10 @@ pub struct Stat {
     /// Sort by this column
     #[arg(short = 'S', long, value_name = "COLUMN")]
     sort_by: Option<String>,
-    /// From the least to the most, not the other way
+    /// Sort in increasing instead of decreasing order
     #[arg(short = 'I', long)]
     increasing: bool,
-    /// So many rows at most, of those that are sorted
+    /// Maximum number of rows to show when sorting
     #[arg(short = 'L', long, value_name = "N", default_value_t = 50)]
     limit: usize,
     /// A queue's name
@@ -203,7 +203,7 @@ async fn general(objects: &mut Objects) -> Result<Vec<String>, ToolError> {
 
 async fn find_broker(objects: &mut Objects) -> Result<Object, ToolError> {
     let broker = objects.first("broker").await?;
-    broker.ok_or_else(|| ToolError::Found("the management agent knows no broker".to_owned()))
+    broker.ok_or_else(|| ToolError::Found("the management agent returned no broker object".to_owned()))
 }
 
 async fn connections(objects: &mut Objects) -> Result<Rows, ToolError> {

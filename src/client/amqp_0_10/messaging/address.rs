@@ -73,7 +73,7 @@ impl FromStr for NodeAddress {
         let options = if parser.eat(';') { parser.map(0)? } else { Vec::new() };
         parser.skip_space();
         if !parser.rest.is_empty() {
-            return Err(parser.fault("something is behind the end"));
+            return Err(parser.fault("unexpected text after the end"));
         }
         Ok(NodeAddress { name, subject, options })
     }
@@ -132,7 +132,7 @@ impl Parser<'_> {
 
     /// What is behind a backslash: a character, or `x` or `u` with its number.
     fn escaped(&mut self) -> Result<char, NodeAddressError> {
-        let digits = match self.next().ok_or_else(|| self.fault("a backslash is at the end"))? {
+        let digits = match self.next().ok_or_else(|| self.fault("a trailing backslash"))? {
             'x' => 2,
             'u' => 4,
             other => return Ok(other),
@@ -165,7 +165,7 @@ impl Parser<'_> {
         while !self.eat('}') {
             let key = self.key()?;
             if !self.eat(':') {
-                return Err(self.fault(format!("`:` is missing behind `{key}`")));
+                return Err(self.fault(format!("`:` is missing after `{key}`")));
             }
             entries.push((key, self.value(depth + 1)?));
             if !self.eat(',') && self.peek() != Some('}') {
@@ -277,12 +277,12 @@ mod tests {
         check("", "a name is missing", 1);
         check("/x", "a name is missing", 1);
         check("q; create", "`{` is missing", 4);
-        check("q; {create}", "`:` is missing behind `create`", 11);
+        check("q; {create}", "`:` is missing after `create`", 11);
         check("q; {create: always", "`,` or `}` is missing", 19);
         check("q; {a: [1 2]}", "`,` or `]` is missing", 11);
         check("q; {a: 'b}", "a closing ' is missing", 11);
         check("q; {a: }", "a name or a value is missing", 8);
-        check("q; {} x", "something is behind the end", 7);
+        check("q; {} x", "unexpected text after the end", 7);
         check("q\\x4", "2 hexadecimal digits are missing", 4);
         let deep = format!("q; {}", "{a:".repeat(40));
         assert!(deep.parse::<NodeAddress>().unwrap_err().to_string().contains("nested deeper than 32"));

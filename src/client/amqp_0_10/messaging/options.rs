@@ -159,7 +159,7 @@ impl At<'_> {
     fn text(&self, value: &Value) -> Result<String, NodeAddressError> {
         match value {
             Value::Text(text) => Ok(text.clone()),
-            other => Err(self.fault(format!("{other:?} is not a text"))),
+            other => Err(self.fault(format!("{other:?} is not a string"))),
         }
     }
 
@@ -192,7 +192,7 @@ impl At<'_> {
         let text = self.text(value)?;
         let found = words.iter().find(|(word, _)| *word == text).map(|(_, meaning)| *meaning);
         let known: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-        found.ok_or_else(|| self.fault(format!("`{text}` is none of {}", known.join(", "))))
+        found.ok_or_else(|| self.fault(format!("`{text}` is not one of {}", known.join(", "))))
     }
 }
 
@@ -353,7 +353,7 @@ mod tests {
             let error = of(address, Direction::Sender).unwrap_err().to_string();
             assert_eq!(error, format!("error in options: {fault}"));
         };
-        check("q; {create: maybe}", "create: `maybe` is none of always, sender, receiver, never");
+        check("q; {create: maybe}", "create: `maybe` is not one of always, sender, receiver, never");
         check("q; {node: 1}", "node: Int64(1) is not a map");
         check("q; {node: {durable: 5}}", "node.durable: Int64(5) is not true or false");
         check(

@@ -204,7 +204,7 @@ def test_a_selector_goes_over_what_waits(connection, queue):
         ("colour = ", "selector, character 10: ..."),
         ("colour LIKE 5", "selector, character 13: ..."),
         ("a AND " * 2000 + "a", "selector, character 1: expected at most 8192 bytes, not 12001"),
-        (5, "expected text, got ..."),
+        (5, "expected a string, got ..."),
     ],
 )
 def test_a_selector_that_is_none(channel, queue, selector, fault):
