@@ -1,5 +1,5 @@
-//! What the project's tools need of the machine: looked for, installed by apt where this is root, else named; and
-//! programs that are run with their output in a log.
+//! Checks the prerequisites of the project's tools. Missing ones are installed with apt when running as root,
+//! and reported otherwise. Also runs commands with their output in a log file.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

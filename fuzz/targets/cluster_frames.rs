@@ -1,5 +1,5 @@
-//! Any bytes as a frame of a link, a handshake and a control message between nodes: no decoder panics, and a control
-//! message that was decoded and encoded is not changed by doing so again.
+//! Decodes arbitrary bytes as a link frame, a handshake and a control message between nodes. No decoder may
+//! panic, and a control message that was decoded and encoded must survive a second round trip unchanged.
 
 pub fn run(data: &[u8]) {
     let _ = fairlead_engine::cluster::decode_frame(data);

@@ -1,6 +1,7 @@
-//! The 0-10 decoder, connection and session machine under any bytes behind a handshake, any answers, deliveries, time, and
-//! connections that are cut and followed by others which resume their sessions: nothing panics, everything it writes are
-//! frames that decode, and what it holds of unfinished commands is gone with the connection's end.
+//! Feeds the 0-10 decoder, connection and sessions with arbitrary bytes after a handshake, engine replies,
+//! deliveries and time. Connections are cut, and new connections resume their sessions. Nothing may panic,
+//! all output must decode as frames, and the buffers of unfinished commands must be freed when the connection
+//! ends.
 
 use fairlead_amqp_0_10::codec::frame;
 use fairlead_amqp_0_10::connection::{

@@ -1,5 +1,5 @@
-//! The 0-9-1 connection machine under any sequence of frames, answers, deliveries and time: nothing panics,
-//! everything it writes are frames that decode, and once it is closed it asks for nothing more.
+//! Feeds the 0-9-1 connection with arbitrary frames, engine replies, deliveries and time. Nothing may panic,
+//! all output must decode as frames, and a closed connection must make no further requests.
 
 use fairlead_amqp_0_9_1::codec::{Payload, frame};
 use fairlead_amqp_0_9_1::connection::{Batch, Connection, ConnectionConfig, Peer};

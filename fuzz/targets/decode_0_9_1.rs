@@ -1,5 +1,5 @@
-//! Any bytes through the 0-9-1 decoders: frames, methods, properties and tables. What decodes is encoded
-//! again and must decode to the same; nothing may panic, and a frame never claims more than is there.
+//! Feeds arbitrary bytes to the 0-9-1 decoders for frames, methods, properties and tables. Decoded values
+//! must survive a round trip, nothing may panic, and a frame must never be longer than its input.
 
 use fairlead_amqp_0_9_1::codec::{EncodeMethod, Payload, Value, frame, properties};
 use fairlead_amqp_0_9_1::spec::{BasicProperties, Method};

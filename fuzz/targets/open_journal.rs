@@ -1,5 +1,6 @@
-//! Any records, with right checksums, and then any bytes as the data folder of a journal: it opens or says why not,
-//! nothing panics, and a journal that opened takes a record and gives it back when it is opened again.
+//! Opens a journal on arbitrary records with valid checksums, and then on arbitrary bytes. It must open or
+//! return an error, and must not panic. A journal that opens must accept a record and return it after
+//! reopening.
 
 use std::io::IoSlice;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Any text as a selector: the parser does not panic, the text of a selector parses again, and evaluation stays within
-//! its budget and gives the same result for both.
+//! Parses arbitrary strings as selectors. The parser must not panic, and a selector's text must parse again.
+//! Evaluation must stay within its budget and give the same result for both parses.
 
 use fairlead_kernel::selector::{COMPARISONS_MOST, Operand, Properties, Selector};
 

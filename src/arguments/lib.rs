@@ -1,4 +1,5 @@
-//! The arguments that queues are declared with: one row for each, with its names, its values and the setting it becomes.
+//! The arguments that queues are declared with: a table with one row per argument, giving its names, its
+//! valid values and the setting that it maps to.
 //!
 //! AMQP 0-9-1, the configuration file, policies and the HTTP API read this table, and AMQP 0-10 reads the rows that have a
 //! name there. A new argument is a row here and a setting in the kernel. Arguments that only Apache Qpid has are in the

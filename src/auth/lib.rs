@@ -1,9 +1,9 @@
-//! Who may come in, and who may do what. Nothing here has a clock or a socket.
+//! Authentication and authorisation. This crate uses no clock and no socket.
 //!
 //! This file checks names and secrets against the configuration file's users.
 //!
 //! - `scram`, `token`: logins that send no password.
-//! - `failed_logins`: slows guessing down.
+//! - `failed_logins`: rate-limits password guessing.
 //! - `rights`: decides whether a user may do something. `needs`: the permissions that each action needs.
 
 pub mod failed_logins;

@@ -1,4 +1,4 @@
-//! The permissions that each action needs, whichever protocol asks for it. They are those of RabbitMQ.
+//! The permissions that each action requires, in every protocol. They match RabbitMQ's.
 
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::session::Request;

@@ -1,4 +1,4 @@
-//! Password hashes as RabbitMQ makes them: 4 bytes of salt, then the digest of salt and password, in base64.
+//! Password hashes in RabbitMQ's format: 4 bytes of salt, then the digest of salt and password, in base64.
 
 use crate::same_secret;
 use base64::Engine;

@@ -1,4 +1,4 @@
-//! What one user may do in one virtual host. [`Rights::allows`] is the decision for every protocol.
+//! The permissions of one user in one virtual host. [`Rights::allows`] makes the decision for every protocol.
 
 use crate::needs::{Need, Right};
 use crate::token::Scope;

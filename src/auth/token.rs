@@ -1,7 +1,7 @@
-//! Tokens in place of passwords, and their scopes in the form that RabbitMQ has.
+//! Login with a token instead of a password, and token scopes in RabbitMQ's format.
 //!
-//! A scope is `RIGHT:VHOST/NAME`, `RIGHT:VHOST/NAME/ROUTING-KEY` or `tag:TAG`. In the parts, `*` stands for any
-//! text, and `%2F`, `%2A` and `%25` for a slash, a star and a percent sign.
+//! A scope is `RIGHT:VHOST/NAME`, `RIGHT:VHOST/NAME/ROUTING-KEY` or `tag:TAG`. In the parts, `*` stands for
+//! any string, and `%2F`, `%2A` and `%25` for a slash, a star and a percent sign.
 
 use crate::needs::{Need, Right};
 use fairlead_kernel::Time;

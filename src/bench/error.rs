@@ -1,4 +1,4 @@
-//! Why a measurement did not come about.
+//! The errors that make a measurement fail.
 
 use std::io;
 use std::path::PathBuf;

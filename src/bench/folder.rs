@@ -1,4 +1,4 @@
-//! A folder for what a started broker keeps, beside other temporary files: `TMPDIR` says where. It goes with its value.
+//! A temporary data directory for a started broker, under `TMPDIR`. It is deleted when its handle is dropped.
 
 use crate::error::Error;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! One question to a broker's HTTP port: `/metrics` and `/health/ready` are all that is asked.
+//! A minimal HTTP client for a broker's `/metrics` and `/health/ready`.
 
 use crate::error::Error;
 use std::net::Ipv4Addr;

@@ -6,7 +6,7 @@
 //!                            measure: CPU time, memory (machine) -> report: table, JSON
 //! ```
 //!
-//! Everything runs in one thread, bound to one core; the broker is bound to another.
+//! Everything runs in one thread, pinned to one core; the broker is pinned to another.
 
 mod amqp_0_10;
 mod cli;

@@ -1,4 +1,4 @@
-//! What one round of a scenario found, and how it is taken.
+//! The measurements of one round of a scenario, and how they are taken.
 
 use crate::error::Error;
 use crate::machine::process::Process;

@@ -1,4 +1,4 @@
-//! Programs that a measurement starts: a fresh Fairlead, or the relay. Each ends when its handle is dropped.
+//! Processes that a measurement starts: a fresh Fairlead, or the relay. Each ends when its handle is dropped.
 
 use crate::error::Error;
 use crate::machine::process::Process;

@@ -1,4 +1,4 @@
-//! Where the measurements stand: a bar on a terminal; elsewhere a line for each result, and one each ten seconds.
+//! Shows progress: a bar on a terminal, and otherwise a line per result and a line every ten seconds.
 
 use std::cell::RefCell;
 use std::io::{IsTerminal, Write, stderr};

@@ -1,4 +1,4 @@
-//! Runs scenarios against targets, alternately, and collects what they found.
+//! Runs scenarios against targets, alternately, and collects the results.
 
 use crate::error::Error;
 use crate::measure::{Sample, median};

@@ -1,4 +1,4 @@
-//! How long, how often and how much is measured: the command line's numbers.
+//! The command-line settings for the duration, repetitions and sizes of measurements.
 
 use clap::Args;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What is measured: a broker at a URL, a fresh Fairlead from its binary, or the relay.
+//! The target of a measurement: a broker at a URL, a fresh Fairlead from its binary, or the relay.
 
 use crate::amqp_0_10::Session;
 use crate::cluster::{self, SecondNode};

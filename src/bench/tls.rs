@@ -1,4 +1,4 @@
-//! TLS for a Fairlead that is started: a certificate that is made for it, and its configuration.
+//! Generates a certificate and the TLS configuration for a Fairlead that the benchmark starts.
 
 use crate::error::Error;
 use clap::ValueEnum;

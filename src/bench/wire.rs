@@ -1,4 +1,4 @@
-//! A connection that messages go through, in the protocol that is measured, and publishes encoded for it.
+//! A connection in the protocol that is measured, and publishes encoded for that protocol.
 
 use crate::amqp_0_10::{self, Session, TransferTemplate};
 use clap::ValueEnum;

@@ -1,7 +1,7 @@
-//! The program `fairlead`: the broker and its command line tools.
+//! The `fairlead` binary: the broker and its command line tools.
 //!
 //! - `cli`: the commands.
-//! - `cluster`: sockets and files of a node of a cluster.
+//! - `cluster`: sockets and files of a cluster node.
 //! - `config`: reads the configuration.
 //! - `lifecycle`: starts, reloads and stops the broker.
 //! - `net`: accepts connections and detects their protocol.

@@ -1,4 +1,4 @@
-//! `fairlead ctl cluster`: shows the nodes of a cluster, and decides about those that are away.
+//! `fairlead ctl cluster`: shows the nodes of a cluster, removes nodes, and bootstraps without some peers.
 
 use super::api::{Api, CtlError};
 use super::table;

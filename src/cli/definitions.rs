@@ -1,4 +1,4 @@
-//! `fairlead ctl definitions`: saves and loads definitions.
+//! `fairlead ctl definitions`: exports and imports definitions.
 
 use super::api::{Api, CtlError, segment};
 use super::objects::standard_input;

@@ -1,4 +1,4 @@
-//! Keeps names that users have chosen from steering a terminal, or from looking like other text.
+//! Escapes user-chosen names, so that they cannot control a terminal or imitate other output.
 
 use std::borrow::Cow;
 

@@ -1,5 +1,5 @@
-//! `fairlead journal`: works with what a broker has stored. `verify`, `dump` and `stats` read the data folder
-//! of a stopped broker and change nothing. `snapshot` lets a running broker copy its data.
+//! `fairlead journal`: inspects or copies a broker's journal. `verify`, `dump` and `stats` read the data
+//! directory of a stopped broker and change nothing. `snapshot` lets a running broker copy its data.
 
 use super::api::{Api, CtlError, Target};
 use super::table;

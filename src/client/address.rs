@@ -1,5 +1,5 @@
-//! Where a broker is and who asks: `amqp://user:password@host:port/vhost`, or `amqps://` with the parameters of
-//! [`Tls`].
+//! A broker's address with credentials: `amqp://user:password@host:port/vhost`, or `amqps://` with the
+//! parameters of [`Tls`].
 
 use crate::host_and_port::host_and_port;
 use crate::{Error, ParameterError, Tls, socket};

@@ -1,4 +1,4 @@
-//! Which published messages still wait for their confirm.
+//! Tracks the published messages that are not confirmed yet.
 
 use crate::Error;
 use std::collections::VecDeque;

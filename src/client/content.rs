@@ -1,4 +1,4 @@
-//! Contents: a header frame and the body frames behind it.
+//! Message content: a header frame and the body frames after it.
 
 use crate::{Connection, Error};
 use fairlead_amqp_0_9_1::codec::Payload;

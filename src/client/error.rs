@@ -1,4 +1,4 @@
-//! What can go wrong between this client and a broker.
+//! The errors of the AMQP 0-9-1 client.
 
 use fairlead_amqp_0_9_1::codec::{DecodeError, FrameError};
 use std::io;

@@ -1,4 +1,4 @@
-//! `host`, `host:port`, and `[host]:port` for addresses of IPv6: the part that all forms of a broker's address share.
+//! Parses `host`, `host:port` and, for IPv6, `[host]:port`. All forms of a broker's address share this part.
 
 /// The port that brokers listen on for AMQP without TLS.
 const DEFAULT_PORT: u16 = 5672;

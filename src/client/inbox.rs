@@ -1,6 +1,6 @@
 //! The read buffer: bytes from the socket until their frames have been taken.
 //!
-//! It starts small, for ten thousand idle connections, and doubles while reads fill it.
+//! It starts small, so that thousands of idle connections are cheap, and doubles while reads fill it.
 
 use crate::Error;
 use fairlead_amqp_0_9_1::codec::{Frame, frame};

@@ -7,8 +7,8 @@
 //! socket -> Connection::read -> next_frame: frames borrowed from the read buffer -> ContentProgress, ConfirmWindow
 //! ```
 //!
-//! One task owns a connection and all its channels: there is no background task, and what is not read stays in the
-//! socket, which is how a slow consumer holds its broker back. Heartbeats are negotiated off.
+//! One task owns a connection and all its channels: there is no background task, and unread data stays in the
+//! socket, so a slow consumer applies backpressure to its broker. Heartbeats are negotiated off.
 
 mod address;
 pub mod amqp_0_10;

@@ -1,4 +1,4 @@
-//! The methods that are one question and one answer, and those that have no answer.
+//! The methods that have a single reply or no reply.
 
 use crate::{Connection, Error, Message};
 use fairlead_amqp_0_9_1::codec::Table;

@@ -1,4 +1,4 @@
-//! Publishes, encoded many to a buffer.
+//! Encodes many publishes into one buffer.
 
 use fairlead_amqp_0_9_1::codec::frame;
 use fairlead_amqp_0_9_1::spec::{BasicProperties, CLASS_BASIC, basic};

@@ -1,4 +1,4 @@
-//! A TCP connection to the first address of a host that answers, with TLS if that is asked for.
+//! Connects by TCP to the first reachable address of a host, optionally with TLS.
 
 use crate::Tls;
 use fairlead_tls::Stream;

@@ -1,4 +1,4 @@
-//! TLS as an address asks for it: `amqps://host?cacertfile=ca.pem&certfile=ann.pem&keyfile=ann.key`. The
+//! The TLS parameters of an address: `amqps://host?cacertfile=ca.pem&certfile=ann.pem&keyfile=ann.key`. The
 //! parameters have RabbitMQ's names.
 
 use fairlead_tls::{ClientSettings, Connector, Identity, Stream};

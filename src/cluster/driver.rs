@@ -1,4 +1,4 @@
-//! Sends heartbeats, and tells the application what follows from those of others.
+//! Sends heartbeats, and notifies the application of changes that follow from the peers' heartbeats.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

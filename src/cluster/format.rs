@@ -1,7 +1,7 @@
 //! The cluster format: the newest encoding that every member understands.
 //!
-//! Each handshake tells the peer's newest format. When all members offer a newer format than the cluster has, any node
-//! proposes to raise it. Nodes that offer only older formats are refused from then on.
+//! Each handshake reports the peer's newest format. When all members offer a newer format than the cluster
+//! has, any node proposes to raise it. Nodes that offer only older formats are refused from then on.
 
 use crate::MAX_NODES;
 use crate::state::{Shared, State};

@@ -1,7 +1,8 @@
-//! How a node comes to belong to a cluster.
+//! Cluster bootstrap and joining.
 //!
-//! A node without a cluster introduces itself to all its peers, again and again. If one has a cluster, that one has it
-//! admitted. If all say that they have none, the node with the first name founds one with them.
+//! A node without a cluster repeatedly introduces itself to all its peers. If a peer belongs to a cluster,
+//! that peer proposes to admit the node. If no peer does, the node whose name sorts first bootstraps a
+//! cluster with all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

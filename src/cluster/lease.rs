@@ -1,9 +1,12 @@
-//! Leases: who may route, and up to which index all of them have applied the log.
+//! Leases: which nodes may route, and the log index that all of those nodes have applied.
 //!
-//! Nodes grant leases to each other, whoever leads. A grant names an index, and its holder may use it once it has
-//! applied that. While a grant runs, its giver *clears* no later index that the holder has not applied. A node may
-//! route while it has a grant of somebody in every majority; its own counts always. So an index that a majority has
-//! cleared is applied by all that route.
+//! Nodes grant leases to each other, independently of the Raft leader. A grant names an index, and its holder
+//! may use it after applying that index. While a grant is valid, the grantor does not *clear* a later index
+//! that the holder has not applied. A node may route while it holds a grant from at least one member of every
+//! majority; its own grant always counts. An index that a majority has cleared has therefore been applied by
+//! every node that routes.
+//!
+//! docs/internals/leases.md describes the protocol and gives its safety argument.
 
 use std::collections::VecDeque;
 use std::time::Duration;

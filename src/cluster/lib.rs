@@ -1,14 +1,14 @@
-//! Nodes that form a cluster: founding, one log, leases and links.
+//! The cluster layer: bootstrap, the Raft log, leases and links.
 //!
 //! [`start`] runs a node on a [`Runtime`] and a [`Transport`], for an [`Application`].
 //! docs/internals/cluster-layer.md explains the protocols.
 //!
-//! - `state`: what the tasks of a node share. They wait for conditions on it.
-//! - `founding`: how a node comes to belong to a cluster.
-//! - `format`: when the cluster format rises.
+//! - `state`: the state shared by a node's tasks, which wait for conditions on it.
+//! - `founding`: bootstrap and joining.
+//! - `format`: upgrades of the cluster format.
 //! - `rollback`: detects a node that runs on an old copy of its data directory.
-//! - `driver`, `lease`: heartbeats, and what follows from them.
-//! - `log`: what is agreed on, and how it is proposed and applied.
+//! - `driver`, `lease`: heartbeats and leases.
+//! - `log`: proposes and applies Raft log entries.
 //! - `net`: handshakes and control connections.
 //! - `link`: the frames of the application.
 

@@ -1,4 +1,4 @@
-//! A node as its process sees it: start, status, an operator's commands, stop.
+//! The public interface of a node: startup, status, operator commands and shutdown.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

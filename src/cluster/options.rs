@@ -1,4 +1,4 @@
-//! What a node is started with.
+//! The startup options of a node.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

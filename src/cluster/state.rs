@@ -1,7 +1,8 @@
-//! What the tasks of a node share.
+//! The state shared by the tasks of a node.
 //!
-//! Locks have an order: the application's turn, the gate of a link, the state. The first two only keep calls to the
-//! application apart, and nothing that it calls takes them. The state is never locked during such a call.
+//! The lock order is: the application's `turn` lock, a link's gate, the state. The first two only serialise
+//! calls into the application, and nothing that the application calls takes them. The state is never locked
+//! during such a call.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU32, AtomicU64};

@@ -1,4 +1,4 @@
-//! Connections between nodes, given from outside: TCP, TLS, or a simulated network.
+//! The injected transport between nodes: TCP, TLS, or a simulated network.
 
 use fairlead_consensus::Boxed;
 use tokio::io::{AsyncRead, AsyncWrite};

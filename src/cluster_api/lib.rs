@@ -1,6 +1,6 @@
-//! What the engine and the cluster layer tell each other.
+//! The interface between the engine and the cluster layer.
 //!
-//! The cluster layer knows nodes, one agreed log and links, and nothing of queues. The engine knows nothing of
+//! The cluster layer knows nodes, the Raft log and links, and nothing of queues. The engine knows nothing of
 //! consensus or sockets. The layer holds none of its locks while it calls the engine.
 
 use bytes::Bytes;

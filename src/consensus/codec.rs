@@ -1,7 +1,7 @@
 //! The encoding of records and messages.
 //!
-//! Numbers are big-endian. Bytes, texts and collections begin with a count of 32 bits, options and enums with a tag
-//! of 8 bits. Fields follow each other without names, so a stored type never changes: it gets a new tag.
+//! Numbers are big-endian. Bytes, strings and collections begin with a 32-bit count, options and enums with
+//! an 8-bit tag. Fields follow each other without names, so a stored type never changes: it gets a new tag.
 
 use std::collections::{BTreeMap, BTreeSet};
 

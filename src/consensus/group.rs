@@ -1,4 +1,4 @@
-//! One node's part in a group that agrees on a log.
+//! One node's membership in a Raft group.
 
 use std::collections::BTreeSet;
 use std::future::Future;

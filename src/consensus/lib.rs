@@ -1,8 +1,8 @@
-//! One log that several nodes agree on: Raft on a journal.
+//! A replicated log: Raft on a journal.
 //!
-//! This is the only crate that knows openraft. Its face is not generic, so openraft is compiled once. A [`Group`]
-//! keeps its log in a [`Store`], runs its tasks in a [`Scope`], and asks its [`Host`] to apply entries and to carry
-//! messages.
+//! This is the only crate that knows openraft. Its interface is not generic, so openraft is compiled once. A
+//! [`Group`] keeps its log in a [`Store`], runs its tasks in a [`Scope`], and asks its [`Host`] to apply
+//! entries and to carry messages.
 
 pub mod codec;
 mod group;

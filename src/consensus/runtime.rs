@@ -1,4 +1,4 @@
-//! Tasks, time and random numbers, given from outside so that a seed can drive them.
+//! Tasks, time and random numbers, injected so that a seeded simulation can control them.
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};

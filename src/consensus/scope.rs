@@ -1,4 +1,4 @@
-//! The tasks of one node: they end together, and a panic in one is the end of all.
+//! The tasks of one node. They end together, and a panic in one task ends all of them.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,7 +1,8 @@
-//! Vote, entries and snapshot: all in memory, and in a journal of their own.
+//! Stores the Raft vote, entries and snapshot, in memory and in a dedicated journal.
 //!
-//! Each write is a list of updates, cut into records. A list whose last record is missing never happened. A snapshot
-//! is saved as a checkpoint of the journal, which is the list that makes everything anew.
+//! Each write is a list of updates, split into records. Recovery ignores a list whose last record is missing.
+//! A snapshot is saved as a journal checkpoint, which holds the list of updates that rebuilds the whole
+//! state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

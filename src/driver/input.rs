@@ -1,4 +1,4 @@
-//! Memory for reading from sockets. A thread lends it to a connection while bytes flow, and a waiting
+//! Memory for reading from sockets. A thread lends it to a connection while data is arriving, and an idle
 //! connection keeps very little.
 //!
 //! A read buffer has 64 KiB. It grows to 256 KiB while reads fill it, and shrinks when they do not. (Measured

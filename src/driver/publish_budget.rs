@@ -1,7 +1,7 @@
-//! Limits how much one connection may publish in a turn, because all others wait meanwhile.
+//! Limits how much one connection may publish per iteration, because the other connections wait meanwhile.
 //!
-//! The cost of a message grows with the number of queues that it reaches. So turns and batches are limited by
-//! the number of entries in queues, and not only by bytes.
+//! The cost of a message grows with the number of queues that it reaches. Iterations and batches are
+//! therefore limited by the number of queue entries as well as by bytes.
 
 use super::publish_memory::PUBLISH_BATCH;
 

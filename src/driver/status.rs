@@ -1,5 +1,5 @@
-//! The status of a connection, whatever its protocol: whether operators see something new, whether its
-//! publishers are blocked, and why it ends.
+//! The protocol-independent status of a connection: whether its details for operators have changed, whether
+//! its publishers are blocked, and why it ends.
 //!
 //! Errors, requests and events pass through here on their way between adapter and engine.
 

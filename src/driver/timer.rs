@@ -1,5 +1,5 @@
-//! The one timer of a connection. It is set to the earliest deadline. When the deadline moves to a later
-//! time, the timer is left alone, and finds that out when it fires.
+//! The single timer of a connection, set to the earliest deadline. When the deadline moves later, the timer
+//! is not reset; the new deadline is picked up when the timer fires.
 
 use fairlead_engine::Clock;
 use fairlead_kernel::Time;

@@ -1,4 +1,4 @@
-//! Errors, for those who open a journal, append, read, or run the writer.
+//! The errors of opening, appending to, reading and writing a journal.
 
 use std::io;
 

@@ -1,7 +1,7 @@
-//! The journal as its callers see it: append, read, release, and ask what is durable.
+//! The journal's public interface: append, read, release, and query what is durable.
 //!
-//! Any thread may call these functions. Only `read` uses the disk. The writer and the keeper have files of
-//! their own.
+//! Any thread may call these functions. Only `read` uses the disk. The writer and the segment allocator are
+//! in separate modules.
 
 use std::io;
 use std::sync::Arc;

@@ -3,17 +3,18 @@
 //! [`Journal::append`] puts a record into a buffer, and returns its position at once. The [`Writer`] takes
 //! the buffered records as one batch, writes it, syncs once, and calls [`Events::durable`]. The [`Keeper`]
 //! prepares the next segment file, and recycles segments that nothing needs: they have no live record and no
-//! part of the newest [`Checkpoint`], and a start would not replay them. [`Journal::open`] gives every stream
-//! its checkpoint and its records back. It also tells a torn end from damage, and begins a new epoch.
+//! part of the newest [`Checkpoint`], and recovery would not replay them. [`Journal::open`] gives every
+//! stream its checkpoint and its records back. It also distinguishes a torn tail from corruption, and begins
+//! a new epoch.
 //!
 //! The journal knows bytes, streams and positions, but not what they mean. docs/internals/journal-format.md describes
 //! the bytes.
 //!
-//! The folders:
+//! The modules:
 //! - `writer`: buffers records and writes them in batches.
-//! - `segments`: the files of the log, and what keeps each of them.
-//! - `checkpoint`: snapshots of streams, so that a start need not replay everything.
-//! - `recovery`: opens a folder after a stop or a crash, or looks at a stopped one.
+//! - `segments`: the files of the log, and the references that retain each of them.
+//! - `checkpoint`: snapshots of streams, so that recovery need not replay everything.
+//! - `recovery`: opens a directory after a shutdown or a crash, or inspects a stopped journal.
 //! - `backend`: the disk, real or simulated.
 
 pub mod backend;

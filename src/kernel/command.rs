@@ -1,4 +1,4 @@
-//! Commands, which make the state of a queue, and the log that keeps them.
+//! The commands that change the state of a queue, and the log that stores them.
 //!
 //! A queue decides what happens, and gives the [`Command`] for it to its [`CommandLog`]. The queue applies it
 //! at once if the log says [`Apply::Now`]. Otherwise the owner of the log calls

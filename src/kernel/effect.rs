@@ -1,7 +1,8 @@
-//! What a queue asks its caller to do.
+//! The effects of a queue step: actions that the caller must carry out.
 //!
 //! Each step of a queue adds to an [`Effects`] buffer that the caller owns. Before the caller unlocks the
-//! queue, it moves the deliveries into outboxes. Then it does the rest, and calls [`Effects::clear`].
+//! queue, it moves the deliveries into outboxes. Then it carries out the other effects, and calls
+//! [`Effects::clear`].
 
 pub use crate::queue::{DeliveryBatch, DeliveryCursor, Run, Slot};
 

@@ -5,14 +5,14 @@
 //!
 //! A protocol adapter turns bytes into [`session::Publish`]es and [`session::Request`]s. The engine routes
 //! them through a [`topology::Topology`], and calls each [`queue::Queue`] once per batch. A queue answers
-//! with [`command::Command`]s, which a log must keep, and with [`effect::Effects`], which say what others
-//! must do.
+//! with [`command::Command`]s, which a log must keep, and with [`effect::Effects`], which the caller must
+//! carry out.
 //!
-//! The folders:
+//! The modules:
 //! - `queue`: queues, with their consumers and messages.
 //! - `topology`: exchanges, bindings, queue declarations and policies of a virtual host.
 //! - `router`: which bindings of an exchange match a message.
-//! - `session`: what adapters and the engine tell each other.
+//! - `session`: the messages between adapters and the engine.
 //! - `selector`: the filter language of consumers.
 //! - `branch`: branches of distributed transactions.
 

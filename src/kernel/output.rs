@@ -1,4 +1,4 @@
-//! Bytes on their way to a socket. Short pieces are copied together, long ones are shared.
+//! The output buffer of a socket. Short pieces are copied together, long ones are shared.
 //!
 //! Adapters append bytes. The runtime writes the pieces with one vectored call, and says how many bytes were
 //! written.

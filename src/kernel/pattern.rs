@@ -1,8 +1,8 @@
 //! Regular expressions for names, in policies, permissions and searches.
 //!
-//! The crate regex matches in linear time, and takes most patterns. Some need more, for example those with
-//! look-ahead such as `^(?!amq\.)`. They are matched by backtracking, which gives up after a limited number
-//! of steps.
+//! The `regex` crate matches in linear time, and supports most patterns. Some need more, for example those
+//! with look-ahead such as `^(?!amq\.)`. They are matched by backtracking, which gives up after a limited
+//! number of steps.
 
 use std::fmt;
 

@@ -4,18 +4,19 @@
 //! `qpid.management` in QMF version 1. They reach the agent's inbox, which the engine keeps bounded. One task
 //! answers them in order, by publishing to the address that the request names.
 //!
-//! The agent also publishes without being asked, but only if somebody has bound a queue for it: [`events`]
-//! publishes what happens in the broker, on the thread that does it, and [`publications`] publishes the state
-//! of all objects at an interval.
+//! The agent also publishes unsolicited messages, but only if a queue is bound to receive them: [`events`]
+//! publishes broker events, on the thread that raises them, and [`publications`] publishes the state of all
+//! objects at an interval.
 //!
-//! The agent has the rights of the client that asks. It declares, binds and deletes through a connection of the engine.
-//! It serves only the default virtual host, and neither shows nor changes objects of others.
+//! The agent has the permissions of the requesting client. It declares, binds and deletes through a
+//! connection of the engine. It serves only the default virtual host, and neither shows nor changes objects
+//! of other virtual hosts.
 //!
 //! - `encode`: writes AMQP maps and lists.
-//! - `message`: requests and answers, independent of the protocol.
-//! - `methods`: what consoles have the broker do.
+//! - `message`: requests and responses, independent of the protocol.
+//! - `methods`: the methods that consoles call.
 //! - `objects`: finds the objects that consoles see; `values` writes their properties.
-//! - `queries`: answers questions for objects and classes.
+//! - `queries`: answers queries for objects and classes.
 //! - `qmf1`: the binary form of QMF version 1.
 //! - `schema`: the classes and events, read from `schema.txt`.
 

@@ -1,4 +1,4 @@
-//! Requests and answers, independent of the AMQP version that carries them.
+//! Requests and responses, independent of the AMQP version that carries them.
 
 use super::encode::{MapWriter, map_body};
 use bytes::Bytes;

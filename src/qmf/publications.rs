@@ -1,9 +1,9 @@
-//! Publishes heartbeats and the state of all objects at an interval, to queues that are bound for them.
+//! Periodically publishes heartbeats and the state of all objects to the queues that are bound for them.
 //!
-//! For each class that somebody is bound for, the agent looks at all objects. It publishes those that have
-//! changed since they were last published, and those that are gone, in messages of a limited number of
-//! objects. A queue that was only just bound makes it publish all objects. What was published is remembered
-//! only while somebody is bound for the class, and costs nothing otherwise.
+//! For each class with a bound queue, the agent scans all objects. It publishes the objects that have changed
+//! or were deleted since the last publication, with a limited number of objects per message. A newly bound
+//! queue triggers the publication of all objects. The published state is remembered only while a queue is
+//! bound for the class.
 
 use super::encode::{ListWriter, map_body};
 use super::message::{LIST, MAP, Outgoing};

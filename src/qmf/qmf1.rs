@@ -2,8 +2,8 @@
 //! `AM2`.
 //!
 //! The opcode of a request is one letter: B asks for the broker, P for packages, Q for classes, S for the
-//! schema of a class, G for objects, and M calls a method. The answer has the small letter. After several
-//! answers, `z` says that there are no more.
+//! schema of a class, G for objects, and M calls a method. A response uses the lower-case letter, and `z`
+//! ends a sequence of responses.
 
 use super::encode::{PACKAGE, map_body, object_name};
 use super::message::{Fields, Outgoing, ReplyTo, Request};

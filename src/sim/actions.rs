@@ -1,4 +1,4 @@
-//! What happens, one thing at a time, as the seed has it.
+//! The actions of a simulation, chosen one at a time by the seed.
 
 use crate::client::Mode;
 use crate::message::Message;

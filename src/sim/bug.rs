@@ -1,4 +1,5 @@
-//! Bugs that brokers have had, put between the simulation and the engine, to see that the invariants find them.
+//! Known broker bugs, injected between the simulation and the engine to check that the invariants detect
+//! them.
 
 /// A bug.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

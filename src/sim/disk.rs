@@ -1,5 +1,5 @@
-//! The disk under the journal, watched: which messages have been written, and which of those a sync has covered. It
-//! is the witness of the third invariant, and the place of two bugs that a simulation has to find.
+//! An instrumented disk under the journal, which records the messages that have been written and synced. It
+//! provides the evidence for the third invariant, and two of the injected bugs are implemented here.
 
 use crate::bug::Bug;
 use crate::message::MARK;

@@ -1,5 +1,6 @@
-//! What a broker holds right after its start: its topology by its report, its queues by consumers that browse. What is
-//! due is done before, else looking at a queue would have its dead letters go where somebody has looked already.
+//! Inspects a broker right after startup: reads its topology from its report, and its queues with browsing
+//! consumers. Work that is due runs first. Otherwise, inspecting a queue could send dead letters to a queue
+//! that was already inspected.
 
 use crate::client::{Client, Mode, SESSION};
 use crate::model::{Exchange, Model};

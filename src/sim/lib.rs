@@ -1,10 +1,12 @@
 //! The engine on a simulated clock and disk, driven by a seed.
 //!
-//! A seed is a [`world::World`]: clients of the engine, the journal's writer and keeper, time and the disk take turns on
-//! one thread, in an order that follows from the seed's number; the disk loses power, the process is killed, writes
-//! are short or fail, bits flip. What clients are told, and what each restart finds, is held against the [`oracle`].
-//! The same seed does the same again, byte by byte: [`Ran::hash`] says so. docs/internals/simulation.md has more.
-//! [`cluster`] does the same with several nodes.
+//! Each seed runs a [`world::World`]. The engine's clients, the journal's writer and segment allocator, the
+//! clock and the disk take turns on one thread, in an order that the seed determines. Injected faults include
+//! power loss, process kills, short or failed writes, and bit flips. The [`oracle`] checks what clients
+//! receive and what each restart recovers.
+//!
+//! A seed is exactly reproducible, which [`Ran::hash`] verifies. [`cluster`] simulates several nodes in the
+//! same way. See docs/internals/simulation.md.
 
 mod actions;
 pub mod bug;

@@ -1,5 +1,5 @@
-//! Messages that say who they are: a head with a mark and a number, and a body that follows from the number, so that
-//! whatever comes back can be told from everything else, byte by byte, and be found on the disk.
+//! Self-identifying messages. The head has a marker and a number, and the body is derived from the number.
+//! Every message can therefore be verified byte by byte, and be found on the disk.
 
 use bytes::Bytes;
 use fairlead_kernel::message::{Body, HeadReader};

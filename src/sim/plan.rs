@@ -1,5 +1,5 @@
-//! What a seed chooses before it begins: how the journal is laid out, how large the disk and the messages are, and how
-//! often what goes wrong.
+//! The parameters that a seed chooses at the start: the journal layout, the sizes of the disk and the
+//! messages, and the frequency of each fault.
 
 use fairlead_journal::Options;
 use fairlead_journal::backend::simulated::{Faults, Random};

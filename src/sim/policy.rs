@@ -1,5 +1,5 @@
-//! The policy that is always there, in the broker's settings: one queue has its dead-letter exchange from it, and not from
-//! its declaration. The model has it as the queue's own.
+//! A fixed policy in the broker's settings, from which one queue gets its dead-letter exchange. The model
+//! treats that exchange as part of the queue's declaration.
 
 use fairlead_engine::DeclaredHost;
 use fairlead_kernel::settings::{Limits, QueueSettings};

@@ -1,6 +1,6 @@
-//! A client with branches of distributed transactions, and their manager: it moves tokens between queues of its own,
-//! prepares, commits and rolls back, and after a restart recovers what is in doubt. A token is a message that says its
-//! number. What must hold is in `oracle::tokens`.
+//! A client that uses distributed transactions and acts as their transaction manager. It moves tokens between
+//! dedicated queues, prepares, commits and rolls back, and recovers in-doubt branches after a restart. A
+//! token is a numbered message. The invariant is in `oracle::tokens`.
 
 use crate::bug::Bug;
 use crate::client::{Client, Mode, SESSION};

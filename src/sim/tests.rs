@@ -1,4 +1,4 @@
-//! The simulation itself: it repeats itself, goes through what it is for, and finds the bugs that it is given.
+//! Tests that the simulation is deterministic, covers the intended situations, and detects the injected bugs.
 
 use super::*;
 

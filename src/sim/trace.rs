@@ -1,5 +1,5 @@
-//! What happened, line by line: a running hash of everything, and the lines themselves when somebody wants to read
-//! them. Two runs of a seed have the same hash, or something has read the machine's clock or randomness.
+//! The trace of a simulation: a running hash of all events and, on request, their text. Two runs of a seed
+//! have the same hash unless some code has read the real clock or real randomness.
 
 use parking_lot::Mutex;
 use std::fmt::Write;

@@ -1,5 +1,5 @@
-//! One seed's world: a disk, the broker that lives on it until it crashes, its clients, and the model of what must be
-//! true. Everything that happens follows from the seed's numbers, on one thread.
+//! The state of one seed: a disk, the broker that runs on it until it crashes, its clients, and the model.
+//! Everything runs on one thread and is determined by the seed.
 
 use crate::bug::Bug;
 use crate::client::{Client, Context, Mode};

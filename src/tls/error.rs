@@ -1,4 +1,4 @@
-//! Why TLS cannot be set up. Faults of a connection are `io::Error`s of the kind `InvalidData`.
+//! Errors in setting up TLS. Errors on a connection are `io::Error`s of the kind `InvalidData`.
 
 use std::path::PathBuf;
 

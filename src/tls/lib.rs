@@ -1,4 +1,4 @@
-//! TLS 1.2 and 1.3 for listeners and clients, by rustls.
+//! TLS 1.2 and 1.3 for listeners and clients, based on rustls.
 //!
 //! ```text
 //! Settings       -> files in PEM -> Acceptor  -> accept(socket)  -> Stream -> certificate_user, logged_in

@@ -1,4 +1,5 @@
-//! TLS between equals: each side has one certificate for both roles, and demands one of the other.
+//! Mutual TLS between peers: each side uses one certificate for both roles, and requires a certificate from
+//! the other side.
 
 use crate::{Acceptor, ClientSettings, Connector, Identity, Settings, Stream, TlsError, UserFrom};
 use parking_lot::Mutex;

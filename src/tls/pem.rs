@@ -1,4 +1,4 @@
-//! Files in PEM become certificates, keys and authorities.
+//! Loads certificates, private keys and CA certificates from PEM files.
 
 use crate::{TlsError, provider};
 use rustls::RootCertStore;

@@ -1,4 +1,4 @@
-//! The check of a client's certificates: that of rustls, behind a bound on their number.
+//! Verifies client certificates with rustls, after checking a limit on the length of the chain.
 
 use crate::{TlsError, provider};
 use rustls::client::danger::HandshakeSignatureValid;

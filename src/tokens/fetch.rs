@@ -1,4 +1,5 @@
-//! Reads files and URLs, limited in bytes and time. Faults do not repeat a URL, which may have a secret in it.
+//! Reads files and URLs with a size limit and a timeout. Errors do not include the URL, which may contain a
+//! secret.
 
 use std::fs::File;
 use std::io::{self, Read};

@@ -1,4 +1,4 @@
-//! What is configured about an issuer of tokens.
+//! The settings of a token issuer.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! A token in the compact form of RFC 7515 section 7.1 comes in; its parts and what it claims go out.
+//! Parses a token in the compact form of RFC 7515 section 7.1 into its parts and claims.
 
 use crate::claims;
 use crate::issuer::{Algorithm, Issuer, Kind};

@@ -1,4 +1,4 @@
-//! A set of keys as JSON (RFC 7517) comes in; the public keys that can check signatures go out.
+//! Parses a JSON key set (RFC 7517) into the public keys that can verify signatures.
 
 use std::collections::BTreeSet;
 

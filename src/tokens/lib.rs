@@ -1,7 +1,7 @@
 //! Checks OAuth 2 and Kubernetes tokens (JWT, RFC 7519) against the keys of their issuers.
 //!
-//! - `issuer`: what is configured.
-//! - `jwt`, `claims`: the parts of a token, and what it says.
+//! - `issuer`: the settings of an issuer.
+//! - `jwt`, `claims`: the parts of a token, and its claims.
 //! - `keys`: sets of public keys, and signatures.
 //! - `source`: where keys come from, and when they are read again.
 //! - `fetch`: reads files and URLs within limits.

@@ -8,7 +8,8 @@
 //!     settle         from then until the consumer settles
 //! ```
 //!
-//! The engine gets the same batches with traces as without, so it decides the same.
+//! Tracing does not change the batches that the engine receives, so it does not change the engine's
+//! decisions.
 
 use crate::context::{self, Carried};
 use crate::tracer::{Place, Step, Tracer, context_of, describe_message, set_count, set_error, set_outcome};

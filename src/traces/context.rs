@@ -1,7 +1,7 @@
 //! W3C trace context, read from and written to the encoded head of a message.
 //!
-//! A context that is there is changed in place. So the head keeps its length, on which the byte credit of
-//! AMQP 0-10 and the frames of AMQP 0-9-1 depend.
+//! An existing context is updated in place, so the head keeps its length, on which the byte credit of AMQP
+//! 0-10 and the frames of AMQP 0-9-1 depend.
 
 use fairlead_kernel::MessageView;
 use fairlead_kernel::message::HeadReaders;

@@ -1,7 +1,7 @@
-//! Sends spans that have ended to an OTLP receiver, as protobuf over HTTP.
+//! Sends finished spans to an OTLP receiver, as protobuf over HTTP.
 //!
-//! Connections put them into a queue and never wait. One thread sends them. A request that may succeed later is
-//! repeated for a while. What does not fit into the queue, and what the receiver does not take, is lost and counted.
+//! Connections put spans into a queue and never wait. One thread sends them, and retries transient failures
+//! for a while. Spans that do not fit into the queue or that the receiver rejects are dropped and counted.
 
 use crate::Settings;
 use opentelemetry::{Context, KeyValue};

@@ -1,11 +1,11 @@
 //! Traces of messages, sent by OTLP.
 //!
 //! [`start`] turns them on for the process. From then on each connection has a [`ConnectionTraces`], which
-//! stands between its adapter and the engine.
+//! sits between its adapter and the engine.
 //!
 //! - `connection`: the spans of one connection, and when they begin and end.
 //! - `context`: W3C trace context in the headers of messages.
-//! - `tracer`: makes spans, and names them by the conventions for messaging.
+//! - `tracer`: creates spans, named by OpenTelemetry's messaging conventions.
 //! - `export`: the thread that sends them.
 
 mod connection;

@@ -1,7 +1,7 @@
-//! Makes spans, with the names and attributes of OpenTelemetry's conventions for messaging.
+//! Creates spans, with the names and attributes of OpenTelemetry's messaging conventions.
 //!
-//! They have a subscriber of their own, so they and the log know nothing of each other. A span is never
-//! entered: it begins when it is made, and ends when it is dropped.
+//! Spans have their own subscriber, so they are independent of logging. A span is never entered: it starts
+//! when it is created, and ends when it is dropped.
 
 use crate::export::Queue;
 use fairlead_kernel::{HeadReader, MessageView};

@@ -1,6 +1,7 @@
-//! `cargo xtask cluster`: a real Kubernetes on this machine, by the scripts in tests/kubernetes/cluster.
+//! `cargo xtask cluster`: runs a real Kubernetes cluster on this machine, with the scripts in
+//! tests/kubernetes/cluster.
 //!
-//! They can be run without this. What is done here is to see that the machine has what they need.
+//! The scripts can also be run directly. This command ensures that the machine has their prerequisites.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;

@@ -1,7 +1,7 @@
-//! `cargo xtask codegen`: public protocol XML in, the adapters' `spec/` folders out.
+//! `cargo xtask codegen`: generates the adapters' `spec/` directories from the public protocol XML.
 //!
-//! Each protocol has a module that reads its XML and returns the files of its `spec/`; what is the same for all of
-//! them, writing Rust source and bringing the folder up to date, is in `source` and `output`.
+//! Each protocol has a module that reads its XML and returns the files of its `spec/`. The shared code is in
+//! `source`, which writes Rust source, and `output`, which updates the directory.
 
 mod amqp_0_10;
 mod amqp_0_9_1;

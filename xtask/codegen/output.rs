@@ -1,4 +1,4 @@
-//! Brings a folder of generated files up to date, or tells which of them are not.
+//! Updates a directory of generated files, or reports the files that are out of date.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Rust source as it is put together: lines and names. Layout is left to rustfmt.
+//! Helpers for building Rust source: lines and names. Layout is left to rustfmt.
 
 use std::fmt::Display;
 

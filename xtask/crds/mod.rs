@@ -1,4 +1,4 @@
-//! `cargo xtask crds`: the operator's types in, the definitions of its kinds out, for `kubectl apply` and for the chart.
+//! `cargo xtask crds`: generates the CRDs from the operator's types, for `kubectl apply` and for the chart.
 
 use std::fs;
 use std::path::{Path, PathBuf};

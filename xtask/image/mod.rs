@@ -1,7 +1,8 @@
-//! `cargo xtask image`: the images of broker and operator, from scratch, with the programs that cargo builds here.
+//! `cargo xtask image`: builds the broker and operator images from scratch, with locally built binaries.
 //!
-//! The programs are static, so that an image needs nothing else; the foreign clients' suites run the same broker. Each
-//! image is left in `target/image/NAME.tar`, as `docker load` reads it. docker/image.sh says by what it is built.
+//! The binaries are static, so an image needs nothing else. The third-party client suites run the same broker
+//! binary. Each image is written to `target/image/NAME.tar`, in the format of `docker load`. docker/image.sh
+//! selects the build tool.
 
 use std::fs;
 use std::path::{Path, PathBuf};

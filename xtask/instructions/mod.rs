@@ -1,8 +1,8 @@
-//! `cargo xtask instructions`: how many instructions a message takes in codec, kernel and the engine without sockets,
-//! counted by callgrind on fixed input, so that a change shows whatever else the machine is doing.
+//! `cargo xtask instructions`: counts the instructions per message in the codec, the kernel and the engine,
+//! without sockets. It runs callgrind on fixed input, so the result does not depend on the machine's load.
 //!
-//! Each stage of the broker's example `instructions` is run with few rounds and with many; the difference has no start
-//! in it. The figures are held against those that docs/internals/performance.md records.
+//! Each stage of the broker's `instructions` example is run with few rounds and with many, and the difference
+//! excludes startup. The results are compared with those recorded in docs/internals/performance.md.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! `cargo xtask sim`: builds the simulation in its own profile, fast and with every assertion in, and runs it.
+//! `cargo xtask sim`: builds the simulation in its own profile, optimised and with all assertions enabled,
+//! and runs it.
 
 use clap::Args;
 

@@ -1,4 +1,4 @@
-//! Counting cases, and telling the failures that are known from those that are new.
+//! Counts tests, and separates known failures from new failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,4 +1,4 @@
-//! What each runner writes, counted: cases that passed and were skipped, and the names of those that failed.
+//! Parses each runner's report: the numbers of passed and skipped tests, and the names of failed tests.
 
 use super::outcome::Outcome;
 

@@ -1,4 +1,5 @@
-//! What the suites need: builds of the project, client libraries and other programs. Each is prepared once per run.
+//! The prerequisites of the suites: builds of the project, client libraries and other programs. Each is
+//! prepared once per run.
 
 use std::fs;
 use std::path::{Path, PathBuf};

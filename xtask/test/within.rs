@@ -1,5 +1,5 @@
-//! A program that may not run for ever: at the deadline it is killed with all that it has started, so that what it
-//! was doing can be read in its log.
+//! Runs a process with a timeout. At the deadline the process and its children are killed, so that its log
+//! shows what it was doing.
 
 use std::io;
 use std::os::unix::process::CommandExt;

@@ -1,7 +1,9 @@
-//! Arrows between crates: cargo says which crate uses which, the table in docs/internals/architecture.md which may.
+//! Checks the dependencies between crates, as reported by cargo, against the table in
+//! docs/internals/architecture.md.
 //!
-//! A row of the table is `| folder | crate | what | may use |`. The last cell is `nothing`, `everything` (every
-//! crate beneath src/), or a list of rooms, the last parts of folders; `adapters` are the rooms `amqp_*`.
+//! A row of the table is `| folder | crate | what | may use |`. The last cell is `nothing`, `everything`
+//! (every crate under src/), or a list of crates by the last component of their directory. `adapters` stands
+//! for the `amqp_*` crates.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

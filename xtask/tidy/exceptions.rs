@@ -1,4 +1,4 @@
-//! The exceptions from the rules: each names a rule, a subject and a reason, and is needed.
+//! The exceptions to the rules. Each names a rule, a subject and a reason. An unused exception is an error.
 
 use super::finding::{Finding, Rule};
 

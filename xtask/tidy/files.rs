@@ -1,4 +1,4 @@
-//! The files there are to check: what git knows or would take, less what no hand writes.
+//! Lists the files to check: those that git tracks or would add, except for machine-written files.
 
 use std::fs;
 use std::io::ErrorKind;

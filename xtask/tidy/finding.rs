@@ -1,4 +1,4 @@
-//! What a check says: which rule, where, and what was expected.
+//! The result of a check: the rule, the location, and what was expected.
 
 use std::fmt;
 

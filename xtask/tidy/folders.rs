@@ -1,4 +1,5 @@
-//! How many files a folder of the source holds: beyond a few, the tree no longer tells where a behaviour lives.
+//! Limits the number of files per source directory, so that the tree shows where each behaviour is
+//! implemented.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Links in Markdown: one that is not an address of the web leads to a file or folder of the project.
+//! Checks that every Markdown link that is not a web URL points to a file or directory of the project.
 
 use super::files::Text;
 use super::finding::{Finding, Rule};

@@ -1,7 +1,8 @@
-//! `cargo xtask tidy`: the house rules that neither the compiler nor clippy knows.
+//! `cargo xtask tidy`: checks the project rules that neither the compiler nor clippy enforces.
 //!
-//! Flow: the files that git knows and the crates that cargo knows -> one check a rule -> findings -> less what
-//! `exceptions.txt` excepts, each with its reason -> printed; a fault that is left fails the command.
+//! Each rule has one check, which runs on the files from git and the crates from cargo. Findings that
+//! `exceptions.txt` lists with a reason are dropped. The remaining findings are printed, and any error among
+//! them fails the command.
 
 mod arrows;
 mod exceptions;

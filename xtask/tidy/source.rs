@@ -1,4 +1,4 @@
-//! Rules for source files: a length that can be read, and a head that says what the module is.
+//! Rules for source files: a maximum length, and a header that describes the module.
 
 use super::files::Text;
 use super::finding::{Finding, Rule, Weight};

@@ -1,4 +1,4 @@
-//! Words that no file may have: paths of somebody's machine, and marks of what is left open.
+//! Forbidden strings in any file: machine-specific paths, and markers of unfinished work.
 
 use super::files::Text;
 use super::finding::{Finding, Rule};

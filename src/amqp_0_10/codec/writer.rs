@@ -1,5 +1,5 @@
-//! Writes values of primitive types. A text or binary that is too long for its type is cut; callers make sure
-//! that this does not happen.
+//! Writes values of primitive types. A string or binary that is too long for its type is truncated; callers
+//! make sure that this does not happen.
 
 use super::SequenceSet;
 use super::value::{Array, Map, Struct32};

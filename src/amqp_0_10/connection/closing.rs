@@ -1,7 +1,7 @@
 //! Ends a session or closes the connection, because of an error, the peer or the broker.
 //!
 //! The engine ends a session first, which puts unsettled messages back into their queues. Then the peer is
-//! told. When the whole connection ends, the caller returns its messages before it writes the last bytes.
+//! notified. When the whole connection ends, the caller returns its messages before it writes the last bytes.
 
 use super::replies::OnReply;
 use super::{Connection, Phase, SessionEvent};

@@ -1,4 +1,4 @@
-//! Handles events of the engine: answers, confirms, cancelled subscriptions, and requests to close.
+//! Handles events of the engine: replies, confirms, cancelled subscriptions, and requests to close.
 
 use super::{Connection, Phase};
 use crate::error::{Fault, ProtocolError, of_refusal};

@@ -1,4 +1,4 @@
-//! Handles controls and answers before the connection is open.
+//! Handles controls and engine replies before the connection is open.
 
 use super::replies::OnReply;
 use super::{Connection, Phase};

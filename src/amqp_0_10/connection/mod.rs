@@ -13,12 +13,12 @@
 //! - `config`: settings, and facts about the peer.
 //! - `handshaking`: controls before the connection is open; `controls`: those after that.
 //! - `incoming`: commands and transfers. `commands` carries out the commands.
-//! - `replies`: answers of the engine. `events`: what else the engine reports.
+//! - `replies`: the engine's replies. `events`: the engine's other events.
 //! - `outgoing`: deliveries, and their settlement.
 //! - `resume`: sessions that outlive their connection.
 //! - `closing`: ends sessions and the connection.
 //! - `timers`: deadlines and heartbeats.
-//! - `describe`: what management shows.
+//! - `describe`: the connection's details for management.
 
 mod closing;
 mod commands;

@@ -1,4 +1,4 @@
-//! Requests that wait for an answer of the engine, and what follows from each answer.
+//! Tracks requests that wait for a reply from the engine, and handles each reply.
 
 use super::Connection;
 use crate::codec::{Composite, Map, SequenceSetBuffer, Struct32};

@@ -1,5 +1,5 @@
-//! The deadlines of a connection: handshake and close, heartbeats in both directions, and transfers that
-//! nobody settles.
+//! The deadlines of a connection: handshake and close, heartbeats in both directions, and unsettled
+//! transfers.
 
 use super::{Connection, Phase};
 use crate::spec::connection::Heartbeat;

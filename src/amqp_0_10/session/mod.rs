@@ -2,11 +2,11 @@
 //!
 //! - `assembly`: joins frames to commands.
 //! - `completed`: the peer's commands, and which are complete.
-//! - `outgoing`: our transfers, until nothing can happen to them any more.
+//! - `outgoing`: our transfers, until they are settled and complete.
 //! - `replay`: our commands that may have to be sent again.
 //! - `subscriptions`: subscriptions and their credit.
 //! - `scoped`: bindings that end with the session.
-//! - `to_accept`: the peer's transfers that it wants accepted.
+//! - `to_accept`: the peer's transfers that require an accept.
 //! - `ranges`: sets of sequence numbers as ranges.
 
 mod assembly;

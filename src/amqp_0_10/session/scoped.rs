@@ -1,5 +1,5 @@
-//! Bindings that last as long as the session that made them. They have the argument `x-scope`, as with Apache
-//! qpidd.
+//! Bindings that last as long as the session that created them. They have the argument `x-scope`, as with
+//! Apache qpidd.
 
 use crate::error::Fault;
 use crate::spec::execution::ErrorCode;

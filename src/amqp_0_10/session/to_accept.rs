@@ -1,4 +1,4 @@
-//! The peer's transfers that it wants accepted, as ranges of numbers, until they are complete.
+//! The peer's transfers that require an accept, kept as ranges of numbers until they are complete.
 
 use super::Completed;
 use crate::codec::SequenceSetBuffer;

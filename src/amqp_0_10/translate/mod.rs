@@ -4,7 +4,7 @@
 //! - `declared`: exchanges and bindings. `queues` and `queue_arguments`: queues.
 //! - `managed`: what management declares for a client.
 //! - `heads`: header segments of messages. `foreign`: those of other protocols.
-//! - `text_headers`: one header with a text.
+//! - `text_headers`: a single string header.
 
 pub(crate) mod declared;
 mod foreign;

@@ -1,5 +1,5 @@
-//! Translates declarations of queues. The arguments are those of Apache qpidd. Unknown ones are kept and
-//! shown when somebody asks.
+//! Translates declarations of queues. The arguments are those of Apache qpidd. Unknown arguments are stored
+//! and returned by queries.
 
 use super::declared::kept;
 use super::queue_arguments::Arguments;

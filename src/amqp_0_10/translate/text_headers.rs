@@ -1,4 +1,4 @@
-//! Finds and adds a header with a text in a header segment. All other headers keep their bytes.
+//! Finds and adds a string header in a header segment. All other headers keep their bytes.
 
 use super::heads::{message_properties, structs};
 use super::values::put_value;

@@ -1,7 +1,7 @@
 //! A message that arrives in several reads. Its head and body are copied piece by piece.
 //!
 //! A large body frame is copied once, into a buffer of exactly its size. Small frames are copied together
-//! into one buffer, so that a peer that sends a body byte by byte makes us hold bytes and not buffers.
+//! into one buffer, so that a peer that sends a body byte by byte does not cause one allocation per frame.
 
 use crate::connection::incoming::batch::{HeadFacts, Partial};
 use crate::error::Fault;

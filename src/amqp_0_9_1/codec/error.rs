@@ -1,4 +1,4 @@
-//! The errors of a peer's bytes, each with its reply code and text.
+//! Errors in decoding a peer's input, each with its reply code and text.
 //!
 //! `FrameError` is about the envelope of a frame, `DecodeError` about its content. Both close the connection.
 //! `Display` gives the text after the reply code's name, in RabbitMQ's wording where it has one.

@@ -1,7 +1,7 @@
 //! Closes a channel or the connection, because of an error, the peer or the broker.
 //!
 //! First the engine ends the sessions, which puts unacknowledged messages back into their queues. Then the
-//! peer is told. Until it has answered, everything that it sends is ignored; that wait is limited.
+//! peer is notified. Its frames are ignored until it confirms the close or a timeout expires.
 
 use super::replies::OnReply;
 use super::{Connection, Phase};

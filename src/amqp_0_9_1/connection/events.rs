@@ -1,4 +1,4 @@
-//! Handles events of the engine: answers, confirms, returned messages, cancelled consumers, and requests to
+//! Handles events of the engine: replies, confirms, returned messages, cancelled consumers, and requests to
 //! close.
 
 use super::closing::ClosingMessage;

@@ -1,7 +1,7 @@
-//! Handles methods and answers before the connection is open.
+//! Handles methods and engine replies before the connection is open.
 //!
 //! Each phase accepts exactly one method and keeps only what the next phase needs, so a peer that has not
-//! logged in makes us hold one frame at most.
+//! logged in can make the broker buffer at most one frame.
 
 use super::closing::ClosingMessage;
 use super::replies::OnReply;

@@ -13,11 +13,11 @@
 //! - `config`: settings, and facts about the peer.
 //! - `handshaking`: frames before the connection is open.
 //! - `incoming`: frames of an open connection; `methods` carries out the methods.
-//! - `replies`: answers of the engine. `events`: what else the engine reports.
+//! - `replies`: the engine's replies. `events`: the engine's other events.
 //! - `outgoing`: deliveries.
-//! - `closing`: ends channels and the connection. `shutdown`: the end when the broker stops.
+//! - `closing`: ends channels and the connection. `shutdown`: graceful closing at broker shutdown.
 //! - `timers`: deadlines and heartbeats.
-//! - `describe`: what management shows.
+//! - `describe`: the connection's details for management.
 
 mod closing;
 mod config;

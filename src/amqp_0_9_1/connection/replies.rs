@@ -1,7 +1,7 @@
-//! Requests that wait for an answer of the engine, and what follows from each answer.
+//! Tracks requests that wait for a reply from the engine, and handles each reply.
 //!
-//! Answers come in order within a session. If a channel is ending, its client gets no answers, but is told
-//! that the channel is closed.
+//! Replies arrive in order within a session. If a channel is closing, its client gets no replies, only the
+//! notification that the channel is closed.
 
 use super::Connection;
 use crate::channel::{Mode, State};

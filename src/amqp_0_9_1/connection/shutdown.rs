@@ -1,11 +1,11 @@
-//! What connections do when the broker stops.
+//! Closes connections gracefully at broker shutdown.
 //!
-//! Most clients are told at once. A client that has unacknowledged deliveries or unconfirmed publishes may
-//! finish these first, as long as it makes progress.
+//! Most clients are notified immediately. A client that has unacknowledged deliveries or unconfirmed
+//! publishes may finish these first, as long as it makes progress.
 //!
-//! [`Connection::begin_shutdown`] cancels the client's consumers, so that it gets no more work. Each turn of
-//! the connection's task then calls [`Connection::continue_shutdown`], until nothing is left, or nothing has
-//! changed for a while.
+//! [`Connection::begin_shutdown`] cancels the client's consumers, so that it gets no more work. Each
+//! iteration of the connection's task then calls [`Connection::continue_shutdown`], until nothing is left, or
+//! nothing has changed for a while.
 
 use super::Connection;
 use super::closing::ClosingMessage;

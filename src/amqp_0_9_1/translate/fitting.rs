@@ -1,4 +1,4 @@
-//! Shortens message properties so that they fit into one frame.
+//! Shrinks message properties so that they fit into one frame.
 //!
 //! Properties cannot be split over frames. A client that gets a longer frame than agreed closes its
 //! connection; then the message would return to its queue, and disconnect the next client.

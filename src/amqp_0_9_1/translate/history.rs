@@ -1,5 +1,5 @@
-//! Reads records of dead-lettering that a publisher has sent. Consumers that publish a message again to retry
-//! it later count their attempts by these.
+//! Reads the dead-letter history that a publisher has sent. Consumers that republish a message to retry it
+//! later use this history to count their attempts.
 
 use super::overlay::reason_name;
 use crate::codec::{Table, Value as Field};

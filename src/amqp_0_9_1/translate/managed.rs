@@ -1,4 +1,4 @@
-//! Messages that management publishes or shows. They have the checks and the headers that a client's have.
+//! Messages that management publishes or shows. They get the same checks and headers as a client's messages.
 
 use super::overlay::delivered_head;
 use super::{foreign_head, inspect};

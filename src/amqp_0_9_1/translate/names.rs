@@ -1,7 +1,7 @@
 //! Names that the server generates, and names with a special meaning.
 //!
 //! Generated names are a keyed hash of the connection's number and a counter, so the same key gives the same
-//! names. Nobody who has seen names of any connection can guess the next one. That matters because a
+//! names. The next name cannot be guessed from the names of any connection. That matters because a
 //! direct-reply address is all that is needed to send replies to another client.
 
 use fairlead_kernel::ids::ConnectionId;

@@ -1,4 +1,4 @@
-//! queue.declare's arguments, each checked where it is read.
+//! Reads and validates the arguments of queue.declare.
 
 use super::values::to_arguments;
 use crate::codec::{Table, Value as Field};

@@ -1,4 +1,4 @@
-//! Finds and adds a header with a text in encoded properties. All other headers keep their types and values.
+//! Finds and adds a string header in encoded properties. All other headers keep their types and values.
 
 use super::heads::headers_of;
 use crate::codec::{TableWriter, Value as Field};

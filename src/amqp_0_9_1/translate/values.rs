@@ -1,4 +1,4 @@
-//! Field table values to kernel values and back, types kept.
+//! Converts field table values to kernel values and back, preserving their types.
 
 use crate::codec::{Array, Table, TableWriter, Value as Field};
 use fairlead_kernel::Value;

@@ -1,4 +1,4 @@
-//! What Fairlead does with each setting of RabbitMQ: it works, is accepted without an effect, or is refused.
+//! How Fairlead treats each RabbitMQ setting: it works, is accepted without an effect, or is refused.
 //!
 //! The table decides which policy keys are accepted and which warnings are given, and it generates
 //! docs/reference/rabbitmq-settings.md.

@@ -1,4 +1,4 @@
-//! The consuming end: frames are walked in the read buffer and counted.
+//! The consumer: scans and counts frames in the read buffer.
 
 use super::{CHANNEL, Session};
 use crate::flow::{Acknowledge, Lane};

@@ -1,5 +1,5 @@
-//! AMQP 0-10 as the generator needs it: a session over a socket, transfers encoded many to a buffer, and the two ends of
-//! a flow. What is declared is declared by AMQP 0-9-1.
+//! The generator's AMQP 0-10 support: a session over a socket, batched encoding of transfers, and the
+//! publisher and consumer of a flow. Queues and exchanges are declared over AMQP 0-9-1.
 
 mod consume;
 mod scram;

@@ -1,4 +1,4 @@
-//! Transfers, encoded many to a buffer.
+//! Encodes many transfers into one buffer.
 
 use super::CHANNEL;
 use fairlead_amqp_0_10::codec::SegmentKind;

@@ -1,8 +1,8 @@
-//! A publisher with confirms that has a bounded number of them unconfirmed.
+//! A publisher with confirms and a limit on unconfirmed messages.
 //!
-//! Each body begins with its message's number, so that who receives them can tell a loss from a repetition. The latency
-//! of a confirm is taken from just before the write that carries the message to the reading of the confirm. By AMQP 0-10
-//! the confirm of a transfer is its completion.
+//! Each body begins with the message's number, so that the receiver can distinguish a loss from a duplicate.
+//! Confirm latency is measured from just before the write of the message until the confirm is read. In AMQP
+//! 0-10, the completion of a transfer serves as its confirm.
 
 use super::Lane;
 use crate::amqp_0_10::{Session, decode_control};

@@ -1,4 +1,5 @@
-//! A consumer that takes numbered messages in their order, acknowledges them, and misses none.
+//! A consumer that receives and acknowledges numbered messages, and checks that they are complete and in
+//! order.
 
 use super::Lane;
 use super::confirmed::NUMBER_SIZE;

@@ -1,4 +1,4 @@
-//! A steady flow of messages through a broker, and what is counted of it.
+//! A steady flow of messages through a broker, and its counters.
 //!
 //! ```text
 //! publisher --write a batch--> broker --deliver--> consumer
@@ -6,8 +6,8 @@
 //!     +------ waits while the lane's window is full --+
 //! ```
 //!
-//! A lane is one publisher with its consumers. The window bounds the messages between them, so that a broker is
-//! measured while it moves messages and not while it stores a backlog.
+//! A lane is one publisher with its consumers. The window limits the messages between them, so that a broker
+//! is measured while it moves messages and not while it stores a backlog.
 
 mod confirmed;
 mod consumer;

@@ -1,4 +1,4 @@
-//! The publishing end: batches that were encoded beforehand, one write each.
+//! The publisher: writes pre-encoded batches, one per write.
 
 use super::Lane;
 use crate::wire::{Template, Wire};

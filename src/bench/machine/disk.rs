@@ -1,4 +1,5 @@
-//! The disk below a folder: how often it was flushed and what was written to it, what the folder takes, and getting its files out of memory.
+//! Disk measurements for a directory: flushes, bytes written and space used. Also evicts its files from the
+//! page cache.
 
 use crate::error::Error;
 use std::fs::{File, Metadata, OpenOptions};

@@ -1,4 +1,5 @@
-//! Which process listens on a TCP port: `/proc/net/tcp` gives the socket, `/proc/<pid>/fd` its owner.
+//! Finds the process that listens on a TCP port: `/proc/net/tcp` gives the socket, `/proc/<pid>/fd` its
+//! owner.
 
 use super::{numbered, of, read};
 use crate::error::Error;

@@ -1,7 +1,7 @@
-//! What Linux tells of processes, and where they may run.
+//! Process information and CPU affinity on Linux.
 //!
-//! The disk below a folder is `disk`. A port leads to the listening process (`listener`), that to its CPU time and memory (`process`) and to
-//! the core it is bound to while it is measured (`pin`).
+//! `listener` finds the process that listens on a port, `process` reads its CPU time and memory, and `pin`
+//! pins it to a core during a measurement. `disk` measures the disk that holds a directory.
 
 pub mod disk;
 pub mod listener;

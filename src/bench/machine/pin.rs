@@ -1,4 +1,4 @@
-//! Binding processes to one core while they are measured.
+//! Pins processes to one core while they are measured.
 
 use super::process::Process;
 use crate::error::Error;

@@ -1,4 +1,4 @@
-//! CPU time and memory of a process, and the processes and threads below it.
+//! CPU time and memory of a process, and its child processes and threads.
 
 use super::{numbered, of, read};
 use crate::error::Error;

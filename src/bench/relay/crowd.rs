@@ -1,6 +1,7 @@
-//! The least that a broker must do for a crowd: each message is read, and written to the next consumer in turn.
+//! The minimum work of a broker for many connections: each message is read, and written to the next consumer
+//! in turn.
 //!
-//! A confirm is written at once, without a disk. Acknowledgements are read and forgotten.
+//! A confirm is written at once, without a disk. Acknowledgements are read and discarded.
 
 use super::{Fault, write};
 use fairlead_amqp_0_9_1::codec::{Frame, Payload, frame};

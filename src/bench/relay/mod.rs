@@ -1,12 +1,14 @@
-//! The limit: a relay that reads no more than frame heads, and copies a publisher's bytes to its consumers.
+//! The relay, which gives the upper limit for a broker. It parses only frame headers, and copies a
+//! publisher's bytes to its consumers.
 //!
-//! It answers the handshake and the methods that the generator calls, so that the generator cannot tell it from a
-//! broker. Once a connection publishes, each read is written to the consumers of the queue that the first publish
-//! names (to all consumers, if it names an exchange) just as it came. Nothing is queued, numbered, counted or
-//! settled: what a broker does beyond this is its own.
+//! It answers the handshake and the methods that the generator calls, so the generator cannot distinguish it
+//! from a broker. Once a connection publishes, each read is written unchanged to the consumers of the queue
+//! that the first publish names (to all consumers, if it names an exchange). Nothing is queued, numbered,
+//! counted or settled.
 //!
-//! For single calls it does the least that any broker must: `polling` keeps it awake, and `disk` syncs once for each
-//! binding of a durable queue. If a queue has several consumers, `crowd` gives them its messages in turn.
+//! For single calls it does the minimum that any broker must do: `polling` keeps it awake, and `disk` syncs
+//! once per binding of a durable queue. If a queue has several consumers, `crowd` distributes its messages
+//! round-robin.
 
 mod crowd;
 mod disk;

@@ -1,4 +1,4 @@
-//! Keeps the relay awake after an answer, so that the next call need not wake its core.
+//! Keeps the relay awake after a reply, so that the next call need not wake its core.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};

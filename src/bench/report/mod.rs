@@ -1,4 +1,4 @@
-//! The results for people and for programs.
+//! Reports the results as tables and as JSON.
 
 pub mod json;
 pub mod table;

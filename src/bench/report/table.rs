@@ -1,4 +1,4 @@
-//! The results as tables, in Markdown so that they can be put into a page as they are.
+//! The results as Markdown tables, which can be pasted into the documentation.
 
 use super::{Ratio, value};
 use crate::measure::Metric;

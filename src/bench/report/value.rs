@@ -1,4 +1,4 @@
-//! Figures as people read them.
+//! Formats measurements for display.
 
 use crate::measure::{Metric, Sample};
 use crate::scenario::Scenario;

@@ -1,4 +1,4 @@
-//! Calls one after another, each answer awaited: connections opened, queues bound, queues declared.
+//! Sequential calls, each waiting for its reply: opening connections, binding queues and declaring queues.
 
 use super::Report;
 use super::objects::{Objects, with_objects};

@@ -1,11 +1,11 @@
-//! Many connections with few messages each, at a fixed rate: what a message costs the broker.
+//! Many connections with few messages each, at a fixed rate: measures the broker's cost per message.
 //!
 //! ```text
 //! one timer -> moments that are due -> a task for each connection -> broker -> latency, acknowledgement
 //! ```
 //!
-//! Publishers take turns, so that their messages are spread evenly in time. A latency counts from the tick of the timer
-//! that a message was due at, also when the broker has kept its publisher waiting.
+//! Publishers take turns, so that their messages are spread evenly in time. Latency is measured from the
+//! timer tick at which a message was due, even if the broker has kept its publisher waiting.
 
 use super::Report;
 use super::objects::with_objects;

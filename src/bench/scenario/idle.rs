@@ -1,4 +1,4 @@
-//! Memory of what does nothing: connections with one channel, and queues never used.
+//! Memory use of idle objects: connections with one channel, and unused queues.
 
 use super::Report;
 use super::objects::with_objects;

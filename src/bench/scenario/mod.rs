@@ -1,4 +1,4 @@
-//! The scenarios: what each does, and what its main figure is.
+//! The scenarios: what each does, and what its main measurement is.
 
 mod calls;
 mod crowd;

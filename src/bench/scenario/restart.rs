@@ -1,5 +1,5 @@
-//! A Fairlead with many persistent messages is killed and started again: how soon it is ready, with how much memory, and
-//! how fast it gives the messages back, beside how fast they pass through an empty queue.
+//! Kills and restarts a Fairlead with many persistent messages. Measures the time until it is ready, its
+//! memory use, and the rate of draining the messages compared with the rate through an empty queue.
 
 use super::Report;
 use super::watch::watched;

@@ -1,4 +1,4 @@
-//! Start of a fresh broker until it is ready, and its memory then.
+//! The startup time of a fresh broker, and its memory use once it is ready.
 
 use crate::error::Error;
 use crate::machine::process::Process;

@@ -1,4 +1,4 @@
-//! Memory of queued messages: many go into one queue and nobody takes them.
+//! Memory use of queued messages: many messages in one queue without consumers.
 
 use super::Report;
 use super::idle::Baseline;

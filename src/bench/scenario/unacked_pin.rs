@@ -1,6 +1,7 @@
-//! One old message that nobody acknowledges, while many others pass it: what the data folder takes on the disk.
+//! Measures the disk use of the data directory while one old message stays unacknowledged and many others
+//! pass it.
 //!
-//! Afterwards the broker is killed and started again, and must have the old message still.
+//! Afterwards the broker is killed and restarted, and must still have the old message.
 
 use super::Report;
 use super::restart::{QUEUE, process, publisher, warm_start};

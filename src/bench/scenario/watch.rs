@@ -1,4 +1,4 @@
-//! Work that is bounded in time, can be interrupted, and is looked at while it runs.
+//! Runs work with a timeout, so that it can be interrupted and sampled while it runs.
 
 use crate::error::Error;
 use crate::target::Target;

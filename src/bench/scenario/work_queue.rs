@@ -1,11 +1,11 @@
-//! One consumer works off a backlog and acknowledges each message by itself, as workers do.
+//! One consumer drains a backlog and acknowledges each message individually, as workers do.
 //!
 //! ```text
-//! a few messages -> first rate -> backlog for the warm-up -> rate -> backlog for the measured time -> figures
+//! a few messages -> first rate -> backlog for the warm-up -> rate -> backlog for the measured time -> results
 //! ```
 //!
-//! Nothing is published while it is measured. The backlog is sized by the rate before, so that it lasts about as long as
-//! is to be measured; if it ends early, the rate is that of the time it lasted.
+//! Nothing is published while it is measured. The backlog is sized from the previous rate, so that it lasts
+//! for about the measurement time. If it runs out early, the rate is computed over the time that it lasted.
 
 use super::Report;
 use super::objects::with_objects;

@@ -1,4 +1,5 @@
-//! Scenarios, in small, against the real broker: each ends well and tells its figures.
+//! Runs small versions of the scenarios against the real broker, and checks that each succeeds and reports
+//! its results.
 
 use serde_json::Value;
 use std::error::Error;

@@ -1,4 +1,4 @@
-//! What a node proves itself with: the shared secret, certificates, or both.
+//! The credentials of a cluster node: the shared secret, certificates, or both.
 
 use super::SetupError;
 use crate::config::Cluster;

@@ -1,4 +1,5 @@
-//! Keeps the data of nodes and of single brokers apart. Each would take the other's queues for deleted ones.
+//! Prevents a cluster node from opening the data of a single broker, and the reverse. Either would treat the
+//! other's queues as deleted.
 
 use super::SetupError;
 use fairlead_engine::{JOURNAL_FOLDER, holds_data};

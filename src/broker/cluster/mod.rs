@@ -1,4 +1,4 @@
-//! What a node of a cluster needs of its machine. `lifecycle::node` starts and stops it.
+//! The files and sockets of a cluster node. `lifecycle::node` starts and stops the node.
 //!
 //! - `credentials`: the shared secret and the certificates.
 //! - `folder`: keeps the data of nodes and of single brokers apart.

@@ -1,4 +1,5 @@
-//! Connections to other nodes, by TCP or mutual TLS. The cluster layer bounds their number and their time.
+//! Connections to other nodes, over TCP or mutual TLS. The cluster layer limits their number and applies the
+//! timeouts.
 
 use crate::config::host_of;
 use fairlead_cluster::{Boxed, DialError, Incoming, Stream, Transport};

@@ -1,4 +1,4 @@
-//! The configuration of a node of a cluster.
+//! The configuration of a cluster node.
 
 use crate::config::yaml::node::Value;
 use crate::config::yaml::section::Section;

@@ -1,5 +1,5 @@
-//! The layout of the journal on the disk, and how much space it may take. What is not configured is derived
-//! from the size of the disk.
+//! The journal's disk layout and space limits. Values that are not configured are derived from the size of
+//! the disk.
 
 use crate::config::yaml::node::Value;
 use crate::config::yaml::section::Section;

@@ -1,4 +1,4 @@
-//! Limits for what clients can make the broker hold, and for how long they may take.
+//! Resource limits and timeouts for clients.
 
 use crate::config::yaml::section::Section;
 use crate::config::yaml::units::{show_bytes, show_duration};

@@ -1,4 +1,4 @@
-//! How much memory messages may take, and how much the machine has.
+//! The memory limits for messages, and detection of the machine's memory size.
 
 use crate::config::yaml::node::Value;
 use crate::config::yaml::problem::Place;

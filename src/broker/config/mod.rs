@@ -1,9 +1,10 @@
-//! The configuration. YAML files replace embedded defaults, and environment variables and flags replace both.
+//! The configuration. YAML files override the embedded defaults, and environment variables and flags override
+//! both.
 //!
 //! - `sources`: finds and reads the files. `overrides`: flags and environment variables.
-//! - `yaml`: turns their text into checked values, and collects all errors with their places.
-//! - `access`, `cluster`, `declared`, `journal`, `limits`, `memory`, `permissions`, `tls`, `token_issuers`, `traces`: the
-//!   sections of the configuration. The others are here.
+//! - `yaml`: turns their text into checked values, and collects all errors with their locations.
+//! - `access`, `cluster`, `declared`, `journal`, `limits`, `memory`, `permissions`, `tls`, `token_issuers`,
+//!   `traces`: the sections of the configuration. The remaining sections are in this file.
 //! - `difference`: what a reload has changed.
 
 mod access;

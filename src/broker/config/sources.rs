@@ -1,8 +1,7 @@
 //! Finds and reads the files of a configuration, and notices when they change.
 //!
 //! [`Sources::read`] reads the files that [`Overrides`] names, with their hashes, and [`Sources::config`]
-//! makes a configuration of them. Between two readings, [`Stamp`] tells cheaply whether it is worth reading
-//! them again.
+//! builds a configuration from them. [`Stamp`] is a cheap check for whether the files may have changed since.
 
 use super::overrides::Overrides;
 use super::{Config, DEFAULTS, from_tree, parse_text};

@@ -1,4 +1,4 @@
-//! The configuration of the issuers whose tokens are taken.
+//! The configuration of trusted token issuers.
 
 use crate::config::yaml::node::Value;
 use crate::config::yaml::section::Section;

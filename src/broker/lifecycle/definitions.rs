@@ -1,4 +1,4 @@
-//! The file of definitions that the configuration names.
+//! Imports the definitions file that the configuration names.
 
 use super::StartError;
 use fairlead_engine::Broker;

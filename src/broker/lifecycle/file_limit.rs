@@ -1,4 +1,4 @@
-//! Raises the limit of open files, because each connection is one.
+//! Raises the limit of open files, because each connection uses a file descriptor.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;

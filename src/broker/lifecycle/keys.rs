@@ -1,4 +1,4 @@
-//! Certificates, and the keys of token issuers. Both change while the broker runs, and are kept current here.
+//! Reloads certificates and the keys of token issuers while the broker runs.
 
 use crate::config::Config;
 use arc_swap::ArcSwapOption;

@@ -1,17 +1,17 @@
 //! Starts, reloads and stops the broker.
 //!
 //! [`run`] opens the HTTP port, then the engine, then the AMQP port. Then it logs `Broker running` and waits
-//! for signals. SIGHUP makes it read the configuration again. SIGTERM and SIGINT stop it: no more clients are
-//! accepted, connected ones are told and get a limited time, then the process ends.
+//! for signals. SIGHUP makes it read the configuration again. SIGTERM and SIGINT stop it: it stops accepting
+//! clients, notifies the connected clients, waits a limited time for them to close, and exits.
 //!
 //! - `definitions`: imports a file of definitions.
 //! - `file_limit`: raises the limit of open files.
 //! - `keys`: keeps certificates and the keys of token issuers current.
 //! - `management`: starts the QMF agent.
-//! - `node`: starts and stops the broker's part in a cluster.
-//! - `release_memory`: returns free memory to the system.
+//! - `node`: starts and stops the cluster node.
+//! - `release_memory`: returns free memory to the OS.
 //! - `reload`: reads the configuration again.
-//! - `service_manager`: tells systemd about the broker's state.
+//! - `service_manager`: notifies systemd of the broker's state.
 //! - `signals`: waits for signals.
 //! - `storage`: opens the journal and runs its threads.
 //! - `time_slice`: lets the journal's writer run as soon as it wakes.

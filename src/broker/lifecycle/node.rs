@@ -1,4 +1,4 @@
-//! Starts and stops the broker's part in a cluster.
+//! Starts and stops the cluster node.
 
 use super::{StartError, keys, make_data_folder, open_port, storage};
 use crate::cluster::{Credentials, Tcp, folder};

@@ -1,11 +1,11 @@
-//! Returns memory to the system when messages have left it.
+//! Returns free memory to the OS after a backlog has been drained.
 //!
-//! The allocator of the GNU C library keeps freed memory, even whole pages, unless it lies at the end of an
-//! arena. After a backlog of a gigabyte was drained, the process kept that memory for good. But the allocator
-//! returns all free pages when it is asked.
+//! The glibc allocator keeps freed memory, even whole pages, unless it is at the end of an arena. A process
+//! that has drained a large backlog therefore keeps that memory until it asks the allocator to release all
+//! free pages.
 //!
-//! The broker asks for this when messages have needed much less memory than before for a while. So a broker
-//! whose queues fill and empty keeps the memory that it will need again. Other allocators return memory by
+//! The broker asks once message memory has stayed well below its peak for a while, so a broker whose queues
+//! repeatedly fill and empty keeps the memory that it will need again. Other allocators return memory by
 //! themselves.
 
 use fairlead_engine::Broker;

@@ -1,6 +1,5 @@
-//! The configuration in force. It is read again when the process is told to, and when one of its files has
-//! changed. A new configuration is either accepted as a whole, except for keys that need a restart, or not at
-//! all.
+//! Holds the active configuration, and reloads it on a signal or when one of its files changes. A new
+//! configuration is accepted or rejected as a whole. Keys that need a restart keep their previous values.
 
 use super::keys::{self, Keys, KeysError};
 use super::service_manager::{self, Stage};

@@ -1,4 +1,4 @@
-//! Tells systemd about the broker's state, with a datagram to the socket that systemd names (`sd_notify(3)`).
+//! Notifies systemd of the broker's state, with a datagram to the socket that systemd names (`sd_notify(3)`).
 //! Without such a socket it does nothing.
 
 use std::io;

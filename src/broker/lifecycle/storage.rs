@@ -1,8 +1,8 @@
-//! Opens the journal and runs its threads. They write while the broker lives, and end when everything is on
-//! disk.
+//! Opens the journal and runs its threads. At shutdown the threads exit once everything is on disk.
 //!
-//! If a write fails, the process ends at once: confirmed messages might be lost, so nothing more may be
-//! confirmed. It also ends if one of these threads panics, since clients would wait for that thread for ever.
+//! If a write fails, the process exits immediately: confirmed messages might be lost, so nothing more may be
+//! confirmed. It also exits if one of these threads panics, because clients would wait for that thread
+//! forever.
 
 use super::{StartError, time_slice, translate};
 use crate::config::Config;

@@ -1,8 +1,9 @@
-//! Lets a thread run as soon as it wakes, also on a busy core.
+//! Lets a thread run as soon as it wakes, even on a busy core.
 //!
-//! The journal's writer needs a core for some microseconds between a write and its sync, and again for the next
-//! write. While it waits behind connections, the disk is idle. Since Linux 6.12, a thread that asks for a shorter
-//! time slice comes first. That needs no privilege, and gives it no larger share. Older kernels ignore the wish.
+//! The journal's writer needs a core for some microseconds between a write and its sync, and again for the
+//! next write. While it waits behind connections, the disk is idle. Since Linux 6.12, a thread that asks for
+//! a shorter time slice is scheduled first. That needs no privilege, and does not increase its CPU share.
+//! Older kernels ignore the request.
 
 use std::io;
 

@@ -1,7 +1,7 @@
 //! Writes log lines to standard error, as text or JSON.
 //!
-//! A line of text is `TIME LEVEL message name=value ...`. The module is only added from level debug on. The
-//! lines of the start have fixed texts, so that they can be searched for.
+//! A line of text is `TIME LEVEL message name=value ...`. The module is only included at level debug or
+//! trace. The startup lines have fixed texts, so that they can be searched for.
 //!
 //! - `output`: the thread that writes the lines.
 

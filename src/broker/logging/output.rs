@@ -1,8 +1,8 @@
-//! Writes log lines in a thread of its own.
+//! Writes log lines on a dedicated thread.
 //!
-//! Whoever reads them may be slow or stop reading, for example a terminal after Ctrl-S. Neither clients nor
-//! the end of the process may wait for that. Lines that do not fit into the buffer are lost and counted, and
-//! their number is logged later.
+//! The reader of the log may be slow or blocked, for example a terminal after Ctrl-S. That must not block
+//! clients or shutdown. Lines that do not fit into the buffer are dropped and counted, and the count is
+//! logged later.
 
 use parking_lot::{Condvar, Mutex};
 use std::io::{self, Write};

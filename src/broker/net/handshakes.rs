@@ -1,7 +1,8 @@
-//! Makes TLS handshakes on threads of their own, which give way to those of open connections.
+//! Performs TLS handshakes on dedicated threads, which have a lower priority than the threads of open
+//! connections.
 //!
-//! A handshake computes far longer than a message takes. On the usual threads, messages would wait for
-//! that whenever many clients connect.
+//! A handshake takes far more CPU time than a message. On the regular threads, messages would be delayed
+//! whenever many clients connect.
 
 use fairlead_tls::{Acceptor, Stream};
 use std::io;

@@ -1,4 +1,4 @@
-//! Opens listening sockets. One socket takes both IPv4 and IPv6 where the machine has both.
+//! Opens listening sockets. One socket accepts both IPv4 and IPv6 where the machine has both.
 
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;

@@ -1,9 +1,9 @@
-//! Takes a new connection and finds out its protocol.
+//! Accepts connections and detects their protocol.
 //!
 //! - `listener`: opens the listening sockets.
 //! - `server`: accepts connections and starts their tasks.
 //! - `proxy_protocol`: reads the header that a load balancer may send first.
-//! - `handshakes`: makes TLS handshakes on threads of their own.
+//! - `handshakes`: performs TLS handshakes on dedicated threads.
 //! - `sniff`: recognises the protocol by its first bytes.
 
 mod handshakes;

@@ -1,7 +1,7 @@
 //! Recognises the protocol by the first eight bytes of a connection.
 //!
-//! If the header is missing or belongs to another protocol, the answer is the newest header that this broker
-//! speaks, and the socket closes (0-9-1 spec 4.2.2, 0-10 spec 4.3).
+//! If the header is missing or belongs to another protocol, the broker replies with the newest header that it
+//! supports and closes the socket (0-9-1 spec 4.2.2, 0-10 spec 4.3).
 
 use fairlead_tls::Stream;
 use std::io;

@@ -1,4 +1,4 @@
-//! The lists of `fairlead ctl`: their addresses and their columns.
+//! The lists of `fairlead ctl`: their API paths and their columns.
 
 use super::Call;
 use crate::api::{CtlError, segment};

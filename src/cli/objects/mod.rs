@@ -3,7 +3,7 @@
 //! - `access`: users, permissions and connections.
 //! - `topology`: virtual hosts, policies, exchanges and bindings.
 //! - `queues`: queues and their messages.
-//! - `lists`, `health`: what the broker has, and how it is.
+//! - `lists`, `health`: object lists and health checks.
 
 mod access;
 mod health;

@@ -1,5 +1,6 @@
-//! Where a broker is and who asks, as Qpid's tools write it: `[amqp://] [user [/password] @] host [:port]`.
-//! With `amqps://` or `amqp:ssl:` it has TLS, and may end with the parameters of [`Tls`].
+//! A broker's address with credentials, as Qpid's tools write it:
+//! `[amqp://] [user [/password] @] host [:port]`. With `amqps://` or `amqp:ssl:` it uses TLS, and may end
+//! with the parameters of [`Tls`].
 
 use crate::host_and_port::host_and_port;
 use crate::tls::{PARAMETERS, ParameterError, Tls};

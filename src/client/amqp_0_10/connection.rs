@@ -1,4 +1,5 @@
-//! A connection with its sessions: what is sent, and what is waited for. What comes in is sorted in `pump`.
+//! A connection with its sessions: sends commands and waits for their results. `pump` dispatches the incoming
+//! frames.
 
 use super::incoming::{Assembly, Incoming};
 use super::outgoing::{Answer, Outgoing, Sent};

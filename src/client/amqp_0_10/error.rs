@@ -1,4 +1,4 @@
-//! What can go wrong between this client and a broker.
+//! The errors of the AMQP 0-10 client.
 
 use fairlead_amqp_0_10::codec::DecodeError;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The broker's commands of a session: segments on their way to whole commands, and which of them are complete.
+//! Assembles the broker's segments into the commands of a session, and tracks which commands are complete.
 
 use super::Error;
 use fairlead_amqp_0_10::codec::frame::{FIRST_SEGMENT, LAST_FRAME, LAST_SEGMENT};

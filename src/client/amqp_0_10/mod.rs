@@ -7,8 +7,9 @@
 //! socket -> frames -> segments -> completions, results, exceptions; transfers -> receive -> accept, release, complete
 //! ```
 //!
-//! One task owns a connection and all its sessions: there is no background task. While something is awaited or written,
-//! all that comes is read and kept with its session, within the credit that was granted. Spec: AMQP 0-10, clause 2.
+//! One task owns a connection and all its sessions: there is no background task. While the client waits or
+//! writes, it reads all incoming frames and buffers them in their session, within the credit that was
+//! granted. Spec: AMQP 0-10, clause 2.
 
 mod address;
 mod connection;

@@ -1,4 +1,4 @@
-//! Our commands of a session: their numbers, which are complete, what came as results.
+//! Tracks the client's commands in a session: their numbers, their completion and their results.
 
 use fairlead_amqp_0_10::codec::{SequenceSet, extend};
 use std::collections::{BTreeMap, VecDeque};

@@ -1,4 +1,5 @@
-//! What comes in: frames to whole controls and commands, and each to where it belongs.
+//! Assembles incoming frames into controls and commands, and dispatches them to the connection or their
+//! session.
 
 use super::connection::SessionState;
 use super::incoming::Assembly;

@@ -1,4 +1,4 @@
-//! QMF2: questions to a broker's management agent, and its answers.
+//! QMF2: requests to a broker's management agent, and its responses.
 //!
 //! ```text
 //! request: qmf.default.direct, key `broker`, headers qmf.opcode and method, body amqp/map, reply-to

@@ -1,12 +1,12 @@
-//! Sessions that outlive a connection of theirs.
+//! Sessions that outlive their connection.
 //!
 //! ```text
 //! attach_resumable -> Session -- the connection is lost --> take -> DetachedSession -> resume, on another connection
 //! ```
 //!
-//! Both sides keep the commands that they sent until the other has completed them. On the new connection each asks the
-//! other with `flush` which command it expects, and sends that one and all behind it again. Spec: AMQP 0-10, class
-//! `session`.
+//! Both sides keep the commands that they sent until the other has completed them. On the new connection each
+//! asks the other with `flush` which command it expects, and sends that command and all later commands again.
+//! Spec: AMQP 0-10, class `session`.
 
 use super::connection::SessionState;
 use super::{Connection, Error, Session, SessionEnd};

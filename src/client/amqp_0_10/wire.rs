@@ -1,4 +1,4 @@
-//! The socket of a connection, with what was read from it and not taken yet.
+//! The socket of a connection, and its buffer of unprocessed input.
 
 use super::{Address, Error};
 use crate::socket;

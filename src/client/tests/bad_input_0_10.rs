@@ -1,4 +1,5 @@
-//! Bad and huge input over AMQP 0-10: whoever sends it is told what is wrong, and nobody else is disturbed.
+//! Tests of invalid and oversized input over AMQP 0-10: the sender gets an error, and other clients are not
+//! affected.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests, outside test functions")]
 

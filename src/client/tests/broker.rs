@@ -1,4 +1,4 @@
-//! The client against a real broker: the one that `AMQP_URL` names. Without it there is nothing to test against.
+//! Tests of the client against the real broker at `AMQP_URL`. They need that variable to be set.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests, outside test functions")]
 

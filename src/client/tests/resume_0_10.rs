@@ -1,4 +1,5 @@
-//! Sessions that outlive their connections, through a proxy that cuts them anywhere: nothing is lost, nothing comes twice.
+//! Tests of session resumption through a proxy that cuts connections at any byte: no message is lost or
+//! duplicated.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests, outside test functions")]
 

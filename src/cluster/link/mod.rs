@@ -1,7 +1,9 @@
-//! Links between runs: frames that arrive once and in order, over connections that break.
+//! Links between node incarnations. A link delivers frames exactly once and in order, even across
+//! reconnections.
 //!
-//! The later run dials. On each connection both sides say how many frames they have, and the rest is sent again. The
-//! links between two runs are numbered: an end that loses its link takes the next number, and the other end follows.
+//! The newer incarnation dials. On each new connection both sides report how many frames they have received,
+//! and the remaining frames are resent. The links between two incarnations are numbered: a side that loses
+//! its link moves to the next number, and the other side follows.
 
 mod pump;
 pub mod window;

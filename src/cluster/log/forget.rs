@@ -1,4 +1,4 @@
-//! Removes a node for good, at an operator's word.
+//! Removes a node permanently, at an operator's request.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

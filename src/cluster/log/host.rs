@@ -1,4 +1,5 @@
-//! Applies the log to the roster and the application, and opens and closes links as runs come and go.
+//! Applies the Raft log to the membership and the application, and opens and closes links as incarnations
+//! start and end.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,4 @@
-//! What the nodes agree on, and how it is proposed and applied.
+//! The contents of the Raft log, and how entries are proposed and applied.
 
 pub mod forget;
 pub mod host;

@@ -1,7 +1,7 @@
-//! Brings what this node wants into the log.
+//! Proposes this node's commands to the Raft log.
 //!
-//! One entry is under way at a time, with all that has gathered meanwhile. What is not applied is sent again, and the
-//! roster skips what it has had.
+//! One entry is in flight at a time, and contains all commands that have accumulated. Commands that were not
+//! applied are proposed again, and the membership state skips duplicates.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};

@@ -1,6 +1,7 @@
-//! The agreed state of the layer: members and their runs. An entry of the log is a list of commands.
+//! The committed state of the cluster layer: members and their incarnations. A log entry is a list of
+//! commands.
 //!
-//! A command may be logged twice, or late. Then it does nothing.
+//! A command may be logged twice or late, in which case it has no effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

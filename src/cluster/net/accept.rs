@@ -1,4 +1,4 @@
-//! Takes connections, within bounds.
+//! Accepts connections from other nodes, with limits on their number and a handshake timeout.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! The beginning of every connection: who is there, and whether it knows the secret.
+//! The handshake of every connection: identifies the peer, and verifies that it knows the shared secret.
 //!
-//! Both sides send a greeting with a challenge. The dialler proves the secret first, so a stranger who calls gets
-//! nothing to guess it from. A proof covers both greetings and the role of its sender.
+//! Both sides send a handshake message with a challenge. The dialler proves the secret first, so an
+//! unauthenticated caller receives nothing from which to guess it. A proof covers both handshake messages and
+//! the role of its sender.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Reads frames into one buffer that is used again. A frame's header begins with the length of its body.
+//! Reads frames into one reused buffer. A frame's header begins with the length of its body.
 
 use std::io;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! What nodes say on control connections.
+//! The messages of control connections.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Changes, leases and runs.
+//! Tests of metadata changes, leases and incarnations.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Nodes and strangers that are refused by name, while the others go on.
+//! Tests that invalid nodes and unknown peers are refused with a reason, while the other nodes keep working.
 
 use std::sync::Arc;
 

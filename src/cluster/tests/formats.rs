@@ -1,4 +1,5 @@
-//! Golden bytes: every later release must read what is stored, and must talk to nodes of this one.
+//! Golden bytes: every later release must read this stored data, and must interoperate with nodes of this
+//! release.
 
 use std::fmt::Debug;
 

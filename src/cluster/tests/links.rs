@@ -1,4 +1,4 @@
-//! Frames between runs.
+//! Tests of links between incarnations.
 
 use std::time::Duration;
 

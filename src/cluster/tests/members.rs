@@ -1,4 +1,4 @@
-//! Founding, joining and forgetting.
+//! Tests of bootstrap, joining and node removal.
 
 use super::world::World;
 use crate::{Error, Phase};

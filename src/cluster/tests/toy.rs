@@ -1,4 +1,4 @@
-//! An application that remembers what it is told, and checks what the layer promises.
+//! A test application that records its callbacks, and checks the guarantees of the cluster layer.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What openraft asks of us: types, a runtime, storage and a network.
+//! The implementations that openraft requires: types, a runtime, storage and a network.
 
 pub mod network;
 mod runtime;

@@ -1,4 +1,4 @@
-//! openraft's network: requests and answers as bytes that the host carries.
+//! openraft's network: requests and responses as bytes that the host carries.
 
 use std::future::Future;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! openraft's runtime, on that of the current scope.
+//! openraft's runtime, implemented on the runtime of the current scope.
 
 use std::convert::Infallible;
 use std::future::Future;

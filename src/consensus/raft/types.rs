@@ -1,4 +1,4 @@
-//! openraft's types, and our encoding of them. Its own encoding changes with its versions.
+//! openraft's types, and our encoding of them. openraft's own encoding is not stable across its versions.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,5 +1,5 @@
-//! A watch channel that wakes its receivers in a fixed order. That of tokio wakes them in a random one, so only its
-//! value and version are used here.
+//! A watch channel that wakes its receivers in a fixed order. Tokio's channel wakes them in random order, so
+//! only its value and version are used here.
 
 use std::sync::Arc;
 

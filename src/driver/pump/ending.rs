@@ -1,4 +1,5 @@
-//! The end of a connection's task: the engine gets back what the connection held, and the peer its last bytes.
+//! Ends a connection's task: returns the connection's resources to the engine, and flushes the remaining
+//! output to the peer.
 
 use super::{Pump, SLICES};
 use crate::sessions::Sessions;

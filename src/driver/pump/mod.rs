@@ -1,15 +1,15 @@
 //! The task of a connection: it reads frames, sends requests to the engine, and writes deliveries and
 //! replies.
 //!
-//! In each turn the task reads once, handles every complete frame, takes events and deliveries from its
+//! In each iteration the task reads once, handles every complete frame, takes events and deliveries from its
 //! outbox, encodes them into an output of limited size, and writes that with one vectored call.
 //!
-//! After a turn that moved something (two turns, if it was little) the task yields, or one busy connection
-//! would starve the others (measured: 30 to 1). It yields twice if its publishes were faster than their
-//! consumers. After a turn that moved nothing it returns its read buffer, and waits for the socket, the
-//! outbox or the timer.
+//! After an iteration that made progress (or two, if they moved little data) the task yields. Otherwise one
+//! busy connection would starve the others (measured: 30 to 1). It yields twice if its publishes were faster
+//! than their consumers. After an iteration without progress it returns its read buffer, and waits for the
+//! socket, the outbox or the timer.
 //!
-//! - `ending`: what follows the last turn.
+//! - `ending`: cleanup after the last iteration.
 
 mod ending;
 

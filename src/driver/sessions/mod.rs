@@ -1,7 +1,8 @@
 //! Decides which engine connection serves a session.
 //!
-//! Usually all sessions share that of their client connection, and end with it: [`SharedSessions`]. An AMQP 0-10 session
-//! that can be resumed needs its own, which outlives the socket: [`ResumableSessions`].
+//! Usually all sessions share the engine connection of their client connection, and end with it:
+//! [`SharedSessions`]. An AMQP 0-10 session that can be resumed needs its own engine connection, which
+//! outlives the socket: [`ResumableSessions`].
 
 mod registry;
 mod resumable;

@@ -1,5 +1,5 @@
-//! Which connection has which AMQP 0-10 session. A session's name belongs to one connection of its user at a
-//! time, or the session is detached: it waits without a connection.
+//! Tracks which connection each AMQP 0-10 session is attached to. A session's name belongs to one connection
+//! of its user at a time, or the session is detached: it waits without a connection.
 //!
 //! ```text
 //! attach --> Fresh | Resumed -----------------------------> the connection's --release--> gone, or kept until its time

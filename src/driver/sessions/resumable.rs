@@ -1,11 +1,11 @@
 //! The sessions of one AMQP 0-10 connection, between its adapter, the registry of sessions and the engine.
 //!
 //! A session that may be resumed has its own handle to the engine, which carries its requests, publishes and
-//! deliveries. When the connection ends or gives the session up, session and handle go to the registry
+//! deliveries. When the connection ends or releases the session, session and handle go to the registry
 //! together. All other sessions share the connection's handle and end with it.
 //!
-//! Most of these handles are usually asleep. A turn looks only at those that are awake. If something comes
-//! for a sleeping one, a notice in the mailbox wakes it.
+//! Most handles are usually idle, and an iteration polls only the active handles. When work arrives for an
+//! idle handle, a notice in the mailbox activates it.
 
 use super::Sessions;
 use super::registry::{

@@ -4,9 +4,9 @@
 //! bytes that the first block has already + the new bytes + zeros up to the end of the last block -> one write
 //! ```
 //!
-//! So the system neither copies a batch again, nor writes back pages that nobody reads. A small batch with
-//! its sync took 120 us instead of 156 us, and 256 KiB took 182 us instead of 248 us.
-//! The next append writes the last block again, with the same bytes in it, as the page cache would do.
+//! The OS therefore neither copies a batch again, nor writes back pages that are never read. A small batch
+//! with its sync took 120 us instead of 156 us, and 256 KiB took 182 us instead of 248 us. The next append
+//! writes the last block again, with the same bytes in it, as the page cache would do.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};

@@ -1,4 +1,4 @@
-//! A folder of a real file system.
+//! A backend on a directory of a real file system.
 
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io::{self, IoSlice, Read, Write};

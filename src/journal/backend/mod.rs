@@ -1,7 +1,7 @@
-//! The disk as the journal needs it: one folder of files.
+//! The journal's interface to the disk: one directory of files.
 //!
-//! [`Folder`] is a folder of a real file system. [`simulated::Disk`] exists only in memory. Tests can crash
-//! it, and make it fail.
+//! [`Folder`] is a directory of a real file system. [`simulated::Disk`] exists only in memory. Tests can
+//! crash it, and make it fail.
 
 mod direct;
 mod folder;

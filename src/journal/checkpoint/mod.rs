@@ -1,4 +1,4 @@
-//! Checkpoints: snapshots of all streams, so that a start need not replay everything.
+//! Checkpoints: snapshots of all streams, so that recovery need not replay everything.
 //!
 //! Each stream's snapshot is written as records. Then a root record says where the snapshots are, and from
 //! where the records of each stream must be replayed. When the root is durable, older segments are kept only

@@ -1,5 +1,6 @@
-//! Writes a data folder in the current format, which a test will always open: a checkpoint of one stream,
-//! records after it, and a second epoch. Run this once for a new format, and never for a released one.
+//! Writes a data directory in the current format, as a fixture that every later version must open: a
+//! checkpoint of one stream, records after it, and a second epoch. Run this once for a new format, and never
+//! for a released one.
 //!
 //!     cargo run -p fairlead-journal --example fixture -- src/journal/tests/fixtures/format-N
 

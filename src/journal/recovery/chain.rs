@@ -1,6 +1,7 @@
-//! The segments of a folder: which are begun, how they follow each other, and where the last one ends.
+//! The chain of segments in a directory: which are in use, their order, and where the last one ends.
 //!
-//! Nothing is changed here. Both opening a journal and looking at a stopped one begin with this.
+//! This module changes nothing. It is the first step both of opening a journal and of inspecting a stopped
+//! journal.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -1,13 +1,13 @@
 //! Opens a journal.
 //!
-//! This finds the end of the log, gives every stream its checkpoint and then its records, and counts again
-//! what keeps each segment. Then it begins a new epoch at the end, so that nothing behind the end can ever be
-//! taken for a record.
+//! This finds the end of the log, gives every stream its checkpoint and then its records, and recounts the
+//! references to each segment. Then it begins a new epoch at the end, so that nothing after the end can ever
+//! be mistaken for a record.
 //!
-//! - `chain.rs`: the segments of a folder, and how they follow each other.
+//! - `chain.rs`: the segments of a directory, and how they follow each other.
 //! - `scan.rs`: reads the records of a segment.
-//! - `stopped.rs`: looks at a journal without opening it.
-//! - `progress.rs`: shows how far opening has come.
+//! - `stopped.rs`: inspects a journal without opening it.
+//! - `progress.rs`: reports the progress of recovery.
 
 pub(crate) mod chain;
 pub(crate) mod progress;

@@ -1,4 +1,4 @@
-//! Shows how far opening a journal has come.
+//! Reports the progress of journal recovery.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

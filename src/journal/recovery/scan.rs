@@ -1,8 +1,8 @@
 //! Reads through the records of a segment, and checks each.
 //!
-//! Reading stops at the known end, or at the first bytes that are not a record. These are either the torn end
-//! of what was being written when the journal stopped, or damage to something that was on disk. It is damage
-//! if a later batch says that everything before it is durable.
+//! Reading stops at the known end, or at the first bytes that are not a record. These are either the torn
+//! tail of the last write, or corruption of durable data. They are corruption if a later batch says that
+//! everything before it is durable.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Looks at a stopped journal: verifies everything, lists the records, and counts. Only the lock file is
+//! Inspects a stopped journal: verifies everything, lists the records, and counts. Only the lock file is
 //! changed.
 
 use std::ops::ControlFlow;

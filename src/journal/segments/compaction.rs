@@ -2,7 +2,7 @@
 //!
 //! If less than half of a sealed segment is live, its owners append the live records again, and release the
 //! old ones. The segment is recycled once the copies are durable. So if records have about the same size, old
-//! ones keep no more than about twice their own bytes. How much is live is an estimate: a release names a
+//! records retain at most about twice their own size. How much is live is an estimate: a release names a
 //! position, but no size, so the number of live records is multiplied by the average size.
 
 use std::ops::Range;

@@ -1,8 +1,8 @@
-//! The keeper looks after the files of the log.
+//! The segment allocator, which manages the files of the log.
 //!
-//! It turns segments that nothing needs into spare files. It prepares the next segment before the writer
-//! needs it, from a spare file or from a new one filled with zeros. It also watches the free space. On a real
-//! disk, a thread runs [`Keeper::run`]. A simulation calls [`Keeper::step`].
+//! It turns unreferenced segments into spare files. It prepares the next segment before the writer needs it,
+//! from a spare file or from a new one filled with zeros. It also watches the free space. On a real disk, a
+//! thread runs [`Keeper::run`]. A simulation calls [`Keeper::step`].
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;

@@ -1,10 +1,10 @@
-//! The segments of the log, and what keeps each of them.
+//! The segments of the log, and the references that retain each of them.
 //!
-//! A segment is kept by live records, by pinned parts of checkpoints, and by records that released others and
-//! are not durable yet. The table's lock is the innermost one: no other lock is taken while it is held.
+//! A segment is retained by live records, by pinned parts of checkpoints, and by records that released others
+//! and are not durable yet. The table's lock is the innermost one: no other lock is taken while it is held.
 //! Counters are atomic, so that releasing a record needs only the read lock.
 //!
-//! - `keeper.rs`: recycles segments that nothing needs, and prepares new ones.
+//! - `keeper.rs`: recycles unreferenced segments, and prepares new ones.
 //! - `compaction.rs`: finds segments with few live records.
 //! - `copy.rs`: copies a running journal for a backup.
 

@@ -1,4 +1,4 @@
-//! The journal in a real folder, with its threads.
+//! The journal in a real directory, with its threads.
 
 #![allow(clippy::expect_used, reason = "a test's helpers fail as its assertions do")]
 

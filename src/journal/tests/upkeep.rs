@@ -1,4 +1,4 @@
-//! What keeps segments: live records, checkpoints, compaction and copies.
+//! Tests of segment retention: live records, checkpoints, compaction and copies.
 
 #![allow(clippy::expect_used, reason = "a test's helpers fail as its assertions do")]
 

@@ -3,9 +3,9 @@
 //! The memory begins at an address that direct writes accept. It also has room for the part of the disk's
 //! last block that is filled already, because the batch continues that block.
 //!
-//! More than [`SMALL`] bytes are on huge pages where the system has them. The disk then gets a batch in a few
-//! large pieces: 512 KiB and their sync take 0.6 ms from a huge page, and 1.0 ms from small ones. A huge page
-//! costs 2 MiB, so small batches do without.
+//! Buffers of more than [`SMALL`] bytes use huge pages where the OS provides them. The disk then gets a batch
+//! in a few large pieces: 512 KiB and their sync take 0.6 ms from a huge page, and 1.0 ms from small ones. A
+//! huge page costs 2 MiB, so small batches do not use one.
 
 use memmap2::{Advice, MmapMut};
 

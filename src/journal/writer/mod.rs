@@ -1,7 +1,7 @@
-//! The writer takes a batch, writes it, syncs once, and tells what is durable.
+//! The writer takes a batch, writes it, syncs once, and reports what is durable.
 //!
-//! Records that are appended during a sync go into the next batch, so groups form without a timer. Records that
-//! nobody waits for are written when there are many, or after [`GATHER`]. On a real disk, a thread runs
+//! Records that are appended during a sync go into the next batch, so groups form without a timer. Records
+//! without a waiter are written when there are many, or after [`GATHER`]. On a real disk, a thread runs
 //! [`Writer::run`]. A simulation calls [`Writer::step`].
 
 pub(crate) mod aligned;

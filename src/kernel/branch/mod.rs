@@ -6,11 +6,11 @@
 //! ```text
 //! start --> Open --prepare--> Ending --> Prepared --commit, rollback--> Ending --> (forgotten)
 //!            | `--commit (one phase), rollback--> Ending --> (forgotten)
-//!            `--a session fails, or its time is over--> RolledBack --commit, rollback--> (forgotten)
+//!            `--a session fails, or it times out--> RolledBack --commit, rollback--> (forgotten)
 //! ```
 //!
-//! Who moves a branch to `Ending` does what was asked for, and reports the result. Nobody else can change the
-//! branch meanwhile.
+//! The caller that moves a branch to `Ending` performs the requested operation and reports the result. No
+//! other caller can change the branch meanwhile.
 
 mod xid;
 

@@ -1,4 +1,4 @@
-//! Names of branches, as transaction managers give them and as people write them.
+//! Branch identifiers (xids), in the form that transaction managers send and in a human-readable form.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

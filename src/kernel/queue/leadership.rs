@@ -1,4 +1,4 @@
-//! A replica of a queue stops or begins to lead. Only the leader takes steps; the others apply commands.
+//! Leadership changes of a queue replica. Only the leader takes steps; the other replicas apply commands.
 
 use crate::command::{Command, CommandLog, SequenceRange};
 use crate::ids::Sequence;

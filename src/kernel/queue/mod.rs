@@ -1,4 +1,4 @@
-//! A queue: state that is made from a log of commands, and dispatch to consumers.
+//! A queue: state that is built from a log of commands, and dispatch to consumers.
 //!
 //! A step is one call such as [`Queue::publish`] or [`Queue::settle`]. It has four parts:
 //! 1. Decide what happens, from the state and from what consumers hold.
@@ -6,14 +6,14 @@
 //! 3. Apply the command, now or when the log says so. No step relies on its commands being applied at once.
 //! 4. Deliver ready entries to consumers with credit. The deliveries go into [`crate::effect::Effects`].
 //!
-//! The folders:
+//! The modules:
 //! - `entries`: the messages of a queue, in memory and in the store.
-//! - `dispatch`: consumers, their credit, and who gets the next message.
-//! - `steps`: what can happen to a queue. `steps/finish.rs` ends every step.
-//! - `features`: what only some queues have, such as message groups and selectors.
+//! - `dispatch`: consumers, their credit, and which consumer gets the next message.
+//! - `steps`: the operations on a queue. `steps/finish.rs` ends every step.
+//! - `features`: optional features, such as message groups and selectors.
 //!
-//! `state.rs` holds what the log has made. It is hashed, and a [`Snapshot`] has it as plain data. Everything
-//! else is never logged: it is lost with the process, and made again as consumers attach.
+//! `state.rs` holds the state that is built from the log. It is hashed, and a [`Snapshot`] has it as plain
+//! data. Everything else is never logged: it is lost with the process, and rebuilt as consumers attach.
 //!
 //! A message that is dropped or dead-lettered first gets the state *leaving*: it is neither ready nor held by
 //! a consumer. If it goes to another queue, a [`crate::effect::DeadLetter`] asks for that, and

@@ -1,6 +1,7 @@
 //! Commands that a queue has given to its log, and that are not applied yet.
 //!
-//! Decisions have to count them in. A queue whose log applies at once has none, and does no work for them.
+//! Decisions must take them into account. A queue whose log applies at once has none, and does no work for
+//! them.
 
 use super::entries::contents::Contents;
 use super::{Queue, Volume};

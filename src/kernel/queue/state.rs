@@ -1,8 +1,7 @@
-//! The part of a queue that its log makes, and the function that applies commands to it.
+//! The logged state of a queue, and the function that applies commands to it.
 //!
-//! `apply` always succeeds and needs no clock: if it is told to remove an entry that is not there, the entry
-//! is gone already. It also keeps the flags, counts and cursors of dispatch up to date, which are not part of
-//! the state hash.
+//! `apply` always succeeds and needs no clock. Removing an entry that does not exist has no effect. `apply`
+//! also keeps the flags, counts and cursors of dispatch up to date, which are not part of the state hash.
 
 use super::snapshot::saved;
 use crate::command::{Attempt, Command, NewEntry, RecordedEntry, SequenceRange};

@@ -1,4 +1,4 @@
-//! What a queue gets for one step: the time, its log, the windows of sessions, and a buffer for effects.
+//! The context of one queue step: the time, its log, the windows of sessions, and a buffer for effects.
 
 use super::STEP_LIMIT;
 use crate::command::SequenceRange;

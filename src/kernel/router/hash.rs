@@ -1,7 +1,7 @@
 //! Consistent-hash exchanges. Each destination has points on a ring. A message goes to the destination of the
 //! first point at or after the message's hash.
 //!
-//! A destination has [`POINTS_PER_WEIGHT`] points for each unit of its weight. Their places depend only on
+//! A destination has [`POINTS_PER_WEIGHT`] points for each unit of its weight. Their positions depend only on
 //! its name. So a new binding takes over only the keys next to its points, and a queue that is declared again
 //! gets the same keys as before. If a destination has several bindings, the one with the highest weight
 //! counts.

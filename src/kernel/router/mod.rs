@@ -1,4 +1,4 @@
-//! Which bindings of an exchange match a message.
+//! Finds the bindings of an exchange that match a message.
 //!
 //! [`Topology::route`](crate::topology::Topology::route) asks the `Router` of each exchange that a message
 //! passes. The router adds the `Target` of each matching binding to `Matches`. Direct, topic, consistent-hash

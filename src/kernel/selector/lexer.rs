@@ -1,8 +1,8 @@
 //! Splits a selector into tokens: literals, names and operators.
 //!
 //! The rules are in JMS 1.1, 3.8.1.1. Names are those of Java, and may also have dots. Any other name is
-//! written in double quotes, as in SQL. Keywords may be in
-//! capital or small letters. A quote within a text is written twice. Numbers are written as in Java.
+//! written in double quotes, as in SQL. Keywords may be in upper or lower case. A quote within a string is
+//! written twice. Numbers are written as in Java.
 
 use super::SelectorError;
 

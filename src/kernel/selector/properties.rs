@@ -1,7 +1,7 @@
 //! The names that selectors use for a message's properties.
 //!
 //! Headers have their own names. Other properties have the names of JMS (JMS 1.1, 3.8.1.1) or, as in Apache
-//! qpidd, those of AMQP 1.0 behind `amqp.`.
+//! qpidd, those of AMQP 1.0 with the prefix `amqp.`.
 
 use super::{Operand, Properties};
 use crate::ids::Time;

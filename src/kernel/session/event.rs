@@ -1,4 +1,4 @@
-//! What the engine tells adapters.
+//! The events that the engine sends to adapters.
 
 use super::Reply;
 use crate::ids::{ConsumerId, SessionId};

@@ -1,4 +1,4 @@
-//! What protocol adapters and the engine tell each other, and the unsettled deliveries of a session.
+//! The messages between protocol adapters and the engine, and the unsettled deliveries of a session.
 //!
 //! An adapter sends [`Publish`]es (borrowed, in batches) and [`Request`]s (owned, in order) to the engine.
 //! The engine sends [`Event`]s and [`Delivery`]s to the adapter. Every request with a reply gets exactly one

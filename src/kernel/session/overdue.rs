@@ -1,7 +1,7 @@
 //! Finds deliveries that have waited too long to be settled.
 //!
-//! An adapter remembers when each delivery left. It calls [`overstepped`] once in [`look_every`], not with
-//! each message. This compares the oldest deliveries with the limits of their queues.
+//! An adapter remembers when each delivery left. It calls [`overstepped`] once per [`look_every`] interval,
+//! not per message. This compares the oldest deliveries with the limits of their queues.
 
 use crate::ids::{QueueId, Time};
 use std::time::Duration;

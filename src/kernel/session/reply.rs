@@ -1,4 +1,4 @@
-//! Answers to requests.
+//! Replies to requests.
 
 use crate::branch::{Standing, Xid};
 use crate::ids::Sequence;

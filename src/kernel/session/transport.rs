@@ -1,4 +1,4 @@
-//! How a client has reached the broker. What is offered to it and what is accepted from it both follow from this.
+//! The transport of a client connection, which determines the login mechanisms that are offered and accepted.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! The unsettled deliveries of a session, over all queues, in the order of their tags.
 //!
 //! A settled delivery leaves a hole in the list. Holes are removed when they are at the front, or when there
-//! are more of them than of unsettled deliveries. So one delivery that is never settled costs no more than
-//! itself. Settling many tags at once (`multiple`, sequence sets, disposition ranges) takes one pass.
+//! are more of them than of unsettled deliveries. So one delivery that is never settled does not retain the
+//! holes after it. Settling many tags at once (`multiple`, sequence sets, disposition ranges) takes one pass.
 
 use crate::ids::{ConsumerId, QueueId, Sequence, Time};
 use serde::{Deserialize, Serialize};

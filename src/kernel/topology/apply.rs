@@ -1,7 +1,7 @@
 //! Applies commands to a topology. This always succeeds and is deterministic, whatever the state.
 //!
-//! After a change, [`Topology::renew_version`] gives a new version to each exchange whose answers may have
-//! changed: the changed one, and all that lead to it by bindings or as their alternate.
+//! After a change, [`Topology::renew_version`] gives a new version to each exchange whose routing results may
+//! have changed: the changed exchange, and all exchanges that lead to it by bindings or as their alternate.
 
 use super::policy::{self, PolicyKind};
 use super::{

@@ -1,7 +1,7 @@
 //! Encodes values so that equal content gives equal bytes, and different content different bytes.
 //!
 //! The bytes identify bindings and are part of the state hash. They are never written to disk or sent to
-//! others.
+//! other nodes.
 
 use crate::extensions::{Alerts, Extensions, Hysteresis, Marks};
 use crate::settings::{Argument, Limits, MatchMode, Overflow};

@@ -6,7 +6,7 @@
 //! result everywhere.
 //!
 //! Publishers [`route`](Topology::route) messages with the snapshot that is current at that time. They may
-//! keep an answer as long as [`memo_valid`](Topology::memo_valid) allows. Everything is in persistent maps,
+//! cache a result as long as [`memo_valid`](Topology::memo_valid) allows. Everything is in persistent maps,
 //! so a snapshot is cheap to clone, and a change copies only one path of a map.
 
 mod apply;

@@ -2,9 +2,9 @@
 //!
 //! They also affect queues and exchanges that exist already. A [`PolicyDefinition`] becomes a [`Policy`] if
 //! its pattern compiles. The [`Topology`](super::Topology) has the policies in the order of precedence. The
-//! first one that applies to a name is in force, and its effect is kept in the record of the queue or
-//! exchange. Of the operator policies, the first one that applies to a queue is in force too, and can only lower its
-//! limits.
+//! first one that applies to a name is selected, and its effect is kept in the record of the queue or
+//! exchange. Of the operator policies, the first one that applies to a queue is also selected, and can only
+//! lower its limits.
 
 use crate::pattern::Pattern;
 use crate::settings::{Limits, QueueKind};

@@ -1,4 +1,4 @@
-//! What the topology keeps of each exchange, queue and binding. These records are shared, and never change in
+//! The topology's record of each exchange, queue and binding. These records are shared, and never change in
 //! place.
 
 use crate::ids::{ConnectionId, QueueId};

@@ -1,7 +1,8 @@
 //! Routes a message through the exchanges of a snapshot.
 //!
 //! The exchange gives the targets of its matching bindings, or its alternate if no binding matches. Exchanges
-//! among the targets are asked in turn, each once. The result is a list of queues, sorted and each once.
+//! among the targets are asked in turn, each once. The result is a list of queues, sorted and without
+//! duplicates.
 
 use super::{ExchangeRecord, Topology};
 use crate::ids::QueueId;

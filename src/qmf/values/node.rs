@@ -1,4 +1,4 @@
-//! The broker and what it runs on.
+//! The values of the broker and its host.
 
 use crate::Agent;
 use crate::encode::MapWriter;

@@ -1,5 +1,5 @@
-//! What a client asks for, and the model's part in it: what is asked is in force at once for everybody, and certain to
-//! stay when it has been answered.
+//! A client's requests and their effect on the model. A request takes effect immediately for all clients, and
+//! is certain to be durable once it has been answered.
 
 use super::{Ask, Client, Context, Held, Mode, Pending, SESSION, settled};
 use crate::bug::Bug;

@@ -1,5 +1,6 @@
-//! A client: a connection of the engine, what it asked for and has not been answered, what it holds, and the model kept
-//! in step with both. It does what an adapter does: one request at a time, and nothing is published past one.
+//! A simulated client: an engine connection with its pending requests and unsettled deliveries, which keeps
+//! the model up to date. Like an adapter, it sends one request at a time, and does not publish while a
+//! request is pending.
 
 mod ask;
 mod receive;

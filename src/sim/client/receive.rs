@@ -1,4 +1,4 @@
-//! What comes to a client: deliveries and events in their order, each held against what it says of the broker.
+//! Receives a client's deliveries and events in order, and checks each against the model.
 
 use super::{Ask, Client, Context, Held};
 use crate::model::{How, QueueKey};

@@ -1,4 +1,4 @@
-//! What the clients of a cluster do.
+//! The actions of the clients of a cluster.
 
 use super::Bug;
 use super::client::{Ask, Client, Context};

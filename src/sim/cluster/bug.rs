@@ -1,4 +1,4 @@
-//! Bugs that clusters have had. They are put between the parts of a node, to see that the invariants find them.
+//! Known cluster bugs, injected between the components of a node to check that the invariants detect them.
 
 /// A bug of a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! A client of one node, and what it is told. Like an adapter, it does nothing while it waits for a reply.
+//! A client of one node, and the events that it receives. Like an adapter, it does nothing while it waits for
+//! a reply.
 
 use super::Bug;
 use super::model::{Bound, CopyId, Existence, Model, NUMBERING, queue_named};

@@ -1,4 +1,4 @@
-//! What goes wrong in a cluster, and for how long.
+//! The faults that are injected into a cluster, and their durations.
 
 use super::network::Route;
 use super::watch::Loss;

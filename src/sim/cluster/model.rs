@@ -1,6 +1,7 @@
-//! What the clients of a cluster have asked and were told, and what the faults may have cost them.
+//! The model of a cluster: the clients' requests and replies, and the losses that faults may have caused.
 //!
-//! Queues and messages are known by their places in the model's lists. A message's number also serves as a time.
+//! Queues and messages are identified by their indexes in the model's lists. A message's number also serves
+//! as a timestamp.
 
 pub(crate) use super::watch::Loss;
 use crate::message::Message;

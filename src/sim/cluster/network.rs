@@ -1,4 +1,5 @@
-//! A network that behaves like TCP: bytes arrive in order or the connection breaks, and a cut holds them up.
+//! A network that behaves like TCP: bytes arrive in order or the connection breaks, and a partition delays
+//! them.
 //!
 //! The address of a node is its number. The two sockets of a connection have numbers that differ in the last bit.
 

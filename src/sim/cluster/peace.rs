@@ -1,4 +1,5 @@
-//! The end of each seed: all faults go, the cluster heals, and everything that was confirmed is consumed.
+//! The final phase of each seed: all faults end, the cluster heals, and everything that was confirmed is
+//! consumed.
 
 use super::client::{Client, Context};
 use super::model::{queue_name, queue_named};

@@ -1,4 +1,5 @@
-//! The simulation of clusters repeats itself, goes through what it is for, and finds the bugs that it is given.
+//! Tests that the cluster simulation is deterministic, covers the intended situations, and detects the
+//! injected bugs.
 
 use super::*;
 use fairlead_journal::backend::simulated::Random;

@@ -1,6 +1,7 @@
-//! Stands between the cluster layer and the engine of a process, and shows the invariants what passes.
+//! Sits between the cluster layer and the engine of a process, and reports their calls to the invariants.
 //!
-//! Changes, snapshots and frames get some numbers in front on their way out, and lose them on their way in.
+//! Changes, snapshots and frames are prefixed with some numbers when they are sent. The prefix is removed
+//! when they are received.
 
 use super::runtime::TrueTime;
 use super::{Bug, Counts};

@@ -1,4 +1,4 @@
-//! One seed's cluster: its machines, network and clients, and the loop that lets time pass.
+//! One seed's cluster: its machines, network and clients, and the loop that advances time.
 
 use super::client::{Client, Context};
 use super::faults::Fault;

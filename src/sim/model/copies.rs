@@ -1,4 +1,4 @@
-//! A message in a queue, and what has become of it.
+//! The state of one message in one queue.
 
 use super::{Model, Queue, QueueKey};
 use crate::message::Message;

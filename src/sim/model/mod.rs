@@ -1,9 +1,11 @@
-//! What must be true of the broker, as far as its clients can know: which queues, exchanges and bindings there are, which
-//! messages are in which queue, and since when. It decides nothing that the broker decides: where a message may have
-//! gone by a rule (time to live, a limit, a consumer that does not acknowledge), the model says "may be gone".
+//! The model of the broker as its clients can observe it: which queues, exchanges and bindings exist, and
+//! which messages are in which queue since when. The model does not predict the broker's decisions. If a rule
+//! may have removed a message (time to live, a limit, a consumer without acknowledgements), the model records
+//! "may be gone".
 //!
-//! Everything has the number of the operation that brought it about. Operations up to [`Model::durable`] are known to
-//! be on disk: the writer had nothing left to write, or the answer to a later operation waited for its record.
+//! Every item has the number of the operation that caused it. Operations up to [`Model::durable`] are known
+//! to be on disk: either the writer had nothing left to write, or the reply to a later operation waited for
+//! its record.
 
 mod copies;
 mod topology;

@@ -1,4 +1,5 @@
-//! Queues, exchanges and bindings as clients have declared and deleted them, and what of that a restart may find.
+//! Queues, exchanges and bindings as clients have declared and deleted them, and the states in which a
+//! restart may find them.
 
 use super::{Model, Queue, QueueKey};
 use fairlead_kernel::settings::QueueSettings;

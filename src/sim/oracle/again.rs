@@ -1,5 +1,5 @@
-//! A restart finds what the restart before it has found, when nothing happened in between but a crash: that flags
-//! what may have been on its way.
+//! Invariant: a restart recovers the same state as the previous restart if only a crash happened in between,
+//! except that the crash flags messages that may have been in flight.
 
 use super::{Checked, Found, violated};
 

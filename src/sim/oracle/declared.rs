@@ -1,5 +1,5 @@
-//! What was declared, and the declaration answered, is there after a restart; what was deleted stays deleted; nothing
-//! transient is there.
+//! After a restart, every durable object whose declaration was answered exists, deleted objects stay deleted,
+//! and no transient object exists.
 
 use super::{Checked, Found, violated};
 use crate::model::{Entity, Model};

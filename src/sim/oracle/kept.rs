@@ -1,5 +1,5 @@
-//! The first invariant: every confirmed message is delivered, dead-lettered, expired by policy, or present. What is
-//! known to be on disk for another reason is held to the same.
+//! The first invariant: every confirmed message is delivered, dead-lettered, expired by policy, or present.
+//! This also applies to messages that are known to be on disk for another reason.
 
 use super::{Checked, Found, violated};
 use crate::model::{Copy, How, Model, Queue, QueueKey};

@@ -1,4 +1,5 @@
-//! The invariants, one file each. They hold what clients are told, and what a restart has found, against the model.
+//! The invariants, one per file. They check what clients receive, and what a restart recovers, against the
+//! model.
 
 pub mod again;
 pub(crate) mod cluster;

@@ -1,5 +1,6 @@
-//! The fifth invariant: first in, first out, per producer and queue, except for flagged redeliveries; and after a
-//! crash a queue has no holes: nothing is there that a producer sent after something that is lost.
+//! The fifth invariant: messages are first in, first out per producer and queue, except for flagged
+//! redeliveries. After a crash a queue has no gaps: if a message is lost, so are all later messages of its
+//! producer.
 
 use super::kept::must_be_there;
 use super::{Checked, Found, violated};

@@ -1,5 +1,5 @@
-//! The second invariant: no phantoms. Whatever comes out was put in, as it comes out, into this queue, once; what was
-//! rolled back was never put in.
+//! The second invariant: no phantom messages. Every delivered message was published to that queue, and is
+//! there once and unchanged. A publish that was rolled back is never delivered.
 
 use super::{Checked, Found, violated};
 use crate::message::id_of;

@@ -1,5 +1,6 @@
-//! The fourth invariant: what was settled does not come back, in this life at once, in the next ones once its
-//! settlement is on disk. And what may have been delivered before says so.
+//! The fourth invariant: a settled message is not delivered again. This applies immediately within a process
+//! lifetime, and across restarts once the settlement is on disk. A message that may have been delivered
+//! before is flagged as redelivered.
 
 use super::{Checked, Found, violated};
 use crate::model::{Model, QueueKey};

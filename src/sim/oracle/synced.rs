@@ -1,5 +1,5 @@
-//! The third invariant: no confirm before the sync. The disk has counted the records of each message that a sync has
-//! covered, and knows nothing of the journal's own account of that.
+//! The third invariant: no confirm before the sync. The simulated disk counts the synced records of each
+//! message, independently of the journal's own bookkeeping.
 
 use super::{Checked, violated};
 use crate::disk::Seen;

@@ -1,6 +1,6 @@
-//! Branches of distributed transactions move tokens between queues of their own: after every restart each token is in
-//! exactly one place (a queue, a prepared branch, or taken by a committed one), and a branch is in force in all its
-//! queues, or in none, or waits.
+//! Branches of distributed transactions move tokens between dedicated queues. After every restart, each token
+//! is in exactly one place: a queue, a prepared branch, or taken by a committed branch. A branch has taken
+//! effect in all its queues, in none, or is still in doubt.
 
 use super::{Checked, violated};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! A transaction is there as a whole or not at all, its publishes and what it acknowledged alike, in all its queues.
+//! Transactions are atomic: their publishes and acknowledgements take effect in all their queues or in none.
 
 use super::kept::must_be_there;
 use super::{Checked, Found, violated};

@@ -1,4 +1,4 @@
-//! Real handshakes on loopback, with certificates that are made for each test.
+//! Real handshakes on loopback, with certificates that are generated for each test.
 #![allow(clippy::unwrap_used, reason = "a failed test is what these are for")]
 
 use fairlead_tls::*;

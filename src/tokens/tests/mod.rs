@@ -1,4 +1,4 @@
-//! An issuer for the tests, with keys that are made anew each time.
+//! An issuer for the tests, with freshly generated keys.
 
 mod sources;
 mod tokens;

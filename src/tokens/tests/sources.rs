@@ -1,4 +1,4 @@
-//! Keys from texts, files and URLs, and how they are replaced.
+//! Keys from strings, files and URLs, and how they are replaced.
 
 use super::*;
 use std::fs;

@@ -1,4 +1,4 @@
-//! The types that fields have, and how each is written in Rust, read and put.
+//! The types of fields, and how each is declared, decoded and encoded in Rust.
 
 use super::super::source::{pascal_case, snake_case};
 

@@ -1,5 +1,5 @@
-//! AMQP 0-10: the public XML with the errata of Qpid becomes one file a class, and the enums of all controls and all
-//! commands.
+//! Generates the AMQP 0-10 code from the public XML with Qpid's errata: one file per class, and the enums of
+//! all controls and all commands.
 
 mod class;
 mod field;

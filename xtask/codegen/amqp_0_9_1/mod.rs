@@ -1,4 +1,5 @@
-//! AMQP 0-9-1: the public XML and our additions become constants, one file a class, and the enum of all methods.
+//! Generates the AMQP 0-9-1 code from the public XML and our additions: constants, one file per class, and
+//! the enum of all methods.
 
 mod class;
 mod constants;

@@ -1,10 +1,10 @@
-//! The publishes of one read buffer, on their way to the engine.
+//! The publishes of one read buffer, collected for the engine.
 //!
-//! A transfer that lies completely in the read buffer, with one frame for each segment, is a borrowed
-//! [`Publish`] in the caller's [`Batch`]. The session joins the parts of any other, which comes out as an
-//! [`OwnedPublish`](fairlead_kernel::session::OwnedPublish). The caller keeps both in order: it flushes the
-//! batch whenever [`Connection::has_request`](crate::connection::Connection::has_request) says so, and takes
-//! the owned ones right after.
+//! A transfer that is completely contained in the read buffer, with one frame for each segment, is a borrowed
+//! [`Publish`] in the caller's [`Batch`]. The session joins the parts of any other transfer, which comes out
+//! as an [`OwnedPublish`](fairlead_kernel::session::OwnedPublish). The caller keeps both in order: it flushes
+//! the batch whenever [`Connection::has_request`](crate::connection::Connection::has_request) says so, and
+//! takes the owned publishes right after.
 
 use fairlead_kernel::session::Publish;
 

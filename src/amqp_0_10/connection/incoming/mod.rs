@@ -2,7 +2,7 @@
 //!
 //! - `receive`: all frames, one by one.
 //! - `transfer`: turns a transfer into a publish.
-//! - `whole_transfers`: a faster way for transfers that lie completely in the read buffer.
+//! - `whole_transfers`: the fast path for transfers that are completely contained in the read buffer.
 //! - `batch`: the publishes of one read buffer.
 
 pub(crate) mod batch;

@@ -1,5 +1,5 @@
-//! Handles frames: controls, and commands with their content. Transfers that lie completely in the read
-//! buffer are borrowed.
+//! Handles frames: controls, and commands with their content. Transfers that are completely contained in the
+//! read buffer are borrowed.
 
 use super::batch::{Batch, Partial};
 use crate::codec::frame::{ALONE, FIRST_FRAME, FIRST_SEGMENT, LAST_FRAME, LAST_SEGMENT};

@@ -1,11 +1,11 @@
-//! A faster way for transfers that lie completely in the read buffer.
+//! The fast path for transfers that are completely contained in the read buffer.
 //!
 //! ```text
 //! | command frame: message.transfer | header frame | body frame | next transfer ...
 //! ```
 //!
-//! The general way ([`Connection::handle_frame`]) handles the same bytes frame by frame, with the same result
-//! and about three times the instructions. It gets everything unusual, including errors of the peer.
+//! The general path ([`Connection::handle_frame`]) handles the same bytes frame by frame, with the same
+//! result and about three times the instructions. It handles all unusual input, including protocol errors.
 
 use super::batch::Batch;
 use super::transfer::user_of;

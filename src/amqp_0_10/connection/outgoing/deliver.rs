@@ -1,6 +1,6 @@
 //! Encodes messages for the peer. A transfer is a command, a header segment and a body.
 //!
-//! In the header segment, delivery-properties are written anew (exchange, redelivered), and the other structs
+//! In the header segment, delivery-properties are rewritten (exchange, redelivered), and the other structs
 //! are copied. The header of a message that came by another protocol is created here. Everything is written
 //! straight into the connection's output.
 

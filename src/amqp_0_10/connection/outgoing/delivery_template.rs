@@ -1,11 +1,12 @@
-//! Keeps the frames of the last small delivery, as a template for the next one that is like it.
+//! Keeps the frames of the last small delivery, as a template for the next similar delivery.
 //!
 //! ```text
 //! | command: transfer, destination, modes | header segment | body frame's head |  body
-//! '---------------------- kept, with the body's length written anew -----------'
+//! '---------------------- kept, with the body's length overwritten ------------'
 //! ```
 //!
-//! Messages often follow each other with the same subscription and header. Then one copy replaces ten.
+//! Messages often follow each other with the same subscription and header. The template then replaces about
+//! ten small copies with one.
 
 use crate::codec::frame::HEADER_SIZE;
 

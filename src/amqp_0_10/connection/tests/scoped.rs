@@ -1,4 +1,4 @@
-//! Bindings that last as long as the session that made them.
+//! Bindings that last as long as the session that created them.
 
 use super::steps::codes;
 use super::test_client::{SESSION, TestClient};

@@ -1,4 +1,4 @@
-//! The faster ways for transfers, in both directions, have the same results as the general ones.
+//! Tests that the fast paths for transfers, in both directions, give the same results as the general paths.
 
 use super::steps::delivery;
 use super::test_client::TestClient;

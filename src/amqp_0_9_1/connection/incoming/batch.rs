@@ -1,10 +1,10 @@
-//! The publishes of one read buffer, on their way to the engine.
+//! The publishes of one read buffer, collected for the engine.
 //!
-//! A message that lies completely in the read buffer is a borrowed [`Publish`] in the caller's [`Batch`].
-//! Otherwise, or if its properties had to be changed, its channel copies it, and it comes out as an
-//! [`OwnedPublish`](fairlead_kernel::session::OwnedPublish). The caller keeps both in order: it flushes the
-//! batch whenever [`Connection::has_request`](crate::connection::Connection::has_request) says so, and takes
-//! the owned ones right after.
+//! A message that is completely contained in the read buffer is a borrowed [`Publish`] in the caller's
+//! [`Batch`]. Otherwise, or if its properties had to be changed, its channel copies it, and it comes out as
+//! an [`OwnedPublish`](fairlead_kernel::session::OwnedPublish). The caller keeps both in order: it flushes
+//! the batch whenever [`Connection::has_request`](crate::connection::Connection::has_request) says so, and
+//! takes the owned publishes right after.
 
 use crate::spec::basic;
 use fairlead_kernel::session::Publish;

@@ -1,4 +1,4 @@
-//! Handles headers and bodies of publishes, whether they lie completely in the read buffer or not.
+//! Handles headers and bodies of publishes, whether or not they are completely contained in the read buffer.
 //!
 //! ```text
 //! basic.publish -> Partial (borrowed) -- header --> complete, if there is no body

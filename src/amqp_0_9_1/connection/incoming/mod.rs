@@ -2,7 +2,7 @@
 //!
 //! - `receive`: all frames, one by one.
 //! - `content`: headers and bodies of publishes.
-//! - `whole_publishes`: a faster way for publishes that lie completely in the read buffer.
+//! - `whole_publishes`: the fast path for publishes that are completely contained in the read buffer.
 //! - `batch`: the publishes of one read buffer.
 
 pub(crate) mod batch;

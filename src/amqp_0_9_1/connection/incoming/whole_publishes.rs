@@ -1,11 +1,11 @@
-//! A faster way for publishes that lie completely in the read buffer.
+//! The fast path for publishes that are completely contained in the read buffer.
 //!
 //! ```text
 //! | method frame: basic.publish | header frame | body frame | next publish ...
 //! ```
 //!
-//! The general way ([`Connection::handle_frame`]) handles the same bytes frame by frame, with the same result
-//! and about four times the instructions. It gets everything unusual, including errors of the peer.
+//! The general path ([`Connection::handle_frame`]) handles the same bytes frame by frame, with the same
+//! result and about four times the instructions. It handles all unusual input, including protocol errors.
 
 use super::batch::{Batch, HeadFacts};
 use crate::channel::{Mode, State};

@@ -1,5 +1,5 @@
-//! Carries out the methods of an open connection, one file for each class: what they ask of the engine, or
-//! what is wrong with them.
+//! Handles the methods of an open connection, with one file per class. Each method results in a request to
+//! the engine or in an error.
 
 mod acknowledge;
 mod consume;

@@ -1,12 +1,12 @@
-//! Keeps the frames of the last small delivery, as a template for the next one that is like it.
+//! Keeps the frames of the last small delivery, as a template for the next similar delivery.
 //!
 //! ```text
 //! | basic.deliver ... tag, redelivered ... | header: body size, properties | body frame's head |  body  end
-//! '------------------------------ kept, with the parts that are named written anew ------------'
+//! '------------------------------ kept, with the parts that are named overwritten -------------'
 //! ```
 //!
-//! Messages often follow each other with the same consumer, exchange and routing key. Then one copy replaces
-//! ten.
+//! Messages often follow each other with the same consumer, exchange and routing key. The template then
+//! replaces about ten small copies with one.
 
 use crate::codec::frame::HEAD_SIZE;
 use crate::spec::FRAME_END;

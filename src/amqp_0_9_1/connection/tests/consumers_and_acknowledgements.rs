@@ -1,4 +1,4 @@
-//! Consumers, prefetch and acknowledgements, also those within transactions.
+//! Consumers, prefetch and acknowledgements, including those within transactions.
 
 use super::test_client::{TestClient, TestDelivery, as_table, table};
 use super::{check, check_in};

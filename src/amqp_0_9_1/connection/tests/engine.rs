@@ -1,4 +1,4 @@
-//! An engine that answers from a script, and otherwise agrees to everything.
+//! A scripted engine for tests, which accepts every request that the script does not cover.
 
 use fairlead_kernel::ids::SessionId;
 use fairlead_kernel::refusal::Refusal;

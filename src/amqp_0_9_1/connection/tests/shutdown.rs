@@ -1,4 +1,4 @@
-//! What clients are told when the broker stops, and how long they may finish their work.
+//! Tests of how clients are notified at shutdown, and how long they may finish their work.
 
 use super::test_client::{TestClient, TestDelivery, message};
 use super::{check, check_in};

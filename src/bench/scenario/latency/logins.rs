@@ -1,8 +1,8 @@
-//! The latency of others, first alone and then while clients log in at a fixed rate.
+//! Message latency, first without other load and then while clients log in at a fixed rate.
 //!
-//! A login is a new connection of AMQP 0-10 with SCRAM-SHA-256, opened and closed. Where the target has TLS, each
-//! has a full handshake. The clients share the generator's thread: messages that their longer computations hold
-//! up are left out as disturbed, and their shorter ones count against the broker.
+//! A login opens and closes a new AMQP 0-10 connection with SCRAM-SHA-256, and includes a full handshake if
+//! the target uses TLS. The clients share the generator's thread. Messages that are delayed by their longer
+//! computations are excluded as disturbed; their shorter computations count against the broker.
 
 use crate::amqp_0_10::{Scram, Session};
 use crate::error::Error;

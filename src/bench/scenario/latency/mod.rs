@@ -3,8 +3,8 @@
 //! Each message carries the moment at which it was due, not the one at which it was written: when broker or
 //! generator fall behind, the delay counts for every message that it delays (no coordinated omission).
 //!
-//! The generator never sleeps, so it can tell when the machine has taken its core away: messages that were on their way
-//! then say nothing of the broker. They are left out, and their share is a figure of its own.
+//! The generator never sleeps, so it can detect when it was descheduled. Messages that were in flight at that
+//! time say nothing about the broker. They are excluded, and their share is reported separately.
 
 pub mod logins;
 

@@ -1,7 +1,9 @@
-//! What the disk allows: the same bytes in as many equal writes as the broker made syncs, each followed by one, to a
-//! file in the broker's folder that was written before. It runs on the broker's core, and what it waits there for
-//! others to leave the core is not counted: on a busy machine a loop that sleeps after each write may wait for the next
-//! tick of the scheduler each time, which says nothing of the disk. The broker's own waiting is counted.
+//! Measures the limit of the disk. It writes as many bytes as the broker did to a preallocated file in the
+//! broker's directory, in one equal write and sync for each of the broker's syncs.
+//!
+//! The loop runs on the broker's core. Time spent waiting for that core is not counted, because on a busy
+//! machine the loop may wait for a scheduler tick after each write, which says nothing about the disk. The
+//! broker's own waiting time is counted.
 
 use crate::error::Error;
 use crate::machine::pin::started_on;

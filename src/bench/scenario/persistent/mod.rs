@@ -1,8 +1,9 @@
-//! Persistent messages into durable queues, with a bounded number of them unconfirmed, beside what the disk allows.
+//! Persistent messages to durable queues, with a limit on unconfirmed messages, compared with the limit of
+//! the disk.
 //!
-//! Nobody consumes while it is measured, so that each confirm stands for a message that the disk has: a broker may
-//! confirm a message that was consumed before it was written. What the warm-up stored is purged, so that a broker that
-//! uses its files again does so here. With `--ack` a consumer empties each queue.
+//! There are no consumers during the measurement, so each confirm stands for a message on disk. (A broker may
+//! confirm a message that was consumed before it was written.) The messages of the warm-up are purged, so
+//! that a broker that recycles its files does so here. With `--ack`, a consumer drains each queue.
 
 mod disk_limit;
 mod storage;

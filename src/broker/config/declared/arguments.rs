@@ -1,6 +1,5 @@
-//! Reads the arguments of declared queues, exchanges and bindings. Known arguments are checked here, so that
-//! errors name the line and use the words of the configuration file. The adapter, which interprets them,
-//! comes after that.
+//! Reads the arguments of declared queues, exchanges and bindings. Known arguments are validated here, before
+//! the adapter interprets them, so that errors name the line and use the terms of the configuration file.
 
 use crate::config::yaml::node::{Node, Value as Yaml};
 use crate::config::yaml::section::Section;

@@ -1,8 +1,8 @@
-//! A dry run of the declared topology. Each item is tried on an empty topology, in the way the start will do
-//! it. So errors are found, with their places in the file, before anything is started.
+//! A dry run of the declared topology. Each item is applied to an empty topology, as it will be at startup.
+//! Errors are therefore reported, with their locations in the file, before anything starts.
 //!
-//! The file must be complete by itself, because queues and exchanges that only clients declare may not exist
-//! at the next start.
+//! The file must be self-contained, because queues and exchanges that only clients declare may not exist at
+//! the next startup.
 
 use crate::config::yaml::section::Section;
 use fairlead_engine::explain;

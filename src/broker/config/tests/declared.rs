@@ -1,4 +1,4 @@
-//! Tests of the declared topology: names, arguments, policies, and whether a start could declare it.
+//! Tests of the declared topology: names, arguments, policies, and whether it can be declared at startup.
 
 use super::*;
 use fairlead_kernel::settings::{Destination, MatchMode};

@@ -1,4 +1,4 @@
-//! Tests of a configuration in several files: folders, joined lists, repeated names, and changes.
+//! Tests of a configuration in several files: directories, joined lists, repeated names, and changes.
 
 use super::*;
 use std::fs;

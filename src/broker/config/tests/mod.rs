@@ -1,5 +1,5 @@
-//! Tests of the embedded defaults, of every kind of error with its place, of overrides, and of what a reload
-//! reports.
+//! Tests of the embedded defaults, of every kind of error with its location, of overrides, and of what a
+//! reload reports.
 
 mod cluster;
 mod declared;

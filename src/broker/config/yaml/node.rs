@@ -1,6 +1,6 @@
-//! Reads a YAML text into a tree in which every value knows its place, and merges such trees.
+//! Reads a YAML document into a tree in which every value has a source location, and merges such trees.
 //!
-//! [`parse`] reads a text. [`Node::overlay`] merges the files into the defaults, and then the overrides.
+//! [`parse`] reads a document. [`Node::overlay`] merges the files into the defaults, and then the overrides.
 
 use super::problem::{Place, Problem};
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};

@@ -1,4 +1,4 @@
-//! Errors of a configuration, with their places.
+//! Configuration errors, with their source locations.
 
 use std::fmt;
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 //! unknown. Each value is also remembered in a uniform form, so that two configurations can be compared.
 //!
 //! [`Reading::read`] starts at the root [`Section`], which returns values, nested sections and items. The
-//! result is either [`Effective`] values or [`Problem`]s. After an error the reading continues with any
-//! value, because the result is not used then.
+//! result is either [`Effective`] values or [`Problem`]s. After an error reading continues with a placeholder
+//! value, because the result will be discarded.
 
 use super::node::{Entry, Node, Value};
 use super::problem::{ConfigError, Place, Problem};

@@ -1,7 +1,7 @@
-//! Decodes the text of a file, whichever editor has written it.
+//! Decodes the bytes of a configuration file into a string.
 //!
-//! YAML may be UTF-8 or UTF-16, with or without a byte-order mark (YAML 1.2.2, clause 5.2), and its lines may
-//! end as on Windows. The result is always the same.
+//! YAML may be UTF-8 or UTF-16, with or without a byte-order mark (YAML 1.2.2, clause 5.2), and may have
+//! Windows line endings. All of these forms decode to the same string.
 
 /// Why bytes are not text.
 #[derive(Clone, Debug, PartialEq, Eq)]

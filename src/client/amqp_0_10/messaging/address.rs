@@ -1,7 +1,7 @@
-//! The text of an address: `name[/subject][; {key: value, ...}]`.
+//! Parses an address: `name[/subject][; {key: value, ...}]`.
 //!
-//! Values are maps in braces, lists in brackets, quoted texts, numbers, `true`, `false` and words. A backslash takes the
-//! meaning off the character behind it.
+//! Values are maps in braces, lists in brackets, quoted strings, numbers, `true`, `false` and words. A
+//! backslash escapes the next character.
 
 use super::options::{self, Direction, Options};
 use fairlead_kernel::Value;

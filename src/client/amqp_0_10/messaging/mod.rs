@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! text -> NodeAddress -> Sender::open, Receiver::open: what is the name, a queue or an exchange? create it if asked to
-//! Sender -> send -> exchange and routing key        Receiver -> fetch -> credit, time, the last look -> Delivery
+//! Sender -> send -> exchange and routing key        Receiver -> fetch -> credit, timeout, a final poll -> Delivery
 //! ```
 
 mod address;

@@ -1,4 +1,4 @@
-//! What a name is on the broker: a queue or an exchange, there already or created now.
+//! Resolves a name to a queue or an exchange on the broker, and creates it if requested.
 
 use super::NodeAddress;
 use super::options::{Direction, Node, Options};

@@ -1,4 +1,4 @@
-//! The options of an address, checked: each with its type, none that there is not.
+//! Validates the options of an address: checks their types, and rejects unknown options.
 
 use super::address::NodeAddressError;
 use crate::amqp_0_10::{Binding, Exchange, Queue};

@@ -1,4 +1,4 @@
-//! A client that sends what it likes, frame by frame, and reads what comes back.
+//! A raw test client that sends arbitrary frames and reads the responses.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests, outside test functions")]
 

@@ -1,11 +1,11 @@
 //! A simulated disk in memory. A seed decides what happens.
 //!
-//! When the power goes, what was written and not synced may be lost or torn, and names may be lost too. Tests
-//! can make every operation fail.
+//! On a power failure, unsynced writes may be lost or torn, and directory entries may be lost too. Tests can
+//! make every operation fail.
 //!
 //! Writes go to `current`, which the process reads, and to `unsynced`. `sync_data` moves them to `synced`.
-//! [`Disk::crash`] gives what another process finds: the synced bytes, and of the unsynced ones each 512-byte
-//! sector either whole, torn or not at all. Writing a sector never harms bytes that it does not change.
+//! [`Disk::crash`] returns the disk as the next process finds it: all synced bytes, with each unsynced
+//! 512-byte sector complete, torn or missing. Writing a sector never harms bytes that it does not change.
 
 mod faults;
 

@@ -1,4 +1,4 @@
-//! A folder of a real file system that is deleted after its test.
+//! A directory of a real file system that is deleted after its test.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};

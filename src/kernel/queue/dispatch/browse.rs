@@ -1,4 +1,4 @@
-//! Browsers: consumers that look at messages without taking them. Each remembers what it has seen of each
+//! Browsers: consumers that read messages without removing them. Each browser keeps a position per priority
 //! level.
 
 use crate::command::CommandLog;

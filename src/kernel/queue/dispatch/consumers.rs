@@ -1,8 +1,8 @@
-//! The consumers of a queue, and whose turn it is.
+//! The consumers of a queue, and their round-robin order.
 //!
-//! Consumers that can take a message stand in rings, one for each priority, highest first. Dispatch serves
-//! the front of the first ring and moves it to the back. A consumer without credit stands in no ring, so it
-//! costs nothing.
+//! Consumers that can take a message are kept in rings, one per priority, highest first. Dispatch serves the
+//! front of the first ring and moves that consumer to the back. A consumer without credit is not in a ring,
+//! so it costs nothing.
 
 use super::delivery_batch::Slot;
 use crate::effect::Attached;

@@ -1,4 +1,4 @@
-//! Clients give credit to consumers, and take it away.
+//! Granting and revoking consumer credit.
 
 use super::browse::NextToBrowse;
 use super::delivery_batch::Slot;

@@ -1,8 +1,8 @@
-//! Deliveries on their way from queues to one connection.
+//! Deliveries in transit from queues to one connection.
 //!
 //! A queue's dispatch fills a batch for each consumer. The engine moves whole batches into the outbox of the
 //! connection, by swapping them if the outbox is empty. The connection's task then reads them as
-//! [`Delivery`]s. What many deliveries in a row have in common is kept once, as a [`Run`].
+//! [`Delivery`]s. The fields that consecutive deliveries share are stored once, as a [`Run`].
 
 use crate::ids::{ConsumerId, QueueId, Sequence, SessionId, Time};
 use crate::message::{Body, Message, MessageView};

@@ -1,15 +1,15 @@
 //! Delivers ready entries to consumers that have credit.
 //!
 //! Browsers come first, each at its own pace. Then the next ready entry goes to the next consumer in turn.
-//! This is the hot path: runs of entries, and a consumer that is alone, take one tight loop. `selective.rs`
-//! has the slower way for queues where a consumer does not simply take the next entry.
+//! This is the hot path: batches of entries for a single consumer are handled in one tight loop.
+//! `selective.rs` has the slow path for queues where a consumer does not simply take the next entry.
 //!
-//! - `consumers.rs`: the consumers of a queue, and whose turn it is.
-//! - `credit.rs`: clients give credit and take it away.
-//! - `browse.rs`: consumers that look at messages without taking them.
+//! - `consumers.rs`: the consumers of a queue, and their round-robin order.
+//! - `credit.rs`: granting and revoking credit.
+//! - `browse.rs`: consumers that read messages without removing them.
 //! - `fairshare.rs`: priority levels that take turns.
 //! - `read_ahead.rs`: asks the store for messages before they are needed.
-//! - `delivery_batch.rs`: deliveries on their way to a connection.
+//! - `delivery_batch.rs`: deliveries in transit to a connection.
 
 pub(crate) mod browse;
 pub(crate) mod consumers;

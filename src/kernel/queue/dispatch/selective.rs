@@ -1,10 +1,10 @@
 //! Dispatch for queues where a consumer does not simply take the next entry.
 //!
-//! That is so with message groups, with fairshare, with headers that the queue adds, and if a consumer has a
-//! selector, a limited byte credit, or does not want what its own connection publishes.
+//! This path is used for message groups, fairshare and headers that the queue adds, and for consumers with a
+//! selector, limited byte credit or no-local.
 //!
-//! Ready entries are tried in order, each with the consumers in the order of their turns. An entry that
-//! nobody may take now is parked, and stays ready. It is tried again when it is woken:
+//! Ready entries are tried in order, each with the consumers in round-robin order. An entry that no consumer
+//! may take now is parked, and stays ready. It is tried again when it is woken:
 //! - An entry that waits for the owner of its group is woken when the owner can take more, or the group has
 //!   no owner any more. One entry is woken at a time.
 //! - Consumers with selectors search through parked entries themselves: see `features/selectors.rs`.

@@ -1,8 +1,8 @@
 //! Memory for the small messages of a queue.
 //!
 //! Chunks are filled from front to back, and freed when all their messages are dead. The first chunk has 4
-//! KiB, and they double up to 256 KiB, so that thousands of quiet queues take little. [`Chunks::trim`] makes
-//! an empty queue start small again. A dead chunk between living ones costs only its header.
+//! KiB, and they double up to 256 KiB, so that thousands of quiet queues use little memory. [`Chunks::trim`]
+//! makes an empty queue start small again. A dead chunk between live chunks costs only its header.
 
 use super::labels::Labels;
 use super::packed::{self, Lengths};

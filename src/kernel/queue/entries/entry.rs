@@ -1,4 +1,4 @@
-//! One message in a queue. An entry has 48 bytes, whatever the size of its message.
+//! One message in a queue. An entry takes 48 bytes, whatever the size of its message.
 
 use crate::ids::{Sequence, Time};
 use crate::message::Message;

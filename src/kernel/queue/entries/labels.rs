@@ -1,4 +1,5 @@
-//! What consecutive messages have in common: publisher, exchange, routing key, protocol and persistence.
+//! Labels, the fields that consecutive messages share: publisher, exchange, routing key, protocol and
+//! persistence.
 //!
 //! A publisher often sends many messages with the same names. Chunks and delivery batches keep such a label
 //! once, and each message has only the number of its label.

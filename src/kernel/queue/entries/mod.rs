@@ -3,8 +3,7 @@
 //! - `contents.rs`: all entries of a queue with their counts. Every change of an entry goes through it.
 //! - `priority_level.rs`, `block.rs`, `entry.rs`: a priority level is made of blocks, a block of entries.
 //! - `message_memory.rs`: keeps a message in memory, packed in a chunk or shared.
-//! - `chunk.rs`, `packed.rs`, `labels.rs`: memory for small messages, their layout, and what many have in
-//!   common.
+//! - `chunk.rs`, `packed.rs`, `labels.rs`: memory for small messages, their layout, and their shared fields.
 //! - `stored_pages.rs`: the middle of a long queue, which leaves memory page by page.
 //! - `page_list.rs`: the list of those pages.
 //! - `volume.rs`: a number of messages and their bytes.

@@ -1,4 +1,4 @@
-//! The layout of a small message as one run of bytes, in a chunk and in a batch of deliveries.
+//! The layout of a small message as contiguous bytes, in a chunk and in a batch of deliveries.
 //!
 //! Little-endian: number of the label (4 bytes), length of the head (2), length of the body (2), head, body.
 //! The rest of the message is in its label: see `labels`.

@@ -1,7 +1,7 @@
 //! The stored pages of a queue, in order, and the memory that they take.
 //!
-//! Each step of a queue asks for that memory, so it is counted as pages come and go. Most queues never have a
-//! page, and pay one pointer.
+//! Every step of a queue reads that total, so it is updated as pages are added and removed. Most queues never
+//! have a page, and pay one pointer.
 
 use super::stored_pages::StoredPage;
 use std::collections::VecDeque;

@@ -1,9 +1,9 @@
 //! The entries of one priority level in the order of their sequences.
 //!
-//! Entries lie in blocks, and a block is freed when all its entries are dead. Dispatch reads at a cursor. A
-//! ready entry before the cursor is listed in one of two sets: `passed` if it came back or is worth another
-//! try, `parked` if no consumer may have it for now. So the next ready entry is found without a search, and a
-//! returned entry comes before all that were never delivered.
+//! Entries are stored in blocks, and a block is freed when all its entries are dead. Dispatch reads at a
+//! cursor. A ready entry before the cursor is listed in one of two sets: `passed` if it came back or is worth
+//! another try, `parked` if no consumer may have it for now. So the next ready entry is found without a
+//! search, and a returned entry comes before all that were never delivered.
 
 use super::block::{BLOCK_CAPACITY, Block};
 use super::entry::{Entry, MessageLocation};

@@ -1,4 +1,4 @@
-//! The middle of a long queue, which only the store has, one page of entries at a time.
+//! The middle of a long queue, which is paged out to the store in pages of entries.
 //!
 //! ```text
 //! levels[0], entries in memory | stored_pages, each a page in the store | levels[1], entries in memory

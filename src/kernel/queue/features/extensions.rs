@@ -1,9 +1,9 @@
 //! The state of queues that use [`Extensions`], an alternate exchange or a single active consumer.
 //!
-//! This decides which messages the queue does not want, which headers it adds to deliveries, and when an
-//! unused queue is deleted. Fairshare is in `dispatch/fairshare.rs`, and thresholds are in `thresholds.rs`.
+//! This decides which messages the queue filters out, which headers it adds to deliveries, and when an unused
+//! queue is deleted. Fairshare is in `dispatch/fairshare.rs`, and thresholds are in `thresholds.rs`.
 //!
-//! Nothing of this is logged: it takes effect before commands are made. The settings are part of the
+//! None of this state is logged: it takes effect before commands are created. The settings are part of the
 //! declaration, which the catalogue keeps.
 
 use crate::command::{CommandLog, NewEntry};

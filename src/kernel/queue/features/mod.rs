@@ -1,10 +1,10 @@
-//! What only some queues or consumers have.
+//! Optional features of queues and consumers.
 //!
 //! - `extensions.rs`: state of queues with the settings in [`crate::extensions`], and when unused queues are
 //!   deleted.
 //! - `groups.rs`, `group_state.rs`: message groups, and how an operator sees them.
 //! - `last_value.rs`: queues that keep only the newest message of each key.
-//! - `selectors.rs`: consumers that want only some messages.
+//! - `selectors.rs`: consumers that filter messages.
 //! - `thresholds.rs`: flow control and alerts for queues that fill up.
 
 pub(crate) mod extensions;

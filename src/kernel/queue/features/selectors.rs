@@ -1,15 +1,15 @@
-//! Consumers with selectors, which want only some messages.
+//! Dispatch to consumers with selectors.
 //!
 //! ```text
 //! new or returned entry -> each consumer in turn is asked -> delivered, or parked if nobody wants it
 //! consumer in turn      -> searches the parked entries behind those it has seen -> the next one it wants is woken
 //! ```
 //!
-//! A parked entry stays ready, and is not read again at every dispatch. Each consumer remembers, for each
-//! level, up to where it wants none of the parked entries (`progress`), and continues from there. A step has
-//! a limited search budget. While a consumer is still searching, others are served, and it is asked only for
-//! the entry it has found. If an entry is returned and parked before a consumer's progress although the
-//! consumer wants it, its progress is set back.
+//! A parked entry stays ready, and is not read again at every dispatch. Each consumer keeps a scan cursor per
+//! level (`progress`), before which no parked entry matches its selector, and continues from there. A step
+//! has a limited search budget. While a consumer is still searching, others are served, and it is asked only
+//! for the entry it has found. If an entry is returned and parked before a consumer's cursor and matches its
+//! selector, the cursor is moved back.
 //!
 //! Queues with message groups do not search. They try all parked entries again whenever something changes.
 

@@ -1,6 +1,6 @@
-//! Flow control and alerts: a queue that fills up stops its publishers, and tells its listeners.
+//! Flow control and alerts: a queue that fills up stops its publishers, and notifies its listeners.
 //!
-//! What consumers hold counts too: see [`Queue::ready_and_unsettled`].
+//! Unsettled messages count too: see [`Queue::ready_and_unsettled`].
 
 use super::extensions::ExtensionState;
 use crate::command::NewEntry;

@@ -1,8 +1,8 @@
 //! Expiry of messages that were in a queue before it got its time to live, for example by a policy.
 //!
-//! A message gets its expiry when it comes in. Older messages have none, or a later one than they would get
-//! now, and would hold up all that is behind them. So they start to age when the queue gets its time to live.
-//! They have the lowest sequences, so one mark is enough for all of them.
+//! A message gets its expiry when it is enqueued. Older messages have none, or a later one than they would
+//! get now, and would block the expiry of the messages after them. So they start to age when the queue gets
+//! its time to live. They have the lowest sequences, so one watermark is enough for all of them.
 
 use crate::command::{Command, CommandLog, DropReason, SequenceRange};
 use crate::ids::{Sequence, Time};

@@ -1,12 +1,13 @@
 //! A deleted queue hands its messages on to its alternate exchange, in steps of limited size.
 //!
-//! 1. [`Queue::delete`] makes the queue [`QueueGone`] for its users. What consumers held is ready again.
+//! 1. [`Queue::delete`] makes further operations fail with [`QueueGone`]. Unsettled messages become ready
+//!    again.
 //! 2. Each step sends the next entries on. It asks the store for messages that are not in memory.
 //! 3. The caller calls [`Queue::departed`] when the target queues have them.
 //! 4. When nothing is left, the deletion is recorded.
 //!
 //! So every message is in the log of this queue or of a target queue, whenever the process ends. After a
-//! start, [`Queue::resume_emptying`] continues.
+//! restart, [`Queue::resume_emptying`] continues.
 
 use crate::command::{Command, CommandLog, push_sequence};
 use crate::ids::Sequence;

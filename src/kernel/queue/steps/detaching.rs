@@ -1,7 +1,7 @@
-//! Consumers leave a queue.
+//! Detaches consumers from a queue.
 //!
-//! Consumers that will leave together get nothing in between. The next single active consumer gets all
-//! messages in order.
+//! Consumers that detach together receive no messages while the others are being detached. The next single
+//! active consumer receives all messages in order.
 
 use crate::command::CommandLog;
 use crate::ids::Time;

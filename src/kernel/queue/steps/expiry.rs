@@ -1,4 +1,4 @@
-//! Expiry of messages, and of queues that nobody uses.
+//! Expiry of messages, and of unused queues.
 //!
 //! As in RabbitMQ, only the first message of each priority level is checked. A message that has expired behind one
 //! that lives longer is dropped when it becomes the first, and is never delivered.

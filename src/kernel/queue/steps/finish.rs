@@ -1,4 +1,4 @@
-//! What every step of a queue ends with.
+//! The final phase of every queue step.
 
 use crate::command::{Command, CommandLog, DropReason, count_of};
 use crate::ids::Time;

@@ -1,4 +1,4 @@
-//! The limits of a queue: what it refuses, and what it drops when there is too much.
+//! Enforces the limits of a queue by refusing or dropping messages.
 
 use crate::command::{CommandLog, NewEntry, push_sequence};
 use crate::message::DeathReason;

@@ -1,8 +1,8 @@
-//! What can happen to a queue. Most files have one kind of step.
+//! The operations on a queue. Most files have one kind of step.
 //!
 //! - `control.rs`: consumers attach and get credit; the queue is purged, configured or deleted.
-//! - `detaching.rs`: consumers go, and another one becomes the single active one.
-//! - `finish.rs`: what every step ends with.
+//! - `detaching.rs`: consumers detach, and the next single active consumer is chosen.
+//! - `finish.rs`: the final phase of every step.
 //! - `backlog.rs`: messages that were in a queue before it got its time to live.
 //! - `selection.rs`: ready messages that an operator or a browser picks.
 //! - `stored_messages.rs`: messages that must come from the store first.

@@ -1,5 +1,5 @@
-//! Messages that only the store has. The queue asks for them with [`crate::effect::Fetch`], and gets them
-//! here.
+//! Messages that are paged out to the store. The queue asks for them with [`crate::effect::Fetch`], and gets
+//! them here.
 //!
 //! Dispatch never assumes that a message is in memory.
 

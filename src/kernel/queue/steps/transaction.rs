@@ -1,8 +1,8 @@
-//! The part that a transaction has in this queue. It is checked when prepared, and done when committed.
+//! A queue's part of a transaction. It is checked at prepare, and takes effect at commit.
 //!
 //! Entries to enqueue and deliveries to accept are logged when the transaction is prepared. Rejections and
-//! returns are decided at the commit, with the limits and consumers of that time, and logged as commands
-//! behind it.
+//! returns are decided at commit, with the limits and consumers of that time, and are logged as commands
+//! after the commit.
 
 use crate::command::{Command, CommandLog, NewEntry, count_of, push_sequence};
 use crate::ids::Sequence;

@@ -1,4 +1,4 @@
-//! Which consumer has its turn, and which has to wait.
+//! Tests of the order in which consumers are served.
 
 use crate::command::NewEntry;
 use crate::ids::{ConnectionId, SessionId};

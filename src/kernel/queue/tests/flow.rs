@@ -1,4 +1,4 @@
-//! Flow control and alerts: when publishers wait, and what listeners are told.
+//! Flow control and alerts: when publishers wait, and how listeners are notified.
 
 use crate::effect::{Crossing, Flow};
 use crate::extensions::{Alerts, Extensions, Hysteresis, Marks};

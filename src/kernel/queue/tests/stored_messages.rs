@@ -1,4 +1,4 @@
-//! Messages that only the store has.
+//! Tests of messages that are paged out to the store.
 
 use crate::effect::Fetch;
 use crate::ids::{QueueId, Sequence, SessionId};

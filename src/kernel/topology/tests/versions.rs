@@ -1,4 +1,4 @@
-//! What a kept route depends on: everything that matters (see the model test), and not much more.
+//! Tests that a cached route is invalidated by every relevant change (see the model test), and by few others.
 
 use super::*;
 use crate::topology::RouteMemo;

@@ -1,5 +1,5 @@
-//! All processes apply the same entries in the same order, and have the same state after each. The changes of a
-//! run are applied once, in order, and not after its end.
+//! All processes apply the same entries in the same order, and have the same state after each. The changes of
+//! an incarnation are applied once, in order, and not after it has ended.
 
 use super::{Checked, demand};
 use fairlead_cluster_api::{Agreed, RunId};

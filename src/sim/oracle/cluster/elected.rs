@@ -1,4 +1,5 @@
-//! There is one cluster, and one leader in a term. A node's term never goes back, not even over a crash.
+//! There is one cluster, and at most one leader per term. A node's term never decreases, not even across a
+//! crash.
 
 use super::{Checked, demand};
 use fairlead_cluster::Status;

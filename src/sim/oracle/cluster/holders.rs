@@ -1,5 +1,6 @@
-//! A message that is held or settled goes to nobody else, unless its node has lost a link or its process. Then it
-//! comes back flagged. What a commit has accepted never comes back.
+//! A held or settled message is not delivered to another consumer, unless its node has lost a link or its
+//! process. In that case it is flagged as redelivered. A message that a commit has accepted is never
+//! redelivered.
 
 use super::{Checked, demand};
 use crate::cluster::model::{CopyId, Model};

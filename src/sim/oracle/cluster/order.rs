@@ -1,5 +1,6 @@
-//! A consumer gets the messages of each publisher in their order, except for flagged ones and dead letters. Those of
-//! an exchange that numbers them have an order of their own. Their numbers rise, unless the exchange's home changes.
+//! A consumer gets the messages of each publisher in their order, except for redeliveries and dead letters.
+//! Messages from an exchange that numbers them have their own order: their numbers increase, unless the
+//! sequencer node changes.
 
 use super::{Checked, demand};
 use crate::cluster::model::{CopyId, Model, NUMBERING};

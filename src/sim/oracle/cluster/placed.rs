@@ -1,4 +1,5 @@
-//! At peace each queue is in one place, which all nodes find. Nothing is left of runs and clients that have ended.
+//! Once all faults have ended, each queue is on exactly one node, and all nodes can find it. No state remains
+//! of incarnations and clients that have ended.
 
 use super::{Checked, demand};
 use crate::cluster::model::{Existence, Model};

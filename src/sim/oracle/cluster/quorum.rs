@@ -1,5 +1,5 @@
 //! No change is applied before a majority has synced it, and no message is confirmed before the nodes of its
-//! durable queues have synced it. The disks are the witnesses.
+//! durable queues have synced it. The simulated disks provide the evidence.
 
 use super::{Checked, demand};
 use crate::cluster::model::Model;

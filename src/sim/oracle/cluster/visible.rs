@@ -1,4 +1,5 @@
-//! What was answered as declared, bound or unbound holds for all that begins later, on every node that routes.
+//! Once a declare, bind or unbind has been answered, it applies to all later operations on every node that
+//! routes.
 
 use super::{Checked, demand};
 use crate::cluster::model::{Bound, CopyId, Model, queue_named};

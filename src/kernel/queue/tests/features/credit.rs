@@ -1,4 +1,4 @@
-//! Credit that clients give and take away, and messages that go to an alternate exchange.
+//! Credit that clients grant and revoke, and messages that go to an alternate exchange.
 
 use crate::ids::Sequence;
 use crate::message::DeathReason;

@@ -1,4 +1,4 @@
-//! What only some queues or consumers have.
+//! Tests of the optional features of queues and consumers.
 
 pub(crate) mod credit;
 pub(crate) mod extensions;

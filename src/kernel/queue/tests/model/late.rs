@@ -1,4 +1,5 @@
-//! The random operations of `anything`, with commands applied late and in lumps, and leaderships lost between.
+//! The random operations of `anything`, with commands applied late and in batches, and with leadership
+//! changes in between.
 
 use super::anything::{Op, World, op, settings};
 use super::harness::*;

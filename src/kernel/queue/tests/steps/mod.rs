@@ -1,4 +1,4 @@
-//! Steps that end a message's time in a queue, or delete the queue.
+//! Tests of the steps that remove a message from a queue, or delete the queue.
 
 pub(crate) mod backlog;
 pub(crate) mod dead_letter;
