@@ -1,4 +1,4 @@
-//! A folder for what a started broker keeps, beside other temporary files: `TMPDIR` says where. It goes with its value.
+//! A temporary data directory for a started broker, under `TMPDIR`. It is deleted when its handle is dropped.
 
 use crate::error::Error;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ impl Folder {
                 Err(source) => return Err(Error::File { path, source }),
             }
         }
-        Err(Error::Usage(format!("{} is full of left-over folders", parent.display())))
+        Err(Error::Usage(format!("{} is full of leftover directories", parent.display())))
     }
 
     /// Where it is.

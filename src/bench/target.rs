@@ -1,4 +1,4 @@
-//! What is measured: a broker at a URL, a fresh Fairlead from its binary, or the relay.
+//! The target of a measurement: a broker at a URL, a fresh Fairlead from its binary, or the relay.
 
 use crate::amqp_0_10::Session;
 use crate::cluster::{self, SecondNode};
@@ -375,8 +375,5 @@ fn on_core<T>(core: Option<usize>, start: impl FnOnce() -> Result<T, Error>) -> 
 }
 
 fn not_ours() -> Error {
-    Error::Usage(
-        "only a Fairlead that is started for the measurement (--binary) can be killed and started again"
-            .to_owned(),
-    )
+    Error::Usage("only a broker that was started with --binary can be killed and restarted".to_owned())
 }

@@ -1,7 +1,7 @@
-//! The program `fairlead`: the broker and its command line tools.
+//! The `fairlead` binary: the broker and its command line tools.
 //!
 //! - `cli`: the commands.
-//! - `cluster`: sockets and files of a node of a cluster.
+//! - `cluster`: sockets and files of a cluster node.
 //! - `config`: reads the configuration.
 //! - `lifecycle`: starts, reloads and stops the broker.
 //! - `net`: accepts connections and detects their protocol.
@@ -17,8 +17,8 @@ mod net;
 use clap::Parser;
 use std::process::ExitCode;
 
-/// The arguments that start the broker. They are tried first, so that a broker does not pay for the
-/// definitions of all commands with time and memory.
+/// The arguments that start the broker. They are parsed first, so that startup does not spend time and memory
+/// on the definitions of all other commands.
 #[derive(Parser)]
 struct Start {
     #[command(flatten)]

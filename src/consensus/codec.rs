@@ -1,7 +1,7 @@
 //! The encoding of records and messages.
 //!
-//! Numbers are big-endian. Bytes, texts and collections begin with a count of 32 bits, options and enums with a tag
-//! of 8 bits. Fields follow each other without names, so a stored type never changes: it gets a new tag.
+//! Numbers are big-endian. Bytes, strings and collections begin with a 32-bit count, options and enums with
+//! an 8-bit tag. Fields follow each other without names, so a stored type never changes: it gets a new tag.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +35,7 @@ pub trait Codec: Sized {
         let value = Self::get(&mut input)?;
         match input.len() {
             0 => Ok(value),
-            left => Err(Error::Malformed(format!("{left} bytes follow the end; expected none"))),
+            left => Err(Error::Malformed(format!("{left} trailing bytes; expected none"))),
         }
     }
 }
@@ -150,7 +150,7 @@ impl Codec for String {
 
     fn get(input: &mut Bytes) -> Result<Self, Error> {
         Self::from_utf8(Bytes::get(input)?.to_vec())
-            .map_err(|_| Error::Malformed("a text is not UTF-8".into()))
+            .map_err(|_| Error::Malformed("a string is not UTF-8".into()))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The tasks of one node: they end together, and a panic in one is the end of all.
+//! The tasks of one node. They end together, and a panic in one task ends all of them.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -68,7 +68,7 @@ impl Scope {
             if let Ok(Err(panic)) = task.await {
                 let text = panic.downcast_ref::<String>().map(String::as_str);
                 let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-                scope.fail(&format!("a task of the cluster has panicked: {text}"));
+                scope.fail(&format!("a cluster task panicked: {text}"));
             }
             scope.tasks.lock().running.remove(&number);
         }));

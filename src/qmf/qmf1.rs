@@ -2,8 +2,8 @@
 //! `AM2`.
 //!
 //! The opcode of a request is one letter: B asks for the broker, P for packages, Q for classes, S for the
-//! schema of a class, G for objects, and M calls a method. The answer has the small letter. After several
-//! answers, `z` says that there are no more.
+//! schema of a class, G for objects, and M calls a method. A response uses the lower-case letter, and `z`
+//! ends a sequence of responses.
 
 use super::encode::{PACKAGE, map_body, object_name};
 use super::message::{Fields, Outgoing, ReplyTo, Request};
@@ -318,7 +318,7 @@ impl AgentTask {
     pub async fn handle_qmf1(&mut self, request: &Request, to: &ReplyTo) {
         let body = request.body.as_deref().unwrap_or_default();
         if let Err(error) = self.try_qmf1(body, to).await {
-            tracing::debug!(%error, "a management request that cannot be read");
+            tracing::debug!(%error, "cannot decode a management request");
         }
     }
 
@@ -348,7 +348,7 @@ impl AgentTask {
             }
             b'M' => out = self.qmf1_method(&mut reader, sequence).await?,
             other => {
-                tracing::debug!(opcode = %char::from(other), "a management request of no known kind");
+                tracing::debug!(opcode = %char::from(other), "unknown type of management request");
                 return Ok(());
             }
         }

@@ -1,7 +1,7 @@
 //! Checks OAuth 2 and Kubernetes tokens (JWT, RFC 7519) against the keys of their issuers.
 //!
-//! - `issuer`: what is configured.
-//! - `jwt`, `claims`: the parts of a token, and what it says.
+//! - `issuer`: the settings of an issuer.
+//! - `jwt`, `claims`: the parts of a token, and its claims.
 //! - `keys`: sets of public keys, and signatures.
 //! - `source`: where keys come from, and when they are read again.
 //! - `fetch`: reads files and URLs within limits.
@@ -57,7 +57,7 @@ impl Verifier {
             let error = |fault: String| TokenError { issuer: issuer.issuer.clone(), fault };
             issuer.check().map_err(error)?;
             if verifier.issuers().any(|it| it.issuer == issuer.issuer && it.audience == issuer.audience) {
-                return Err(error("it is there twice with the same audience: expected once".into()));
+                return Err(error("it is listed twice with the same audience: expected once".into()));
             }
             let has_same_keys = |old: &Issuer| {
                 (&old.issuer, &old.keys, &old.algorithms)

@@ -1,4 +1,4 @@
-//! Handles events of the engine: answers, confirms, cancelled subscriptions, and requests to close.
+//! Handles events of the engine: replies, confirms, cancelled subscriptions, and requests to close.
 
 use super::{Connection, Phase};
 use crate::error::{Fault, ProtocolError, of_refusal};
@@ -61,7 +61,7 @@ impl Connection {
             session.completed.complete_range(from, to);
             return;
         }
-        let reason = "a queue has no room for the message, or a cluster cannot confirm it";
+        let reason = "a queue is full, or a cluster cannot confirm it";
         let fault = Fault::new(ErrorCode::RESOURCE_LIMIT_EXCEEDED, reason);
         let error = ProtocolError::session(channel, fault, Some(from as u32), TRANSFER);
         self.handle_error(error, now);

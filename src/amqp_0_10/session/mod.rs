@@ -2,11 +2,11 @@
 //!
 //! - `assembly`: joins frames to commands.
 //! - `completed`: the peer's commands, and which are complete.
-//! - `outgoing`: our transfers, until nothing can happen to them any more.
+//! - `outgoing`: our transfers, until they are settled and complete.
 //! - `replay`: our commands that may have to be sent again.
 //! - `subscriptions`: subscriptions and their credit.
 //! - `scoped`: bindings that end with the session.
-//! - `to_accept`: the peer's transfers that it wants accepted.
+//! - `to_accept`: the peer's transfers that require an accept.
 //! - `ranges`: sets of sequence numbers as ranges.
 
 mod assembly;
@@ -136,9 +136,9 @@ impl Session {
     pub(crate) fn check_excess(&self, replay_bytes: u64) -> Result<(), Fault> {
         let answers = self.replay.as_ref().map_or(0, |replay| replay.bare_bytes());
         let text = if self.outgoing.is_abused() {
-            "sets name transfers again and again of which nothing is to come"
+            "sequence sets repeatedly name transfers that need no further action"
         } else if answers > replay_bytes {
-            "answers that the peer has not completed take more than the session may keep"
+            "responses that the peer has not completed exceed the session's replay buffer"
         } else {
             return Ok(());
         };

@@ -1,5 +1,5 @@
-//! Bindings that last as long as the session that made them. They have the argument `x-scope`, as with Apache
-//! qpidd.
+//! Bindings that last as long as the session that created them. They have the argument `x-scope`, as with
+//! Apache qpidd.
 
 use crate::error::Fault;
 use crate::spec::execution::ErrorCode;
@@ -31,7 +31,7 @@ impl ScopedBindings {
         if self.0.len() < SCOPED_MAX {
             return Ok(());
         }
-        let text = format!("a session may have {SCOPED_MAX} bindings with x-scope");
+        let text = format!("a session may have at most {SCOPED_MAX} bindings with x-scope");
         Err(Fault::new(ErrorCode::RESOURCE_LIMIT_EXCEEDED, text))
     }
 

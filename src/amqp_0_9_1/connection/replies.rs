@@ -1,7 +1,7 @@
-//! Requests that wait for an answer of the engine, and what follows from each answer.
+//! Tracks requests that wait for a reply from the engine, and handles each reply.
 //!
-//! Answers come in order within a session. If a channel is ending, its client gets no answers, but is told
-//! that the channel is closed.
+//! Replies arrive in order within a session. If a channel is closing, its client gets no replies, only the
+//! notification that the channel is closed.
 
 use super::Connection;
 use crate::channel::{Mode, State};
@@ -99,7 +99,7 @@ impl Connection {
 
     pub(super) fn handle_reply(&mut self, session: SessionId, result: Result<Reply, Refusal>, now: Time) {
         let Some(PendingReply { session, id, on_reply }) = self.take_pending_reply(session) else {
-            debug_assert!(false, "an answer that nobody waits for");
+            debug_assert!(false, "unexpected reply: no request is pending");
             return;
         };
         match on_reply {
@@ -218,7 +218,7 @@ impl Connection {
 
     fn queue_declared(&mut self, number: u16, no_wait: bool, reply: Reply) {
         let Reply::Queue { name, messages, consumers } = reply else {
-            debug_assert!(false, "not an answer to DeclareQueue");
+            debug_assert!(false, "unexpected reply to DeclareQueue");
             return;
         };
         if let Some(channel) = self.channels.get_mut(number) {

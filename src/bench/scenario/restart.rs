@@ -1,5 +1,5 @@
-//! A Fairlead with many persistent messages is killed and started again: how soon it is ready, with how much memory, and
-//! how fast it gives the messages back, beside how fast they pass through an empty queue.
+//! Kills and restarts a Fairlead with many persistent messages. Measures the time until it is ready, its
+//! memory use, and the rate of draining the messages compared with the rate through an empty queue.
 
 use super::Report;
 use super::watch::watched;
@@ -59,7 +59,7 @@ fn window(size: usize) -> usize {
 
 /// The process of a broker that was started here.
 pub fn process(target: &Target) -> Result<Process, Error> {
-    target.process.ok_or_else(|| Error::Usage(format!("{}: its process cannot be seen", target.name)))
+    target.process.ok_or_else(|| Error::Usage(format!("{}: cannot inspect its process", target.name)))
 }
 
 /// Makes the durable queue, with a publisher of persistent messages to it.

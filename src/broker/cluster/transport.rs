@@ -1,4 +1,5 @@
-//! Connections to other nodes, by TCP or mutual TLS. The cluster layer bounds their number and their time.
+//! Connections to other nodes, over TCP or mutual TLS. The cluster layer limits their number and applies the
+//! timeouts.
 
 use crate::config::host_of;
 use fairlead_cluster::{Boxed, DialError, Incoming, Stream, Transport};
@@ -41,7 +42,7 @@ impl Transport for Tcp {
             let (socket, from) = loop {
                 match listener.accept().await {
                     Ok(accepted) => break accepted,
-                    Err(error) => tracing::warn!(%error, "cannot accept a connection of another node"),
+                    Err(error) => tracing::warn!(%error, "cannot accept a connection from another node"),
                 }
                 tokio::time::sleep(PAUSE).await;
             };

@@ -1,5 +1,5 @@
-//! The layout of the journal on the disk, and how much space it may take. What is not configured is derived
-//! from the size of the disk.
+//! The journal's disk layout and space limits. Values that are not configured are derived from the size of
+//! the disk.
 
 use crate::config::yaml::node::Value;
 use crate::config::yaml::section::Section;
@@ -54,8 +54,10 @@ impl Journal {
             && stop < keep
         {
             let [keep, stop] = [keep, stop].map(show_bytes);
-            let text =
-                format!("stop_publishers_below is {stop} and keep_free {keep}, expected at least as much");
+            let text = format!(
+                "stop_publishers_below is {stop} and keep_free is {keep}, expected \
+                     stop_publishers_below to be at least keep_free"
+            );
             section.conflict(["stop_publishers_below", "keep_free"], text);
         }
         if let Some(size) = journal.segment_size

@@ -1,9 +1,10 @@
-//! The configuration. YAML files replace embedded defaults, and environment variables and flags replace both.
+//! The configuration. YAML files override the embedded defaults, and environment variables and flags override
+//! both.
 //!
 //! - `sources`: finds and reads the files. `overrides`: flags and environment variables.
-//! - `yaml`: turns their text into checked values, and collects all errors with their places.
-//! - `access`, `cluster`, `declared`, `journal`, `limits`, `memory`, `permissions`, `tls`, `token_issuers`, `traces`: the
-//!   sections of the configuration. The others are here.
+//! - `yaml`: turns their text into checked values, and collects all errors with their locations.
+//! - `access`, `cluster`, `declared`, `journal`, `limits`, `memory`, `permissions`, `tls`, `token_issuers`,
+//!   `traces`: the sections of the configuration. The remaining sections are in this file.
 //! - `difference`: what a reload has changed.
 
 mod access;
@@ -232,7 +233,8 @@ impl Listeners {
         };
         let (amqp, http) = (listeners.amqp, listeners.http);
         if overlap(amqp, http) {
-            let text = format!("amqp is {amqp} and http {http}, expected addresses that can be had at once");
+            let text =
+                format!("amqp ({amqp}) conflicts with http ({http}), expected different addresses or ports");
             section.conflict(["amqp", "http"], text);
         }
         listeners
@@ -258,7 +260,10 @@ impl Logging {
         if let Err(error) = crate::logging::filter(&logging.level) {
             section.fault(
                 "level",
-                format!("{error}, expected one as info, or by module as info,fairlead_engine=debug"),
+                format!(
+                    "{error}, expected a level such as info, or levels by module such as \
+                     info,fairlead_engine=debug"
+                ),
             );
         }
         logging

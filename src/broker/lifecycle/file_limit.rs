@@ -1,4 +1,4 @@
-//! Raises the limit of open files, because each connection is one.
+//! Raises the limit of open files, because each connection uses a file descriptor.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
@@ -8,7 +8,7 @@ pub fn raise() -> u64 {
     let limit = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum })
     {
-        warn!(%error, "the limit of open files could not be raised");
+        warn!(%error, "cannot raise the limit of open files");
     }
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }

@@ -1,6 +1,5 @@
-//! The configuration in force. It is read again when the process is told to, and when one of its files has
-//! changed. A new configuration is either accepted as a whole, except for keys that need a restart, or not at
-//! all.
+//! Holds the active configuration, and reloads it on a signal or when one of its files changes. A new
+//! configuration is accepted or rejected as a whole. Keys that need a restart keep their previous values.
 
 use super::keys::{self, Keys, KeysError};
 use super::service_manager::{self, Stage};
@@ -165,7 +164,7 @@ fn files(versions: &[FileVersion]) -> Vec<File> {
 fn log_changes(lines: &[String], level: &str, levels: &Levels) {
     let set = || {
         if let Err(error) = levels.set(level) {
-            tracing::error!(%error, "logging.level is left as it was");
+            tracing::error!(%error, "cannot change logging.level; keeping the previous level");
         }
     };
     let shown_before = tracing::enabled!(tracing::Level::INFO);
@@ -179,7 +178,7 @@ fn log_changes(lines: &[String], level: &str, levels: &Levels) {
         tracing::info!(target: "audit", "reloaded {line}");
     }
     if lines.len() > MOST_LINES {
-        tracing::info!("reloaded {} more, which are not listed", lines.len() - MOST_LINES);
+        tracing::info!("reloaded {} more changes, which are not listed", lines.len() - MOST_LINES);
     }
     tracing::info!(target: "audit", changes = lines.len(), audit = "change", "configuration reloaded");
     if shown_before {

@@ -1,7 +1,7 @@
 //! Writes log lines to standard error, as text or JSON.
 //!
-//! A line of text is `TIME LEVEL message name=value ...`. The module is only added from level debug on. The
-//! lines of the start have fixed texts, so that they can be searched for.
+//! A line of text is `TIME LEVEL message name=value ...`. The module is only included at level debug or
+//! trace. The startup lines have fixed texts, so that they can be searched for.
 //!
 //! - `output`: the thread that writes the lines.
 
@@ -85,8 +85,8 @@ impl Levels {
 }
 
 /// The levels that AMQP 0-10 consoles may set.
-const LEVELS: &str =
-    "trace, debug, info, notice, warning, error, critical, or levels by module as info,fairlead_engine=debug";
+const LEVELS: &str = "trace, debug, info, notice, warning, error, critical, or levels by module such as \
+     info,fairlead_engine=debug";
 
 /// Consoles also use the levels of Apache Qpid, where `notice+` is a level with all above it. Qpid's
 /// categories, as in `debug:Broker`, do not match our modules.

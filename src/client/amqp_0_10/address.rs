@@ -1,5 +1,6 @@
-//! Where a broker is and who asks, as Qpid's tools write it: `[amqp://] [user [/password] @] host [:port]`.
-//! With `amqps://` or `amqp:ssl:` it has TLS, and may end with the parameters of [`Tls`].
+//! A broker's address with credentials, as Qpid's tools write it:
+//! `[amqp://] [user [/password] @] host [:port]`. With `amqps://` or `amqp:ssl:` it uses TLS, and may end
+//! with the parameters of [`Tls`].
 
 use crate::host_and_port::host_and_port;
 use crate::tls::{PARAMETERS, ParameterError, Tls};
@@ -34,7 +35,7 @@ pub struct Address {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     /// Another scheme than `amqp` and `amqps`.
-    #[error("`{0}://` is not spoken by this client: {FORM}")]
+    #[error("`{0}://` is not supported by this client: {FORM}")]
     Scheme(String),
     /// No host.
     #[error("`{0}` names no host: {FORM}")]
@@ -43,7 +44,7 @@ pub enum AddressError {
     #[error("`{0}` is not a port: expected a number from 1 to 65535")]
     Port(String),
     /// Parameters in a plain address.
-    #[error("the address has parameters, which are for TLS: expected amqps:// with them")]
+    #[error("the address has TLS parameters: expected the scheme amqps://")]
     Tls,
     /// The parameters of TLS.
     #[error(transparent)]

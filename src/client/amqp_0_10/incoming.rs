@@ -1,4 +1,4 @@
-//! The broker's commands of a session: segments on their way to whole commands, and which of them are complete.
+//! Assembles the broker's segments into the commands of a session, and tracks which commands are complete.
 
 use super::Error;
 use fairlead_amqp_0_10::codec::frame::{FIRST_SEGMENT, LAST_FRAME, LAST_SEGMENT};
@@ -30,7 +30,7 @@ impl Assembly {
             SegmentKind::Body => (&mut self.body, BODY_MAX),
         };
         if !frame.has(FIRST_SEGMENT) && matches!(frame.kind, SegmentKind::Command) {
-            let found = "a command within another".to_owned();
+            let found = "the start of a command inside another command".to_owned();
             return Err(Error::Unexpected { found, expected: "a header or a body" });
         }
         if part.len() + frame.payload.len() > most {

@@ -1,4 +1,4 @@
-//! QMF2: questions to a broker's management agent, and its answers.
+//! QMF2: requests to a broker's management agent, and its responses.
 //!
 //! ```text
 //! request: qmf.default.direct, key `broker`, headers qmf.opcode and method, body amqp/map, reply-to
@@ -170,7 +170,7 @@ impl Agent {
     async fn answer(&self, connection: &mut Connection, until: Instant) -> Result<Delivery, Error> {
         loop {
             let Ok(delivery) = timeout_at(until, connection.receive(self.session)).await else {
-                return Err(Error::NoAgent("no answer in time"));
+                return Err(Error::NoAgent("timed out"));
             };
             let delivery = delivery?;
             connection.complete(self.session, &[delivery.number]).await?;

@@ -1,7 +1,9 @@
-//! Links between runs: frames that arrive once and in order, over connections that break.
+//! Links between node incarnations. A link delivers frames exactly once and in order, even across
+//! reconnections.
 //!
-//! The later run dials. On each connection both sides say how many frames they have, and the rest is sent again. The
-//! links between two runs are numbered: an end that loses its link takes the next number, and the other end follows.
+//! The newer incarnation dials. On each new connection both sides report how many frames they have received,
+//! and the remaining frames are resent. The links between two incarnations are numbered: a side that loses
+//! its link moves to the next number, and the other side follows.
 
 mod pump;
 pub mod window;
@@ -121,7 +123,7 @@ pub fn close(shared: &Shared, peer: u32, end: LinkEnd) {
     handle.task.abort();
     handle.close(end);
     if end == LinkEnd::PeerEnded {
-        tracing::info!(run = peer, "The run of node {} has ended", handle.name);
+        tracing::info!(run = peer, "the incarnation of node {} has ended", handle.name);
     }
 }
 
@@ -184,7 +186,7 @@ impl Session {
         let connection =
             unless(connection, self.shared.runtime.sleep_until(self.heard.saturating_add(timeout))).await;
         if connection.is_none() {
-            self.lose(&format!("it was silent for {timeout:?}"));
+            self.lose(&format!("it sent nothing for {timeout:?}"));
         }
         connection.flatten()
     }
@@ -222,7 +224,7 @@ impl Session {
             return Ok(());
         }
         if resume.generation > self.generation {
-            self.lose("it has closed its end");
+            self.lose("it has closed the link");
             self.generation = resume.generation;
         }
         let received = if resume.generation == self.generation { resume.received } else { 0 };
@@ -251,7 +253,7 @@ impl Session {
 
     fn lose(&mut self, reason: &str) {
         if self.is_open() {
-            self.shared.warn(format!("The link to node {} is lost: {reason}", self.handle.name));
+            self.shared.warn(format!("lost the link to node {}: {reason}", self.handle.name));
             let _turn = self.shared.turn.lock();
             self.handle.close(LinkEnd::Lost);
             self.generation = self.generation.saturating_add(1);

@@ -1,5 +1,5 @@
-//! Handles frames: controls, and commands with their content. Transfers that lie completely in the read
-//! buffer are borrowed.
+//! Handles frames: controls, and commands with their content. Transfers that are completely contained in the
+//! read buffer are borrowed.
 
 use super::batch::{Batch, Partial};
 use crate::codec::frame::{ALONE, FIRST_FRAME, FIRST_SEGMENT, LAST_FRAME, LAST_SEGMENT};
@@ -49,7 +49,7 @@ impl Connection {
         if frame.flags != ALONE {
             // Even the longest control, a `completed` with the most ranges that a set can have, fits into the
             // largest frame.
-            return Err(framing("a control of several frames"));
+            return Err(framing("a control spans several frames, expected one frame"));
         }
         let code = code_of(frame.payload);
         let fields = frame.payload.get(2..).unwrap_or_default();

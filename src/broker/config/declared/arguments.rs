@@ -1,6 +1,5 @@
-//! Reads the arguments of declared queues, exchanges and bindings. Known arguments are checked here, so that
-//! errors name the line and use the words of the configuration file. The adapter, which interprets them,
-//! comes after that.
+//! Reads the arguments of declared queues, exchanges and bindings. Known arguments are validated here, before
+//! the adapter interprets them, so that errors name the line and use the terms of the configuration file.
 
 use crate::config::yaml::node::{Node, Value as Yaml};
 use crate::config::yaml::section::Section;
@@ -40,7 +39,8 @@ pub(crate) fn read(item: &Section, of: ItemKind) -> Option<Vec<(String, Value)>>
     let is_quorum =
         |(name, value): &(String, Value)| name == "x-queue-type" && value.as_bytes() == Some(b"quorum");
     if of == ItemKind::Queue && has("x-delivery-limit") && !arguments.iter().any(is_quorum) {
-        let text = "x-delivery-limit without x-queue-type: quorum, expected both, or the key delivery-limit of a policy";
+        let text =
+            "x-delivery-limit without x-queue-type: quorum, expected both, or a policy with delivery-limit";
         item.fault("arguments", text);
         return None;
     }

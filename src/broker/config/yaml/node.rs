@@ -1,6 +1,6 @@
-//! Reads a YAML text into a tree in which every value knows its place, and merges such trees.
+//! Reads a YAML document into a tree in which every value has a source location, and merges such trees.
 //!
-//! [`parse`] reads a text. [`Node::overlay`] merges the files into the defaults, and then the overrides.
+//! [`parse`] reads a document. [`Node::overlay`] merges the files into the defaults, and then the overrides.
 
 use super::problem::{Place, Problem};
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
@@ -188,7 +188,7 @@ impl<'de> Visitor<'de> for RawVisitor {
     type Value = Raw;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a boolean, a number, a text, a sequence or a mapping")
+        f.write_str("a boolean, a number, a string, a sequence or a mapping")
     }
 
     fn visit_unit<E: Error>(self) -> Result<Raw, E> {
