@@ -37,5 +37,6 @@ def test_ten_thousand_idle_queues_add_nothing_to_the_log(members, capsys):
     with capsys.disabled():
         for node, (began, _), (ended, memory) in zip(nodes, before, map(usage, nodes)):
             print(f"\n{node.name}: {(ended - began) / SECONDS:.2%} of a core, {memory / 1e6:.0f} MB", end="")
-    assert nodes[0].status()["applied"] == applied
+    # Each node attests its log once, a second after its last change.
+    assert nodes[0].status()["applied"] <= applied + len(nodes)
     assert [len(node.api.get("queues")) for node in nodes] == [QUEUES] * 3

@@ -131,8 +131,8 @@ def recover_in_a_transaction(broker):
 
 @scenario
 def passwords(broker):
-    def logs_in(password):
-        return Client(broker.server, f"bob:{password}").request("GET", "whoami")[0]
+    def logs_in(user, password):
+        return Client(broker.server, f"{user}:{password}").request("GET", "whoami")[0]
 
     changes = {
         "sha512": company.user("new", "sha512"),
@@ -141,10 +141,12 @@ def passwords(broker):
         "empty": {"password": ""},
     }
     for name, fields in changes.items():
-        broker.api.put("users/bob", password="old", tags="management")
-        yield f"set {name}", broker.status("PUT", "users/bob", fields | {"name": "bob", "tags": "management"})
-        yield f"logins after {name}", [logs_in(password) for password in ("old", "new", "")]
-    broker.api.delete("users/bob")
+        # Each case has its own user, because Fairlead delays logins after five wrong passwords.
+        user = "bob-" + name.replace(" ", "-")
+        broker.api.put(f"users/{user}", password="old", tags="management")
+        yield f"set {name}", broker.status("PUT", f"users/{user}", fields | {"name": user, "tags": "management"})
+        yield f"logins after {name}", [logs_in(user, password) for password in ("old", "new", "")]
+        broker.api.delete(f"users/{user}")
 
 
 @scenario
@@ -153,7 +155,10 @@ def imports(broker):
         {"name": "all", "pattern": ".*", "definition": {"max-length": 0}},
         {"name": "keep", "pattern": "^keep", "priority": 9, "definition": {"queue-mode": "lazy"}},
     ]
-    broker.api.post(f"definitions/{broker.vhost}", queues=[{"name": "keep"}], exchanges=[{"name": "x", "type": "topic"}], policies=policies)
+    # RabbitMQ 3.13 fails on an exchange without these fields.
+    exchange = {"name": "x", "type": "topic", "durable": True, "auto_delete": False}
+    queue = {"name": "keep", "durable": True, "auto_delete": False}
+    broker.api.post(f"definitions/{broker.vhost}", queues=[queue], exchanges=[exchange], policies=policies)
     until(lambda: broker.fields("queues/{}/keep", "policy")["policy"], "a policy applies", pause=0.1)
     yield "queue", broker.fields("queues/{}/keep", "durable policy")
     yield "exchange", broker.fields("exchanges/{}/x", "durable")

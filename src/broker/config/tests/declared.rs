@@ -31,7 +31,7 @@ fn policies_are_checked() {
         &[
             "broker.yaml:3:14: policies[0].pattern: \"(\" is not a valid regular expression: unclosed group",
             "broker.yaml:4:18: policies[0].definition.max-lenght: unknown key; did you mean \"max-length\"?",
-            "broker.yaml:8:17: policies[1].definition: keys for queues, but apply_to is exchanges",
+            "broker.yaml:8:17: policies[1].definition: has keys for queues, but apply_to is exchanges",
             "broker.yaml:8:28: policies[1].definition.overflow: the string \"never\", expected one of drop-head, reject-publish, reject-publish-dlx",
         ],
     );
