@@ -1,279 +1,322 @@
-# The configuration of Fairlead: every key with its default. The broker carries this file inside itself, so
-# `fairlead` needs no file; files of yours (`fairlead --config PATH`) say only what is to differ.
+# These are all of Fairlead's configuration keys, with their defaults. The defaults are built in, so `fairlead` runs
+# without a configuration file. Your own files (`fairlead --config PATH`) need only the keys that you change.
 #
-# Sizes:     a whole number of bytes, or with a unit: KiB, MiB, GiB, TiB (1024; also Ki, Mi, Gi, Ti), kB, MB, GB, TB (1000).
-# Durations: a whole number with a unit: ms, s, min, h, d. A bare 0 needs none.
-# A key that is not known, or a value that does not fit, stops the start with its line and exit code 2;
-# `fairlead check-config PATH...` looks without starting.
-# Environment variables come before the file, and flags before both; they are named at their keys.
-# A file that has changed is read again, and all are on SIGHUP: all of it takes effect, or nothing. Keys marked
-# [reload] change at once (those about a connection for connections that come from then on), the others at the next
-# start, and the log and /api/configuration say which of them wait for it.
+# A size is a whole number of bytes, with an optional unit. KiB, MiB, GiB and TiB (or Ki, Mi, Gi and Ti) are powers of
+# 1024. kB, MB, GB and TB are powers of 1000.
+#
+# A duration is a whole number with a unit: ms, s, min, h or d. The value 0 needs no unit.
+#
+# An unknown key or an invalid value stops startup with exit code 2, and the error names the line.
+# `fairlead check-config PATH...` checks files without starting the broker.
+#
+# Flags override environment variables, which override files. The description of a key names its variable and flag.
+#
+# The broker reloads a file when it changes, and reloads all files on SIGHUP. A reload applies either completely or not
+# at all. Keys marked [reload] take effect immediately, except that connection settings apply only to new connections.
+# All other keys take effect after a restart. The log and /api/configuration list the changes that need a restart.
 
-# Where clients come in: ADDRESS:PORT. Port 0 takes a free one; the log says which.
-# "[::]" is every address of the machine, IPv4 too, and "0.0.0.0" where there is no IPv6.
+# The addresses that the broker listens on, as ADDRESS:PORT. Port 0 selects a free port, which the broker logs.
+# "[::]" means all IPv6 and IPv4 addresses of the machine. It falls back to "0.0.0.0" if IPv6 is not available.
 listeners:
-  # AMQP. FAIRLEAD_AMQP, --amqp
+  # The address for AMQP. Overridden by FAIRLEAD_AMQP and --amqp.
   amqp: "[::]:5672"
-  # Metrics, health and management. FAIRLEAD_HTTP, --http
+  # The address for metrics, health checks and management. Overridden by FAIRLEAD_HTTP and --http.
   http: "[::]:15672"
-  # true: every AMQP connection begins with a PROXY protocol header (version 1 or 2), which says where the client
-  # is. Only behind a proxy that writes it: whoever can reach the port can claim any address.
+  # If true, every AMQP connection must begin with a PROXY protocol header (version 1 or 2) that gives the client's
+  # address. Enable this only behind a proxy that sends the header: any peer that reaches the port can claim any
+  # address.
   proxy_protocol: false
   # If true, a connection that has a thread to itself polls for up to 100 microseconds for its client's reply before it
   # sleeps. That lowers the latency of request-reply traffic, and costs some CPU time.
   busy_poll: true
-  # What AMQP 0-9-1 clients are told the broker is: RabbitMQ or Fairlead. Some decide by it what they do: Celery how it
-  # asks for more tasks, NServiceBus whether it starts. RabbitMQ is 3.13.7, as which it behaves; its own name and version
-  # are then in `platform`. [reload]
+  # The product name that the broker reports to AMQP 0-9-1 clients: RabbitMQ or Fairlead. Some clients depend on it:
+  # Celery uses it to decide how to prefetch tasks, and NServiceBus to decide whether to start. With RabbitMQ, the
+  # broker reports version 3.13.7, whose behaviour it follows, and gives its own name and version in `platform`.
+  # [reload]
   product: RabbitMQ
 
-# TLS 1.2 and 1.3. It is off until there is a certificate. The files are read again when they change, and open
-# connections stay.
+# TLS 1.2 and 1.3. TLS is disabled until a certificate is configured. The broker reloads the certificate and key files
+# when they change, without closing open connections.
 tls:
-  # The broker's certificate, followed by those of its intermediate authorities, and its private key: files in PEM.
+  # The path of a PEM file with the broker's certificate, followed by any intermediate CA certificates.
   certificate: ""
+  # The path of a PEM file with the certificate's private key.
   key: ""
-  # Where clients come in by TLS: AMQP, and HTTP.
+  # The address for AMQP over TLS.
   amqp: "[::]:5671"
+  # The address for HTTPS.
   http: "[::]:15671"
-  # Whether listeners.amqp takes TLS too.
+  # If true, listeners.amqp accepts TLS connections as well as unencrypted ones.
   on_plain_port: false
-  # A file in PEM with the authorities that sign certificates of clients. "": clients are not asked for one.
+  # The path of a PEM file with the CAs that sign client certificates. If empty, clients are not asked for a
+  # certificate.
   client_authorities: ""
-  # Whether AMQP clients that come by TLS without a certificate are turned away. This needs client_authorities, and does
-  # not close listeners.amqp.
+  # If true, AMQP clients that connect over TLS without a certificate are rejected. This requires client_authorities.
+  # It does not disable listeners.amqp.
   require_client_certificate: false
-  # Which name in a client's certificate is its user for EXTERNAL: common_name, subject (as in "CN=ann,O=Shop"), or the
-  # first alternative name of a kind: dns, email or uri.
+  # The part of a client certificate that gives the user name for the EXTERNAL mechanism: common_name, subject (such as
+  # "CN=ann,O=Shop"), dns, email or uri. The last three select the first subject alternative name of that type.
   user_from: common_name
 
-# The broker's folder; it is made if missing, and has the journal. A relative path begins in the folder that the broker was
-# started in. FAIRLEAD_DATA_DIR, --data-dir
+# The data directory, which contains the journal. It is created if it does not exist. A relative path is resolved from
+# the broker's working directory. Overridden by FAIRLEAD_DATA_DIR and --data-dir.
 data_dir: ./fairlead-data
 
-# A file of definitions as RabbitMQ exports them: users, virtual hosts, permissions, policies, exchanges, queues and
-# bindings. Each start creates what is missing, and applies what the file has changed since its last import. With such a
-# file there is no built-in `guest`. "" is none.
+# The path of a definitions file in RabbitMQ's export format: users, virtual hosts, permissions, policies, exchanges,
+# queues and bindings. At each startup, the broker creates the missing objects and applies the changes made to the file
+# since the last import. If a file is set, the built-in user `guest` does not exist. If empty, nothing is imported.
 definitions: ""
 
-# Several brokers as one: docs/clusters.md. A data_dir belongs either to a single broker or to a node.
+# Clustering joins several brokers into one; see docs/clusters.md. A data directory belongs either to a standalone
+# broker or to a cluster node, and cannot be used for both.
 cluster:
-  # The name of this node: up to 63 letters, digits, '-', '_' and '.'. "": a single broker.
+  # The name of this node: up to 63 letters, digits, '-', '_' and '.'. If empty, the broker is standalone.
   name: ""
-  # Where other nodes come in. Any address but a loopback one needs secret_file or tls.
+  # The address for connections from other nodes. A non-loopback address requires cluster.secret_file or cluster.tls.
   listen: "127.0.0.1:5680"
-  # HOST:PORT of all nodes by their names, this one included, as in {c1: "mq1:5680", c2: "mq2:5680"}; up to 64.
+  # A mapping from node name to HOST:PORT for all nodes, including this one; at most 64 nodes.
+  # For example: `{c1: "mq1:5680", c2: "mq2:5680"}`.
   peers: {}
-  # A file with 16 to 4096 bytes that all nodes share. It keeps strangers from connecting, and encrypts nothing.
+  # The path of a file with a secret of 16 to 4096 bytes that all nodes share. Peers without the secret cannot connect.
+  # The secret does not encrypt traffic.
   secret_file: ""
-  # Mutual TLS between nodes: three files in PEM, which are read again when they change. The certificate is for this node's
-  # host in `peers`, as a server and as a client. Whoever has a certificate of these authorities can act as a node.
+  # Mutual TLS between nodes. The broker reloads the three files when they change.
   tls:
+    # The path of a PEM file with this node's certificate. It must be valid for this node's host in cluster.peers, both
+    # as a server and as a client certificate.
     certificate: ""
+    # The path of a PEM file with the certificate's private key.
     key: ""
+    # The path of a PEM file with the CAs that sign node certificates. Any peer with a certificate from these CAs can
+    # act as a node.
     authorities: ""
-  # How long a node may be silent before it is given up, and its transient queues with it; 3 s to 1 h.
+  # How long a node may be unresponsive before it is declared down and its transient queues are deleted; 3 s to 1 h.
   node_timeout: 15 s
-  # For tests: the node that gets all shared queues that are declared here. "": this one.
+  # For tests only: the node that owns all shared queues declared through this node. If empty, this node owns them.
   place: ""
 
-# How long things may take. [reload]
+# Timeouts and intervals. [reload]
 timeouts:
-  # Interval of heartbeats that is suggested to clients, which have the last word; whole seconds, 0 to
-  # 65535 s. 0 is off.
+  # The heartbeat interval that the broker proposes. The client chooses the final value. Whole seconds, 0 to 65535 s;
+  # 0 disables heartbeats.
   heartbeat: 60 s
-  # From the first byte of a connection to its being open, authentication included; 1 s to 10 min.
+  # The maximum time from the first byte of a connection until it is open, including authentication; 1 s to 10 min.
   handshake: 10 s
-  # How long a consumer may leave a delivery without an acknowledgement before its channel is closed; up to
-  # 365 d. 0 is without bound.
+  # How long a consumer may leave a delivery unacknowledged before its channel is closed; up to 365 d. 0 means no limit.
   acknowledgement: 30 min
-  # How long an AMQP 0-9-1 client may read nothing of what is sent to it before its connection is closed, and what it holds
-  # goes to others; up to 24 h. 0 is without bound.
+  # How long an AMQP 0-9-1 client may go without reading data that the broker has sent. The broker then closes the
+  # connection and requeues its deliveries. Up to 24 h; 0 means no limit.
   unread: 30 s
-  # How long an AMQP 0-10 session that asked for a timeout is kept when it is detached, at most; up to 24 h. 0: none is.
+  # The maximum time that the broker keeps a detached AMQP 0-10 session that requested a timeout; up to 24 h. With 0,
+  # detached sessions are not kept.
   session: 5 min
-  # How long the broker serves on when it is told to stop, and says that it is not ready: time for a load balancer or
-  # a Service to send clients elsewhere, where there is another broker. Up to 1 h.
+  # How long the broker keeps serving after a stop signal, while it reports that it is not ready; up to 1 h. This gives
+  # a load balancer or a Kubernetes Service time to send clients to another broker.
   leave: 0
-  # How long shutting down waits for clients to close their connections; up to 1 h.
+  # How long shutdown waits for clients to close their connections; up to 1 h.
   drain: 20 s
 
-# What peers can make the broker hold, at most. Not to be configured: field tables and arrays are nested 16
-# deep and are 1 MiB long at most.
+# Limits on the resources that clients can use. Two limits are fixed: field tables and arrays can be nested at most 16
+# levels deep, and can be at most 1 MiB long.
 limits:
-  # Open connections; 1 to 10000000. [reload]
+  # The maximum number of open connections; 1 to 10000000. [reload]
   connections: 100000
-  # Open connections of one user; 1 to 10000000. [reload]
+  # The maximum number of open connections per user; 1 to 10000000. [reload]
   connections_per_user: 100000
-  # Channels of a connection, the maximum that is offered to clients; 1 to 65535. [reload]
+  # The maximum number of channels per connection, as offered to clients; 1 to 65535. [reload]
   channels_per_connection: 2047
-  # Consumers of a channel; 1 to 1000000. [reload]
+  # The maximum number of consumers per channel; 1 to 1000000. [reload]
   consumers_per_channel: 10000
-  # Deliveries of a consumer that wait for their acknowledgement; it gets no more until it settles some.
-  # 1 to 100000000. [reload]
+  # The maximum number of unacknowledged deliveries per consumer; 1 to 100000000. A consumer at the limit receives
+  # no further deliveries until it settles some. [reload]
   unsettled_per_consumer: 1000000
-  # Bytes of a frame, envelope included, the maximum that is offered to clients; 4 KiB to 16 MiB. [reload]
+  # The maximum frame size that is offered to clients, including the framing bytes; 4 KiB to 16 MiB. [reload]
   frame_size: 128 KiB
-  # Bytes of a message's body; 1 to 64 GiB. A quarter of the broker's memory is the limit if that is less. [reload]
+  # The maximum size of a message body; 1 byte to 64 GiB. The effective limit is never more than a quarter of the
+  # broker's memory. [reload]
   message_size: 128 MiB
-  # Bytes of messages of a connection, heads and bodies, that have not wholly arrived yet, over all its
-  # channels. At least message_size and frame_size together; up to 128 GiB. All connections of a user together may hold
-  # half of memory.stop_publishers_above, and all connections a third of the broker's memory. [reload]
+  # The maximum total size of partly received messages (headers and bodies) on all channels of one connection. It must
+  # be at least message_size plus frame_size, and at most 128 GiB. Two more limits apply to partly received messages.
+  # One user's connections may hold half of memory.stop_publishers_above in total. All connections may hold a third of
+  # the broker's memory in total. [reload]
   incomplete_message_bytes: 256 MiB
-  # AMQP 0-10 sessions that are kept without a connection; beyond, a session ends with its connection, whatever it
-  # asked for. 0 to 1000000. [reload]
+  # The maximum number of detached AMQP 0-10 sessions; 0 to 1000000. At the limit, a session ends when its connection
+  # closes, even if it requested a timeout. [reload]
   detached_sessions: 10000
-  # Those of one user; 0 to 1000000. [reload]
+  # The maximum number of detached AMQP 0-10 sessions per user; 0 to 1000000. [reload]
   detached_sessions_per_user: 1000
-  # Bytes of commands, transfers most of all, that such a session keeps to send again; beyond, it gets no more deliveries
-  # until its client has completed some. 64 KiB to 1 GiB. [reload]
+  # The maximum size of the commands (mostly transfers) that an AMQP 0-10 session with a timeout keeps for replay;
+  # 64 KiB to 1 GiB. At the limit, deliveries pause until the client completes some commands. [reload]
   session_replay_bytes: 4 MiB
-  # Bytes of messages and acknowledgements that a channel's open transaction holds; 1 KiB to 64 GiB.
-  # [reload]
+  # The maximum size of the messages and acknowledgements in one channel's open transaction; 1 KiB to 64 GiB. [reload]
   transaction_bytes: 256 MiB
-  # Branches of distributed transactions of a virtual host, those that are prepared included; 0 to 10000000. [reload]
+  # The maximum number of distributed transaction branches per virtual host, including prepared branches;
+  # 0 to 10000000. [reload]
   distributed_transactions: 10000
-  # Bytes of messages and acknowledgements that these hold together, in memory; a start reads what is prepared.
-  # 1 KiB to 64 GiB. [reload]
+  # The maximum total size of the messages and acknowledgements that a virtual host's branches hold in memory;
+  # 1 KiB to 64 GiB. Recovery reads prepared branches back into memory. [reload]
   distributed_transaction_bytes: 256 MiB
-  # Bytes that the broker holds for a connection before it knows who it is; 4 KiB to 1 MiB. [reload]
+  # The maximum amount of data that the broker buffers for an unauthenticated connection; 4 KiB to 1 MiB. [reload]
   pre_authentication_bytes: 8 KiB
-  # Queues of a virtual host; 1 to 100000000.
+  # The maximum number of queues per virtual host; 1 to 100000000.
   queues: 1000000
-  # Exchanges of a virtual host, the predeclared ones not counted; 1 to 100000000.
+  # The maximum number of exchanges per virtual host, not counting the predeclared ones; 1 to 100000000.
   exchanges: 100000
-  # Bindings of a virtual host; one of a consistent-hash exchange counts as 16 for each unit of its weight, one of
-  # a topic exchange as one for each word of its key. 1 to 1000000000.
+  # The maximum number of bindings per virtual host; 1 to 1000000000. A binding of a consistent-hash exchange counts as
+  # 16 per unit of its weight. A binding of a topic exchange counts as one per word of its key.
   bindings: 10000000
 
-# Bytes that messages may take, as a size, or as a percentage of the machine's memory (of the container's,
-# where it has a limit); 1 to 100 %.
+# Limits on the memory that messages use. A threshold is a size, or a percentage (1 to 100 %) of the machine's memory.
+# In a container with a memory limit, the percentage refers to that limit.
 memory:
-  # What a durable queue holds in memory of its messages; persistent ones that come beyond it stay on disk until
-  # they are wanted. 64 KiB to 64 GiB.
+  # The amount of message data that one durable queue keeps in memory; 64 KiB to 64 GiB. Further persistent messages
+  # stay on disk until they are needed.
   queue: 16 MiB
-  # Above this in all, persistent messages that come to a durable queue with 64 KiB in memory stay on disk. [reload]
+  # The threshold for paging. While all messages together use more memory than this, new persistent messages stay on
+  # disk if their durable queue already has 64 KiB in memory. [reload]
   page_out_above: 35%
-  # Above this, publishers are stopped (connection.blocked, and their sockets are not read) and consumers
-  # run on. At least page_out_above. If only this mark is set, as a size, page_out_above is 70% of it. [reload]
+  # The threshold for blocking publishers. Above it, the broker sends connection.blocked and stops reading from their
+  # sockets; consumers continue. It must be at least page_out_above. If you set only this threshold, and set it as a
+  # size, page_out_above becomes 70% of it. [reload]
   stop_publishers_above: 50%
 
-# What is kept on the disk: files of one size in the folder `journal` of data_dir. What is `auto` follows from the size of
-# the disk at the start, so that a small volume does as well as a large one: from 8 GiB on it is the value named.
+# The journal stores durable data in fixed-size files (segments) in the directory `journal` under data_dir. A value of
+# `auto` is calculated from the disk size at startup, so that the defaults also suit small volumes. On disks of 8 GiB or
+# more, `auto` gives the maximum that the key's description names.
 journal:
-  # Bytes of a file (a segment) that is made from now on; existing ones keep theirs. 8 MiB to 16 GiB, a multiple
-  # of 8. Small ones give room back sooner, large ones are changed less often. auto: a 64th of the disk, 8 MiB to 128 MiB.
+  # The size of new segments; 8 MiB to 16 GiB, and a multiple of 8. Existing segments keep their size. Small segments
+  # free disk space sooner, and large segments roll over less often. `auto` is 1/64 of the disk, from 8 MiB to 128 MiB.
   segment_size: auto
-  # Files that nothing needs any more, kept to be written again: that costs half of what new ones cost. More of them,
-  # when a long backlog is emptied, go after a minute, or at once when the disk is low. 0 to 1000. auto: 4, or fewer if
-  # these were more than a 16th of the disk.
+  # The number of unused segments that are kept for reuse; 0 to 1000. Reusing a segment costs half as much as writing a
+  # new one. Extra unused segments, for example after a long backlog is consumed, are deleted after a minute, or
+  # immediately if disk space is low. `auto` is 4, or fewer if 4 segments would exceed 1/16 of the disk.
   spare_segments: auto
-  # Bytes of the disk that stay free: no new file is made that would take of them. Up to 1 TiB. auto: a 32nd of the disk
-  # and at least two segments, but no more than 256 MiB or stop_publishers_below.
+  # The disk space to keep free; up to 1 TiB. The broker does not create a segment that would use this space. `auto` is
+  # 1/32 of the disk and at least two segments, but never more than 256 MiB or stop_publishers_below.
   keep_free: auto
-  # Free bytes of the disk below which publishers are stopped (connection.blocked, "low on disk") and consumers run
-  # on; they go on when a sixteenth more is free. At least keep_free; up to 16 TiB. auto: an eighth of the disk, up to 1 GiB.
+  # The free disk space below which publishers are blocked (connection.blocked, "low on disk"); consumers continue.
+  # Publishers resume when free space is 1/16 above this threshold. It must be at least keep_free, and at most 16 TiB.
+  # `auto` is 1/8 of the disk, up to 1 GiB.
   stop_publishers_below: auto
-  # Bytes that may wait to be written. Above, connections whose messages are among them are not read until the disk
-  # has caught up; their clients are told nothing. 1 MiB to 64 GiB. [reload]
+  # The maximum amount of data waiting to be written; 1 MiB to 64 GiB. Above it, the broker stops reading from
+  # connections that have messages waiting, until the disk catches up. Their clients are not notified. [reload]
   pending: 64 MiB
 
-# Who may come in. [reload]
+# How clients authenticate. [reload]
 authentication:
-  # false: no authentication. ANONYMOUS, PLAIN and AMQPLAIN are offered, and any name with any password is let in.
+  # If false, authentication is disabled: the broker offers ANONYMOUS, PLAIN and AMQPLAIN, and accepts any user name
+  # with any password.
   required: true
-  # Offered to clients, best first: EXTERNAL (to those with a certificate), SCRAM-SHA-512, SCRAM-SHA-256 and SCRAM-SHA-1 (the
-  # password is proved and not sent; AMQP 0-10), PLAIN, AMQPLAIN (AMQP 0-9-1), ANONYMOUS (anybody comes in as `guest`).
+  # The SASL mechanisms that are offered to clients, in order of preference. EXTERNAL is offered only to clients with a
+  # certificate. SCRAM-SHA-512, SCRAM-SHA-256 and SCRAM-SHA-1 (AMQP 0-10 only) verify the password without sending it.
+  # PLAIN and AMQPLAIN (AMQP 0-9-1 only) send the password. ANONYMOUS logs any client in as `guest`.
   mechanisms: [EXTERNAL, SCRAM-SHA-256, SCRAM-SHA-1, PLAIN, AMQPLAIN]
-  # Whether passwords may cross the network without TLS. From the machine itself they always may.
+  # If true, remote clients may send passwords without TLS. Clients on the broker's machine may always do so.
   plain_without_tls: false
-  # Whether the user `guest` may come from another machine.
+  # If true, the user `guest` may connect from other machines.
   guest_from_anywhere: false
 
-# Users. Who writes this list anew replaces it: `guest` is then gone unless it is named again. A change holds for
-# open connections too. [reload]
-#   name           1 to 255 bytes
-#   password       quote it, so that YAML takes it for text
-#   password_hash  in place of password: RabbitMQ's hash (rabbit_password_hashing_sha256), which is the base64 of 4 bytes
-#                  of salt and the SHA-256 over salt and password
-#   tags           what they may do over HTTP: administrator, policymaker, monitoring or management; default none
-#   passwordless   true, in place of a password: the user logs in by a certificate or a service account's token
-#   permissions    a list of vhost (default "/") with configure, write and read: regular expressions for names, default
-#                  none. A user without this key may do everything
-#   topic_permissions  a list of vhost, exchange, write and read: regular expressions for keys at a topic exchange
-#   limits         any of max-connections, max-channels and max-publish-rate (messages a second)
+# The list of users. Your list replaces the default list, so `guest` exists only if you include it. Changes also apply
+# to open connections. A user without the `permissions` field has full access. [reload]
+#   name               The user name; 1 to 255 bytes.
+#   password           The password. Quote it, so that YAML reads it as a string.
+#   password_hash      Instead of `password`, a RabbitMQ hash (rabbit_password_hashing_sha256). This is 4 bytes of salt
+#                      and the SHA-256 of salt and password, in base64.
+#   passwordless       Instead of `password`, true for a user who logs in with a certificate or a service account token.
+#   tags               A list of roles for the HTTP API: administrator, policymaker, monitoring or management.
+#                      The default is no roles.
+#   permissions        A list of the user's permissions, with one entry per virtual host.
+#     vhost            The virtual host. The default is "/".
+#     configure        A regular expression for the names that the user may declare and delete. The default allows none.
+#     write            A regular expression for the names that the user may write to. The default allows none.
+#     read             A regular expression for the names that the user may read from. The default allows none.
+#   topic_permissions  A list of restrictions on the routing keys that the user may use with topic exchanges.
+#     vhost            The virtual host. The default is "/".
+#     exchange         The name of the topic exchange.
+#     write            A regular expression for the routing keys that the user may publish with.
+#     read             A regular expression for the routing keys that the user may bind with.
+#   limits             A mapping with any of max-connections, max-channels and max-publish-rate (messages per second).
 users:
   - name: guest
     password: guest
     tags: [administrator]
 
-# Issuers whose tokens (JWT) are taken in place of a password. [reload]
-#   issuer        what their tokens have in `iss`
-#   kind          oauth2 (the default): a token's scopes are its permissions. kubernetes: a token of a service account
-#                 logs in as the user `system:serviceaccount:NAMESPACE:NAME`, who must exist
-#   audience      what tokens must have in `aud`; default fairlead
-#   jwks          the issuer's keys as JSON text; or
-#   jwks_file     a file with them, which is read again when it changes; or
-#   jwks_url      their address: https, or http on this machine
-#   authorities   with jwks_url: a file in PEM with the authorities to trust; default those of the system
-#   algorithms    default [RS256, ES256]; also RS384, RS512, PS256, PS384, PS512, ES384, EdDSA
-#   user_claim    the claim that names the user, or a list of which the first present one counts; default [sub, client_id]
-#   scope_claim   the claim with the scopes, or a list; a name with dots is a path, as in realm_access.roles;
-#                 default [scope, authorization.permissions.scopes]
-#   scope_aliases a mapping from a role to the scopes that it stands for
-#   scope_prefix  scopes without it are ignored; default the audience and a dot
+# The issuers whose tokens (JWT) are accepted instead of a password. Give an issuer's public keys in one of `jwks`,
+# `jwks_file` and `jwks_url`. [reload]
+#   issuer         The value of the `iss` claim in the issuer's tokens.
+#   kind           oauth2 (the default) or kubernetes. With oauth2, a token's scopes are its permissions.
+#                  With kubernetes, a service account token logs in as the existing user
+#                  `system:serviceaccount:NAMESPACE:NAME`.
+#   audience       The value that tokens must have in the `aud` claim. The default is fairlead.
+#   jwks           The issuer's public keys, as a JSON string.
+#   jwks_file      The path of a file with the keys. The broker reloads the file when it changes.
+#   jwks_url       The URL of the keys. It must use https, unless the server is on the broker's machine.
+#   authorities    For `jwks_url`, the path of a PEM file with the CAs to trust. The default is the CAs of the OS.
+#   algorithms     The accepted signature algorithms. The default is [RS256, ES256]. RS384, RS512, PS256, PS384, PS512,
+#                  ES384 and EdDSA are also supported.
+#   user_claim     The claim with the user name, or a list of claims, of which the first one present is used.
+#                  The default is [sub, client_id].
+#   scope_claim    The claim with the scopes, or a list of claims. A name with dots, such as realm_access.roles, is a
+#                  path. The default is [scope, authorization.permissions.scopes].
+#   scope_aliases  A mapping from a role to the scopes that it grants.
+#   scope_prefix   Scopes without this prefix are ignored. The default is the audience followed by a dot.
 token_issuers: []
 
+# The broker's log.
 logging:
-  # text (without colours), json (one object a line), or auto: text, with colours on a terminal.
-  # FAIRLEAD_LOG_FORMAT, --log-format
+  # The log format: text (without colours), json (one object per line) or auto (text, with colours on a terminal).
+  # Overridden by FAIRLEAD_LOG_FORMAT and --log-format.
   format: auto
-  # error, warn, info, debug or trace; or by module, as in "info,fairlead_engine=debug". FAIRLEAD_LOG, --log. [reload]
+  # The log level: error, warn, info, debug or trace. Levels can be set per module, as in "info,fairlead_engine=debug".
+  # Overridden by FAIRLEAD_LOG and --log. [reload]
   level: info
 
+# Prometheus metrics.
 metrics:
-  # Queues that get series of their own in /metrics; the others are added up. 0 to 1000000.
+  # The maximum number of queues that have their own series in /metrics; 0 to 1000000. The other queues are aggregated.
   queues_in_detail: 1000
 
-# Traces of messages, by OpenTelemetry.
+# Message tracing with OpenTelemetry.
 traces:
-  # The address of an OTLP receiver over HTTP, as in "http://collector:4318". "": off.
+  # The URL of an OTLP/HTTP receiver, such as `http://collector:4318`. If empty, tracing is disabled.
   endpoint: ""
-  # A message with a sampled W3C context is always traced. Of so many without a context, one begins a trace; 0 is none.
+  # With a value of N, the broker starts a trace for one in N messages that have no W3C trace context. With 0, it starts
+  # no traces. A message with a sampled trace context is always traced.
   sample_one_in: 0
-  # The broker's name in traces.
+  # The broker's service name in traces.
   service_name: fairlead
 
-# Management over HTTP, and inside AMQP 0-10 (QMF).
+# Management over HTTP and over AMQP 0-10 (QMF).
 management:
-  # Whether HTTP clients on this machine may read everything, purge queues, close connections, end branches and make
-  # snapshots without a login. Behind a reverse proxy on this machine all of its clients count as such: say false. [reload]
+  # If true, HTTP clients on the broker's machine need no login to read everything, purge queues, close connections, end
+  # transaction branches and create snapshots. Set it to false if a reverse proxy runs on that machine, because all of
+  # the proxy's clients would count as local. [reload]
   trust_loopback: true
-  # Whether HTTP clients from everywhere may read everything without a login. [reload]
+  # If true, HTTP clients on any machine may read everything without a login. [reload]
   anonymous_reads: false
-  # How often consoles such as qpid-tool are told what has changed, if any listen; whole seconds, up to 1 h. 0: only when
-  # they ask. (mgmt-pub-interval of Apache qpidd.)
+  # How often the broker publishes changes to listening QMF consoles, such as qpid-tool; whole seconds, up to 1 h. With
+  # 0, consoles receive data only on request. This corresponds to mgmt-pub-interval in Apache qpidd.
   publish_interval: 10 s
 
-# Limits for every queue, and alternates for every exchange, whose name matches; also for those that exist
-# already. Where a queue's declarer and its policy both give a number, the smaller one holds. [reload]
-#   name        unique in its virtual host
-#   vhost       default "/"
-#   pattern     a regular expression, found anywhere in the name
-#   apply_to    queues, classic_queues, quorum_queues, exchanges or all (the default)
-#   priority    of several policies that match a name, the highest is in force; a whole number, default 0
-#   definition  at least one of:
-#     max-length               messages that are ready to be delivered
-#     max-length-bytes         bytes of their bodies
-#     overflow                 drop-head, reject-publish or reject-publish-dlx
-#     message-ttl              milliseconds
-#     expires                  milliseconds without use after which the queue is deleted; at least 1
-#     dead-letter-exchange     name of an exchange
-#     dead-letter-routing-key  only with dead-letter-exchange
-#     delivery-limit           returns of a message before it is dead-lettered
-#     consumer-timeout         milliseconds that a delivery may wait for its acknowledgement; 0 is without bound
-#     alternate-exchange       where unroutable messages of an exchange go
+# Policies set limits on queues, and alternate exchanges on exchanges, by matching their names. They also apply to
+# existing queues and exchanges. If a queue's arguments and its policy both set a number, the smaller one applies.
+# [reload]
+#   name        The name of the policy, which must be unique in its virtual host.
+#   vhost       The virtual host. The default is "/".
+#   pattern     A regular expression, which may match any part of a name.
+#   apply_to    The objects to match: queues, classic_queues, quorum_queues, exchanges or all (the default).
+#   priority    A whole number; the default is 0. If several policies match, the one with the highest priority applies.
+#   definition  The settings to apply. At least one is required.
+#     max-length               The maximum number of messages that are ready for delivery.
+#     max-length-bytes         The maximum total size of the bodies of ready messages, in bytes.
+#     overflow                 What a full queue does. One of drop-head, reject-publish and reject-publish-dlx.
+#     message-ttl              The time to live of messages, in milliseconds.
+#     expires                  The time after which an unused queue is deleted, in milliseconds; at least 1.
+#     dead-letter-exchange     The name of the exchange that receives dead letters.
+#     dead-letter-routing-key  The routing key for dead letters. It requires dead-letter-exchange.
+#     delivery-limit           How many times a message may be requeued before it is dead-lettered.
+#     consumer-timeout         How long a delivery may stay unacknowledged, in milliseconds. 0 means no limit.
+#     alternate-exchange       The name of the exchange that receives an exchange's unroutable messages.
 policies: []
 #  - name: short-queues
 #    pattern: "^logs\\."
@@ -281,24 +324,40 @@ policies: []
 #    priority: 1
 #    definition: {max-length: 100000, overflow: drop-head, message-ttl: 60000}
 
-# What is declared at the start, and again whenever this file is read again: what is missing is created. Where
-# something of that name exists with other properties, a reload refuses the file; a start leaves what is there
-# and says so in the log. What is not declared any more stays: a client may use it. A binding needs both its
-# ends in this file (or a predeclared exchange). [reload]
+# Objects that the broker creates, if they are missing, at startup and at each reload. If an object already exists with
+# different properties, a reload rejects the file, whereas startup keeps the existing object and logs the difference.
+# Removing an entry does not delete the object, because a client may still use it. [reload]
 topology:
-  # Virtual hosts, each with a name; "/" is always there. `limits` may have max-connections, max-channels,
-  # max-publish-rate, max-queues and max-bytes.
+  # The virtual hosts to create. The virtual host "/" always exists.
+  #   name    The name of the virtual host.
+  #   limits  A mapping with any of max-connections, max-channels, max-publish-rate, max-queues and max-bytes.
   vhosts: []
   #  - name: orders
-  # name, vhost (default "/"), type (direct, topic, fanout, headers, x-consistent-hash, x-random,
-  # x-modulus-hash, x-jms-topic), durable
-  # (default true), auto_delete (default false), internal (default false), arguments (default none).
+  # The exchanges to create.
+  #   name         The name of the exchange.
+  #   vhost        The virtual host. The default is "/".
+  #   type         One of direct, topic, fanout, headers, x-consistent-hash, x-random, x-modulus-hash and x-jms-topic.
+  #   durable      Whether the exchange survives a restart. The default is true.
+  #   auto_delete  Whether the exchange is deleted when its last binding is removed. The default is false.
+  #   internal     Whether only other exchanges may publish to the exchange. The default is false.
+  #   arguments    A mapping of exchange arguments. The default is no arguments.
   exchanges: []
   #  - {name: orders, type: topic}
-  # name, vhost, durable, auto_delete, arguments: as AMQP 0-9-1 names them, with YAML's types.
+  # The queues to create.
+  #   name         The name of the queue.
+  #   vhost        The virtual host. The default is "/".
+  #   durable      Whether the queue survives a restart. The default is true.
+  #   auto_delete  Whether the queue is deleted when its last consumer is cancelled. The default is false.
+  #   arguments    A mapping of queue arguments, with their AMQP 0-9-1 names and YAML values.
   queues: []
   #  - {name: invoices, arguments: {x-max-priority: 4}}
-  # source (an exchange), destination, destination_type (queue or exchange; default queue), routing_key
-  # (default ""), vhost, arguments.
+  # The bindings to create. The source and the destination must each be declared in this file or be a predeclared
+  # exchange.
+  #   source            The name of the exchange that messages come from.
+  #   destination       The name of the queue or exchange that receives the messages.
+  #   destination_type  queue (the default) or exchange.
+  #   routing_key       The binding key. The default is "".
+  #   vhost             The virtual host. The default is "/".
+  #   arguments         A mapping of binding arguments.
   bindings: []
   #  - {source: orders, destination: invoices, routing_key: "eu.*"}
