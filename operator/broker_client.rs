@@ -1,4 +1,5 @@
-//! The part of the broker's HTTP API that the operator uses. Answers are typed, and limited in time and size.
+//! A client for the part of the broker's HTTP API that the operator uses. Responses are typed, and have a
+//! timeout and a size limit.
 
 use crate::crd::Arguments;
 use crate::error::Error;
@@ -238,7 +239,7 @@ impl BrokerClient {
         match self.check_status(status, &body) {
             Ok(_) => serde_json::from_slice(&body)
                 .map(ReadResult::Found)
-                .map_err(|error| self.unreachable(format!("{path} is not as expected: {error}"))),
+                .map_err(|error| self.unreachable(format!("unexpected response from {path}: {error}"))),
             Err(Error::Missing(_)) => Ok(ReadResult::Missing),
             Err(error) => Err(error),
         }
@@ -273,7 +274,8 @@ impl BrokerClient {
 
     async fn write(&self, method: Method, path: &str, body: Option<&Value>) -> Result<WriteResult, Error> {
         let answer = self.send(method, path, body).await?;
-        let (status, body) = answer.ok_or_else(|| self.unreachable(format!("{path} answers too much")))?;
+        let (status, body) =
+            answer.ok_or_else(|| self.unreachable(format!("the response from {path} is too large")))?;
         self.check_status(status, &body)
     }
 
@@ -337,7 +339,9 @@ impl BrokerClient {
         };
         match tokio::time::timeout(TIMEOUT, exchange).await {
             Ok(answer) => answer,
-            Err(_) => Err(self.unreachable(format!("no answer to {path} within {} s", TIMEOUT.as_secs()))),
+            Err(_) => {
+                Err(self.unreachable(format!("no response from {path} within {} s", TIMEOUT.as_secs())))
+            }
         }
     }
 

@@ -1,5 +1,4 @@
-//! Connections to the brokers of all clusters, found when they are first needed, and cached lists of what the
-//! brokers have.
+//! Connections to the brokers, which are opened on first use, and cached lists of each broker's objects.
 
 use crate::broker_client::{
     BrokerClient, FoundBinding, FoundExchange, FoundMark, FoundPermission, FoundPolicy, FoundQueue,
@@ -224,12 +223,12 @@ impl Brokers {
         let pods: Api<Pod> = Api::namespaced(self.kubernetes.clone(), namespace);
         let pods = pods.list(&ListParams::default().labels(&labels::selector(cluster))).await?;
         let (pod, address) = pods.iter().find_map(|pod| Some((pod, address(pod)?))).ok_or_else(|| {
-            Error::Waiting(format!("BrokerCluster '{cluster}' has no pod with an address yet"))
+            Error::Waiting(format!("BrokerCluster '{cluster}' has no pod with an IP address yet"))
         })?;
         let of_namespace: Api<Secret> = Api::namespaced(self.kubernetes.clone(), namespace);
         let secret = secrets::find(&of_namespace, &admin_secret::name(cluster), cluster).await?;
         let login = secret.as_ref().and_then(admin_secret::login).ok_or_else(|| {
-            Error::Waiting(format!("Secret '{}' is not there yet", admin_secret::name(cluster)))
+            Error::Waiting(format!("Secret '{}' does not exist yet", admin_secret::name(cluster)))
         })?;
         let client = BrokerClient::new(address.to_string(), &login.user, &login.password)?
             .with_silence(self.silence(address).await);
@@ -300,7 +299,7 @@ mod tests {
             let outcome = brokers.get("shop", "broker").await;
             brokers.forget_after("shop", "broker", &outcome).await;
             let Err(error) = outcome else { panic!("there is none") };
-            assert_eq!(error.to_string(), "BrokerCluster 'broker' has no pod with an address yet");
+            assert_eq!(error.to_string(), "BrokerCluster 'broker' has no pod with an IP address yet");
         }
         assert_eq!(requests.load(std::sync::atomic::Ordering::Relaxed), 1);
     }

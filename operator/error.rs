@@ -1,4 +1,4 @@
-//! Errors, how conditions and events describe them, and when to try again.
+//! The operator's errors, with their reasons for conditions and events, and their retry intervals.
 
 use kube::core::Status;
 use std::time::Duration;
@@ -7,16 +7,16 @@ use std::time::Duration;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The API server did not answer, or not correctly.
-    #[error("the API server does not answer: {0}")]
+    #[error("request to the Kubernetes API server failed: {0}")]
     Kubernetes(Box<kube::Error>),
     /// The API server refused a request.
-    #[error("Kubernetes refuses: {}", .0.message)]
+    #[error("Kubernetes rejected the request: {}", .0.message)]
     Denied(Box<Status>),
     /// Something does not exist yet, but may come.
     #[error("{0}")]
     Waiting(String),
     /// The broker did not answer, or not correctly.
-    #[error("the broker at {address} does not answer: {words}")]
+    #[error("request to the broker at {address} failed: {words}")]
     Unreachable {
         /// The broker's address.
         address: String,
@@ -24,7 +24,7 @@ pub enum Error {
         words: String,
     },
     /// The broker refuses the operator's login.
-    #[error("the broker refuses the operator's login: {0}")]
+    #[error("the broker rejected the operator's login: {0}")]
     Login(String),
     /// Something that the request names does not exist in the broker.
     #[error("{0}")]
@@ -55,7 +55,7 @@ pub enum Error {
     #[error("{0}")]
     NotEmpty(String),
     /// The broker refused its new configuration.
-    #[error("the new configuration is refused, and the one before stays in force: {0}")]
+    #[error("the new configuration was rejected, and the previous one remains in effect: {0}")]
     Configuration(String),
     /// The broker's pod, volume or image has a problem.
     #[error("{message}")]
@@ -65,8 +65,8 @@ pub enum Error {
         /// A message that names the object.
         message: String,
     },
-    /// Another replica has the lease now.
-    #[error("the lease is {0}'s now")]
+    /// This replica is no longer the leader, for the given reason.
+    #[error("lost the leader lease: {0}")]
     LeaseLost(String),
     /// The operating system refused something that the process needs.
     #[error("{what}: {source}")]
@@ -173,7 +173,7 @@ mod tests {
         let invalid = refusal("spec.replicas: Invalid value: -1: must be greater than or equal to 0", 422);
         assert_eq!(
             invalid.to_string(),
-            "Kubernetes refuses: spec.replicas: Invalid value: -1: must be greater than or equal to 0"
+            "Kubernetes rejected the request: spec.replicas: Invalid value: -1: must be greater than or equal to 0"
         );
         assert!(!invalid.is_temporary());
         assert!(refusal("the object has been modified", 409).is_temporary());
@@ -185,8 +185,11 @@ mod tests {
         let error = Error::Invalid {
             field: "spec.config.listeners".into(),
             value: "set".into(),
-            expected: "nothing: the operator sets it".into(),
+            expected: "no value, because the operator sets it".into(),
         };
-        assert_eq!(error.to_string(), "spec.config.listeners is set: expected nothing: the operator sets it");
+        assert_eq!(
+            error.to_string(),
+            "spec.config.listeners is set: expected no value, because the operator sets it"
+        );
     }
 }

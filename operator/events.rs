@@ -32,7 +32,7 @@ where
     let namespace = object.namespace().unwrap_or_default();
     let events: Api<Event> = Api::namespaced(client.clone(), &namespace);
     if let Err(error) = record(&events, regarding, event_type, reason, note).await {
-        debug!(%error, reason, note, "event not recorded");
+        debug!(%error, reason, note, "cannot record an event");
     }
 }
 

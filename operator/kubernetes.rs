@@ -1,5 +1,5 @@
-//! Clients of the API server. A client that waits for a lost answer for ever would block everything, so
-//! requests have a timeout, and callers try again.
+//! Clients for the Kubernetes API server. Requests have a timeout, so that a lost response cannot block the
+//! operator. Callers retry.
 
 use crate::error::Error;
 use kube::{Client, Config};

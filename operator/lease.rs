@@ -1,7 +1,8 @@
-//! Leader election with one Lease in the operator's own namespace.
+//! Leader election with one Lease in the operator's namespace.
 //!
-//! Each process measures time only by itself: a lease is free when it has not changed for as long as it says.
-//! So the clocks of nodes may differ, and a leader that cannot renew the lease knows when it has to stop.
+//! Each process uses only its own clock: a lease has expired when the process has seen no change to it for
+//! the lease's duration. Clock skew between nodes therefore does not matter, and a leader that cannot renew
+//! the lease knows when it must stop.
 
 use crate::error::Error;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
@@ -57,14 +58,14 @@ impl Candidate {
     /// at which it may have begun to lead.
     pub async fn wait_until_leading(&self) -> Instant {
         let mut observed = ObservedLease { version: None, at: Instant::now() };
-        info!(identity = self.identity, "waiting for the lease");
+        info!(identity = self.identity, "waiting for the leader lease");
         loop {
             let begun = Instant::now();
             match tokio::time::timeout(REQUEST_TIMEOUT, self.try_acquire(&mut observed)).await {
                 Ok(Ok(true)) => return begun,
                 Ok(Ok(false)) => {}
-                Ok(Err(error)) => warn!(%error, "the lease cannot be had now"),
-                Err(_) => warn!("the API server does not answer: the lease cannot be had now"),
+                Ok(Err(error)) => warn!(%error, "cannot acquire the leader lease"),
+                Err(_) => warn!("cannot acquire the leader lease: the API request timed out"),
             }
             tokio::time::sleep(RETRY_PERIOD).await;
         }
@@ -106,13 +107,13 @@ impl Candidate {
             let left = RENEW_DEADLINE.saturating_sub(renewed_at.elapsed());
             match tokio::time::timeout(left.min(REQUEST_TIMEOUT), self.renew()).await {
                 Ok(Ok(Holder::Us)) => renewed_at = begun,
-                Ok(Ok(Holder::Other(other))) => return Error::LeaseLost(other),
-                Ok(Ok(Holder::Nobody)) => return Error::LeaseLost("nobody".into()),
-                Ok(Err(error)) => warn!(%error, "the lease is not renewed"),
-                Err(_) => warn!("the API server does not answer: the lease is not renewed"),
+                Ok(Ok(Holder::Other(other))) => return Error::LeaseLost(format!("{other} now holds it")),
+                Ok(Ok(Holder::Nobody)) => return Error::LeaseLost("it was released or has expired".into()),
+                Ok(Err(error)) => warn!(%error, "cannot renew the leader lease"),
+                Err(_) => warn!("cannot renew the leader lease: the API request timed out"),
             }
             if renewed_at.elapsed() >= RENEW_DEADLINE {
-                return Error::LeaseLost("perhaps another".into());
+                return Error::LeaseLost("it could not be renewed in time".into());
             }
         }
     }

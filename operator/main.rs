@@ -1,13 +1,14 @@
-//! The Kubernetes operator. It watches the kinds of `fairlead.dev`, and makes Kubernetes and the brokers
-//! match them.
+//! The Kubernetes operator. It watches the custom resources of `fairlead.dev`, and reconciles Kubernetes
+//! objects and brokers with them.
 //!
-//! - `controllers`: one controller for each kind. `crd`: the kinds themselves.
-//! - `resources`: the Kubernetes objects that a cluster needs.
+//! - `crd`: the custom resource types.
+//! - `controllers`: one controller per custom resource type.
+//! - `resources`: the Kubernetes objects that a BrokerCluster needs.
 //! - `broker_client`, `brokers`, `silence`, `tls`: access to the brokers.
-//! - `lease`: decides which replica works.
+//! - `lease`: leader election.
 //! - `release`, `prune`: commands for the chart's hooks.
-//! - `status`, `events`, `metrics`, `error`: what the operator reports.
-//! - `server`: the operator's own HTTP port.
+//! - `status`, `events`, `metrics`, `error`: reporting.
+//! - `server`: the operator's HTTP server.
 
 mod broker_client;
 mod brokers;
@@ -49,28 +50,28 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
-    /// The image of brokers whose BrokerCluster names none.
+    /// The default broker image, for BrokerClusters that do not set spec.image.
     #[arg(long, env = "FAIRLEAD_BROKER_IMAGE", global = true)]
     broker_image: Option<String>,
-    /// Where health and metrics are served.
+    /// The address on which to serve health checks and metrics.
     #[arg(long, env = "FAIRLEAD_LISTEN", default_value = "0.0.0.0:8080", global = true)]
     listen: SocketAddr,
-    /// What is logged: error, warn, info, debug or trace, also by module.
+    /// The log level: error, warn, info, debug or trace. Levels can also be set per module.
     #[arg(long, env = "FAIRLEAD_LOG", default_value = "info", global = true)]
     log: String,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run the operator; so it does when nothing is said.
+    /// Run the operator (the default command).
     Run,
-    /// Print the definitions of the kinds as YAML.
+    /// Print the CRDs as YAML.
     Crds,
-    /// Take Fairlead's finalizers off all objects, so that they can be deleted without the operator.
+    /// Remove Fairlead's finalizers from all resources, so that they can be deleted without the operator.
     Release,
-    /// Delete the objects of a Helm release that have left its values.
+    /// Delete the resources that were removed from a Helm release's values.
     Prune(prune::Prune),
-    /// Print the specs of the kinds as JSON Schema for the chart's values.
+    /// Print the specs of the CRDs as JSON Schema for the chart's values.
     ValuesSchema,
 }
 
@@ -91,7 +92,7 @@ async fn main() -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            error!(%error, "ended");
+            error!(%error, "exiting after an error");
             ExitCode::FAILURE
         }
     }
@@ -105,11 +106,13 @@ fn print_kinds() -> Result<(), Error> {
 }
 
 async fn run(arguments: Arguments) -> Result<(), Error> {
-    let metrics = Metrics::new()
-        .map_err(|error| Error::System { what: "metrics".into(), source: std::io::Error::other(error) })?;
+    let metrics = Metrics::new().map_err(|error| Error::System {
+        what: "cannot register metrics".into(),
+        source: std::io::Error::other(error),
+    })?;
     let (client, watches) = (kubernetes::requests().await?, kubernetes::watches().await?);
     let mut terminated = signal(SignalKind::terminate())
-        .map_err(|source| Error::System { what: "cannot wait for SIGTERM".into(), source })?;
+        .map_err(|source| Error::System { what: "cannot install the SIGTERM handler".into(), source })?;
     tokio::select! {
         outcome = server::serve(arguments.listen, metrics.clone()) => outcome,
         outcome = lead(
@@ -137,14 +140,14 @@ async fn lead(
         () = end.clone() => return Ok(()),
     };
     metrics.leads();
-    info!("leading");
+    info!("acquired the leader lease");
     let outcome = tokio::select! {
         lost = candidate.keep_renewing(won_at) => return Err(lost),
         () = controllers::run(client, watches, metrics, broker_image, end.clone()) => Ok(()),
         () = async { end.await; tokio::time::sleep(SHUTDOWN_TIMEOUT).await } => Ok(()),
     };
     candidate.release().await?;
-    info!("the lease is given back");
+    info!("released the leader lease");
     outcome
 }
 

@@ -20,9 +20,15 @@ impl Metrics {
         let by_kind = |name: &str, help: &str| IntCounterVec::new(Opts::new(name, help), &["kind"]);
         let metrics = Self {
             registry: Registry::new(),
-            reconciles: by_kind("fairlead_operator_reconciles_total", "Looks at an object")?,
-            errors: by_kind("fairlead_operator_errors_total", "Looks that ended with an error")?,
-            leading: IntGauge::new("fairlead_operator_leading", "1 if this replica leads")?,
+            reconciles: by_kind("fairlead_operator_reconciles_total", "Reconciliations, by resource kind")?,
+            errors: by_kind(
+                "fairlead_operator_errors_total",
+                "Reconciliations that failed, by resource kind",
+            )?,
+            leading: IntGauge::new(
+                "fairlead_operator_leading",
+                "1 if this replica is the leader, otherwise 0",
+            )?,
         };
         metrics.registry.register(Box::new(metrics.reconciles.clone()))?;
         metrics.registry.register(Box::new(metrics.errors.clone()))?;

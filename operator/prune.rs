@@ -1,6 +1,7 @@
-//! `fairlead-operator prune`: deletes the objects of a Helm release that have left its values.
+//! `fairlead-operator prune`: deletes the resources that were removed from a Helm release's values.
 //!
-//! The chart marks its objects to be kept, so that `helm uninstall` leaves them. Helm obeys that mark at an upgrade too.
+//! The chart annotates its resources so that `helm uninstall` keeps them. Helm also honours that annotation
+//! during an upgrade, so it never deletes them itself.
 
 use crate::crd::{Exchange, Policy, Queue, User, Vhost};
 use crate::error::Error;
@@ -13,13 +14,13 @@ use tracing::info;
 /// The arguments of the command.
 #[derive(clap::Args)]
 pub struct Prune {
-    /// The name of the release, in the namespace of this process.
+    /// The name of the Helm release, which must be in this process's namespace.
     #[arg(long)]
     release: String,
-    /// Only objects of this BrokerCluster are deleted.
+    /// Delete only resources that belong to this BrokerCluster.
     #[arg(long)]
     cluster: String,
-    /// The objects that stay, such as users/app.
+    /// The resources to keep, such as users/app.
     keep: Vec<String>,
 }
 
@@ -49,7 +50,9 @@ impl Prune {
                 if is_of_release && !self.keep.contains(&name) {
                     match objects.delete(&object.name_any(), &DeleteParams::default()).await {
                         Err(kube::Error::Api(status)) if status.is_not_found() => {}
-                        deleted => deleted.map(|_| info!(name, "deleted, because it has left the values"))?,
+                        deleted => deleted.map(|_| {
+                            info!(name, "deleted a resource that was removed from the Helm values")
+                        })?,
                     }
                 }
             }

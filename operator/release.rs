@@ -1,5 +1,5 @@
-//! `fairlead-operator release`: removes our finalizer from all objects, so that they can be deleted without
-//! the operator.
+//! `fairlead-operator release`: removes Fairlead's finalizer from all resources, so that they can be deleted
+//! without the operator.
 
 use crate::context::FINALIZER;
 use crate::controllers::remove_finalizer_from;
@@ -54,7 +54,7 @@ where
                 Err(error) => failed = Some(error),
             }
         }
-        info!(kind = kind.kind, released, "released");
+        info!(kind = kind.kind, released, "removed finalizers");
         match failed {
             Some(error) if tried == TRIES => return Err(error),
             Some(_) => {}

@@ -1,5 +1,6 @@
-//! Creates Secrets with passwords, and completes those that lack something. Only Secrets with the label of a
-//! cluster are read, because others may belong to anybody. (`tls` reads the one that a cluster names.)
+//! Creates Secrets with passwords, and adds missing keys to existing ones. It reads only Secrets with a
+//! BrokerCluster's label, because other Secrets may belong to other applications. (`tls` reads the Secret
+//! that `spec.tls` names.)
 
 use crate::context::MANAGER;
 use crate::error::Error;
@@ -72,8 +73,8 @@ async fn make(secrets: &Api<Secret>, wanted: Value) -> Result<Secret, Error> {
         Err(kube::Error::Api(status)) if status.is_already_exists() => {
             let label = wanted.labels().get(labels::CLUSTER).cloned().unwrap_or_default();
             Err(Error::AlreadyExists(format!(
-                "Secret '{}' exists without the label {}={label}, so it is left alone: give it the label if its password is to be \
-                 used, or delete it",
+                "Secret '{}' exists without the label {}={label}, so the operator does not use it: add the \
+                 label to use its password, or delete the Secret",
                 wanted.name_any(),
                 labels::CLUSTER,
             )))

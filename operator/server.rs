@@ -1,4 +1,4 @@
-//! The operator's own HTTP port, with health for kubelet and metrics for Prometheus.
+//! The operator's HTTP server, with health checks for the kubelet and metrics for Prometheus.
 
 use crate::error::Error;
 use crate::metrics::Metrics;

@@ -1,5 +1,5 @@
-//! Remembers that a broker does not answer. Its objects then fail at once, and do not keep the workers from those of other
-//! brokers. One task probes the broker until it answers again.
+//! A circuit breaker for unresponsive brokers. Requests to such a broker fail immediately, so that they do
+//! not occupy the workers that other brokers need. One task probes the broker until it responds again.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Conditions of objects. All kinds have the same ones, and their times change only when their status does.
+//! Status conditions. All custom resources have the same conditions, and a condition's transition time
+//! changes only when its status does.
 
 use crate::error::Error;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};

@@ -1,8 +1,9 @@
-//! The Secret of `spec.tls` comes in; how the operator knows that it talks to that broker goes out.
+//! Verifies a broker's certificate against the Secret that `spec.tls` names.
 //!
-//! The operator connects to a pod's address, and the certificate may be for public names only. So it accepts
-//! the very certificate of the Secret, whatever its names are. For a while after a swap the broker still has
-//! the one before, which is accepted if the Secret's `ca.crt` has signed it for the Service's name.
+//! The operator connects to a pod's IP address, but the certificate may list only public names. The operator
+//! therefore accepts the exact certificate in the Secret, regardless of its names. After a rotation, the
+//! broker presents the previous certificate for a short time. That certificate is accepted if it is signed by
+//! the Secret's `ca.crt` and is valid for the Service's name.
 
 use crate::error::Error;
 use crate::secrets::text;
@@ -32,13 +33,13 @@ impl Certificates {
     /// # Errors
     /// It does not exist, or lacks certificate or key. Both may pass: cert-manager may still be at work.
     pub async fn read(client: &Client, namespace: &str, name: &str) -> Result<Self, Error> {
-        let missing = |what| Error::Missing(format!("Secret '{name}' of spec.tls.secretName {what}"));
+        let missing = |what| Error::Missing(format!("Secret '{name}' (spec.tls.secretName) {what}"));
         let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
         let secret = secrets.get_opt(name).await?.ok_or_else(|| missing("does not exist"))?;
         let own = text(&secret, "tls.crt")
             .and_then(|pem| CertificateDer::from_pem_slice(pem.as_bytes()).ok())
             .filter(|_| text(&secret, "tls.key").is_some())
-            .ok_or_else(|| missing("is not complete: expected tls.crt and tls.key in PEM"))?;
+            .ok_or_else(|| missing("is incomplete: expected tls.crt and tls.key in PEM format"))?;
         Ok(Self { own, authority: text(&secret, "ca.crt") })
     }
 

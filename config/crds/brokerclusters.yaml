@@ -40,25 +40,25 @@ spec:
         description: A Fairlead broker, with its volume, Services and configuration
         properties:
           spec:
-            description: A broker, with all that it needs in Kubernetes.
+            description: The desired state of a broker and of its Kubernetes objects.
             properties:
               config:
                 default: {}
-                description: >-
-                  Keys of broker.yaml. Most changes are in force within seconds; the status names
-                  those that wait for a restart.
+                description: |-
+                  The broker's configuration, with the keys of broker.yaml. Most changes take effect within seconds.
+                  `status.configuration.waitingForRestart` lists the changes that need a restart.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               image:
                 description: |-
-                  The image that the broker runs. Not given, it is the operator's default when the cluster is made, and stays that
-                  until one is given here: no upgrade of the operator restarts a broker.
+                  The broker's container image. If it is not set, the broker keeps the image that was the operator's
+                  default when the BrokerCluster was created, so upgrading the operator does not restart the broker.
                 maxLength: 1024
                 nullable: true
                 type: string
               imagePullPolicy:
                 default: IfNotPresent
-                description: When a node gets the image.
+                description: The pull policy for the broker's image.
                 enum:
                 - Always
                 - IfNotPresent
@@ -66,7 +66,7 @@ spec:
                 type: string
               imagePullSecrets:
                 default: []
-                description: Secrets with logins for the image's registry.
+                description: The Secrets with credentials for the image registry.
                 items:
                   description: >-
                     LocalObjectReference contains enough information to let you locate the
@@ -83,11 +83,13 @@ spec:
               monitoring:
                 default:
                   podMonitor: true
-                description: What others are told about its metrics.
+                description: How Prometheus discovers the broker's metrics.
                 properties:
                   podMonitor:
                     default: true
-                    description: Whether a PodMonitor is made, where the cluster knows that kind.
+                    description: >-
+                      If true, the operator creates a PodMonitor, provided that the PodMonitor CRD is
+                      installed.
                     type: boolean
                 type: object
               placement:
@@ -95,10 +97,10 @@ spec:
                   nodeSelector: {}
                   tolerations: []
                   topologySpreadConstraints: []
-                description: Where the broker's pod may run.
+                description: Scheduling constraints for the broker's pod.
                 properties:
                   affinity:
-                    description: Nodes and pods that it is to be near to, or far from.
+                    description: The pod's affinity and anti-affinity rules.
                     nullable: true
                     properties:
                       nodeAffinity:
@@ -939,11 +941,11 @@ spec:
                     additionalProperties:
                       type: string
                     default: {}
-                    description: Labels that a node must have.
+                    description: The labels that a node must have to run the pod.
                     type: object
                   tolerations:
                     default: []
-                    description: Taints of nodes that do not keep it away.
+                    description: The node taints that the pod tolerates.
                     items:
                       description: >-
                         The pod this Toleration is attached to tolerates any taint that matches the
@@ -1093,11 +1095,11 @@ spec:
                 type: object
               replicas:
                 default: 1
-                description: How many brokers.
+                description: The number of brokers. This version supports only 1.
                 format: int32
                 type: integer
                 x-kubernetes-validations:
-                - message: expected 1, for this version runs 1 broker in a cluster
+                - message: "replicas must be 1: this version runs 1 broker per BrokerCluster"
                   rule: self == 1
               resources:
                 default:
@@ -1106,7 +1108,7 @@ spec:
                   requests:
                     cpu: 100m
                     memory: 128Mi
-                description: What the broker's container asks for, and its limits.
+                description: The resource requests and limits of the broker's container.
                 properties:
                   claims:
                     description: |-
@@ -1230,16 +1232,18 @@ spec:
                     additionalProperties:
                       type: string
                     default: {}
-                    description: Annotations, by which clouds set up their load balancers.
+                    description: Annotations for the Service, for example to configure a cloud load balancer.
                     type: object
                   loadBalancerClass:
-                    description: Which load balancer, where there are several.
+                    description: >-
+                      The load balancer implementation to use, if there are several. Requires the
+                      type `LoadBalancer`.
                     maxLength: 253
                     nullable: true
                     type: string
                   type:
                     default: ClusterIP
-                    description: How it is reached.
+                    description: The type of the Service.
                     enum:
                     - ClusterIP
                     - NodePort
@@ -1247,32 +1251,37 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: service.loadBalancerClass is only for type LoadBalancer
+                - message: service.loadBalancerClass requires service.type LoadBalancer
                   rule: "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'"
               serviceAccountLogins:
                 description: |-
-                  Whether a service account's token for the audience fairlead logs in, as the User whose name is
-                  system:serviceaccount:NAMESPACE:NAME.
+                  If true, clients can log in with a service account token for the audience `fairlead`. The token logs
+                  in as the user `system:serviceaccount:NAMESPACE:NAME`, which a User resource must declare. Defaults to
+                  false.
                 type: boolean
               storage:
                 default:
                   size: 10Gi
-                description: The volume that messages are kept on.
+                description: |-
+                  The persistent volume that stores messages. It is kept when the BrokerCluster is deleted, and a new
+                  BrokerCluster with the same name reuses it.
                 properties:
                   className:
-                    description: Its StorageClass; the cluster's default if it is not given.
+                    description: >-
+                      The StorageClass of the volume. Defaults to the Kubernetes cluster's default
+                      StorageClass. Immutable.
                     maxLength: 253
                     nullable: true
                     type: string
                   size:
                     default: 10Gi
-                    description: Its size.
+                    description: The size of the volume, such as `10Gi`. Immutable.
                     nullable: true
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: storage.size cannot be changed in this version
                       rule: self == oldSelf
-                    - messageExpression: "'\"' + string(self) + '\" is no size: expected one such as 10Gi or 10G'"
+                    - messageExpression: "'\"' + string(self) + '\" is not a valid size: expected a quantity such as 10Gi or 10G'"
                       rule: type(self) == int || isQuantity(self)
                 type: object
                 x-kubernetes-validations:
@@ -1281,15 +1290,16 @@ spec:
                     has(self.className) == has(oldSelf.className) && (!has(self.className) ||
                     self.className == oldSelf.className)
               tls:
-                description: >-
-                  TLS, on the ports 5671 and 15671. Passwords are then refused without it. A
-                  change here restarts the broker.
+                description: |-
+                  Enables TLS on ports 5671 and 15671. The broker then rejects passwords on unencrypted connections.
+                  Changing this field restarts the broker.
                 nullable: true
                 properties:
                   secretName:
                     description: |-
-                      A Secret of type kubernetes.io/tls in this namespace: tls.crt, tls.key, and ca.crt if clients are to be told
-                      the authority. Its content can change without a restart.
+                      The name of a Secret of type `kubernetes.io/tls` in the same namespace. It must contain `tls.crt` and
+                      `tls.key`. If it also contains `ca.crt`, that CA certificate is passed on to clients. Changing the
+                      Secret's content does not restart the broker.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -1298,12 +1308,12 @@ spec:
                 type: object
             type: object
           status:
-            description: How a broker is.
+            description: The observed state of the broker.
             nullable: true
             properties:
               conditions:
                 default: []
-                description: Ready, Progressing and Degraded.
+                description: The conditions Ready, Progressing and Degraded.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -1354,19 +1364,21 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               configuration:
-                description: Which configuration is in force.
+                description: The configuration that is in effect.
                 nullable: true
                 properties:
                   generation:
-                    description: The generation of the spec that it was written for, once that is in force.
+                    description: |-
+                      The generation of the spec that the configuration was generated from. It is set when that
+                      configuration takes effect.
                     format: int64
                     nullable: true
                     type: integer
                   sha256:
-                    description: The SHA-256 of the broker.yaml in force.
+                    description: The SHA-256 hash of the broker.yaml that is in effect.
                     type: string
                   waitingForRestart:
-                    description: Keys whose values wait for the broker's next start.
+                    description: The changed keys that take effect only after the broker restarts.
                     items:
                       type: string
                     type: array
@@ -1374,21 +1386,21 @@ spec:
                 - sha256
                 type: object
               endpoints:
-                description: Where clients find it.
+                description: The addresses that clients connect to, as HOST:PORT.
                 nullable: true
                 properties:
                   amqp:
-                    description: For AMQP.
+                    description: The address for AMQP.
                     type: string
                   amqps:
-                    description: For AMQP over TLS.
+                    description: The address for AMQP over TLS.
                     nullable: true
                     type: string
                   http:
-                    description: For metrics, health and management.
+                    description: The address for metrics, health checks and management.
                     type: string
                   https:
-                    description: For management over TLS.
+                    description: The address for management over TLS.
                     nullable: true
                     type: string
                 required:
@@ -1401,11 +1413,11 @@ spec:
                 type: string
               observedGeneration:
                 default: 0
-                description: The generation of the spec that this is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 type: integer
               version:
-                description: The version that the broker says it is.
+                description: The version that the broker reports.
                 nullable: true
                 type: string
             type: object
@@ -1414,7 +1426,7 @@ spec:
         title: BrokerCluster
         type: object
         x-kubernetes-validations:
-        - message: "metadata.name is to be a Service's name too: 1 to 52 of a-z, 0-9 and '-', beginning with a letter"
+        - message: "metadata.name must be a valid Service name: 1 to 52 characters from a-z, 0-9 and '-', starting with a letter"
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]{0,50}[a-z0-9])?$')
     served: true
     storage: true

@@ -40,37 +40,39 @@ spec:
         description: An exchange of a Fairlead broker
         properties:
           spec:
-            description: "An exchange: it takes messages and routes them to queues."
+            description: The desired state of an exchange, which routes published messages to queues.
             properties:
               adoptionPolicy:
                 default: Adopt
-                description: What happens when the broker has one of that name already.
+                description: |-
+                  What to do if the exchange already exists in the broker. `Adopt` uses the existing exchange and never
+                  deletes it. `Fail` leaves it unchanged and marks this resource as Degraded.
                 enum:
                 - Adopt
                 - Fail
                 type: string
               arguments:
                 default: {}
-                description: Further properties, such as alternate-exchange.
+                description: The exchange's arguments, such as `alternate-exchange`.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               autoDelete:
                 default: false
-                description: Whether it goes when the last binding from it goes.
+                description: If true, the exchange is deleted when its last outgoing binding is removed.
                 type: boolean
               bindings:
                 default: []
-                description: Exchanges that it gets messages from.
+                description: The bindings through which this exchange receives messages from other exchanges.
                 items:
                   description: A binding to an exchange.
                   properties:
                     arguments:
-                      description: Arguments, for a headers exchange above all.
+                      description: The binding's arguments, which are mainly used with headers exchanges.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     routingKey:
                       default: ""
-                      description: The routing key, or for a topic exchange its pattern.
+                      description: The binding key. For a topic exchange, this is a pattern.
                       maxLength: 255
                       type: string
                     source:
@@ -84,10 +86,10 @@ spec:
                 maxItems: 1000
                 type: array
               clusterRef:
-                description: The broker that has it.
+                description: The BrokerCluster, in the same namespace, that hosts the exchange. Immutable.
                 properties:
                   name:
-                    description: Its name.
+                    description: The name of the BrokerCluster.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -96,28 +98,32 @@ spec:
                 type: object
               deletionPolicy:
                 default: Delete
-                description: What happens to it when this object is deleted.
+                description: |-
+                  What happens to the exchange when this resource is deleted. `Delete` deletes it from the broker, if
+                  the operator created it. `Retain` keeps it.
                 enum:
                 - Delete
                 - Retain
                 type: string
               durable:
                 default: true
-                description: Whether it is there after a restart of the broker.
+                description: If true, the exchange survives a broker restart.
                 type: boolean
               internal:
                 default: false
-                description: Whether only other exchanges may send to it.
+                description: >-
+                  If true, clients cannot publish to the exchange. It receives messages only from
+                  other exchanges.
                 type: boolean
               name:
-                description: Its name in the broker; the object's own if it is not given.
+                description: The name of the exchange in the broker. Defaults to `metadata.name`. Immutable.
                 maxLength: 255
                 minLength: 1
                 nullable: true
                 type: string
               type:
                 default: direct
-                description: How it routes.
+                description: The exchange type, which determines how messages are routed.
                 enum:
                 - direct
                 - topic
@@ -130,7 +136,11 @@ spec:
                 type: string
               updatePolicy:
                 default: Fail
-                description: What happens when the broker has it with other properties.
+                description: |-
+                  What to do if the exchange exists with different properties. `Fail` leaves it unchanged and marks this
+                  resource as Degraded. `Recreate` deletes and recreates the exchange. `RecreateIfEmpty` recreates the
+                  exchange only when it has no outgoing bindings. The operator recreates only an exchange that it
+                  created.
                 enum:
                 - Fail
                 - Recreate
@@ -138,7 +148,7 @@ spec:
                 type: string
               vhost:
                 default: /
-                description: Its virtual host.
+                description: The virtual host of the exchange. Immutable.
                 maxLength: 255
                 minLength: 1
                 type: string
@@ -148,12 +158,12 @@ spec:
             x-kubernetes-validations:
             - message: clusterRef cannot be changed
               rule: self.clusterRef.name == oldSelf.clusterRef.name
-            - message: "name cannot be changed: make a new object, and delete this one"
+            - message: "name cannot be changed: create a new resource and delete this one"
               rule: "(has(self.name) ? self.name : '') == (has(oldSelf.name) ? oldSelf.name : '')"
             - message: vhost cannot be changed
               rule: self.vhost == oldSelf.vhost
           status:
-            description: How something that a broker has is.
+            description: The observed state of the object in the broker.
             nullable: true
             properties:
               access:
@@ -166,35 +176,41 @@ spec:
                 nullable: true
                 type: string
               binding:
-                description: The Secret that clients take address, name and password from (users only).
+                description: Users only. The Secret with the address, user name and password for clients.
                 nullable: true
                 properties:
                   authoritySha256:
-                    description: "If it is for TLS: the SHA-256 of the authority that was written into it."
+                    description: >-
+                      The SHA-256 hash of the CA certificate that was written to the Secret. It is
+                      set only with TLS.
                     nullable: true
                     type: string
                   name:
-                    description: Its name.
+                    description: The name of the Secret.
                     type: string
                   resourceVersion:
-                    description: Its version whose password the broker has.
+                    description: >-
+                      The resource version of the Secret from which the broker's current password was
+                      taken.
                     nullable: true
                     type: string
                 required:
                 - name
                 type: object
               bindings:
-                description: The bindings that this object made; one that leaves the spec is deleted.
+                description: |-
+                  The bindings that the operator created for this resource. Each is deleted when it is removed from the
+                  spec.
                 items:
                   description: A binding to an exchange.
                   properties:
                     arguments:
-                      description: Arguments, for a headers exchange above all.
+                      description: The binding's arguments, which are mainly used with headers exchanges.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     routingKey:
                       default: ""
-                      description: The routing key, or for a topic exchange its pattern.
+                      description: The binding key. For a topic exchange, this is a pattern.
                       maxLength: 255
                       type: string
                     source:
@@ -208,7 +224,7 @@ spec:
                 type: array
               conditions:
                 default: []
-                description: Ready, Progressing and Degraded.
+                description: The conditions Ready, Progressing and Degraded.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -260,36 +276,36 @@ spec:
                 x-kubernetes-list-type: map
               created:
                 default: false
-                description: >-
-                  Whether the operator made it in the broker. What was there before is never
-                  deleted.
+                description: |-
+                  True if the operator created the object in the broker. The operator never deletes an object that it
+                  did not create.
                 type: boolean
               observedGeneration:
                 default: 0
-                description: The generation of the spec that this is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 type: integer
               restricted:
-                description: >-
-                  Whether its spec has ever listed permissions. An empty list then means none,
-                  not all (users only).
+                description: |-
+                  Users only. True if the spec has ever listed permissions. An empty list then means no access instead
+                  of full access.
                 type: boolean
               savedBindings:
                 description: >-
-                  Bindings that are still to be restored, after the queue or exchange was created
-                  again.
+                  The bindings that the operator has yet to restore after recreating the queue or
+                  exchange.
                 items:
-                  description: A binding of a queue or an exchange that is created again.
+                  description: A binding that is saved while its queue or exchange is recreated.
                   properties:
                     arguments:
-                      description: The arguments.
+                      description: The binding's arguments.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     destination:
-                      description: The queue or exchange that they go to.
+                      description: The queue or exchange that receives the messages.
                       type: string
                     routingKey:
-                      description: The routing key.
+                      description: The binding key.
                       type: string
                     source:
                       description: The exchange that messages come from.
@@ -306,7 +322,7 @@ spec:
                   type: object
                 type: array
               warnings:
-                description: What is accepted, but is probably not meant so.
+                description: Warnings about settings that are valid but probably unintended.
                 items:
                   type: string
                 type: array

@@ -40,12 +40,12 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A user of a Fairlead broker, and a Secret for those who log in as it
+        description: A user of a Fairlead broker, with a Secret that holds its credentials
         properties:
           spec:
-            description: >-
-              A user. Its Secret `NAME-binding` has what a client needs to connect, in the
-              layout of Service Binding.
+            description: |-
+              The desired state of a user. The operator writes the connection details to the Secret `NAME-binding`, in
+              the format of the Service Binding specification.
             properties:
               access:
                 description: What a user without entries in `permissions` may do.
@@ -56,16 +56,18 @@ spec:
                 type: string
               adoptionPolicy:
                 default: Adopt
-                description: What happens when the broker has one of that name already.
+                description: |-
+                  What to do if the user already exists in the broker. `Adopt` updates the existing user from the spec,
+                  but never deletes it. `Fail` leaves it unchanged and marks this resource as Degraded.
                 enum:
                 - Adopt
                 - Fail
                 type: string
               clusterRef:
-                description: The broker that has it.
+                description: The BrokerCluster, in the same namespace, that hosts the user. Immutable.
                 properties:
                   name:
-                    description: Its name.
+                    description: The name of the BrokerCluster.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -74,15 +76,17 @@ spec:
                 type: object
               deletionPolicy:
                 default: Delete
-                description: What happens to it when this object is deleted.
+                description: |-
+                  What happens to the user when this resource is deleted. `Delete` deletes it from the broker, if the
+                  operator created it. `Retain` keeps it.
                 enum:
                 - Delete
                 - Retain
                 type: string
               name:
                 description: |-
-                  Its name in the broker; the object's own if it is not given. For a service account it is
-                  system:serviceaccount:NAMESPACE:NAME.
+                  The name of the user in the broker. Defaults to `metadata.name`. For a service account, use
+                  `system:serviceaccount:NAMESPACE:NAME`. Immutable.
                 maxLength: 255
                 minLength: 1
                 nullable: true
@@ -90,19 +94,24 @@ spec:
               permissions:
                 default: []
                 description: |-
-                  What it may do, by virtual host. Clients are told to use the first. A user that has never had an entry here
-                  may do everything in every virtual host, unless access says otherwise.
+                  The user's permissions, with one entry per virtual host. The user's Secret names the first entry's
+                  virtual host. A user that has never had an entry has full access to every virtual host, unless
+                  `access` is `None`.
                 items:
-                  description: "What a user may do in a virtual host: regular expressions for names of exchanges and queues."
+                  description: A user's permissions in one virtual host.
                   properties:
                     configure:
                       default: ""
-                      description: What it may make and delete.
+                      description: >-
+                        A regular expression for the names of the queues and exchanges that the user
+                        may declare and delete.
                       maxLength: 4096
                       type: string
                     read:
                       default: ""
-                      description: What it may consume from.
+                      description: >-
+                        A regular expression for the names that the user may read from, for example by
+                        consuming.
                       maxLength: 4096
                       type: string
                     vhost:
@@ -113,18 +122,20 @@ spec:
                       type: string
                     write:
                       default: ""
-                      description: What it may publish to.
+                      description: >-
+                        A regular expression for the names that the user may write to, for example by
+                        publishing.
                       maxLength: 4096
                       type: string
                   type: object
                 maxItems: 100
                 type: array
                 x-kubernetes-validations:
-                - message: two entries have the same vhost
+                - message: each vhost may appear only once in permissions
                   rule: self.all(a, self.exists_one(b, a.vhost == b.vhost))
               tags:
                 default: []
-                description: "What it may do in management: administrator, policymaker, monitoring, management."
+                description: "The user's management roles: `administrator`, `policymaker`, `monitoring` or `management`."
                 items:
                   maxLength: 64
                   minLength: 1
@@ -137,12 +148,12 @@ spec:
             x-kubernetes-validations:
             - message: clusterRef cannot be changed
               rule: self.clusterRef.name == oldSelf.clusterRef.name
-            - message: "name cannot be changed: make a new object, and delete this one"
+            - message: "name cannot be changed: create a new resource and delete this one"
               rule: "(has(self.name) ? self.name : '') == (has(oldSelf.name) ? oldSelf.name : '')"
-            - message: "access is for a user without permissions: expected one of them"
+            - message: "access and permissions are mutually exclusive: set only one of them"
               rule: "!has(self.access) || !has(self.permissions) || size(self.permissions) == 0"
           status:
-            description: How something that a broker has is.
+            description: The observed state of the object in the broker.
             nullable: true
             properties:
               access:
@@ -155,35 +166,41 @@ spec:
                 nullable: true
                 type: string
               binding:
-                description: The Secret that clients take address, name and password from (users only).
+                description: Users only. The Secret with the address, user name and password for clients.
                 nullable: true
                 properties:
                   authoritySha256:
-                    description: "If it is for TLS: the SHA-256 of the authority that was written into it."
+                    description: >-
+                      The SHA-256 hash of the CA certificate that was written to the Secret. It is
+                      set only with TLS.
                     nullable: true
                     type: string
                   name:
-                    description: Its name.
+                    description: The name of the Secret.
                     type: string
                   resourceVersion:
-                    description: Its version whose password the broker has.
+                    description: >-
+                      The resource version of the Secret from which the broker's current password was
+                      taken.
                     nullable: true
                     type: string
                 required:
                 - name
                 type: object
               bindings:
-                description: The bindings that this object made; one that leaves the spec is deleted.
+                description: |-
+                  The bindings that the operator created for this resource. Each is deleted when it is removed from the
+                  spec.
                 items:
                   description: A binding to an exchange.
                   properties:
                     arguments:
-                      description: Arguments, for a headers exchange above all.
+                      description: The binding's arguments, which are mainly used with headers exchanges.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     routingKey:
                       default: ""
-                      description: The routing key, or for a topic exchange its pattern.
+                      description: The binding key. For a topic exchange, this is a pattern.
                       maxLength: 255
                       type: string
                     source:
@@ -197,7 +214,7 @@ spec:
                 type: array
               conditions:
                 default: []
-                description: Ready, Progressing and Degraded.
+                description: The conditions Ready, Progressing and Degraded.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -249,36 +266,36 @@ spec:
                 x-kubernetes-list-type: map
               created:
                 default: false
-                description: >-
-                  Whether the operator made it in the broker. What was there before is never
-                  deleted.
+                description: |-
+                  True if the operator created the object in the broker. The operator never deletes an object that it
+                  did not create.
                 type: boolean
               observedGeneration:
                 default: 0
-                description: The generation of the spec that this is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 type: integer
               restricted:
-                description: >-
-                  Whether its spec has ever listed permissions. An empty list then means none,
-                  not all (users only).
+                description: |-
+                  Users only. True if the spec has ever listed permissions. An empty list then means no access instead
+                  of full access.
                 type: boolean
               savedBindings:
                 description: >-
-                  Bindings that are still to be restored, after the queue or exchange was created
-                  again.
+                  The bindings that the operator has yet to restore after recreating the queue or
+                  exchange.
                 items:
-                  description: A binding of a queue or an exchange that is created again.
+                  description: A binding that is saved while its queue or exchange is recreated.
                   properties:
                     arguments:
-                      description: The arguments.
+                      description: The binding's arguments.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     destination:
-                      description: The queue or exchange that they go to.
+                      description: The queue or exchange that receives the messages.
                       type: string
                     routingKey:
-                      description: The routing key.
+                      description: The binding key.
                       type: string
                     source:
                       description: The exchange that messages come from.
@@ -295,7 +312,7 @@ spec:
                   type: object
                 type: array
               warnings:
-                description: What is accepted, but is probably not meant so.
+                description: Warnings about settings that are valid but probably unintended.
                 items:
                   type: string
                 type: array

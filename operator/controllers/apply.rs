@@ -1,4 +1,4 @@
-//! Writes a cluster's objects by server-side apply, and only if they differ.
+//! Writes a BrokerCluster's Kubernetes objects with server-side apply. Unchanged objects are not written.
 
 use crate::context::MANAGER;
 use crate::crd::BrokerCluster;
@@ -32,7 +32,7 @@ pub async fn find(
             cluster.name_any()
         ))),
         Some(Owner::Another) => Err(Error::AlreadyExists(format!(
-            "{} '{name}' exists and belongs to something else: delete it, or give the BrokerCluster another name",
+            "{} '{name}' already exists and does not belong to this BrokerCluster: delete it, or use a different BrokerCluster name",
             kind.kind
         ))),
     }

@@ -1,5 +1,5 @@
-//! The bindings of a queue or an exchange. Bindings that the object has created are deleted when they leave
-//! its spec. All others stay.
+//! Reconciles the bindings of a queue or an exchange. A binding that the operator created is deleted when it
+//! is removed from the spec. Other bindings are never deleted.
 
 use super::differences::same_arguments;
 use crate::broker_client::{BrokerClient, FoundBinding, ReadResult, WriteResult, path};

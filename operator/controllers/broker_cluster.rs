@@ -1,5 +1,5 @@
-//! The controller for BrokerClusters. It writes their objects in Kubernetes, and then checks their pod and
-//! its configuration.
+//! The BrokerCluster controller. It writes the Kubernetes objects, then checks the broker's pod and
+//! configuration.
 
 use super::apply::{apply, apply_over, find, remove};
 use super::configuration::{self, ConfigurationState, WantedFile};
@@ -68,7 +68,7 @@ fn of_pod(pod: PartialObjectMeta<Pod>) -> Option<ObjectRef<Guarded<BrokerCluster
 
 fn error_policy(cluster: Arc<Guarded<BrokerCluster>>, error: &Error, context: Arc<Context>) -> Action {
     context.metrics.failed("BrokerCluster");
-    warn!(%error, kind = "BrokerCluster", namespace = cluster.namespace(), name = cluster.name_any(), "not reconciled");
+    warn!(%error, kind = "BrokerCluster", namespace = cluster.namespace(), name = cluster.name_any(), "reconciliation failed");
     Action::requeue(Duration::from_secs(5))
 }
 
@@ -128,7 +128,10 @@ async fn apply_spec(
             // The old pod may refuse a configuration that is right for the new one, so it is not asked.
             if !files.is_held && stateful_set::tls_secret(pod) != cluster.spec.tls_secret() {
                 *serves = false;
-                return Err(Error::Waiting(format!("pod '{}' is replaced for spec.tls", pod.name_any())));
+                return Err(Error::Waiting(format!(
+                    "pod '{}' is being replaced to apply spec.tls",
+                    pod.name_any()
+                )));
             }
             check_configuration(context, cluster, pod, files, status).await
         }
@@ -271,8 +274,8 @@ fn image(
     let image = [given, runs, known, default].into_iter().flatten().find(|image| !image.is_empty());
     image.map(ToOwned::to_owned).ok_or_else(|| Error::Invalid {
         field: "spec.image".into(),
-        value: "not given".into(),
-        expected: "an image, for the operator runs without --broker-image".into(),
+        value: "not set".into(),
+        expected: "an image, because the operator was started without --broker-image".into(),
     })
 }
 
@@ -333,8 +336,8 @@ async fn check_configuration(
             }
             let waiting = status.configuration.as_ref().map(|known| known.waiting_for_restart.join(", "));
             Ok(Health::ready(match waiting.filter(|keys| !keys.is_empty()) {
-                Some(keys) => format!("the broker serves; a restart is needed for {keys}"),
-                None => "the broker serves".into(),
+                Some(keys) => format!("the broker is ready; restart it to apply {keys}"),
+                None => "the broker is ready".into(),
             }))
         }
         Ok(ConfigurationState::Refused(reason)) => {
@@ -344,7 +347,7 @@ async fn check_configuration(
         }
         Ok(ConfigurationState::Outdated) => {
             configuration::request_refresh(&context.client, pod).await?;
-            Err(Error::Waiting("the new configuration is on its way to the broker".into()))
+            Err(Error::Waiting("waiting for the broker to load the new configuration".into()))
         }
         Err(error) => {
             // A new password or certificate in a Secret is a new configuration too.

@@ -1,5 +1,5 @@
-//! Finds out which configuration a broker has, and lets a new one reach its pod within seconds: kubelet
-//! checks a pod's volumes when the pod changes, and a new annotation is a change.
+//! Determines which configuration a broker has loaded, and gets a new one to its pod within seconds. The
+//! kubelet refreshes a pod's volumes when the pod changes, so the operator updates an annotation on the pod.
 
 use crate::broker_client::{BrokerClient, ConfigurationFile, FoundConfiguration, ReadResult};
 use crate::context::MANAGER;

@@ -1,5 +1,5 @@
-//! The common controller of all kinds that exist in a broker. It checks whether the cluster exists and
-//! whether the broker has the object as its spec says, and changes it if not.
+//! The generic controller for resources that declare an object in a broker. It checks that the BrokerCluster
+//! exists, compares the broker's object with the spec, and corrects any difference.
 
 use super::ownership::Mark;
 use super::{Stop, finalizers, live, reports, resync, watched};
@@ -53,7 +53,7 @@ pub trait Declared:
     /// What happens in the broker when the object is deleted.
     fn deletion(&self) -> DataDeletionPolicy;
 
-    /// Whether the broker has it as the spec says, according to the cached lists.
+    /// Whether the object in the broker matches the spec, according to the cached lists.
     fn is_up_to_date(&self, access: &BrokerAccess<'_>) -> impl Future<Output = Result<bool, Error>> + Send;
 
     /// Makes the broker match the spec. Returns whether anything changed.
@@ -149,7 +149,7 @@ fn error_policy<K: Declared>(
 ) -> Action {
     let (kind, name, namespace) = (K::kind(&()), object.name_any(), object.namespace());
     controller_context.context.metrics.failed(&kind);
-    warn!(%error, %kind, namespace, name, "not reconciled");
+    warn!(%error, %kind, namespace, name, "reconciliation failed");
     let conditions = object.0.as_ref().ok().and_then(K::declared_status).map(|status| &*status.conditions);
     // Objects that fail together should not all try again at the same moment.
     let spread = Duration::from_millis(name.bytes().map(u64::from).sum::<u64>() * 37 % 2000);
@@ -222,7 +222,7 @@ async fn is_up_to_date<K: Declared>(context: &Context, object: &K, namespace: &s
 /// Waits for a broker that is away. The cluster's status reports this, so its objects do not have to. When
 /// the broker is back, the cluster's status changes, which wakes them.
 fn wait_for_broker<K: Declared>(object: &K, error: &Error) -> Action {
-    debug!(%error, name = object.name_any(), "the broker is away");
+    debug!(%error, name = object.name_any(), "the broker is unavailable");
     Action::requeue(Duration::from_secs(5))
 }
 
@@ -274,7 +274,7 @@ fn refuse_duplicate<K: Declared>(objects: &Store<Guarded<K>>, object: &K) -> Res
     let Some((older, true)) = rival(objects, object) else { return Ok(()) };
     let (_, name) = object.name_in_broker();
     Err(Error::AlreadyExists(format!(
-        "'{name}' is declared by {} '{}' already",
+        "'{name}' is already declared by {} '{}'",
         K::kind(&()),
         older.name_any()
     )))
@@ -297,7 +297,7 @@ async fn report<K: Declared>(
     let was_ready = status::is_ready(&before.conditions, generation);
     let nothing_new = status == *before && status::is_known(&before.conditions, generation);
     let health = match &outcome {
-        Ok(_) => Health::ready("the broker has it as the spec says"),
+        Ok(_) => Health::ready("the object in the broker matches the spec"),
         Err(error) if nothing_new && error.is_broker_unavailable() => {
             return Ok(wait_for_broker(object, error));
         }
@@ -307,7 +307,7 @@ async fn report<K: Declared>(
     let conditions = reports::declared(context, object, generation, before, status, &health).await?;
     let is_told = status::matches(&before.conditions, &health);
     if is_told && was_ready && matches!(outcome, Ok(true)) && is_same_password {
-        let note = "the broker had it no more, or otherwise than the spec says, and has it again";
+        let note = "restored the object in the broker, because it was missing or differed from the spec";
         events::publish(&context.client, object, EventType::Normal, "Restored", note).await;
     }
     Ok(match &outcome {
@@ -331,7 +331,7 @@ async fn handle_missing_cluster<K: Declared>(
     context.brokers.forget(namespace, object.cluster()).await;
     if object.meta().deletion_timestamp.is_none() {
         let missing =
-            Error::Missing(format!("there is no BrokerCluster '{}' in this namespace", object.cluster()));
+            Error::Missing(format!("BrokerCluster '{}' does not exist in this namespace", object.cluster()));
         report(context, object, &before, before.clone(), Err(missing)).await?;
     }
     Ok(Action::await_change())

@@ -1,4 +1,4 @@
-//! Creates an object in the broker, or changes it if it differs.
+//! Creates an object in the broker, or updates it if it differs from the spec.
 
 use super::differences::Differences;
 use super::ownership::Mark;
@@ -73,11 +73,12 @@ impl DeclaredObject {
             ReadResult::Found(there) => there,
             ReadResult::Missing => return self.make(client, status).await.map(|()| true),
             ReadResult::TooLarge => {
-                return Err(Error::Refused(format!("{} is too large to be read", self.what)));
+                return Err(Error::Refused(format!("cannot read {}: the response is too large", self.what)));
             }
         };
         if !status.created && self.adoption == AdoptionPolicy::Fail {
-            let words = format!("{} is in the broker already, and spec.adoptionPolicy is Fail", self.what);
+            let words =
+                format!("{} already exists in the broker, and spec.adoptionPolicy is Fail", self.what);
             return Err(Error::AlreadyExists(words));
         }
         let differences = compare(&there).list();
@@ -139,7 +140,7 @@ impl DeclaredObject {
                 return Err(Error::Differs(format!("{} cannot be changed: {differences}", self.what)));
             }
             _ if !status.created => {
-                let words = "is not made anew, for this object has not made it";
+                let words = "cannot be recreated, because the operator did not create it";
                 return Err(Error::Differs(format!("{} {words}: {differences}", self.what)));
             }
             UpdatePolicy::Recreate => "",
@@ -149,7 +150,7 @@ impl DeclaredObject {
         match self.delete(client, query).await {
             Err(Error::Refused(reason)) => {
                 status.saved_bindings.clear();
-                let words = "is not made anew yet";
+                let words = "cannot be recreated yet";
                 Err(Error::Differs(format!("{} {words}: {reason}; {differences}", self.what)))
             }
             Err(error) => Err(error),

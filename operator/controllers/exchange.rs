@@ -1,4 +1,4 @@
-//! Exchanges, and the bindings through which they get messages from others.
+//! Reconciles Exchanges and their bindings to source exchanges.
 
 use super::bindings::{Destination, Kind};
 use super::declared::{BrokerAccess, Declared};
@@ -127,8 +127,6 @@ pub(super) async fn missing_exchange(
     let found =
         broker.lists.exchanges.find(&broker.client, &path(&["api", "exchanges", vhost, name]), is_it).await?;
     Ok(found.is_none().then(|| {
-        format!(
-            "{key} names the exchange {name:?}, which does not exist, so those messages have nowhere to go"
-        )
+        format!("{key} names the exchange {name:?}, which does not exist, so messages cannot be routed to it")
     }))
 }

@@ -1,5 +1,5 @@
-//! A small API server for tests. It stores objects by their paths, and records what was written. It assumes
-//! that there is only one writer, has no defaults and validates nothing.
+//! A fake API server for tests. It stores objects by path and records writes. It assumes a single writer,
+//! applies no defaults and validates nothing.
 
 use crate::broker_client::BrokerClient;
 use crate::brokers::{Broker, Brokers};

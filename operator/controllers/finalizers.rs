@@ -1,5 +1,5 @@
-//! Deletes what an object has created in the broker, as its deletionPolicy says, before the object itself is
-//! deleted. If the broker does not exist any more, nothing keeps the object.
+//! Applies a resource's deletionPolicy in the broker before the resource is deleted. If the broker no longer
+//! exists, the finalizer is removed immediately.
 
 use super::declared::{ControllerContext, Declared, rival};
 use super::reports;

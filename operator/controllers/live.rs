@@ -1,5 +1,5 @@
-//! Reads the current state of an object from the API server. The cache may be older than what was last
-//! written, and a status that is based on old data would undo newer changes.
+//! Reads a resource directly from the API server. The cache can lag behind the last write, and a status based
+//! on stale data would undo newer changes.
 
 use crate::context::Guarded;
 use crate::error::Error;

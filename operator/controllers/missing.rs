@@ -1,4 +1,4 @@
-//! Finds what a pod waits for if its own status does not say it: a StorageClass, or a Secret for its image.
+//! Finds causes that a pending pod's status does not show: a missing StorageClass or image pull Secret.
 
 use super::pods;
 use crate::crd::BrokerCluster;
@@ -11,7 +11,7 @@ use kube::{Client, ResourceExt};
 
 /// How to get another StorageClass: a claim keeps its class, and a new cluster with the same name uses the
 /// old claim.
-const ANEW: &str = "delete this BrokerCluster and the claim, and make the BrokerCluster anew with another spec.storage.className";
+const ANEW: &str = "delete this BrokerCluster and the claim, then recreate the BrokerCluster with a different spec.storage.className";
 
 /// Returns the cause of a pod's error, or the error itself.
 ///
@@ -39,7 +39,7 @@ async fn storage_class(client: &Client, cluster: &BrokerCluster) -> Result<Optio
     let Some((claim, class)) = pods::unbound(&claims) else { return Ok(None) };
     let message = match class {
         None => format!(
-            "claim '{claim}' names no StorageClass and the Kubernetes cluster has no default: make one the default, or {ANEW}"
+            "PersistentVolumeClaim '{claim}' has no StorageClass, and Kubernetes has no default: set a default StorageClass, or {ANEW}"
         ),
         Some(class) => {
             let classes: Api<StorageClass> = Api::all(client.clone());
@@ -47,7 +47,7 @@ async fn storage_class(client: &Client, cluster: &BrokerCluster) -> Result<Optio
                 return Ok(None);
             }
             format!(
-                "StorageClass '{class}' does not exist, and claim '{claim}' waits for it: make the class, or {ANEW}"
+                "StorageClass '{class}' for PersistentVolumeClaim '{claim}' does not exist: create the StorageClass, or {ANEW}"
             )
         }
     };
@@ -58,7 +58,7 @@ async fn pull_secret(client: &Client, cluster: &BrokerCluster) -> Result<Option<
     let secrets: Api<Secret> = Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
     for secret in &cluster.spec.image_pull_secrets {
         if secrets.get_metadata_opt(&secret.name).await?.is_none() {
-            let message = format!("Secret '{}' of spec.imagePullSecrets does not exist", secret.name);
+            let message = format!("Secret '{}' (spec.imagePullSecrets) does not exist", secret.name);
             return Ok(Some(Error::Pod { reason: "SecretMissing".into(), message }));
         }
     }
@@ -77,11 +77,11 @@ mod tests {
         for (class, expected) in [
             (
                 json!("fast"),
-                "StorageClass 'fast' does not exist, and claim 'data-broker-0' waits for it: make the class",
+                "StorageClass 'fast' for PersistentVolumeClaim 'data-broker-0' does not exist: create the StorageClass",
             ),
             (
                 json!(null),
-                "claim 'data-broker-0' names no StorageClass and the Kubernetes cluster has no default",
+                "PersistentVolumeClaim 'data-broker-0' has no StorageClass, and Kubernetes has no default",
             ),
         ] {
             let server = fake_kubernetes::SharedServer::default();

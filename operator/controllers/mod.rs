@@ -1,16 +1,24 @@
-//! The controllers, one for each kind. Each reads the current state, compares it with the spec, changes what
-//! differs, and reports.
+//! The controllers, one per custom resource type. Each reads the current state, compares it with the spec,
+//! corrects the differences and reports the result.
 //!
-//! - `declared`: what all kinds have in common that exist in a broker: `vhost`, `exchange`, `queue`, `policy`
-//!   and `user`. `declared_object` and `bindings` make them match their specs, and `differences` compares
-//!   them. `ownership` marks what they have created, `permissions` has a user's rights, and `saved_bindings` keeps
-//!   bindings while their queue or exchange is created again.
-//! - `broker_cluster`: a broker's objects in Kubernetes. `apply` writes them, `pods` and `missing` explain
-//!   why a pod does not run, and `configuration` and `refused_configuration` follow its configuration.
-//!   `service_accounts` finds the keys that it checks their tokens with, and `preflight` checks a new pod before
-//!   a working one is stopped.
-//! - `finalizers`: deletes objects in the broker before they are deleted in Kubernetes.
-//! - `live`, `watched`, `resync`: reading objects. `reports`: writing their status.
+//! `declared` is the generic controller for objects in a broker: `vhost`, `exchange`, `queue`, `policy` and
+//! `user`. It uses these modules:
+//!
+//! - `declared_object`, `bindings`, `permissions`: make the broker match the spec.
+//! - `differences`: compares an object with its spec.
+//! - `ownership`: marks the objects that the operator created.
+//! - `saved_bindings`: preserves bindings while their queue or exchange is recreated.
+//! - `finalizers`: deletes an object in the broker before its resource is deleted.
+//!
+//! `broker_cluster` manages a broker's Kubernetes objects. It uses these modules:
+//!
+//! - `apply`: writes the objects.
+//! - `pods`, `missing`: explain why a pod is not running.
+//! - `configuration`, `refused_configuration`: track and roll back the broker's configuration.
+//! - `service_accounts`: fetches the keys that verify service account tokens.
+//! - `preflight`: tests a changed pod before the running pod is replaced.
+//!
+//! `live`, `watched` and `resync` read resources, and `reports` writes their status.
 
 mod apply;
 mod bindings;

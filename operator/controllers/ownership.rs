@@ -1,5 +1,6 @@
-//! Marks in the broker that say what the operator has created. A status is lost when objects are applied again or restored,
-//! and the broker's data is not. Brokers from before these marks only have the status.
+//! Ownership marks, which are stored in the broker and identify the objects that the operator created. Unlike
+//! a resource's status, they survive when the resource is reapplied or restored from a backup. If a broker
+//! does not support marks, the operator relies on the status alone.
 
 use crate::broker_client::{BrokerClient, ReadResult, path};
 use crate::brokers::Broker;

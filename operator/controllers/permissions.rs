@@ -1,4 +1,5 @@
-//! The permissions of a User. Those that its spec does not give are removed, unless the broker had them before the object.
+//! Reconciles a User's permissions. Permissions that are not in the spec are removed, unless they existed
+//! before the user was adopted.
 
 use super::ownership::Mark;
 use super::user::name;
@@ -66,7 +67,7 @@ async fn list<T: serde::de::DeserializeOwned>(client: &BrokerClient, path: &str)
     match client.get(path).await? {
         ReadResult::Found(list) => Ok(list),
         ReadResult::Missing => Ok(Vec::new()),
-        ReadResult::TooLarge => Err(Error::Refused(format!("{path} is too long to be read"))),
+        ReadResult::TooLarge => Err(Error::Refused(format!("cannot read {path}: the response is too large"))),
     }
 }
 

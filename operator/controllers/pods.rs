@@ -1,4 +1,4 @@
-//! Explains why a broker's pod does not run, from what Kubernetes says about pods and claims.
+//! Explains why a broker's pod is not running, based on the status of pods and PersistentVolumeClaims.
 
 use crate::error::Error;
 use crate::resources::stateful_set;
@@ -18,8 +18,8 @@ pub enum PodState<'a> {
 pub fn find_state<'a>(pods: &'a [Pod], set: &Value, image: &str) -> PodState<'a> {
     let Some(pod) = pods.iter().find(|pod| pod.metadata.deletion_timestamp.is_none()) else {
         return PodState::Not(Error::Waiting(match pods.first() {
-            Some(pod) => format!("pod '{}' ends, and another comes", pod.name_any()),
-            None => "there is no pod yet; `kubectl describe statefulset` says why if it stays so".into(),
+            Some(pod) => format!("pod '{}' is terminating and will be replaced", pod.name_any()),
+            None => "the pod does not exist yet; if this persists, run `kubectl describe statefulset` for the cause".into(),
         }));
     };
     // Admission may have changed the pod, so it cannot be compared with its template.
@@ -28,7 +28,7 @@ pub fn find_state<'a>(pods: &'a [Pod], set: &Value, image: &str) -> PodState<'a>
         || set["status"]["updateRevision"].as_str() != revision
     {
         return PodState::Not(Error::Waiting(format!(
-            "pod '{}' is replaced by one with {image}",
+            "pod '{}' is being replaced by a pod with image {image}",
             pod.name_any()
         )));
     }
@@ -55,7 +55,7 @@ pub fn last_failure(status: &ContainerStatus) -> Option<(i32, &str)> {
         .into_iter()
         .find_map(|state| state.as_ref()?.terminated.as_ref())?;
     (ended.exit_code != 0)
-        .then(|| (ended.exit_code, ended.message.as_deref().unwrap_or("it left no word").trim()))
+        .then(|| (ended.exit_code, ended.message.as_deref().unwrap_or("no termination message").trim()))
 }
 
 /// Why a pod does not run this image, if that does not pass by itself.
@@ -64,7 +64,7 @@ pub fn problem(pod: &Pod, image: &str) -> Option<Error> {
         match condition(pod, "PodScheduled") {
             Some((false, Some(message))) => Some(Error::Pod {
                 reason: "Unschedulable".into(),
-                message: format!("pod '{}' has no node: {message}", pod.name_any()),
+                message: format!("pod '{}' cannot be scheduled: {message}", pod.name_any()),
             }),
             _ => None,
         }
@@ -79,14 +79,14 @@ fn fault(pod: &Pod, status: &ContainerStatus, image: &str) -> Option<Error> {
     let pod = pod.name_any();
     let message = match &*reason {
         "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => {
-            format!("image {image} cannot be had: {message}")
+            format!("cannot pull image {image}: {message}")
         }
         "CreateContainerConfigError" | "CreateContainerError" | "RunContainerError" => {
             format!("pod '{pod}' cannot start: {message}")
         }
         "CrashLoopBackOff" => {
-            let (code, words) = last_failure(status).unwrap_or((0, "it left no word"));
-            format!("the broker in pod '{pod}' ends with code {code}: {words}")
+            let (code, words) = last_failure(status).unwrap_or((0, "no termination message"));
+            format!("the broker in pod '{pod}' exited with code {code}: {words}")
         }
         _ => return None,
     };
@@ -137,7 +137,7 @@ mod tests {
     fn a_pod_that_cannot_start_is_reported_with_the_cause() {
         assert_eq!(
             problem_of(waiting("ErrImagePull", "not found")),
-            "ErrImagePull: image a:1 cannot be had: not found"
+            "ErrImagePull: cannot pull image a:1: not found"
         );
         assert_eq!(
             problem_of(waiting("CreateContainerConfigError", "secret \"x\" not found")),
@@ -145,13 +145,13 @@ mod tests {
         );
         assert_eq!(
             problem_of(waiting("CrashLoopBackOff", "back-off")),
-            "CrashLoopBackOff: the broker in pod 'broker-0' ends with code 2: line 3: unknown key 'queue'"
+            "CrashLoopBackOff: the broker in pod 'broker-0' exited with code 2: line 3: unknown key 'queue'"
         );
         let condition =
             json!({ "type": "PodScheduled", "status": "False", "message": "0/3 nodes are available" });
         assert_eq!(
             problem_of(json!({ "conditions": [condition] })),
-            "Unschedulable: pod 'broker-0' has no node: 0/3 nodes are available"
+            "Unschedulable: pod 'broker-0' cannot be scheduled: 0/3 nodes are available"
         );
     }
 

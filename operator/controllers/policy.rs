@@ -1,4 +1,4 @@
-//! Policies. They can be changed at any time, and apply at once to existing objects.
+//! Reconciles Policies. A policy can be changed in place, and applies immediately to existing objects.
 
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};

@@ -1,5 +1,5 @@
-//! Checks a new pod before a working one is stopped for it: its image can be pulled, it finds a node, and it accepts its
-//! configuration and certificate.
+//! Runs a check pod before a running broker is restarted. The check verifies that the image can be pulled,
+//! that the pod can be scheduled, and that the broker accepts its configuration and certificate.
 
 use super::pods;
 use crate::crd::BrokerCluster;
@@ -45,7 +45,8 @@ pub async fn check(
     let hash = config_map::sha256(&format!("{wanted}{certificate:?}"));
     wanted["metadata"]["annotations"][CHECKED] = json!(hash);
     let name = check_pod::name(&cluster.name_any());
-    let waiting = Error::Waiting(format!("pod '{name}' checks the change before the broker is restarted"));
+    let waiting =
+        Error::Waiting(format!("pod '{name}' is checking the change before the broker is restarted"));
     let Some(pod) = find(client, cluster).await? else {
         let wanted = serde_json::from_value(wanted).map_err(|error| Error::Unreadable(error.to_string()))?;
         pods_of(client, cluster).create(&PostParams::default(), &wanted).await?;
@@ -65,10 +66,10 @@ pub async fn check(
     }
     Err(match (container.and_then(pods::last_failure), pods::problem(&pod, image)) {
         (Some((code, words)), _) => Error::Configuration(format!(
-            "the broker is not restarted, because pod '{name}' ended with code {code}: {words}"
+            "the broker was not restarted, because check pod '{name}' exited with code {code}: {words}"
         )),
         (None, Some(Error::Pod { reason, message })) => {
-            Error::Pod { reason, message: format!("the broker is not restarted: {message}") }
+            Error::Pod { reason, message: format!("the broker was not restarted: {message}") }
         }
         (None, _) => waiting,
     })

@@ -1,4 +1,4 @@
-//! Queues, with their bindings.
+//! Reconciles Queues and their bindings.
 
 use super::bindings::{Destination, Kind};
 use super::declared::{BrokerAccess, Declared};
@@ -69,7 +69,7 @@ impl Declared for Queue {
         let query = if if_empty { IF_EMPTY } else { "" };
         match declared_object(self).delete(&broker.client, query).await {
             Err(Error::Refused(reason)) if if_empty => Err(Error::NotEmpty(format!(
-                "{reason}; spec.deletionPolicy DeleteIfEmpty keeps its messages"
+                "{reason}; spec.deletionPolicy is DeleteIfEmpty, so the queue is kept until it is empty"
             ))),
             other => other,
         }

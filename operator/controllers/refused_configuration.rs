@@ -1,7 +1,8 @@
-//! Replaces a configuration that the broker has refused.
+//! Rolls back a configuration that the broker rejected.
 //!
-//! If it stayed in the ConfigMap, a pod that restarts would fail. So the one in force is put back. The
-//! ConfigMap remembers what was refused and why, so that it is not tried again.
+//! A rejected configuration in the ConfigMap would make a restarted pod fail, so the operator restores the
+//! one that is in effect. An annotation records the rejected configuration and the reason, so that it is not
+//! retried.
 
 use super::apply::{apply, find};
 use super::pods;

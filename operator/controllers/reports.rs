@@ -1,4 +1,4 @@
-//! Reports about objects: their status if it has changed, and an event for each change.
+//! Writes a resource's status when it has changed, and publishes an event for each change.
 
 use crate::context::{Context, MANAGER};
 use crate::crd::DeclaredStatus;
@@ -64,7 +64,7 @@ where
 /// Reports a change of an object's state, as an event and in the log.
 pub async fn report_change<K: Resource<DynamicType = ()>>(context: &Context, object: &K, health: &Health) {
     let Health { reason, message, .. } = health;
-    info!(kind = %K::kind(&()), namespace = object.namespace(), name = object.name_any(), reason, message, "reported");
+    info!(kind = %K::kind(&()), namespace = object.namespace(), name = object.name_any(), reason, message, "status changed");
     let event_type = if health.degraded { EventType::Warning } else { EventType::Normal };
     events::publish(&context.client, object, event_type, &health.reason, &health.message).await;
 }

@@ -1,4 +1,4 @@
-//! When to check an object again that is as it should be.
+//! Schedules the next periodic check of a resource that is up to date.
 
 use crate::error::RESYNC_INTERVAL;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

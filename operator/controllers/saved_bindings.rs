@@ -1,4 +1,5 @@
-//! The bindings of a queue or an exchange that is deleted and created again. They include those that applications have made.
+//! Saves and restores the bindings of a queue or an exchange that is recreated, including bindings that
+//! applications created.
 
 use crate::broker_client::{BrokerClient, FoundBinding, ReadResult, path};
 use crate::crd::{DeclaredStatus, SavedBinding};
@@ -12,7 +13,9 @@ pub async fn save(client: &BrokerClient, lists: &[String], status: &mut Declared
             ReadResult::Found(found) => found,
             ReadResult::Missing => Vec::new(),
             ReadResult::TooLarge => {
-                return Err(Error::Differs("it has too many bindings to be created again with them".into()));
+                return Err(Error::Differs(
+                    "cannot recreate the object: it has too many bindings to save and restore".into(),
+                ));
             }
         };
         // Every queue is bound to the default exchange by itself.
@@ -40,7 +43,7 @@ pub async fn restore(client: &BrokerClient, vhost: &str, status: &mut DeclaredSt
             Ok(_) => {}
             // The other end has gone, is exclusive, or does not fit the new type.
             Err(error @ (Error::Missing(_) | Error::Refused(_))) => {
-                tracing::warn!(%error, vhost, source, destination, "a binding was not restored");
+                tracing::warn!(%error, vhost, source, destination, "cannot restore a binding");
             }
             Err(error) => return Err(error),
         }

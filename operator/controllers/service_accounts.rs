@@ -1,5 +1,5 @@
-//! The API server's name as an issuer and its public keys come in; an entry of the broker's `token_issuers`
-//! goes out. The broker then checks tokens without any access to Kubernetes.
+//! Builds an entry for the broker's `token_issuers` from the API server's issuer name and public keys. The
+//! broker can then verify service account tokens without access to Kubernetes.
 
 use crate::error::Error;
 use kube::Client;
@@ -40,6 +40,6 @@ async fn get<T: DeserializeOwned>(client: &Client, path: &'static str) -> Result
     let mut request = http::Request::new(Vec::new());
     *request.uri_mut() = http::Uri::from_static(path);
     client.request(request).await.map_err(|error| {
-        Error::Missing(format!("spec.serviceAccountLogins needs {path}: {}", Error::from(error)))
+        Error::Missing(format!("cannot read {path} for spec.serviceAccountLogins: {}", Error::from(error)))
     })
 }

@@ -1,4 +1,5 @@
-//! Users: a Secret with a password, and the user in the broker. `permissions` has what the user may do.
+//! Reconciles Users: the Secret with the password, and the user in the broker. `permissions` handles the
+//! user's permissions.
 
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
@@ -79,7 +80,7 @@ impl Declared for User {
         let password = secrets::ensure(&of_namespace, &name_of_secret, self.cluster(), wanted).await?;
         if password.is_new && status.binding.is_some() {
             let note = format!(
-                "Secret '{name_of_secret}' had lost its password and has a new one: who still has the old one is refused"
+                "Secret '{name_of_secret}' had no password, so a new one was generated; clients can no longer log in with the old password"
             );
             events::publish(&access.context.client, self, EventType::Warning, "PasswordReplaced", &note)
                 .await;
@@ -104,13 +105,13 @@ impl Declared for User {
     async fn warnings(&self, _: &Broker, status: &DeclaredStatus) -> Result<Vec<String>, Error> {
         let access = match (self.spec.access, permissions::access(self, status)) {
             (None, EffectiveAccess::All) => Some(
-                "this User has no permissions, so it may do everything in every virtual host: set spec.access to All or None",
+                "this User lists no permissions, so it has full access to every virtual host: set spec.access to All or None",
             ),
             (None, EffectiveAccess::None) => Some(
-                "this User may do nothing only because it once had permissions; on a new volume it would get all: set spec.access to None",
+                "this User has no access because its permissions were removed, but it would get full access on a new volume: set spec.access to None",
             ),
             (_, EffectiveAccess::Adopted) => Some(
-                "the broker had this user before, so it keeps the permissions that this User does not list, and its login when this User is deleted",
+                "this user already existed in the broker, so it keeps the permissions that the spec does not list; deleting this User does not delete the login",
             ),
             _ => None,
         };

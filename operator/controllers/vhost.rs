@@ -1,4 +1,4 @@
-//! Virtual hosts. They count as empty if they have no queues.
+//! Reconciles Vhosts. A virtual host counts as empty if it has no queues.
 
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
@@ -60,8 +60,8 @@ async fn refuse_queues(broker: &Broker, vhost: &str) -> Result<(), Error> {
         },
         ReadResult::TooLarge => "many queues".into(),
     };
-    let words = "spec.deletionPolicy DeleteIfEmpty keeps it until it has none";
-    Err(Error::NotEmpty(format!("virtual host '{vhost}' has {what}; {words}")))
+    let words = "spec.deletionPolicy is DeleteIfEmpty, so it is kept until it has no queues";
+    Err(Error::NotEmpty(format!("virtual host '{vhost}' still has {what}; {words}")))
 }
 
 fn name(vhost: &Vhost) -> &str {

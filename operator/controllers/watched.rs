@@ -1,5 +1,5 @@
-//! Watches objects, and caches only what is needed: no managed fields, and of Secrets only the metadata of
-//! those with our label.
+//! Watches Kubernetes objects with a minimal cache. Managed fields are dropped. For Secrets, only the
+//! metadata is cached, and only if the Secret has Fairlead's label.
 
 use crate::context::Guarded;
 use crate::crd::BrokerCluster;
@@ -27,9 +27,9 @@ pub fn log_error<T, E>(kind: &str, outcome: Result<T, controller::Error<E, watch
         Err(controller::Error::QueueError(watcher::Error::InitialListFailed(kube::Error::Api(status))))
             if status.code == 404 =>
         {
-            warn!(kind, "Kubernetes does not know this kind yet: charts/fairlead-crds has it");
+            warn!(kind, "the CRD is not installed: install the chart charts/fairlead-crds");
         }
-        Err(controller::Error::QueueError(error)) => warn!(kind, %error, "cannot watch"),
+        Err(controller::Error::QueueError(error)) => warn!(kind, %error, "watch failed"),
         _ => {}
     }
 }

@@ -1,4 +1,4 @@
-//! Kind BrokerCluster: a broker with its volume, Services and configuration.
+//! The BrokerCluster custom resource: a broker with its volume, Services and configuration.
 
 use super::common::{conditions, free_form, yes};
 use k8s_openapi::api::core::v1::{
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
-/// A broker, with all that it needs in Kubernetes.
+/// The desired state of a broker and of its Kubernetes objects.
 #[derive(CustomResource, Clone, Debug, Deserialize, Serialize, KubeSchema)]
 #[kube(
     group = "fairlead.dev",
@@ -24,51 +24,55 @@ use std::collections::BTreeMap;
     status = "BrokerClusterStatus",
     validation = (
         "self.metadata.name.matches('^[a-z]([-a-z0-9]{0,50}[a-z0-9])?$')",
-        "metadata.name is to be a Service's name too: 1 to 52 of a-z, 0-9 and '-', beginning with a letter",
+        "metadata.name must be a valid Service name: 1 to 52 characters from a-z, 0-9 and '-', starting with a letter",
     ),
 )]
 #[serde(rename_all = "camelCase")]
 pub struct BrokerClusterSpec {
-    /// How many brokers.
+    /// The number of brokers. This version supports only 1.
     #[serde(default = "one")]
-    #[x_kube(validation = ("self == 1", "expected 1, for this version runs 1 broker in a cluster"))]
+    #[x_kube(validation = ("self == 1", "replicas must be 1: this version runs 1 broker per BrokerCluster"))]
     pub replicas: i32,
-    /// The image that the broker runs. Not given, it is the operator's default when the cluster is made, and stays that
-    /// until one is given here: no upgrade of the operator restarts a broker.
+    /// The broker's container image. If it is not set, the broker keeps the image that was the operator's
+    /// default when the BrokerCluster was created, so upgrading the operator does not restart the broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub image: Option<String>,
-    /// When a node gets the image.
+    /// The pull policy for the broker's image.
     #[serde(default)]
     pub image_pull_policy: PullPolicy,
-    /// Secrets with logins for the image's registry.
+    /// The Secrets with credentials for the image registry.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub image_pull_secrets: Vec<LocalObjectReference>,
-    /// What the broker's container asks for, and its limits.
+    /// The resource requests and limits of the broker's container.
     #[serde(default = "default_resources")]
     pub resources: ResourceRequirements,
-    /// The volume that messages are kept on.
+    /// The persistent volume that stores messages. It is kept when the BrokerCluster is deleted, and a new
+    /// BrokerCluster with the same name reuses it.
     #[serde(default)]
     pub storage: Storage,
-    /// Keys of broker.yaml. Most changes are in force within seconds; the status names those that wait for a restart.
+    /// The broker's configuration, with the keys of broker.yaml. Most changes take effect within seconds.
+    /// `status.configuration.waitingForRestart` lists the changes that need a restart.
     #[serde(default)]
     #[schemars(schema_with = "free_form")]
     pub config: Map<String, Value>,
-    /// TLS, on the ports 5671 and 15671. Passwords are then refused without it. A change here restarts the broker.
+    /// Enables TLS on ports 5671 and 15671. The broker then rejects passwords on unencrypted connections.
+    /// Changing this field restarts the broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<Tls>,
-    /// Whether a service account's token for the audience fairlead logs in, as the User whose name is
-    /// system:serviceaccount:NAMESPACE:NAME.
+    /// If true, clients can log in with a service account token for the audience `fairlead`. The token logs
+    /// in as the user `system:serviceaccount:NAMESPACE:NAME`, which a User resource must declare. Defaults to
+    /// false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub service_account_logins: bool,
     /// The Service that clients connect to.
     #[serde(default)]
     pub service: Service,
-    /// Where the broker's pod may run.
+    /// Scheduling constraints for the broker's pod.
     #[serde(default)]
     pub placement: Placement,
-    /// What others are told about its metrics.
+    /// How Prometheus discovers the broker's metrics.
     #[serde(default)]
     pub monitoring: Monitoring,
 }
@@ -84,25 +88,26 @@ impl BrokerClusterSpec {
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Tls {
-    /// A Secret of type kubernetes.io/tls in this namespace: tls.crt, tls.key, and ca.crt if clients are to be told
-    /// the authority. Its content can change without a restart.
+    /// The name of a Secret of type `kubernetes.io/tls` in the same namespace. It must contain `tls.crt` and
+    /// `tls.key`. If it also contains `ca.crt`, that CA certificate is passed on to clients. Changing the
+    /// Secret's content does not restart the broker.
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: String,
 }
 
-/// When a node gets an image.
+/// An image pull policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
 pub enum PullPolicy {
-    /// At each start of a container.
+    /// Pull the image whenever a container starts.
     Always,
-    /// When it has none of that name.
+    /// Pull the image only if the node does not have it.
     #[default]
     IfNotPresent,
-    /// Not at all: it has to be there.
+    /// Never pull the image. It must already be on the node.
     Never,
 }
 
-/// A volume. It stays when the cluster is deleted, and a cluster of the same name uses it again.
+/// The broker's persistent volume.
 #[derive(Clone, Debug, Deserialize, Serialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = (
@@ -110,16 +115,16 @@ pub enum PullPolicy {
     "storage.className cannot be changed",
 ))]
 pub struct Storage {
-    /// Its size.
+    /// The size of the volume, such as `10Gi`. Immutable.
     #[serde(default = "default_size")]
     #[x_kube(
         validation = ("self == oldSelf", "storage.size cannot be changed in this version"),
         validation = Rule::new("type(self) == int || isQuantity(self)").message(Message::Expression(
-            "'\"' + string(self) + '\" is no size: expected one such as 10Gi or 10G'".into(),
+            "'\"' + string(self) + '\" is not a valid size: expected a quantity such as 10Gi or 10G'".into(),
         )),
     )]
     pub size: Quantity,
-    /// Its StorageClass; the cluster's default if it is not given.
+    /// The StorageClass of the volume. Defaults to the Kubernetes cluster's default StorageClass. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub class_name: Option<String>,
@@ -131,15 +136,15 @@ impl Default for Storage {
     }
 }
 
-/// How a Service is reached.
+/// The type of a Service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
 pub enum ServiceType {
-    /// From inside of the cluster.
+    /// Reachable only inside the Kubernetes cluster.
     #[default]
     ClusterIP,
-    /// By a port of every node.
+    /// Reachable on a port of every node.
     NodePort,
-    /// By a load balancer of the cloud.
+    /// Reachable through a cloud load balancer.
     LoadBalancer,
 }
 
@@ -148,32 +153,32 @@ pub enum ServiceType {
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = (
     "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'",
-    "service.loadBalancerClass is only for type LoadBalancer",
+    "service.loadBalancerClass requires service.type LoadBalancer",
 ))]
 pub struct Service {
-    /// How it is reached.
+    /// The type of the Service.
     #[serde(default, rename = "type")]
     pub type_: ServiceType,
-    /// Annotations, by which clouds set up their load balancers.
+    /// Annotations for the Service, for example to configure a cloud load balancer.
     #[serde(default)]
     pub annotations: BTreeMap<String, String>,
-    /// Which load balancer, where there are several.
+    /// The load balancer implementation to use, if there are several. Requires the type `LoadBalancer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub load_balancer_class: Option<String>,
 }
 
-/// Where pods may run; each as in a pod's spec.
+/// Scheduling constraints. Each field has the same meaning as in a pod spec.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Placement {
-    /// Labels that a node must have.
+    /// The labels that a node must have to run the pod.
     #[serde(default)]
     pub node_selector: BTreeMap<String, String>,
-    /// Taints of nodes that do not keep it away.
+    /// The node taints that the pod tolerates.
     #[serde(default)]
     pub tolerations: Vec<Toleration>,
-    /// Nodes and pods that it is to be near to, or far from.
+    /// The pod's affinity and anti-affinity rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub affinity: Option<Affinity>,
     /// How pods are spread over zones or nodes.
@@ -181,11 +186,11 @@ pub struct Placement {
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
 }
 
-/// What others are told about metrics.
+/// Settings for the discovery of metrics.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Monitoring {
-    /// Whether a PodMonitor is made, where the cluster knows that kind.
+    /// If true, the operator creates a PodMonitor, provided that the PodMonitor CRD is installed.
     #[serde(default = "yes")]
     pub pod_monitor: bool,
 }
@@ -196,27 +201,27 @@ impl Default for Monitoring {
     }
 }
 
-/// How a broker is.
+/// The observed state of the broker.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BrokerClusterStatus {
-    /// The generation of the spec that this is about.
+    /// The generation of the spec that this status describes.
     #[serde(default)]
     pub observed_generation: i64,
-    /// Ready, Progressing and Degraded.
+    /// The conditions Ready, Progressing and Degraded.
     #[serde(default)]
     #[schemars(schema_with = "conditions")]
     pub conditions: Vec<Condition>,
     /// The image that the broker runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
-    /// The version that the broker says it is.
+    /// The version that the broker reports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// Where clients find it.
+    /// The addresses that clients connect to, as HOST:PORT.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoints: Option<Endpoints>,
-    /// Which configuration is in force.
+    /// The configuration that is in effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub configuration: Option<Configuration>,
 }
@@ -224,28 +229,29 @@ pub struct BrokerClusterStatus {
 /// Addresses, as HOST:PORT.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize, JsonSchema)]
 pub struct Endpoints {
-    /// For AMQP.
+    /// The address for AMQP.
     pub amqp: String,
-    /// For metrics, health and management.
+    /// The address for metrics, health checks and management.
     pub http: String,
-    /// For AMQP over TLS.
+    /// The address for AMQP over TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub amqps: Option<String>,
-    /// For management over TLS.
+    /// The address for management over TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub https: Option<String>,
 }
 
-/// The configuration of a broker that runs.
+/// The configuration of a running broker.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Configuration {
-    /// The SHA-256 of the broker.yaml in force.
+    /// The SHA-256 hash of the broker.yaml that is in effect.
     pub sha256: String,
-    /// The generation of the spec that it was written for, once that is in force.
+    /// The generation of the spec that the configuration was generated from. It is set when that
+    /// configuration takes effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generation: Option<i64>,
-    /// Keys whose values wait for the broker's next start.
+    /// The changed keys that take effect only after the broker restarts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waiting_for_restart: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! The columns of `kubectl get`. The first one says whether an object is ready.
+//! The columns that `kubectl get` prints for each custom resource.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceColumnDefinition, CustomResourceDefinition,

@@ -1,4 +1,4 @@
-//! Types that several kinds share.
+//! Types that several custom resources share.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -16,37 +16,37 @@ pub const SAME_CLUSTER: (&str, &str) =
 /// The rule that the name in the broker cannot be changed, like `SAME_CLUSTER`.
 pub const SAME_NAME: (&str, &str) = (
     "(has(self.name) ? self.name : '') == (has(oldSelf.name) ? oldSelf.name : '')",
-    "name cannot be changed: make a new object, and delete this one",
+    "name cannot be changed: create a new resource and delete this one",
 );
 /// The rule that the virtual host cannot be changed, like `SAME_CLUSTER`.
 pub const SAME_VHOST: (&str, &str) = ("self.vhost == oldSelf.vhost", "vhost cannot be changed");
 
-/// The BrokerCluster in the same namespace that has it.
+/// A reference to a BrokerCluster in the same namespace.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
 pub struct ClusterRef {
-    /// Its name.
+    /// The name of the BrokerCluster.
     #[schemars(length(min = 1, max = 63))]
     pub name: String,
 }
 
-/// What happens in the broker when the object is deleted.
+/// What happens to the broker object when its resource is deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
 pub enum DeletionPolicy {
-    /// What this object made is deleted with it.
+    /// Delete the broker object, if the operator created it.
     #[default]
     Delete,
-    /// It stays.
+    /// Keep the broker object.
     Retain,
 }
 
-/// What happens in the broker when an object that can hold messages is deleted.
+/// What happens to a broker object that can hold messages when its resource is deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
 pub enum DataDeletionPolicy {
-    /// What this object made is deleted with it, messages too.
+    /// Delete the broker object and its messages, if the operator created it.
     Delete,
-    /// It stays.
+    /// Keep the broker object.
     Retain,
-    /// It is deleted once it is empty; until then the object stays, and says why.
+    /// Delete the broker object when it is empty. Until then, the resource remains and reports the reason.
     #[default]
     DeleteIfEmpty,
 }
@@ -60,25 +60,25 @@ impl From<DeletionPolicy> for DataDeletionPolicy {
     }
 }
 
-/// What happens when the broker has something of that name already.
+/// What to do if the object already exists in the broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
 pub enum AdoptionPolicy {
-    /// It is used as it is, and stays when this object is deleted.
+    /// Use the existing object, and keep it when the resource is deleted.
     #[default]
     Adopt,
-    /// It is left alone, and this object is degraded.
+    /// Leave the existing object unchanged, and mark the resource as Degraded.
     Fail,
 }
 
-/// What happens when the broker has it with other properties that cannot be changed.
+/// What to do if the broker object differs from the spec in immutable properties.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
 pub enum UpdatePolicy {
-    /// It stays as it is, and this object is degraded.
+    /// Leave the object unchanged, and mark the resource as Degraded.
     #[default]
     Fail,
-    /// It is deleted and made anew, if this object made it; its messages are lost.
+    /// Delete and recreate the object, if the operator created it. Its messages are lost.
     Recreate,
-    /// As Recreate, but only while it holds no message.
+    /// Like `Recreate`, but only if the queue is empty or the exchange is unused.
     RecreateIfEmpty,
 }
 
@@ -89,46 +89,51 @@ pub struct Binding {
     /// The exchange that messages come from.
     #[schemars(length(min = 1, max = 255))]
     pub source: String,
-    /// The routing key, or for a topic exchange its pattern.
+    /// The binding key. For a topic exchange, this is a pattern.
     #[serde(default)]
     #[schemars(length(max = 255))]
     pub routing_key: String,
-    /// Arguments, for a headers exchange above all.
+    /// The binding's arguments, which are mainly used with headers exchanges.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "free_form")]
     pub arguments: Arguments,
 }
 
-/// How something that a broker has is.
+/// The observed state of the object in the broker.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DeclaredStatus {
-    /// The generation of the spec that this is about.
+    /// The generation of the spec that this status describes.
     #[serde(default)]
     pub observed_generation: i64,
-    /// Ready, Progressing and Degraded.
+    /// The conditions Ready, Progressing and Degraded.
     #[serde(default)]
     #[schemars(schema_with = "conditions")]
     pub conditions: Vec<Condition>,
-    /// Whether the operator made it in the broker. What was there before is never deleted.
+    /// True if the operator created the object in the broker. The operator never deletes an object that it
+    /// did not create.
     #[serde(default)]
     pub created: bool,
-    /// The bindings that this object made; one that leaves the spec is deleted.
+    /// The bindings that the operator created for this resource. Each is deleted when it is removed from the
+    /// spec.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bindings: Vec<Binding>,
-    /// The Secret that clients take address, name and password from (users only).
+    /// Users only. The Secret with the address, user name and password for clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binding: Option<SecretName>,
-    /// Whether its spec has ever listed permissions. An empty list then means none, not all (users only).
+    /// Users only. True if the spec has ever listed permissions. An empty list then means no access instead
+    /// of full access.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restricted: bool,
-    /// What the user may do (users only).
+    /// Users only. The user's effective access. `All` is full access to every virtual host, and `None` is no
+    /// access. `Listed` is the permissions in the spec. `Adopted` is those permissions plus the ones that the
+    /// user had before it was adopted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<EffectiveAccess>,
-    /// What is accepted, but is probably not meant so.
+    /// Warnings about settings that are valid but probably unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// Bindings that are still to be restored, after the queue or exchange was created again.
+    /// The bindings that the operator has yet to restore after recreating the queue or exchange.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub saved_bindings: Vec<SavedBinding>,
 }
@@ -146,19 +151,19 @@ pub enum EffectiveAccess {
     Adopted,
 }
 
-/// A binding of a queue or an exchange that is created again.
+/// A binding that is saved while its queue or exchange is recreated.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SavedBinding {
     /// The exchange that messages come from.
     pub source: String,
-    /// The queue or exchange that they go to.
+    /// The queue or exchange that receives the messages.
     pub destination: String,
     /// Whether the destination is an exchange.
     pub to_exchange: bool,
-    /// The routing key.
+    /// The binding key.
     pub routing_key: String,
-    /// The arguments.
+    /// The binding's arguments.
     #[schemars(schema_with = "free_form")]
     pub arguments: Arguments,
 }
@@ -167,12 +172,12 @@ pub struct SavedBinding {
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SecretName {
-    /// Its name.
+    /// The name of the Secret.
     pub name: String,
-    /// Its version whose password the broker has.
+    /// The resource version of the Secret from which the broker's current password was taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resource_version: Option<String>,
-    /// If it is for TLS: the SHA-256 of the authority that was written into it.
+    /// The SHA-256 hash of the CA certificate that was written to the Secret. It is set only with TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority_sha256: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! Kind Exchange: an exchange of a broker, and what is bound to it as its source.
+//! The Exchange custom resource: an exchange and its bindings to source exchanges.
 
 use super::common::{
     AdoptionPolicy, Arguments, Binding, ClusterRef, DeclaredStatus, DeletionPolicy, SAME_CLUSTER, SAME_NAME,
@@ -38,7 +38,7 @@ pub enum ExchangeType {
     JmsTopic,
 }
 
-/// An exchange: it takes messages and routes them to queues.
+/// The desired state of an exchange, which routes published messages to queues.
 #[derive(CustomResource, Clone, Debug, Deserialize, Serialize, KubeSchema)]
 #[kube(
     group = "fairlead.dev",
@@ -52,43 +52,48 @@ pub enum ExchangeType {
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = SAME_CLUSTER, validation = SAME_NAME, validation = SAME_VHOST)]
 pub struct ExchangeSpec {
-    /// The broker that has it.
+    /// The BrokerCluster, in the same namespace, that hosts the exchange. Immutable.
     pub cluster_ref: ClusterRef,
-    /// Its virtual host.
+    /// The virtual host of the exchange. Immutable.
     #[serde(default = "default_vhost")]
     #[schemars(length(min = 1, max = 255))]
     pub vhost: String,
-    /// Its name in the broker; the object's own if it is not given.
+    /// The name of the exchange in the broker. Defaults to `metadata.name`. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub name: Option<String>,
-    /// How it routes.
+    /// The exchange type, which determines how messages are routed.
     #[serde(default, rename = "type")]
     pub type_: ExchangeType,
-    /// Whether it is there after a restart of the broker.
+    /// If true, the exchange survives a broker restart.
     #[serde(default = "yes")]
     pub durable: bool,
-    /// Whether it goes when the last binding from it goes.
+    /// If true, the exchange is deleted when its last outgoing binding is removed.
     #[serde(default)]
     pub auto_delete: bool,
-    /// Whether only other exchanges may send to it.
+    /// If true, clients cannot publish to the exchange. It receives messages only from other exchanges.
     #[serde(default)]
     pub internal: bool,
-    /// Further properties, such as alternate-exchange.
+    /// The exchange's arguments, such as `alternate-exchange`.
     #[serde(default)]
     #[schemars(schema_with = "free_form")]
     pub arguments: Arguments,
-    /// Exchanges that it gets messages from.
+    /// The bindings through which this exchange receives messages from other exchanges.
     #[serde(default)]
     #[schemars(length(max = 1000))]
     pub bindings: Vec<Binding>,
-    /// What happens to it when this object is deleted.
+    /// What happens to the exchange when this resource is deleted. `Delete` deletes it from the broker, if
+    /// the operator created it. `Retain` keeps it.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
-    /// What happens when the broker has one of that name already.
+    /// What to do if the exchange already exists in the broker. `Adopt` uses the existing exchange and never
+    /// deletes it. `Fail` leaves it unchanged and marks this resource as Degraded.
     #[serde(default)]
     pub adoption_policy: AdoptionPolicy,
-    /// What happens when the broker has it with other properties.
+    /// What to do if the exchange exists with different properties. `Fail` leaves it unchanged and marks this
+    /// resource as Degraded. `Recreate` deletes and recreates the exchange. `RecreateIfEmpty` recreates the
+    /// exchange only when it has no outgoing bindings. The operator recreates only an exchange that it
+    /// created.
     #[serde(default)]
     pub update_policy: UpdatePolicy,
 }

@@ -1,5 +1,9 @@
-//! The kinds of `fairlead.dev/v1alpha1`, one file for each. `fairlead-operator crds` creates their schemas
-//! from these types, and the descriptions in the schemas from the comments.
+//! The custom resources of `fairlead.dev/v1alpha1`, one per file. `fairlead-operator crds` generates the CRDs
+//! from these types.
+//!
+//! The doc comments of fields become the descriptions in `kubectl explain` and in docs/reference/crds.md.
+//! Comments on enum variants do not, so a field's comment explains its values. After a change, run `cargo
+//! xtask crds` and `cargo xtask reference`.
 
 mod broker_cluster;
 mod columns;

@@ -1,4 +1,4 @@
-//! Kind Policy: limits for every queue, and alternates for every exchange, whose name matches.
+//! The Policy custom resource: settings for all queues and exchanges whose names match a pattern.
 
 use super::common::{
     AdoptionPolicy, Arguments, ClusterRef, DeclaredStatus, DeletionPolicy, SAME_CLUSTER, SAME_NAME,
@@ -8,7 +8,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What a policy is about.
+/// The type of object that a policy applies to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AppliesTo {
@@ -25,7 +25,8 @@ pub enum AppliesTo {
     QuorumQueues,
 }
 
-/// A policy: limits and other properties for all queues or exchanges whose name matches, also for those that exist.
+/// The desired state of a policy, which applies settings to new and existing queues or exchanges whose names
+/// match a pattern.
 #[derive(CustomResource, Clone, Debug, Deserialize, Serialize, KubeSchema)]
 #[kube(
     group = "fairlead.dev",
@@ -34,38 +35,40 @@ pub enum AppliesTo {
     plural = "policies",
     namespaced,
     category = "fairlead",
-    doc = "Properties of all queues or exchanges of a Fairlead broker whose name matches",
+    doc = "Settings for the queues or exchanges of a Fairlead broker whose names match a pattern",
     status = "DeclaredStatus"
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = SAME_CLUSTER, validation = SAME_NAME, validation = SAME_VHOST)]
 pub struct PolicySpec {
-    /// The broker that has it.
+    /// The BrokerCluster, in the same namespace, that hosts the policy. Immutable.
     pub cluster_ref: ClusterRef,
-    /// Its virtual host.
+    /// The virtual host of the policy. Immutable.
     #[serde(default = "default_vhost")]
     #[schemars(length(min = 1, max = 255))]
     pub vhost: String,
-    /// Its name in the broker; the object's own if it is not given.
+    /// The name of the policy in the broker. Defaults to `metadata.name`. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub name: Option<String>,
-    /// A regular expression, found anywhere in a name.
+    /// A regular expression that selects queues or exchanges. It may match any part of a name.
     #[schemars(length(max = 4096))]
     pub pattern: String,
-    /// What it is about.
+    /// The type of object that the policy applies to.
     #[serde(default)]
     pub apply_to: AppliesTo,
-    /// Of several policies that match a name, the highest is in force.
+    /// If several policies match a name, the one with the highest priority applies.
     #[serde(default)]
     pub priority: i32,
-    /// The properties, such as max-length or message-ttl; at least one.
+    /// The settings to apply, such as `max-length` or `message-ttl`. At least one is required.
     #[schemars(schema_with = "free_form")]
     pub definition: Arguments,
-    /// What happens to it when this object is deleted.
+    /// What happens to the policy when this resource is deleted. `Delete` deletes it from the broker, if the
+    /// operator created it. `Retain` keeps it.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
-    /// What happens when the broker has one of that name already.
+    /// What to do if the policy already exists in the broker. `Adopt` updates the existing policy from the
+    /// spec, but never deletes it. `Fail` leaves it unchanged and marks this resource as Degraded.
     #[serde(default)]
     pub adoption_policy: AdoptionPolicy,
 }

@@ -1,4 +1,4 @@
-//! Kind Queue: a queue of a broker, with its bindings.
+//! The Queue custom resource: a queue and its bindings.
 
 use super::common::{
     AdoptionPolicy, Arguments, Binding, ClusterRef, DataDeletionPolicy, DeclaredStatus, SAME_CLUSTER,
@@ -7,7 +7,7 @@ use super::common::{
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
-/// A queue: it keeps messages until consumers have taken them.
+/// The desired state of a queue, which stores messages until they are consumed.
 #[derive(CustomResource, Clone, Debug, Deserialize, Serialize, KubeSchema)]
 #[kube(
     group = "fairlead.dev",
@@ -21,37 +21,43 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = SAME_CLUSTER, validation = SAME_NAME, validation = SAME_VHOST)]
 pub struct QueueSpec {
-    /// The broker that has it.
+    /// The BrokerCluster, in the same namespace, that hosts the queue. Immutable.
     pub cluster_ref: ClusterRef,
-    /// Its virtual host.
+    /// The virtual host of the queue. Immutable.
     #[serde(default = "default_vhost")]
     #[schemars(length(min = 1, max = 255))]
     pub vhost: String,
-    /// Its name in the broker; the object's own if it is not given.
+    /// The name of the queue in the broker. Defaults to `metadata.name`. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub name: Option<String>,
-    /// Whether it is there after a restart of the broker, with its persistent messages.
+    /// If true, the queue and its persistent messages survive a broker restart.
     #[serde(default = "yes")]
     pub durable: bool,
-    /// Whether it goes when its last consumer goes.
+    /// If true, the queue is deleted when its last consumer is cancelled.
     #[serde(default)]
     pub auto_delete: bool,
-    /// Further properties, such as x-max-length or x-dead-letter-exchange.
+    /// The queue's arguments, such as `x-max-length` or `x-dead-letter-exchange`.
     #[serde(default)]
     #[schemars(schema_with = "free_form")]
     pub arguments: Arguments,
-    /// Exchanges that it gets messages from.
+    /// The bindings through which the queue receives messages from exchanges.
     #[serde(default)]
     #[schemars(length(max = 1000))]
     pub bindings: Vec<Binding>,
-    /// What happens to it when this object is deleted.
+    /// What happens to the queue when this resource is deleted. `Delete` deletes the queue and its messages.
+    /// `DeleteIfEmpty` waits until the queue is empty, and this resource remains until then. `Retain` keeps
+    /// the queue. The operator deletes only a queue that it created.
     #[serde(default)]
     pub deletion_policy: DataDeletionPolicy,
-    /// What happens when the broker has one of that name already.
+    /// What to do if the queue already exists in the broker. `Adopt` uses the existing queue and never
+    /// deletes it. `Fail` leaves it unchanged and marks this resource as Degraded.
     #[serde(default)]
     pub adoption_policy: AdoptionPolicy,
-    /// What happens when the broker has it with other properties.
+    /// What to do if the queue exists with different properties. `Fail` leaves it unchanged and marks this
+    /// resource as Degraded. `Recreate` deletes and recreates the queue, and its messages are lost.
+    /// `RecreateIfEmpty` recreates the queue only when it is empty. The operator recreates only a queue that
+    /// it created.
     #[serde(default)]
     pub update_policy: UpdatePolicy,
 }

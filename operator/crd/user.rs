@@ -1,4 +1,4 @@
-//! Kind User: a user of a broker, what it may do, and a Secret for the applications that log in as it.
+//! The User custom resource: a broker user, its permissions, and a Secret with its credentials.
 
 use super::common::{
     AdoptionPolicy, ClusterRef, DeclaredStatus, DeletionPolicy, SAME_CLUSTER, SAME_NAME, default_vhost,
@@ -7,22 +7,22 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What a user may do in a virtual host: regular expressions for names of exchanges and queues.
+/// A user's permissions in one virtual host.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize, JsonSchema)]
 pub struct Permission {
     /// The virtual host.
     #[serde(default = "default_vhost")]
     #[schemars(length(min = 1, max = 255))]
     pub vhost: String,
-    /// What it may make and delete.
+    /// A regular expression for the names of the queues and exchanges that the user may declare and delete.
     #[serde(default)]
     #[schemars(length(max = 4096))]
     pub configure: String,
-    /// What it may publish to.
+    /// A regular expression for the names that the user may write to, for example by publishing.
     #[serde(default)]
     #[schemars(length(max = 4096))]
     pub write: String,
-    /// What it may consume from.
+    /// A regular expression for the names that the user may read from, for example by consuming.
     #[serde(default)]
     #[schemars(length(max = 4096))]
     pub read: String,
@@ -37,7 +37,8 @@ pub enum Access {
     None,
 }
 
-/// A user. Its Secret `NAME-binding` has what a client needs to connect, in the layout of Service Binding.
+/// The desired state of a user. The operator writes the connection details to the Secret `NAME-binding`, in
+/// the format of the Service Binding specification.
 #[derive(CustomResource, Clone, Debug, Deserialize, Serialize, KubeSchema)]
 #[kube(
     group = "fairlead.dev",
@@ -45,37 +46,41 @@ pub enum Access {
     kind = "User",
     namespaced,
     category = "fairlead",
-    doc = "A user of a Fairlead broker, and a Secret for those who log in as it",
+    doc = "A user of a Fairlead broker, with a Secret that holds its credentials",
     status = "DeclaredStatus"
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = SAME_CLUSTER, validation = SAME_NAME)]
-#[x_kube(validation = ("!has(self.access) || !has(self.permissions) || size(self.permissions) == 0", "access is for a user without permissions: expected one of them"))]
+#[x_kube(validation = ("!has(self.access) || !has(self.permissions) || size(self.permissions) == 0", "access and permissions are mutually exclusive: set only one of them"))]
 pub struct UserSpec {
-    /// The broker that has it.
+    /// The BrokerCluster, in the same namespace, that hosts the user. Immutable.
     pub cluster_ref: ClusterRef,
-    /// Its name in the broker; the object's own if it is not given. For a service account it is
-    /// system:serviceaccount:NAMESPACE:NAME.
+    /// The name of the user in the broker. Defaults to `metadata.name`. For a service account, use
+    /// `system:serviceaccount:NAMESPACE:NAME`. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub name: Option<String>,
-    /// What it may do in management: administrator, policymaker, monitoring, management.
+    /// The user's management roles: `administrator`, `policymaker`, `monitoring` or `management`.
     #[serde(default)]
     #[schemars(length(max = 16), inner(length(min = 1, max = 64)))]
     pub tags: Vec<String>,
-    /// What it may do, by virtual host. Clients are told to use the first. A user that has never had an entry here
-    /// may do everything in every virtual host, unless access says otherwise.
+    /// The user's permissions, with one entry per virtual host. The user's Secret names the first entry's
+    /// virtual host. A user that has never had an entry has full access to every virtual host, unless
+    /// `access` is `None`.
     #[serde(default)]
     #[schemars(length(max = 100))]
-    #[x_kube(validation = ("self.all(a, self.exists_one(b, a.vhost == b.vhost))", "two entries have the same vhost"))]
+    #[x_kube(validation = ("self.all(a, self.exists_one(b, a.vhost == b.vhost))", "each vhost may appear only once in permissions"))]
     pub permissions: Vec<Permission>,
-    /// In place of permissions: All, or None.
+    /// An alternative to `permissions`. `All` grants full access to every virtual host, and `None` grants no
+    /// access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
-    /// What happens to it when this object is deleted.
+    /// What happens to the user when this resource is deleted. `Delete` deletes it from the broker, if the
+    /// operator created it. `Retain` keeps it.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
-    /// What happens when the broker has one of that name already.
+    /// What to do if the user already exists in the broker. `Adopt` updates the existing user from the spec,
+    /// but never deletes it. `Fail` leaves it unchanged and marks this resource as Degraded.
     #[serde(default)]
     pub adoption_policy: AdoptionPolicy,
 }

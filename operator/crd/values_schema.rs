@@ -1,5 +1,5 @@
-//! The specs of all kinds as JSON Schema for the chart's values. Helm 3 only warns about a field that Kubernetes drops, so
-//! the chart has to refuse it.
+//! Converts the specs of the CRDs to JSON Schema for the chart's values. Kubernetes drops unknown fields and
+//! Helm 3 only warns about them, so the chart's schema must reject them.
 
 use serde_json::{Map, Value, json};
 

@@ -1,4 +1,4 @@
-//! Kind Vhost: a virtual host of a broker.
+//! The Vhost custom resource: a virtual host.
 
 use super::common::{
     AdoptionPolicy, ClusterRef, DataDeletionPolicy, DeclaredStatus, SAME_CLUSTER, SAME_NAME,
@@ -6,7 +6,7 @@ use super::common::{
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
-/// A virtual host: a namespace of exchanges and queues inside a broker.
+/// The desired state of a virtual host, which is a namespace for exchanges and queues in a broker.
 #[derive(CustomResource, Clone, Debug, Deserialize, Serialize, KubeSchema)]
 #[kube(
     group = "fairlead.dev",
@@ -20,20 +20,23 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = SAME_CLUSTER, validation = SAME_NAME)]
 pub struct VhostSpec {
-    /// The broker that has it.
+    /// The BrokerCluster, in the same namespace, that hosts the virtual host. Immutable.
     pub cluster_ref: ClusterRef,
-    /// Its name in the broker; the object's own if it is not given.
+    /// The name of the virtual host in the broker. Defaults to `metadata.name`. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub name: Option<String>,
-    /// What it is for.
+    /// A free-form description of the virtual host.
     #[serde(default)]
     #[schemars(length(max = 1024))]
     pub description: String,
-    /// What happens to it when this object is deleted. It is empty when it has no queues.
+    /// What happens to the virtual host when this resource is deleted. `Delete` deletes it with all its
+    /// queues and messages. `DeleteIfEmpty` waits until it has no queues, and this resource remains until
+    /// then. `Retain` keeps it. The operator deletes only a virtual host that it created.
     #[serde(default)]
     pub deletion_policy: DataDeletionPolicy,
-    /// What happens when the broker has one of that name already.
+    /// What to do if the virtual host already exists in the broker. `Adopt` updates the existing virtual host
+    /// from the spec, but never deletes it. `Fail` leaves it unchanged and marks this resource as Degraded.
     #[serde(default)]
     pub adoption_policy: AdoptionPolicy,
 }

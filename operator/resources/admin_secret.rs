@@ -1,4 +1,5 @@
-//! The Secret `NAME-admin`, with the operator's own login and the file that tells the broker about it.
+//! The Secret `NAME-admin`, with the operator's credentials and the configuration file that defines that user
+//! in the broker.
 
 use super::{labels, metadata, password};
 use crate::crd::BrokerCluster;

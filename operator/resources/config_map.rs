@@ -1,4 +1,4 @@
-//! The ConfigMap `NAME-config` with broker.yaml: the user's `spec.config`, and what the operator needs.
+//! The ConfigMap `NAME-config` with broker.yaml, which merges `spec.config` with the operator's own settings.
 
 use super::{TLS_FOLDER, metadata};
 use crate::crd::{BrokerCluster, BrokerClusterSpec};
@@ -73,9 +73,9 @@ fn own() -> Map<String, Value> {
 fn refuse_own(spec: &BrokerClusterSpec) -> Result<(), Error> {
     let config = &spec.config;
     for (key, why) in [
-        ("listeners", "nothing: the ports are those of the Services"),
-        ("data_dir", "nothing: it is where the volume is"),
-        ("cluster", "nothing: a BrokerCluster is one broker in this version"),
+        ("listeners", "no value, because the Services use fixed ports"),
+        ("data_dir", "no value, because the operator sets it to the volume's mount path"),
+        ("cluster", "no value, because this version runs one broker per BrokerCluster"),
     ] {
         if let Some(value) = config.get(key) {
             return Err(invalid(key, value, why));
@@ -85,14 +85,18 @@ fn refuse_own(spec: &BrokerClusterSpec) -> Result<(), Error> {
         let tls = tls.as_object().ok_or_else(|| invalid("tls", tls, "a mapping"))?;
         // The value is not repeated: somebody may have put the private key itself there.
         if let Some(key) = ["certificate", "key", "amqp", "http"].iter().find(|key| tls.contains_key(**key)) {
-            return Err(invalid(&format!("tls.{key}"), "set", "nothing: spec.tls.secretName sets it"));
+            return Err(invalid(
+                &format!("tls.{key}"),
+                "set",
+                "no value, because the operator sets it from spec.tls.secretName",
+            ));
         }
     }
     match config.get("authentication").and_then(|value| value.get("plain_without_tls")) {
         Some(value) if value.as_bool() != Some(true) && spec.tls.is_none() => Err(invalid(
             "authentication.plain_without_tls",
             value,
-            "true, or spec.tls: the operator has to log in",
+            "true unless spec.tls is set, because the operator logs in with a password",
         )),
         _ => Ok(()),
     }
@@ -124,7 +128,7 @@ fn overlay(under: &mut Map<String, Value>, over: &Map<String, Value>) {
 /// The value cannot be written as YAML.
 pub fn yaml(value: &impl serde::Serialize) -> Result<String, Error> {
     serde_yaml::to_string(value)
-        .map_err(|error| Error::Unreadable(format!("cannot be written as YAML: {error}")))
+        .map_err(|error| Error::Unreadable(format!("cannot serialise to YAML: {error}")))
 }
 
 /// The SHA-256 hash of a file, in the form that the broker uses.
@@ -155,9 +159,9 @@ mod tests {
     #[test]
     fn keys_that_the_operator_sets_are_refused_by_name() {
         for (config, expected) in [
-            (json!({ "data_dir": "/data" }), "spec.config.data_dir is \"/data\": expected nothing"),
-            (json!({ "tls": { "key": "a" } }), "spec.config.tls.key is set: expected nothing"),
-            (json!({ "listeners": {} }), "spec.config.listeners is {}: expected nothing"),
+            (json!({ "data_dir": "/data" }), "spec.config.data_dir is \"/data\": expected no value"),
+            (json!({ "tls": { "key": "a" } }), "spec.config.tls.key is set: expected no value"),
+            (json!({ "listeners": {} }), "spec.config.listeners is {}: expected no value"),
             (
                 json!({ "authentication": { "plain_without_tls": false } }),
                 "spec.config.authentication.plain_without_tls is false: expected true",

@@ -1,5 +1,5 @@
-//! Checks whether an object already contains everything that is wanted, so that nothing is written without a
-//! change. Empty values count as missing, as they do for the API server.
+//! Checks whether an existing object already contains all desired fields, to avoid needless writes. Like the
+//! API server, it treats empty values as missing.
 
 use serde_json::Value;
 

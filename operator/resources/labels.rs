@@ -1,5 +1,5 @@
-//! The labels of a cluster's objects. The selector of a StatefulSet cannot be changed, so these labels cannot
-//! be either.
+//! The labels of a BrokerCluster's objects. They must not change, because a StatefulSet's selector is
+//! immutable.
 
 use std::collections::BTreeMap;
 

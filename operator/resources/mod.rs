@@ -1,8 +1,8 @@
-//! Creates the Kubernetes objects that a BrokerCluster or a User needs, each in its own file: pure functions
-//! from the spec to the object.
+//! Builds the Kubernetes objects that a BrokerCluster or a User needs. Each file has a pure function from the
+//! spec to one object.
 //!
-//! - `covers`: compares an existing object with the wanted one.
-//! - `labels`, `password`, `quantity`: used by several of them.
+//! - `covers`: compares an existing object with the desired one.
+//! - `labels`, `password`, `quantity`: shared helpers.
 
 pub mod admin_secret;
 pub mod binding_secret;

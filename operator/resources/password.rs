@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 pub fn random() -> Result<String, Error> {
     let mut bytes = [0; 24];
     getrandom::fill(&mut bytes).map_err(|error| Error::System {
-        what: "no random numbers for a password".into(),
+        what: "cannot get random bytes for a password".into(),
         source: std::io::Error::other(error),
     })?;
     Ok(BASE64_URL_SAFE_NO_PAD.encode(bytes))

@@ -1,5 +1,5 @@
-//! Checks quantities in the syntax of Kubernetes. If one is invalid, the API server answers as if it had an
-//! error itself, which does not help the user. So they are checked first.
+//! Validates Kubernetes quantities before they are sent. The API server reports an invalid quantity as an
+//! internal error, which does not help the user.
 
 use crate::crd::BrokerCluster;
 use crate::error::Error;
@@ -24,7 +24,7 @@ pub fn check(cluster: &BrokerCluster) -> Result<(), Error> {
         Some((field, Quantity(amount))) => Err(Error::Invalid {
             field,
             value: format!("\"{amount}\""),
-            expected: "a number with a unit of Kubernetes or none, such as 10Gi, 512Mi, 1G or 100m".into(),
+            expected: "a Kubernetes quantity, such as 10Gi, 512Mi, 1G or 100m".into(),
         }),
     }
 }
@@ -62,7 +62,7 @@ mod tests {
         let refused = |spec| check(&snapshot::cluster(spec)).unwrap_err().to_string();
         let storage = refused(json!({ "storage": { "size": "10GB" } }));
         assert!(
-            storage.starts_with("spec.storage.size is \"10GB\": expected a number with a unit"),
+            storage.starts_with("spec.storage.size is \"10GB\": expected a Kubernetes quantity"),
             "{storage}"
         );
         let memory = refused(json!({ "resources": { "limits": { "cpu": 1, "memory": "1 Gi" } } }));

@@ -13,7 +13,7 @@ pub fn check(name: &str, object: &Value) {
         std::fs::write(&path, &now).unwrap();
     }
     let before = std::fs::read_to_string(&path).unwrap_or_default();
-    assert_eq!(now, before, "{} is not what is made now", path.display());
+    assert_eq!(now, before, "{} differs from the generated object", path.display());
 }
 
 /// A cluster, as the API server would return it.

@@ -1,7 +1,7 @@
 //! The StatefulSet `NAME`, with the broker's pod and its volume.
 //!
-//! A change of the pod's template restarts the broker. So the template changes only when the user asks for
-//! another pod. Otherwise it stays as it is, whichever version of the operator has created it.
+//! Changing the pod template restarts the broker, so the template changes only when the user changes a
+//! setting that affects the pod. An operator upgrade leaves the existing template unchanged.
 
 use super::config_map::sha256;
 use super::covers::without_empty;

@@ -18,7 +18,7 @@ def test_more_than_one_replica_is_refused(namespace):
 
 
 def test_an_amount_that_kubernetes_cannot_read_is_named(namespace):
-    with pytest.raises(Refused, match='"1GB" is no size'):
+    with pytest.raises(Refused, match='"1GB" is not a valid size'):
         namespace.apply(declared("BrokerCluster", "large", storage={"size": "1GB"}))
     namespace.apply(declared("BrokerCluster", "heavy", resources={"limits": {"memory": "1GB"}}))
     message = degraded(namespace, "brokercluster", "heavy")

@@ -18,7 +18,7 @@ WRONG = {
     "chanels": {"config": {"limits": {"chanels": 5}}, **RESTARTING},
     "no-such-image": {"image": "localhost/no-such-image:1", "imagePullPolicy": "Never"},
     "does not fit": {"tls": {"secretName": "mismatch"}},
-    "has no node": {"placement": {"nodeSelector": {"no": "such"}}},
+    "cannot be scheduled": {"placement": {"nodeSelector": {"no": "such"}}},
     "spec.config.cluster": {"config": {"cluster": {"name": "a"}}},
 }
 

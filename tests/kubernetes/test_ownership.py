@@ -92,11 +92,11 @@ def test_an_adopted_user_loses_only_what_its_object_gave(broker, namespace):
 
 def test_a_user_with_all_rights_is_shown_and_warned_about(broker, namespace):
     broker.declare("User", "implicit")
-    warned(namespace, "implicit", "may do everything")
+    warned(namespace, "implicit", "has full access to every virtual host")
     assert "All" in namespace.kubectl("get", USER, "implicit").split()
     broker.declare("User", "implicit", access="None")
     assert vhosts_of(broker, "implicit") == []
-    with pytest.raises(Refused, match="expected one of them"):
+    with pytest.raises(Refused, match="access and permissions are mutually exclusive"):
         broker.declare("User", "both", access="All", permissions=[{"read": ".*"}])
 
 

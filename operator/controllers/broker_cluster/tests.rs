@@ -1,4 +1,4 @@
-//! Checks a cluster whose pod runs, with an API server and a broker that record what was written.
+//! Tests the BrokerCluster controller with a running pod, against a fake API server and a fake broker.
 
 use super::super::fake_kubernetes::{self, SharedServer, change};
 use super::*;
@@ -73,7 +73,7 @@ impl Fixture {
         fixture.reconcile().await;
         fixture.broker.lock().unwrap().in_force = fixture.written();
         fixture.reconcile().await;
-        assert_eq!(fixture.ready(), ("Ready".into(), "the broker serves".into()));
+        assert_eq!(fixture.ready(), ("Ready".into(), "the broker is ready".into()));
         fixture
     }
 
@@ -169,7 +169,7 @@ fn an_image_changes_only_when_its_user_changes_it() {
     assert_eq!(of(json!({}), Some("old:1"), Some("new:2")), Ok("old:1".into()));
     assert_eq!(of(json!({ "image": "own:3" }), Some("old:1"), Some("new:2")), Ok("own:3".into()));
     assert_eq!(of(json!({ "image": "" }), Some("old:1"), None), Ok("old:1".into()));
-    assert!(of(json!({}), None, None).unwrap_err().starts_with("spec.image is not given: expected an image"));
+    assert!(of(json!({}), None, None).unwrap_err().starts_with("spec.image is not set: expected an image"));
 }
 
 #[tokio::test]
@@ -178,7 +178,7 @@ async fn tls_replaces_the_pod_only_when_its_secret_and_configuration_are_there()
     let before = (fixture.object(SET), fixture.file());
     change(&fixture.kubernetes, CLUSTER, json!({ "spec": { "tls": { "secretName": "pair" } } }));
     fixture.reconcile().await;
-    assert_eq!(fixture.ready().1, "Secret 'pair' of spec.tls.secretName does not exist");
+    assert_eq!(fixture.ready().1, "Secret 'pair' (spec.tls.secretName) does not exist");
 
     let certificate = rcgen::generate_simple_self_signed([]).unwrap().cert.pem();
     let data = json!({ "tls.crt": k8s_openapi::ByteString(certificate.into()), "tls.key": "a2V5" });
@@ -197,7 +197,7 @@ async fn tls_replaces_the_pod_only_when_its_secret_and_configuration_are_there()
     assert_eq!(stateful_set::tls_secret(&serde_json::from_value(template).unwrap()), Some("pair"));
     assert_eq!(fixture.object("/api/v1/namespaces/shop/services/broker")["spec"]["ports"][2]["port"], 5671);
     let status = fixture.object(CLUSTER)["status"].take();
-    assert_eq!(status["conditions"][0]["message"], "pod 'broker-0' is replaced for spec.tls");
+    assert_eq!(status["conditions"][0]["message"], "pod 'broker-0' is being replaced to apply spec.tls");
     assert_eq!(status["endpoints"]["https"], "broker.shop.svc:15671");
 }
 
@@ -215,7 +215,7 @@ async fn the_keys_of_kubernetes_join_the_issuers_and_stay_when_they_cannot_be_re
     fixture.broker.lock().unwrap().in_force = fixture.written();
     fixture.kubernetes.lock().unwrap().objects.remove("/openid/v1/jwks");
     fixture.reconcile().await;
-    assert!(fixture.ready().1.starts_with("spec.serviceAccountLogins needs /openid/v1/jwks"));
+    assert!(fixture.ready().1.starts_with("cannot read /openid/v1/jwks for spec.serviceAccountLogins"));
 
     let issuers = serde_yaml::from_str::<Value>(&fixture.file()).unwrap()["token_issuers"].take();
     assert_eq!(issuers[0], json!({ "issuer": "shop" }));

@@ -1,4 +1,4 @@
-//! Checks a queue, with an API server and a broker that record what was written.
+//! Tests the generic controller with a Queue, against a fake API server and a fake broker.
 
 use super::super::fake_kubernetes::{self, SharedServer, change, merge, nothing};
 use super::*;
