@@ -1,6 +1,6 @@
-# The broker in an image from scratch: the program, the certificates of public authorities, and a folder for its data.
-#   docker build -f docker/Dockerfile -t fairlead .     builds the program too: it needs nothing but docker
-#   cargo xtask image                                          takes the program that cargo builds, by --build-context build=FOLDER
+# The broker's image, built from scratch. It contains the binary, the public CA certificates and a data directory.
+#   docker build -f docker/Dockerfile -t fairlead .     also compiles the binary, and requires only Docker
+#   cargo xtask image                                   uses a binary built by cargo (--build-context build=DIRECTORY)
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /build
 COPY . .
@@ -16,6 +16,6 @@ COPY --from=build --chown=10001:10001 /data/ /var/lib/fairlead/
 USER 10001:10001
 ENV FAIRLEAD_DATA_DIR=/var/lib/fairlead
 VOLUME /var/lib/fairlead
-# AMQP; metrics, health and management; both by TLS.
+# AMQP, HTTP (metrics, health checks and management), AMQP over TLS, and HTTPS.
 EXPOSE 5672 15672 5671 15671
 ENTRYPOINT ["/usr/bin/fairlead"]

@@ -1,8 +1,10 @@
 #!/bin/bash
-# image.sh DOCKERFILE FOLDER NAME ARCHIVE [ADDRESS]: builds the image NAME from what is in the folder, which also takes the place of a
-# stage "build"; by docker where its engine answers, else by buildah. The image is written to the archive, as `docker load` and
-# containerd read it. With an address (REGISTRY/PATH:TAG) it is pushed there too; who logged in by `docker login` or `buildah login` is
-# known to the registry.
+# Usage: image.sh DOCKERFILE DIRECTORY NAME ARCHIVE [ADDRESS]
+#
+# Builds the image NAME from DIRECTORY, which also replaces the Dockerfile's "build" stage. Uses Docker if its daemon is
+# running, and buildah otherwise. Writes the image to ARCHIVE, in a format that `docker load` and containerd can read.
+# If ADDRESS (REGISTRY/PATH:TAG) is given, also pushes the image, with the credentials from `docker login` or
+# `buildah login`.
 set -euo pipefail
 dockerfile=$(realpath "$1") folder=$(realpath "$2") name=$3 archive=$(realpath "$4") address=${5:-}
 rm -f "$archive"
@@ -17,7 +19,7 @@ if docker version &>/dev/null; then
   exit
 fi
 
-# What buildah writes is kept apart from the machine's, and only as long as this takes; it would leave a lock in /etc/cni.
+# Give buildah temporary storage and a temporary network directory. By default, it leaves a lock file in /etc/cni.
 storage=$(mktemp -d)
 trap 'rm -rf "$storage"' EXIT
 echo "network.network_config_dir = '$storage/cni'" >"$storage/containers.conf"
@@ -26,7 +28,7 @@ buildah() { command buildah --root "$storage/root" --runroot "$storage/run" --st
 buildah build --quiet --isolation chroot --build-context build="$folder" --file "$dockerfile" --tag "$name" "$folder" >/dev/null
 buildah push --quiet "$name" "docker-archive:$archive:$name"
 if [ -n "$address" ]; then
-  # As docker does: a registry on this machine may be without TLS.
+  # Like Docker, allow a registry on this machine to run without TLS.
   case $address in localhost:* | 127.* | "[::1]"*) plain=(--tls-verify=false) ;; *) plain=() ;; esac
   buildah push --quiet "${plain[@]}" "$name" "docker://$address"
   echo "$address"

@@ -1,6 +1,6 @@
-# The Kubernetes operator in an image from scratch: the program, and the certificates of public authorities.
-#   docker build -f docker/operator.Dockerfile -t fairlead-operator .     builds the program too: it needs nothing but docker
-#   cargo xtask image                              takes the program that cargo builds, by --build-context build=FOLDER
+# The Kubernetes operator's image, built from scratch. It contains the binary and the public CA certificates.
+#   docker build -f docker/operator.Dockerfile -t fairlead-operator .     also compiles the binary, and requires only Docker
+#   cargo xtask image                              uses a binary built by cargo (--build-context build=DIRECTORY)
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /build
 COPY . .

@@ -1,2 +1,2 @@
-# There is nothing to set. The kinds are templates, so that `helm upgrade` changes them too, and stay when the chart is
-# uninstalled: with a kind, Kubernetes would delete all objects of it.
+# This chart has no values. The CRDs are templates, so that `helm upgrade` updates them. `helm uninstall` keeps them,
+# because deleting a CRD deletes all of its resources.

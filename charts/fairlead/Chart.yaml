@@ -1,6 +1,6 @@
 apiVersion: v2
 name: fairlead
-description: The operator of Fairlead, an AMQP message broker, and a broker if wanted
+description: The Kubernetes operator for the Fairlead AMQP broker, and optionally one broker
 type: application
 version: 0.1.0
 appVersion: "0.1.0"

@@ -1,6 +1,7 @@
-# A broker on Amazon EC2 (EKS, or Kubernetes of your own): helm install fairlead charts/fairlead -f charts/fairlead/values-ec2.yaml ...
-# NOT TRIED ON EC2 YET. It needs the EBS CSI driver for volumes, and the AWS Load Balancer Controller for clients from
-# outside of the cluster.
+# A broker on Amazon EC2 (EKS or self-managed Kubernetes):
+#   helm install fairlead charts/fairlead -f charts/fairlead/values-ec2.yaml ...
+# NOT YET TESTED ON EC2. These values require the EBS CSI driver for volumes, and the AWS Load Balancer Controller for
+# clients outside the Kubernetes cluster.
 
 storageClass:
   name: fairlead-gp3
@@ -17,17 +18,18 @@ cluster:
       type: LoadBalancer
       loadBalancerClass: service.k8s.aws/nlb
       annotations:
-        # Reachable within the VPC only: without spec.tls, passwords and messages cross the network in clear. The HTTP port is on it too.
+        # The load balancer is reachable only within the VPC, because passwords and messages are unencrypted without
+        # spec.tls. It also exposes the HTTP port.
         service.beta.kubernetes.io/aws-load-balancer-scheme: internal
-        # Straight to the pod, in whichever zone it runs.
+        # Send traffic directly to the pod, in any zone.
         service.beta.kubernetes.io/aws-load-balancer-nlb-target-type: ip
         service.beta.kubernetes.io/aws-load-balancer-attributes: load_balancing.cross_zone.enabled=true
         service.beta.kubernetes.io/aws-load-balancer-healthcheck-protocol: http
         service.beta.kubernetes.io/aws-load-balancer-healthcheck-port: "15672"
         service.beta.kubernetes.io/aws-load-balancer-healthcheck-path: /health/ready
     placement:
-      # A volume lies in one zone, and its pod starts there only: it is made in the zone that the pod is first given.
-      # Brokers of several clusters are spread over the zones.
+      # The volume is created in the zone where the pod is first scheduled, and the pod then always runs in that zone.
+      # This constraint spreads the brokers of different BrokerClusters across zones.
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1

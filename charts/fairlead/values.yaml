@@ -1,27 +1,27 @@
-# The operator of Fairlead. Every value has its default here; docs/operating/kubernetes.md shows how they are used.
+# The values of the Fairlead operator's chart, with their defaults. See docs/operating/kubernetes.md for examples.
 
-# Where the operator's image is. No image is published yet: `cargo xtask image --push ADDRESS` builds and pushes it.
+# The operator's image. No image is published yet; build and push one with `cargo xtask image --push ADDRESS`.
 image:
-  repository: ""            # ADDRESS/fairlead-operator
-  tag: ""                   # the version of the chart's application
+  repository: ""            # required: ADDRESS/fairlead-operator
+  tag: ""                   # defaults to the chart's appVersion
   pullPolicy: IfNotPresent
 
-# What new brokers run, unless their `spec.image` says otherwise. Brokers that there are keep what they have.
+# The image for new brokers that do not set `spec.image`. Existing brokers keep their current image.
 brokerImage:
-  repository: ""            # beside the operator's: ADDRESS/fairlead
-  tag: ""                   # the operator's
+  repository: ""            # defaults to image.repository without "-operator": ADDRESS/fairlead
+  tag: ""                   # defaults to the operator's tag
 
-# Names of Secrets with logins for the registry, for the operator's pods: [{name: ...}]
+# Secrets with registry credentials for the operator's pods: [{name: ...}]
 imagePullSecrets: []
 
-# One works, the others take over within seconds.
+# The number of operator pods. One is the leader; if it fails, another takes over within seconds.
 replicas: 2
 
 resources:
   requests: {cpu: 10m, memory: 32Mi}
   limits: {memory: 64Mi}
 
-# error, warn, info, debug or trace
+# The operator's log level: error, warn, info, debug or trace.
 logLevel: info
 
 nodeSelector: {}
@@ -32,32 +32,34 @@ podLabels: {}
 podAnnotations: {}
 
 monitoring:
-  # Prometheus finds the operator's pods by annotations.
+  # Add prometheus.io scrape annotations to the operator's pods.
   annotations: true
-  # And by a PodMonitor, where the cluster knows that kind.
+  # Create a PodMonitor for the operator, if the PodMonitor CRD is installed.
   podMonitor: true
-  podMonitorLabels: {}      # what your Prometheus selects PodMonitors by, for example {release: prometheus}
-  # A dashboard as a ConfigMap with the label that Grafana's sidecar looks for.
+  podMonitorLabels: {}      # the labels that your Prometheus selects, for example {release: prometheus}
+  # Create a ConfigMap with a Grafana dashboard. Grafana's sidecar finds it by dashboardLabels.
   dashboard: true
   dashboardLabels: {grafana_dashboard: "1"}
 
-# A StorageClass for the volumes of brokers; none is made without a name.
+# An optional StorageClass for broker volumes. It is created only if `name` is set.
 storageClass:
   name: ""
   provisioner: ""
   parameters: {}
 
-# One broker, with what it has to have. Further ones, and most first ones, are objects of their own:
-# config/kubernetes/quickstart.yaml. `helm uninstall` leaves what is made here.
+# An optional broker and its resources, created by this chart. `helm uninstall` does not delete them. Brokers are usually
+# declared in separate manifests instead, as in config/kubernetes/quickstart.yaml.
 cluster:
   enabled: false
-  name: ""                  # the release's
-  # As in `kubectl explain brokercluster.spec`.
-  # TLS: {tls: {secretName: broker-tls}}. Tokens of service accounts: {serviceAccountLogins: true}.
+  name: ""                  # defaults to the release name
+  # The BrokerCluster's spec; see docs/reference/crds.md or `kubectl explain brokercluster.spec`.
+  # For TLS: {tls: {secretName: broker-tls}}. For service account tokens: {serviceAccountLogins: true}.
   spec: {}
-  # An export of RabbitMQ, imported after each install and upgrade that has it: --set-file cluster.definitions=FILE
+  # Definitions in RabbitMQ's export format. They are imported after each install or upgrade that sets this value:
+  # --set-file cluster.definitions=FILE
   definitions: ""
-  # Each by the name of its object, with the spec of its kind; the cluster is filled in. An upgrade deletes those that are gone.
+  # Each of these maps a resource name to its spec. The chart sets `clusterRef`. If you remove an entry, the next upgrade
+  # deletes its resource.
   vhosts: {}
   exchanges: {}             # stocks: {type: topic}
   queues: {}                # usa: {bindings: [{source: stocks, routingKey: "usa.#"}]}

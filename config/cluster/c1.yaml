@@ -1,9 +1,9 @@
-# One of two nodes on one machine; the other is c2.yaml. docs/clusters.md says what nodes on several machines need.
+# One of two nodes on one machine; the other is c2.yaml. For nodes on separate machines, see docs/clusters.md.
 listeners:
   amqp: "127.0.0.1:5670"
   http: "127.0.0.1:15670"
 data_dir: ./c1-data
-# For trying things out: clients need no login.
+# For local experiments only: authentication is disabled.
 authentication:
   required: false
 cluster:

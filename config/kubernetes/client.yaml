@@ -1,5 +1,5 @@
-# A client: it prints each message of the queue all-stocks (config/kubernetes/quickstart.yaml). Its image is Fairlead's own,
-# which has command-line clients in it; ADDRESS is where yours was pushed to:
+# A client that prints each message from the queue all-stocks (see config/kubernetes/quickstart.yaml). It uses the
+# Fairlead image, which includes command-line clients. Set ADDRESS to the registry path that you pushed the image to:
 #
 #     sed "s|ADDRESS|$ADDRESS|" config/kubernetes/client.yaml | kubectl apply -f -
 #     echo "1 GOOG 616.47" | kubectl exec -i client -- fairlead send --content-stdin stocks/nasdaq.goog
@@ -13,7 +13,7 @@ spec:
     - name: client
       image: ADDRESS/fairlead:0.1.0
       args: [receive, --forever, --ack-frequency, "1", all-stocks]
-      # Any application can do it like this: all that it needs is in the User's Secret.
+      # Any application can connect this way: the User's Secret contains all connection details.
       envFrom:
         - secretRef: {name: app-binding}
       env:

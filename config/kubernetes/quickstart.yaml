@@ -1,9 +1,9 @@
-# A broker, and what an application needs on it. Everything can be changed here and applied again.
+# A broker with a user, an exchange and two queues. You can edit this file and apply it again.
 #
 #     kubectl apply -f config/kubernetes/quickstart.yaml
 #     kubectl get brokerclusters,users,exchanges,queues
 
-# The broker. Clients in the cluster find it by its name: broker, or broker.NAMESPACE.svc from another namespace.
+# The broker. Its host name is `broker` in the same namespace, and broker.NAMESPACE.svc in other namespaces.
 apiVersion: fairlead.dev/v1alpha1
 kind: BrokerCluster
 metadata:
@@ -11,7 +11,7 @@ metadata:
 spec:
   storage: {size: 1Gi}
 ---
-# Who may come in. Its address, name and password are then in the Secret `app-binding`: nobody has to think of a password.
+# A user. The operator generates a password, and writes it with the address and user name to the Secret `app-binding`.
 apiVersion: fairlead.dev/v1alpha1
 kind: User
 metadata:
@@ -19,10 +19,10 @@ metadata:
 spec:
   clusterRef: {name: broker}
   permissions:
-    # Regular expressions of names: it is to use every queue and exchange, and to make or delete none.
+    # Regular expressions for names. This user may use every queue and exchange, but may not declare or delete any.
     - {vhost: /, configure: "", write: ".*", read: ".*"}
 ---
-# Where applications publish. A topic exchange hands a message to each queue whose binding fits its routing key.
+# The exchange to publish to. A topic exchange routes a message to each queue whose binding matches the routing key.
 apiVersion: fairlead.dev/v1alpha1
 kind: Exchange
 metadata:
@@ -31,7 +31,7 @@ spec:
   clusterRef: {name: broker}
   type: topic
 ---
-# A queue that gets every message: # stands for any words.
+# A queue that receives every message: # matches any number of words.
 apiVersion: fairlead.dev/v1alpha1
 kind: Queue
 metadata:
@@ -41,7 +41,7 @@ spec:
   bindings:
     - {source: stocks, routingKey: "#"}
 ---
-# A queue that gets those with a key like nasdaq.goog: * stands for one word. Of these it keeps the newest thousand.
+# A queue that receives messages with keys such as nasdaq.goog: * matches one word. It keeps the newest 1000 messages.
 apiVersion: fairlead.dev/v1alpha1
 kind: Queue
 metadata:

@@ -1,4 +1,4 @@
-{{- /* Names of objects: the release's, so that a second release does not collide. */}}
+{{- /* Object names include the release name, so that two releases do not collide. */}}
 {{- define "fairlead.name" -}}
 {{- if contains "fairlead" .Release.Name }}{{ .Release.Name }}{{ else }}{{ .Release.Name }}-fairlead{{ end }}-operator
 {{- end }}
@@ -18,21 +18,21 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- /* The operator's image. There is no default: none is published yet. */}}
 {{- define "fairlead.image" -}}
 {{- if not .Values.image.repository }}
-{{- fail "\n\nNo image is published yet, so the chart has to be told where yours is. In a checkout of Fairlead:\n\n    cargo xtask image --push ADDRESS\n    helm install fairlead charts/fairlead --namespace fairlead --create-namespace --set image.repository=ADDRESS/fairlead-operator\n" }}
+{{- fail "\n\nimage.repository is required, because no image is published yet. In a checkout of Fairlead, run:\n\n    cargo xtask image --push ADDRESS\n    helm install fairlead charts/fairlead --namespace fairlead --create-namespace --set image.repository=ADDRESS/fairlead-operator\n" }}
 {{- end }}
 {{- .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}
 
-{{- /* What brokers run: beside the operator's image, unless it is said. */}}
+{{- /* The broker's image. It defaults to the operator's repository without the suffix "-operator". */}}
 {{- define "fairlead.brokerImage" -}}
 {{- $beside := trimSuffix "-operator" .Values.image.repository }}
 {{- if and (not .Values.brokerImage.repository) .Values.image.repository (eq $beside .Values.image.repository) }}
-{{- fail (printf "\n\nimage.repository is %q, which does not end with \"-operator\": say where the broker's image is, with --set brokerImage.repository=ADDRESS/fairlead\n" .Values.image.repository) }}
+{{- fail (printf "\n\nimage.repository is %q, which does not end with \"-operator\": set the broker's image with --set brokerImage.repository=ADDRESS/fairlead\n" .Values.image.repository) }}
 {{- end }}
 {{- .Values.brokerImage.repository | default $beside }}:{{ .Values.brokerImage.tag | default .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}
 
-{{- /* What Pod Security `restricted` asks of a pod, and of a container. */}}
+{{- /* The pod and container settings that the Pod Security Standard `restricted` requires. */}}
 {{- define "fairlead.podSecurity" -}}
 runAsNonRoot: true
 runAsUser: 10001
@@ -49,7 +49,7 @@ capabilities: {drop: [ALL]}
 {{ .Values.cluster.name | default .Release.Name }}
 {{- end }}
 
-{{- /* A container with the clients of Fairlead's image, which finds broker, name and password in a User's Secret. */}}
+{{- /* A container for Fairlead's command-line clients. It reads the address and credentials from a User's Secret. */}}
 {{- define "fairlead.client" -}}
 image: {{ include "fairlead.brokerImage" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}

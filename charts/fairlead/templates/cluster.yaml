@@ -1,6 +1,6 @@
 {{- if .Values.cluster.enabled }}
 {{- $kinds := dict "vhosts" "Vhost" "exchanges" "Exchange" "queues" "Queue" "policies" "Policy" "users" "User" }}
-{{- /* Uninstalling the chart leaves them, and a new release of the same name takes them over. */}}
+{{- /* Uninstalling the chart keeps these resources, and a new release with the same name adopts them. */}}
 apiVersion: fairlead.dev/v1alpha1
 kind: BrokerCluster
 metadata:

@@ -1,13 +1,13 @@
 {{- if .Values.cluster.definitions }}
 {{- if not .Values.cluster.enabled }}
-{{- fail "cluster.definitions is given without a broker, expected cluster.enabled=true" }}
+{{- fail "cluster.definitions requires cluster.enabled=true" }}
 {{- end }}
 {{- $cluster := include "fairlead.cluster" . }}
 {{- $name := printf "%s-import" $cluster }}
 {{- $host := printf "%s.%s.svc" $cluster .Release.Namespace }}
 {{- $tls := .Values.cluster.spec.tls }}
 {{- $hook := dict "helm.sh/hook" "post-install,post-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
-# Definitions have hashes of passwords, so they are in a Secret.
+# Definitions contain password hashes, so they are stored in a Secret.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -17,7 +17,7 @@ metadata:
 data:
   definitions.json: {{ .Values.cluster.definitions | b64enc | quote }}
 ---
-# A file that is refused fails this Job, and leaves the broker as it is.
+# If the broker rejects the file, this Job fails and the broker is unchanged.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -25,10 +25,10 @@ metadata:
   labels: {{- include "fairlead.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: post-install,post-upgrade
-    # The Job stays, because its log says what had no counterpart.
+    # The Job is kept, because its log lists the definitions that could not be imported.
     helm.sh/hook-delete-policy: before-hook-creation
 spec:
-  # The broker may still be starting. The tries take about five minutes.
+  # The broker may still be starting. The retries take about five minutes.
   backoffLimit: 5
   ttlSecondsAfterFinished: 86400
   template:

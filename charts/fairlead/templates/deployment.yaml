@@ -59,7 +59,7 @@ spec:
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
-      # A lost node or zone takes one of them only, where there are several.
+      # Spread the replicas, so that the failure of one node or zone affects only one of them.
       topologySpreadConstraints:
         {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
         - topologyKey: {{ . }}
@@ -69,7 +69,7 @@ spec:
             matchLabels: {{- include "fairlead.selector" $ | nindent 14 }}
         {{- end }}
 ---
-# A node that is emptied waits until the other one is ready elsewhere.
+# Node drains evict only one operator pod at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,4 +1,4 @@
-# The addresses of the operator's pods by one name, for a Prometheus without annotations and PodMonitors.
+# A headless Service, so that a Prometheus that uses neither annotations nor PodMonitors can find the operator's pods.
 apiVersion: v1
 kind: Service
 metadata:

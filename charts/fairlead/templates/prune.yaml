@@ -1,5 +1,6 @@
 {{- if .Values.cluster.enabled }}
-# Deletes the objects that have left the values. Helm does not, because they are marked to outlive `helm uninstall`.
+# Deletes the resources that were removed from the values. Helm keeps them, because they are annotated to survive
+# `helm uninstall`.
 apiVersion: batch/v1
 kind: Job
 metadata:

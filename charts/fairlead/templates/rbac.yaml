@@ -4,7 +4,7 @@ metadata:
   name: {{ include "fairlead.name" . }}
   labels: {{- include "fairlead.labels" . | nindent 4 }}
 ---
-# What the operator does in all namespaces.
+# The operator's permissions in all namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -14,7 +14,7 @@ rules:
   - apiGroups: [fairlead.dev]
     resources: [brokerclusters]
     verbs: [get, list, watch]
-  # patch: finalizers.
+  # patch: to add and remove finalizers.
   - apiGroups: [fairlead.dev]
     resources: [vhosts, exchanges, queues, policies, users]
     verbs: [get, list, watch, patch]
@@ -24,16 +24,17 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch]
-  # Of Secrets it reads those with the label fairlead.dev/cluster, and those that a spec.tls names; a role cannot say so.
+  # The operator reads only Secrets that have the label fairlead.dev/cluster or are named in spec.tls. RBAC cannot
+  # express that restriction.
   - apiGroups: [""]
     resources: [services, configmaps, secrets]
     verbs: [get, list, watch, create, patch]
-  # patch: a pod is annotated when its configuration has changed, so that its node looks at once.
+  # patch: the operator annotates a pod after a configuration change, so that the kubelet refreshes its volumes.
   # create, delete: a short-lived pod checks a new image and configuration before the broker is restarted.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, patch, create, delete]
-  # To say why a broker does not start.
+  # To report why a broker does not start.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [list]
@@ -46,7 +47,7 @@ rules:
   - apiGroups: [monitoring.coreos.com]
     resources: [podmonitors]
     verbs: [get, create, patch, delete]
-  # The public keys that brokers check tokens of service accounts with.
+  # The public keys that brokers use to verify service account tokens.
   - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]
     verbs: [get]
 ---
@@ -62,7 +63,7 @@ roleRef:
 subjects:
   - {kind: ServiceAccount, name: {{ include "fairlead.name" . }}, namespace: {{ .Release.Namespace }}}
 ---
-# In its own namespace: which of its pods leads.
+# The operator's permissions in its own namespace. The Lease is for leader election.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -76,7 +77,7 @@ rules:
     resources: [leases]
     resourceNames: [fairlead-operator]
     verbs: [get, update]
-  # For the hook that deletes what has left the values.
+  # For the prune hook, which deletes resources that were removed from the values.
   - apiGroups: [fairlead.dev]
     resources: [vhosts, exchanges, queues, policies, users]
     verbs: [delete]
@@ -93,8 +94,8 @@ roleRef:
 subjects:
   - {kind: ServiceAccount, name: {{ include "fairlead.name" . }}, namespace: {{ .Release.Namespace }}}
 ---
-# A new lease at each installation: the operator need not wait until that of one before has run out. As a hook it is there before
-# the operator, which would make one itself.
+# Each installation gets a new Lease, so that the operator need not wait for an earlier installation's Lease to expire.
+# It is a hook so that it exists before the operator starts, which would otherwise create the Lease itself.
 apiVersion: coordination.k8s.io/v1
 kind: Lease
 metadata:

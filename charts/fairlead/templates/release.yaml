@@ -1,5 +1,5 @@
-# Before the chart is uninstalled: without an operator nobody would take Fairlead's finalizers off, and a namespace with
-# its objects could not be deleted. Brokers and what they keep stay.
+# Removes Fairlead's finalizers before the chart is uninstalled. Otherwise, a namespace with Fairlead resources could not
+# be deleted once the operator is gone. Brokers and their data are kept.
 apiVersion: batch/v1
 kind: Job
 metadata:

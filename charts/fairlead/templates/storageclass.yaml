@@ -5,13 +5,13 @@ kind: StorageClass
 metadata:
   name: {{ .name }}
   labels: {{- include "fairlead.labels" $ | nindent 4 }}
-  # Volumes that are there are grown by it.
+  # Kept on uninstall, because existing volumes need their StorageClass to be expanded.
   annotations: {helm.sh/resource-policy: keep}
-provisioner: {{ required "storageClass.provisioner is empty: who makes the volumes?" .provisioner }}
+provisioner: {{ required "storageClass.provisioner is required when storageClass.name is set" .provisioner }}
 {{- with .parameters }}
 parameters: {{- toYaml . | nindent 2 }}
 {{- end }}
-# The volume is made in the zone in which its pod starts.
+# The volume is created in the zone where its pod is scheduled.
 volumeBindingMode: WaitForFirstConsumer
 allowVolumeExpansion: true
 {{- end }}

@@ -1,7 +1,7 @@
 {{- if .Values.cluster.enabled }}
 {{- $name := printf "%s-test" (include "fairlead.cluster" .) }}
 {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
-# `helm test`: a user of its own sends a message through the Service, and receives it.
+# `helm test`: a dedicated user sends a message through the Service and receives it.
 apiVersion: fairlead.dev/v1alpha1
 kind: User
 metadata:
