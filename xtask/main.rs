@@ -7,6 +7,7 @@ mod fuzz;
 mod image;
 mod instructions;
 mod machine;
+mod reference;
 mod sim;
 mod test;
 mod tidy;
@@ -37,6 +38,8 @@ enum Command {
     Image(image::Arguments),
     /// Count the instructions that a message takes, by callgrind.
     Instructions(instructions::Arguments),
+    /// Generate the reference pages for the configuration and the CRDs.
+    Reference,
     /// Run seeds of the simulation.
     Sim(sim::Arguments),
     /// Run the core tests, or a higher tier with --all or --long.
@@ -53,6 +56,7 @@ fn main() -> ExitCode {
         Command::Fuzz(arguments) => fuzz::run(&arguments).map_err(Into::into),
         Command::Image(arguments) => image::run(&arguments).map_err(Into::into),
         Command::Instructions(arguments) => instructions::run(&arguments).map_err(Into::into),
+        Command::Reference => reference::run().map_err(Into::into),
         Command::Sim(arguments) => sim::run(&arguments).map_err(Into::into),
         Command::Test(arguments) => test::run(&arguments).map_err(Into::into),
         Command::Tidy => tidy::run().map_err(Into::into),
