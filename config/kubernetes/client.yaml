@@ -2,6 +2,7 @@
 # Fairlead image, which includes command-line clients. Set ADDRESS to the registry path that you pushed the image to:
 #
 #     sed "s|ADDRESS|$ADDRESS|" config/kubernetes/client.yaml | kubectl apply -f -
+#     kubectl wait --for=condition=Ready pod/client
 #     echo "1 GOOG 616.47" | kubectl exec -i client -- fairlead send --content-stdin stocks/nasdaq.goog
 #     kubectl logs client
 apiVersion: v1

@@ -17,7 +17,7 @@ RESTARTING = {"resources": {"limits": {"memory": "450Mi"}}}
 WRONG = {
     "chanels": {"config": {"limits": {"chanels": 5}}, **RESTARTING},
     "no-such-image": {"image": "localhost/no-such-image:1", "imagePullPolicy": "Never"},
-    "does not fit": {"tls": {"secretName": "mismatch"}},
+    "does not match": {"tls": {"secretName": "mismatch"}},
     "cannot be scheduled": {"placement": {"nodeSelector": {"no": "such"}}},
     "spec.config.cluster": {"config": {"cluster": {"name": "a"}}},
 }
