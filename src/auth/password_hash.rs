@@ -98,7 +98,7 @@ impl fmt::Display for PasswordHash {
 /// The error for a string that is not a [`PasswordHash`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "invalid password hash, expected base64 of a 4-byte salt followed by the SHA-256, SHA-512 or MD5 of \
+    "not a valid password hash, expected base64 of a 4-byte salt followed by the SHA-256, SHA-512 or MD5 of \
      salt and password"
 )]
 pub struct BadHash;

@@ -91,8 +91,8 @@ fn what_cannot_be_declared_is_found_by_the_check_and_by_the_start() {
          expected one of topology.exchanges, or a predeclared exchange such as amq.direct\n\
          {path}:3:37: topology.bindings[0].destination: no queue \"invoices\" is declared in \"/\", \
          expected one of topology.queues\n\
-         {path}:4:19: listeners.amqp: amqp is 127.0.0.1:9 and http 127.0.0.1:9, \
-         expected addresses that can be had at once\n",
+         {path}:4:19: listeners.amqp: amqp (127.0.0.1:9) conflicts with http (127.0.0.1:9), \
+         expected different addresses or ports\n",
         path = file.path()
     );
     check(&fairlead(&["check-config", file.path()], &[]), 2, "", &faults);
