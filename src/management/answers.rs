@@ -1,6 +1,7 @@
 //! Errors, in the JSON form that RabbitMQ's clients read: `{"error": WORD, "reason": TEXT}`.
 
 use crate::access::UntrustedReason;
+use crate::model::ErrorBody;
 use axum::Json;
 use axum::body::to_bytes;
 use axum::http::{HeaderValue, Method, StatusCode, header};
@@ -10,7 +11,6 @@ use fairlead_engine::auth::LoginFault;
 use fairlead_engine::report::NotOnDisk;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::branch::Xid;
-use serde_json::json;
 use std::path::PathBuf;
 
 /// The content type of plain text.
@@ -19,7 +19,7 @@ const TEXT: &str = "text/plain; charset=utf-8";
 const REASON_BYTES: usize = 64 << 10;
 
 /// The response to a request, or why there is none.
-pub(crate) type Answer = Result<Response, Fault>;
+pub(crate) type Answer<T = Response> = Result<T, Fault>;
 
 /// Why a request failed. The text of the error is the reason that the client reads.
 #[derive(Debug, thiserror::Error)]
@@ -177,6 +177,9 @@ pub(crate) enum Fault {
     /// A cursor is not one of this queue since the broker started.
     #[error("after is not a position in this queue since the broker started: begin again without it")]
     StaleCursor,
+    /// A response type has a form that JSON cannot represent. This is a bug.
+    #[error("failed to serialise the response: {0}")]
+    Serialise(serde_json::Error),
     /// The engine refused.
     #[error(transparent)]
     Refused(#[from] Refusal),
@@ -231,6 +234,7 @@ impl Fault {
             Fault::Paging(_) => (StatusCode::BAD_REQUEST, "invalid_pagination_parameters"),
             Fault::SnapshotRunning(_) | Fault::StaleCursor => (StatusCode::CONFLICT, "conflict"),
             Fault::NotOnDisk(_) | Fault::Ending => (StatusCode::SERVICE_UNAVAILABLE, "not_on_disk"),
+            Fault::Serialise(_) => (StatusCode::INTERNAL_SERVER_ERROR, "internal_error"),
             Fault::TooMuchUnread => (StatusCode::SERVICE_UNAVAILABLE, "too_much_unread"),
             Fault::Address(_) | Fault::Body(_) | Fault::Refused(_) | Fault::Command(_) => {
                 (StatusCode::BAD_REQUEST, "bad_request")
@@ -246,7 +250,7 @@ pub(crate) struct ToAudit(pub(crate) String);
 impl IntoResponse for Fault {
     fn into_response(self) -> Response {
         let (code, word) = self.code();
-        let mut answer = (code, Json(json!({ "error": word, "reason": self.to_string() }))).into_response();
+        let mut answer = (code, Json(ErrorBody { error: word, reason: self.to_string() })).into_response();
         if matches!(
             self,
             Fault::TagNeeded { .. } | Fault::OtherSite | Fault::LoginNeeded(_) | Fault::LoginNeededHere

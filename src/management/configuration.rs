@@ -10,12 +10,12 @@ use crate::metrics::journal::{counter, gauge};
 use axum::Json;
 use axum::extract::State;
 use prometheus::proto::MetricFamily;
+use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::{Value, json};
 use std::sync::{Mutex, PoisonError};
 
 /// A configuration file, as it was read.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct File {
     /// The path of the file.
     pub name: String,
@@ -35,12 +35,13 @@ pub struct Loaded {
     pub waiting_for_restart: Vec<String>,
 }
 
-/// A configuration that was refused.
-#[derive(Clone, Debug, Serialize)]
+/// A configuration that was rejected.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[schemars(rename = "RefusedConfiguration")]
 pub struct Refused {
-    /// What is wrong with the configuration, and where.
+    /// The error and its location.
     pub message: String,
-    /// The files that it was read from, as far as they could be read.
+    /// The files that could be read.
     pub files: Vec<File>,
 }
 
@@ -114,15 +115,23 @@ impl Configuration {
     }
 }
 
-/// Answers `/api/configuration`.
-pub(crate) async fn configuration(State(state): State<AppState>, _: Monitor) -> Json<Value> {
+/// The active configuration, and the reason why a newer one was rejected.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Configuration")]
+pub(crate) struct ConfigurationStatus {
+    files: Vec<File>,
+    /// Milliseconds since 1970.
+    loaded_at: u64,
+    error: Option<Refused>,
+    /// The changed keys that only take effect after a restart.
+    waiting_for_restart: Vec<String>,
+}
+
+/// Handles `/api/configuration`.
+pub(crate) async fn configuration(State(state): State<AppState>, _: Monitor) -> Json<ConfigurationStatus> {
     let Known { loaded, refused, .. } = state.options.configuration.known();
-    Json(json!({
-        "files": loaded.files,
-        "loaded_at": loaded.at,
-        "error": refused,
-        "waiting_for_restart": loaded.waiting_for_restart,
-    }))
+    let Loaded { files, at, waiting_for_restart } = loaded;
+    Json(ConfigurationStatus { files, loaded_at: at, error: refused, waiting_for_restart })
 }
 
 #[cfg(test)]

@@ -27,10 +27,12 @@ mod life;
 mod lists;
 mod messages;
 mod metrics;
+mod model;
 pub mod open_files;
 mod openapi;
 mod parameters;
 mod port;
+mod routes;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -45,10 +47,8 @@ pub use metrics::MetricsError;
 pub use port::startup::{Recovery, StartupServer};
 
 use access::{Logins, check_virtual_host, identify};
-use api::{bindings, connections, exchanges, nodes, policies, queues, restrictions, users, vhosts};
 use axum::Router;
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
-use axum::routing::{delete, get, post, put};
 use fairlead_engine::administration::Administration;
 use fairlead_engine::report::Source;
 use port::request_body::RequestMemory;
@@ -99,6 +99,8 @@ struct AppState {
     options: Options,
     snapshots: snapshot::Snapshots,
     samples: Arc<fairlead_engine::samples::Samples>,
+    reading_slots: messages::Slots,
+    large_publish_slots: messages::Slots,
 }
 
 /// Answers requests for as long as the future is polled.
@@ -126,15 +128,12 @@ fn router<B: Source + Administration>(broker: Arc<B>, options: Options) -> Route
         logins: Arc::default(),
         options,
         snapshots: snapshot::Snapshots::default(),
+        reading_slots: messages::Slots::for_reading(),
+        large_publish_slots: messages::Slots::for_large_publishes(),
     };
     let unread = UnreadBytes::default();
-    let api = status_routes()
-        .merge(topology_routes())
-        .merge(access_routes())
-        .merge(message_routes())
-        .merge(parameter_routes())
-        .merge(health_routes())
-        .route_layer(from_fn(lists::plain::shape))
+    let api = routes::api()
+        .into_router()
         .route_layer(from_fn(api::refuse_dry_run))
         .route_layer(from_fn_with_state(state.clone(), check_virtual_host))
         .fallback(api::not_found)
@@ -142,193 +141,12 @@ fn router<B: Source + Administration>(broker: Arc<B>, options: Options) -> Route
         .layer(map_response(answers::refusal_to_json))
         .layer(from_fn_with_state(unread.clone(), port::unread::limit_unread))
         .layer(from_fn_with_state(state.clone(), identify));
-    Router::new()
-        .route("/metrics", get(metrics::metrics))
-        .route("/metrics/rabbitmq", get(metrics::rabbitmq::metrics))
-        .route("/metrics/per-object", get(metrics::rabbitmq::per_object))
-        .route("/metrics/detailed", get(metrics::rabbitmq::detailed))
+    routes::metrics()
+        .into_router()
         .layer(from_fn_with_state(unread, port::unread::limit_unread))
-        .route("/health/live", get(health::live))
-        .route("/health/ready", get(health::ready))
+        .merge(routes::probes().into_router())
         .method_not_allowed_fallback(api::no_method)
         .merge(api)
         .layer(from_fn_with_state(memory, port::request_body::manage))
         .with_state(state)
-}
-
-/// Routes that show what the broker is doing, and those for operators on the machine itself.
-fn status_routes() -> Router<AppState> {
-    Router::new()
-        .route("/api/overview", get(api::overview))
-        .route("/api/openapi.json", get(openapi::show))
-        .route("/api/cluster", get(cluster::status))
-        .route("/api/cluster/forget", post(cluster::forget))
-        .route("/api/cluster/found", post(cluster::found))
-        .route("/api/nodes", get(nodes::all))
-        .route("/api/nodes/{name}", get(nodes::one))
-        .route("/api/nodes/{name}/memory", get(nodes::memory))
-        .route("/api/federation-links", get(api::empty_list))
-        .route("/api/federation-links/{vhost}", get(api::empty_list))
-        .route("/api/shovels", get(api::empty_list))
-        .route("/api/shovels/{vhost}", get(api::empty_list))
-        .route("/api/queues/{vhost}/{name}/contents", delete(queues::purge))
-        .route("/api/branches", get(api::branches::branches))
-        .route("/api/branches/{vhost}", get(api::branches::branches))
-        .route("/api/branches/{vhost}/{xid}", delete(api::branches::end))
-        .route("/api/configuration", get(configuration::configuration))
-        .route("/api/connections", get(connections::all))
-        .route("/api/connections/{name}", get(connections::one).delete(connections::close))
-        .route("/api/connections/{name}/channels", get(connections::channels_of))
-        .route(
-            "/api/connections/username/{user}",
-            get(connections::of_user).delete(connections::close_of_user),
-        )
-        .route("/api/channels/{name}", get(connections::channel))
-        .route("/api/channels", get(connections::channels))
-        .route("/api/consumers", get(connections::consumers))
-        .route("/api/consumers/{vhost}", get(connections::consumers))
-        .route("/api/journal/snapshot", get(snapshot::progress).post(snapshot::begin))
-        .route("/api/vhosts/{vhost}/connections", get(connections::all))
-        .route("/api/vhosts/{vhost}/channels", get(connections::channels))
-}
-
-/// Routes for virtual hosts and what is declared in them.
-fn topology_routes() -> Router<AppState> {
-    Router::new()
-        .route("/api/definitions", get(definitions::show).post(definitions::take))
-        .route("/api/definitions/{vhost}", get(definitions::show).post(definitions::take))
-        .route("/api/vhosts", get(vhosts::all))
-        .route("/api/vhosts/{vhost}", get(vhosts::one).put(vhosts::put).delete(vhosts::delete))
-        .route("/api/vhosts/{vhost}/deletion/protection", post(vhosts::protect).delete(vhosts::protect))
-        .route("/api/owners", get(api::owners::all))
-        .route(
-            "/api/owners/{object_kind}/{name}",
-            get(api::owners::one).put(api::owners::put).delete(api::owners::delete),
-        )
-        .route("/api/aliveness-test/{vhost}", get(vhosts::is_alive))
-        .route("/api/queues", get(queues::all))
-        .route("/api/queues/detailed", get(queues::detailed))
-        .route("/api/queues/{vhost}", get(queues::all))
-        .route("/api/queues/{vhost}/{name}", get(queues::one).put(queues::put).delete(queues::delete))
-        .route("/api/queues/{vhost}/{name}/bindings", get(queues::bindings))
-        .route("/api/exchanges", get(exchanges::all))
-        .route("/api/exchanges/{vhost}", get(exchanges::all))
-        .route(
-            "/api/exchanges/{vhost}/{name}",
-            get(exchanges::one).put(exchanges::put).delete(exchanges::delete),
-        )
-        .route("/api/exchanges/{vhost}/{name}/bindings/source", get(exchanges::bindings_from))
-        .route("/api/exchanges/{vhost}/{name}/bindings/destination", get(exchanges::bindings_to))
-        .route("/api/bindings", get(bindings::all))
-        .route("/api/bindings/{vhost}", get(bindings::all))
-        .route(
-            "/api/bindings/{vhost}/e/{source}/{kind}/{destination}",
-            get(bindings::between).post(bindings::bind),
-        )
-        .route(
-            "/api/bindings/{vhost}/e/{source}/{kind}/{destination}/{properties_key}",
-            get(bindings::one).delete(bindings::unbind),
-        )
-        .route("/api/policies", get(policies::all))
-        .route("/api/policies/{vhost}", get(policies::all))
-        .route("/api/policies/{vhost}/{name}", get(policies::one).put(policies::put).delete(policies::delete))
-}
-
-/// Routes for users and their permissions.
-fn access_routes() -> Router<AppState> {
-    Router::new()
-        .route("/api/whoami", get(users::whoami))
-        .route("/api/users", get(users::all))
-        .route("/api/users/bulk-delete", post(users::delete_many))
-        .route("/api/users/without-permissions", get(users::without_permissions))
-        .route("/api/users/{name}", get(users::one).put(users::put).delete(users::delete))
-        .route("/api/users/{name}/permissions", get(users::permissions_of_user))
-        .route("/api/permissions", get(users::permissions))
-        .route(
-            "/api/permissions/{vhost}/{user}",
-            get(users::permission_of).put(users::permit).delete(users::forbid),
-        )
-        .route("/api/vhosts/{vhost}/permissions", get(users::permissions_in_vhost))
-        .route("/api/topic-permissions", get(restrictions::topics))
-        .route(
-            "/api/topic-permissions/{vhost}/{name}",
-            get(restrictions::topics).put(restrictions::put_topic).delete(restrictions::delete_topics),
-        )
-        .route("/api/topic-permissions/{vhost}/{name}/{exchange}", delete(restrictions::delete_topics))
-        .route("/api/users/{name}/topic-permissions", get(restrictions::topics))
-        .route("/api/vhosts/{vhost}/topic-permissions", get(restrictions::topics))
-        .route("/api/user-limits", get(restrictions::user_limits))
-        .route("/api/user-limits/{name}", get(restrictions::user_limits))
-        .route(
-            "/api/user-limits/{name}/{limit}",
-            put(restrictions::put_limit).delete(restrictions::delete_limit),
-        )
-        .route("/api/vhost-limits", get(restrictions::host_limits))
-        .route("/api/vhost-limits/{vhost}", get(restrictions::host_limits))
-        .route(
-            "/api/vhost-limits/{vhost}/{limit}",
-            put(restrictions::put_limit).delete(restrictions::delete_limit),
-        )
-}
-
-/// Routes for messages. All are POST, so no link and no page of another site can set them off.
-fn message_routes() -> Router<AppState> {
-    Router::new()
-        .route(
-            "/api/exchanges/{vhost}/{name}/publish",
-            post(messages::publish::publish).layer(axum::Extension(messages::Slots::for_large_publishes())),
-        )
-        .route("/api/exchanges/{vhost}/{name}/route", post(messages::publish::route))
-        .route("/api/queues/{vhost}/{name}/get", post(messages::read::get))
-        .route("/api/queues/{vhost}/{name}/browse", post(messages::read::browse))
-        .route("/api/queues/{vhost}/{name}/move", post(messages::transfer::move_to))
-        .route("/api/queues/{vhost}/{name}/retry", post(messages::transfer::retry))
-        .layer(axum::Extension(messages::Slots::for_reading()))
-}
-
-/// Routes for operator policies, parameters and feature flags.
-fn parameter_routes() -> Router<AppState> {
-    use parameters::{features, global, operator_policies};
-    Router::new()
-        .route("/api/operator-policies", get(operator_policies::all))
-        .route("/api/operator-policies/{vhost}", get(operator_policies::all))
-        .route(
-            "/api/operator-policies/{vhost}/{name}",
-            get(operator_policies::one).put(operator_policies::put).delete(operator_policies::delete),
-        )
-        .route("/api/parameters", get(parameters::all))
-        .route("/api/parameters/{component}", get(parameters::all))
-        .route("/api/parameters/{component}/{vhost}", get(parameters::all))
-        .route(
-            "/api/parameters/{component}/{vhost}/{name}",
-            get(parameters::one).put(parameters::put).delete(parameters::delete),
-        )
-        .route("/api/global-parameters", get(global::all))
-        .route("/api/global-parameters/{name}", get(global::one).put(global::put).delete(global::delete))
-        .route("/api/cluster-name", get(global::show_cluster_name).put(global::put_cluster_name))
-        .route("/api/feature-flags", get(features::flags))
-        .route("/api/feature-flags/{name}/enable", put(features::enable))
-        .route("/api/deprecated-features", get(features::none))
-        .route("/api/deprecated-features/used", get(features::none))
-        .route("/api/extensions", get(features::none))
-}
-
-/// Routes for RabbitMQ's health checks, and what its upgrade scripts call with them.
-fn health_routes() -> Router<AppState> {
-    use health::checks;
-    Router::new()
-        .route("/api/health/checks/alarms", get(checks::alarms))
-        .route("/api/health/checks/local-alarms", get(checks::alarms))
-        .route("/api/health/checks/certificate-expiration/{within}/{unit}", get(checks::certificates))
-        .route("/api/health/checks/port-listener/{port}", get(checks::port))
-        .route("/api/health/checks/protocol-listener/{protocol}", get(checks::protocol))
-        .route("/api/health/checks/virtual-hosts", get(checks::in_service))
-        .route("/api/health/checks/is-in-service", get(checks::in_service))
-        .route("/api/health/checks/ready-to-serve-clients", get(checks::ready_to_serve))
-        .route("/api/health/checks/below-node-connection-limit", get(checks::below_connection_limit))
-        .route("/api/health/checks/node-is-mirror-sync-critical", get(checks::not_critical))
-        .route("/api/health/checks/node-is-quorum-critical", get(checks::not_critical))
-        .route("/api/rebalance/queues", post(checks::rebalance))
-        .route("/api/healthchecks/node", get(checks::alarms))
-        .route("/api/healthchecks/node/{name}", get(checks::node))
 }

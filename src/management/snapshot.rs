@@ -6,46 +6,82 @@
 use crate::AppState;
 use crate::access::{Monitor, Operator};
 use crate::answers::{Answer, Fault};
-use crate::api::Fields;
+use crate::api::fields::{Body, Fields, FromFields};
+use crate::openapi::{Operation, Output};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::response::IntoResponse;
-use serde_json::{Value, json};
+use axum::response::{IntoResponse, Response};
+use schemars::JsonSchema;
+use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-/// The state of the last snapshot.
-#[derive(Clone, Debug, Default)]
-enum Progress {
-    /// No snapshot was made yet.
+/// The state of the last snapshot of the data directory.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+#[schemars(rename = "Snapshot")]
+pub(crate) struct Progress {
+    state: Stage,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    folder: Option<PathBuf>,
+    /// The journal position up to which a finished snapshot is complete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    position: Option<u64>,
+    /// How long a finished snapshot took.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    seconds: Option<f64>,
+    /// Why the snapshot failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+enum Stage {
     #[default]
-    Idle,
-    Running(PathBuf),
-    Done {
-        folder: PathBuf,
-        position: u64,
-        seconds: f64,
-    },
-    Failed {
-        folder: PathBuf,
-        reason: String,
-    },
+    None,
+    Running,
+    Done,
+    Failed,
 }
 
 impl Progress {
-    fn to_json(&self) -> Value {
-        match self {
-            Progress::Idle => json!({ "state": "none" }),
-            Progress::Running(folder) => json!({ "state": "running", "folder": folder }),
-            Progress::Done { folder, position, seconds } => {
-                json!({ "state": "done", "folder": folder, "position": position, "seconds": seconds })
-            }
-            Progress::Failed { folder, reason } => {
-                json!({ "state": "failed", "folder": folder, "reason": reason })
-            }
+    fn new(state: Stage, folder: PathBuf) -> Progress {
+        Progress { state, folder: Some(folder), ..Progress::default() }
+    }
+}
+
+/// The destination of a snapshot.
+#[derive(JsonSchema)]
+pub(crate) struct NewSnapshot {
+    /// An absolute path on the broker's machine.
+    folder: PathBuf,
+}
+
+impl FromFields for NewSnapshot {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        let folder = PathBuf::from(fields.needed_text("folder")?);
+        if !folder.is_absolute() {
+            return Err(Fault::Body(format!("folder is {folder:?}, expected an absolute path")));
         }
+        Ok(NewSnapshot { folder })
+    }
+}
+
+/// Status 202 with the state of a snapshot that has started.
+pub(crate) struct Started(Progress);
+
+impl IntoResponse for Started {
+    fn into_response(self) -> Response {
+        (StatusCode::ACCEPTED, Json(self.0)).into_response()
+    }
+}
+
+impl Output for Started {
+    fn describe(operation: &mut Operation<'_>) {
+        operation.json_response::<Progress>(StatusCode::ACCEPTED);
     }
 }
 
@@ -65,31 +101,32 @@ impl Snapshots {
     /// Marks a snapshot as running, unless another one is.
     fn begin(&self, folder: &Path) -> Result<(), Fault> {
         let mut progress = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Progress::Running(other) = &*progress {
+        if let Progress { state: Stage::Running, folder: Some(other), .. } = &*progress {
             return Err(Fault::SnapshotRunning(other.clone()));
         }
-        *progress = Progress::Running(folder.to_path_buf());
+        *progress = Progress::new(Stage::Running, folder.to_path_buf());
         Ok(())
     }
 }
 
 /// Shows the state of the last snapshot.
-pub(crate) async fn progress(State(state): State<AppState>, _: Monitor) -> Json<Value> {
-    Json(state.snapshots.get().to_json())
+pub(crate) async fn progress(State(state): State<AppState>, _: Monitor) -> Json<Progress> {
+    Json(state.snapshots.get())
 }
 
 /// Starts a snapshot. The body's `folder` is a path on the broker's machine.
-pub(crate) async fn begin(State(state): State<AppState>, Operator(by): Operator, fields: Fields) -> Answer {
-    let folder = PathBuf::from(fields.needed_text("folder")?);
-    if !folder.is_absolute() {
-        return Err(Fault::Body(format!("folder is {folder:?}, expected an absolute path")));
-    }
+pub(crate) async fn begin(
+    State(state): State<AppState>,
+    Operator(by): Operator,
+    body: Body<NewSnapshot>,
+) -> Answer<Started> {
+    let NewSnapshot { folder } = body.parse()?;
     state.snapshots.begin(&folder)?;
     let (peer, user, name) = (by.peer, &*by.user, folder.to_string_lossy().into_owned());
     tracing::info!(target: "audit", audit = "change", %peer, user, folder = name, "snapshot begun");
-    let running = state.snapshots.get().to_json();
+    let running = state.snapshots.get();
     tokio::task::spawn_blocking(move || make(&state, folder));
-    Ok((StatusCode::ACCEPTED, Json(running)).into_response())
+    Ok(Started(running))
 }
 
 /// Makes a snapshot, and logs the outcome. The client chose the folder's name, so it is logged as a text
@@ -101,12 +138,16 @@ fn make(state: &AppState, folder: PathBuf) {
         Ok(snapshot) => {
             let seconds = began.elapsed().as_secs_f64();
             tracing::info!(folder = name, position = snapshot.position, seconds, "snapshot made");
-            Progress::Done { folder, position: snapshot.position, seconds }
+            Progress {
+                position: Some(snapshot.position),
+                seconds: Some(seconds),
+                ..Progress::new(Stage::Done, folder)
+            }
         }
         Err(error) => {
             let error = error.to_string();
             tracing::warn!(folder = name, error, "no snapshot could be made");
-            Progress::Failed { folder, reason: error }
+            Progress { reason: Some(error), ..Progress::new(Stage::Failed, folder) }
         }
     };
     state.snapshots.set(progress);

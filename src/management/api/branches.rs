@@ -1,30 +1,54 @@
 //! `/api/branches`: the prepared branches of distributed transactions. An operator can end them.
 
+use crate::AppState;
 use crate::access::{Operator, Visible};
 use crate::answers::{Answer, Fault};
-use crate::api::pages::Paging;
-use crate::{AppState, to_json};
+use crate::api::pages::{List, Paging};
+use crate::model::Empty;
 use axum::Json;
 use axum::extract::{Path, Query, State};
-use axum::response::IntoResponse;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::branch::{BranchFault, Xid};
-use serde::Deserialize;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use tracing::warn;
+
+/// A prepared branch of a distributed transaction.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Branch {
+    vhost: Arc<str>,
+    xid: String,
+    global_id: String,
+    branch_id: String,
+    queues: Vec<Arc<str>>,
+    bytes: u64,
+}
 
 /// Lists all prepared branches, or those of one virtual host.
 pub(crate) async fn branches(
     State(state): State<AppState>,
     visible: Visible,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Branch>> {
     let branches = visible.of(state.source.branches(), |branch| &branch.vhost);
-    paging.answer(&branches, |branch| &branch.vhost, to_json::branch)
+    paging.list(
+        &branches,
+        |branch| &branch.vhost,
+        |branch| Branch {
+            vhost: Arc::clone(&branch.vhost),
+            xid: branch.xid.to_string(),
+            global_id: branch.xid.global.escape_ascii().to_string(),
+            branch_id: branch.xid.branch.escape_ascii().to_string(),
+            queues: branch.queues.clone(),
+            bytes: branch.bytes,
+        },
+    )
 }
 
-/// How a branch is to end.
-#[derive(Clone, Copy, Debug, Deserialize)]
+/// Whether to commit the branch or to roll it back.
+#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
+#[schemars(inline, rename = "Decision")]
 #[serde(rename_all = "lowercase")]
 enum Outcome {
     Commit,
@@ -32,7 +56,8 @@ enum Outcome {
 }
 
 /// The query parameters of a request that ends a branch.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "Outcome")]
 pub(crate) struct EndQuery {
     outcome: Outcome,
 }
@@ -43,7 +68,7 @@ pub(crate) async fn end(
     Operator(by): Operator,
     Path((vhost, name)): Path<(String, String)>,
     Query(EndQuery { outcome }): Query<EndQuery>,
-) -> Answer {
+) -> Answer<Json<Empty>> {
     let xid: Xid = name.parse().map_err(|error| Fault::Body(format!("the xid '{name}': {error}")))?;
     let ended = state.source.end_branch(&vhost, &xid, matches!(outcome, Outcome::Commit));
     let ended = ended.map_err(|refusal| match refusal {
@@ -54,5 +79,5 @@ pub(crate) async fn end(
     ended?.on_disk().await?;
     let (peer, user) = (by.peer, &*by.user);
     warn!(target: "audit", audit = "change", %peer, user, vhost, %xid, ?outcome, "a prepared branch was ended by hand");
-    Ok(Json(json!({})).into_response())
+    Ok(Json(Empty {}))
 }

@@ -2,8 +2,9 @@
 
 use crate::AppState;
 use crate::answers::{Answer, Fault};
+use crate::openapi::{Operation, Output};
 use axum::http::StatusCode;
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, NoContent, Response};
 use fairlead_engine::access::Holder;
 use fairlead_engine::administration::{
     self, Administration, Command, DeleteIf, Done, Outcome, Thing, TopicPermission,
@@ -11,6 +12,7 @@ use fairlead_engine::administration::{
 use fairlead_engine::auth::{PasswordHash, Secret};
 use fairlead_engine::events::Actor;
 use fairlead_kernel::settings::Destination;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -38,43 +40,76 @@ pub(crate) async fn carry_out_all(state: &AppState, commands: Vec<Command>, by: 
     Ok(())
 }
 
-/// Answers with status 201 if something was created, and with 204 if it was there already.
-pub(crate) async fn put(state: &AppState, command: Command, by: Actor) -> Answer {
-    let code = match carry_out(state, command, by).await? {
-        Outcome::Made => StatusCode::CREATED,
-        Outcome::Changed | Outcome::Unchanged | Outcome::Deleted { .. } => StatusCode::NO_CONTENT,
-    };
-    Ok(code.into_response())
+/// The result of a `PUT`: status 201 if it created the object, and 204 if the object existed.
+pub(crate) enum Stored {
+    Created,
+    Existed,
 }
 
-/// Deletes something, and answers with status 204.
-pub(crate) async fn delete(state: &AppState, command: Command, by: Actor) -> Answer {
+impl IntoResponse for Stored {
+    fn into_response(self) -> Response {
+        match self {
+            Stored::Created => StatusCode::CREATED.into_response(),
+            Stored::Existed => StatusCode::NO_CONTENT.into_response(),
+        }
+    }
+}
+
+impl Output for Stored {
+    fn describe(operation: &mut Operation<'_>) {
+        operation.empty_response(StatusCode::CREATED);
+        operation.empty_response(StatusCode::NO_CONTENT);
+    }
+}
+
+/// Executes a command that creates or updates an object.
+pub(crate) async fn put(state: &AppState, command: Command, by: Actor) -> Answer<Stored> {
+    Ok(match carry_out(state, command, by).await? {
+        Outcome::Made => Stored::Created,
+        Outcome::Changed | Outcome::Unchanged | Outcome::Deleted { .. } => Stored::Existed,
+    })
+}
+
+/// Executes a command, and returns status 204 regardless of what it changed.
+pub(crate) async fn apply(state: &AppState, command: Command, by: Actor) -> Answer<NoContent> {
     carry_out(state, command, by).await?;
-    Ok(StatusCode::NO_CONTENT.into_response())
+    Ok(NoContent)
 }
 
-/// The conditions of a deletion. An underscore in a name is accepted, because ignoring it would delete messages.
-#[derive(Debug, Default, Deserialize)]
-pub(crate) struct Conditions {
-    /// Only `true` sets the condition, as with RabbitMQ.
+// Conditions may also be spelled with an underscore, because ignoring a misspelled one would delete messages.
+/// A condition for deleting a queue or an exchange.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct IfUnused {
+    /// Only delete a queue without consumers, or an exchange without bindings.
     #[serde(rename = "if-unused", alias = "if_unused")]
+    #[schemars(with = "Option<bool>")]
     unused: Option<String>,
+}
+
+/// Conditions for deleting a queue.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct IfEmpty {
+    /// Only delete the queue if it has no ready messages.
     #[serde(rename = "if-empty", alias = "if_empty")]
+    #[schemars(with = "Option<bool>")]
     empty: Option<String>,
+    /// Only delete the queue if it has no messages at all and is not part of an open transaction.
     #[serde(rename = "if-drained", alias = "if_drained")]
+    #[schemars(with = "Option<bool>")]
     drained: Option<String>,
 }
 
-impl Conditions {
-    /// Whether to delete only what nothing uses.
-    pub(crate) fn if_unused(&self) -> Result<bool, Fault> {
+impl IfUnused {
+    pub(crate) fn parse(&self) -> Result<bool, Fault> {
         condition("if-unused", self.unused.as_deref())
     }
+}
 
-    /// The conditions for a queue.
-    pub(crate) fn of_queue(&self) -> Result<DeleteIf, Fault> {
+impl IfEmpty {
+    /// All conditions for deleting a queue.
+    pub(crate) fn parse(&self, if_unused: &IfUnused) -> Result<DeleteIf, Fault> {
         Ok(DeleteIf {
-            unused: self.if_unused()?,
+            unused: if_unused.parse()?,
             empty: condition("if-empty", self.empty.as_deref())?,
             drained: condition("if-drained", self.drained.as_deref())?,
         })
@@ -224,7 +259,8 @@ fn new_rights(command: &Command) -> Option<String> {
         Command::SetLimit { limit, value: Some(value), .. } => format!("{} {value}", limit.name()),
         Command::SetLimit { limit, value: None, .. } => format!("no {}", limit.name()),
         Command::PutPolicy { policy, .. } | Command::PutOperatorPolicy { policy, .. } => {
-            format!("pattern '{:.1024}', definition {}", policy.pattern, super::policies::definition(policy))
+            let definition = serde_json::json!(crate::model::policies::PolicyDefinition::new(policy));
+            format!("pattern '{:.1024}', definition {definition}", policy.pattern)
         }
         _ => return None,
     })

@@ -1,19 +1,20 @@
 //! `/api/connections`, `/api/channels` and `/api/consumers`: what clients have open. Connections can be
 //! closed.
 
+use crate::AppState;
 use crate::access::{Caller, Visible};
 use crate::answers::{Answer, Fault};
-use crate::api::pages::Paging;
-use crate::lists::object::Object;
-use crate::lists::rates::Figures;
-use crate::{AppState, to_json};
+use crate::api::pages::{List, One, Paging};
+use crate::lists::rates::{Figures, Sampling};
+use crate::model::clients::{Channel, Connection, Consumer, channel_name};
+use crate::openapi::{Input, Operation};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{FromRequestParts, Path, Query, State};
-use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::response::IntoResponse;
+use axum::response::NoContent;
 use fairlead_engine::events::Actor;
 use fairlead_engine::report::{ChannelReport, ConnectionReport};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use tracing::info;
 
@@ -24,10 +25,10 @@ const CLOSED_BY_OPERATOR: &str = "Closed via management plugin";
 pub(crate) async fn all(
     State(state): State<AppState>,
     visible: Visible,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Connection>> {
     let connections = visible.of_user(state.source.connections(), |it| (&it.vhost, &it.user));
-    paging.list(&connections, |one| &one.name, |one, object| put_connection(object, &state, one))
+    paging.sampled_list(&connections, |one| &one.name, |one, sampling| build(&state, one, sampling))
 }
 
 /// Lists the connections of a user.
@@ -35,11 +36,11 @@ pub(crate) async fn of_user(
     State(state): State<AppState>,
     visible: Visible,
     Path(name): Path<String>,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Connection>> {
     let mut connections = visible.of_user(state.source.connections(), |it| (&it.vhost, &it.user));
     connections.retain(|connection| connection.user == name);
-    paging.list(&connections, |one| &one.name, |one, object| put_connection(object, &state, one))
+    paging.sampled_list(&connections, |one| &one.name, |one, sampling| build(&state, one, sampling))
 }
 
 fn find(state: &AppState, visible: &Visible, name: String) -> Result<ConnectionReport, Fault> {
@@ -52,24 +53,24 @@ pub(crate) async fn one(
     State(state): State<AppState>,
     visible: Visible,
     Path(name): Path<String>,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<One<Connection>> {
     let connection = find(&state, &visible, name)?;
-    paging.one(|object| put_connection(object, &state, &connection))
+    paging.one(|sampling| build(&state, &connection, sampling))
 }
 
-fn put_connection(object: &mut Object<'_>, state: &AppState, connection: &ConnectionReport) {
-    object.members(&to_json::connection(connection, &state.options.node));
-    let history = state.samples.connection(connection.id);
-    Figures::new([connection.bytes_in, connection.bytes_out], &history).put_bytes(object);
+fn build(state: &AppState, report: &ConnectionReport, sampling: &Sampling) -> Connection {
+    let history = state.samples.connection(report.id);
+    let bytes = Figures::new(sampling, [report.bytes_in, report.bytes_out], &history);
+    Connection::new(report, &state.options.node, &bytes)
 }
 
 /// Lists all channels and sessions, or those of one virtual host.
 pub(crate) async fn channels(
     State(state): State<AppState>,
     visible: Visible,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Channel>> {
     let channels = visible.of_user(state.source.channels(), |it| (&it.vhost, &it.user));
     answer_channels(&state, &paging, &channels)
 }
@@ -79,16 +80,16 @@ pub(crate) async fn channels_of(
     State(state): State<AppState>,
     visible: Visible,
     Path(name): Path<String>,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Channel>> {
     let connection = find(&state, &visible, name)?;
     let mut channels = state.source.channels();
     channels.retain(|channel| channel.connection == connection.name);
     answer_channels(&state, &paging, &channels)
 }
 
-fn answer_channels(state: &AppState, paging: &Paging, channels: &[ChannelReport]) -> Answer {
-    paging.answer(channels, |one| &one.connection, |one| to_json::channel(one, &state.options.node))
+fn answer_channels(state: &AppState, paging: &Paging, channels: &[ChannelReport]) -> Answer<List<Channel>> {
+    paging.list(channels, |one| &one.connection, |one| Channel::new(one, &state.options.node, None))
 }
 
 /// Shows one channel or session with its consumers.
@@ -96,33 +97,31 @@ pub(crate) async fn channel(
     State(state): State<AppState>,
     visible: Visible,
     Path(name): Path<String>,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<One<Channel>> {
     let channels = visible.of_user(state.source.channels(), |it| (&it.vhost, &it.user));
-    let found = channels.iter().find(|one| to_json::channel_name(&one.connection, one.number) == name);
+    let found = channels.iter().find(|one| channel_name(&one.connection, one.number) == name);
     let (channel, node) = (found.ok_or(Fault::NoChannel(name))?, &state.options.node);
     let mut consumers = state.source.consumers();
     consumers.retain(|one| one.channel == channel.number && one.connection == channel.connection);
-    paging.one(|object| {
-        object.members(&to_json::channel(channel, node));
-        object
-            .member("consumer_details", &consumers.iter().map(|one| to_json::consumer(one, node)).collect());
-    })
+    paging.one(|_| Channel::new(channel, node, Some(&consumers)))
 }
 
 /// Lists all consumers, or those of one virtual host's queues.
 pub(crate) async fn consumers(
     State(state): State<AppState>,
     visible: Visible,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Consumer>> {
     let consumers = visible.of(state.source.consumers(), |consumer| &consumer.vhost);
-    paging.answer(&consumers, |consumer| &consumer.queue, |one| to_json::consumer(one, &state.options.node))
+    paging.list(&consumers, |consumer| &consumer.queue, |one| Consumer::new(one, &state.options.node))
 }
 
 /// The query parameters of a request that closes a connection.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "Reason")]
 struct CloseQuery {
+    /// The reason that is sent to the client. It can also be given in the header `X-Reason`.
     reason: Option<String>,
 }
 
@@ -140,20 +139,26 @@ impl<S: Sync> FromRequestParts<S> for Reason {
     }
 }
 
+impl Input for Reason {
+    fn describe(operation: &mut Operation<'_>) {
+        operation.query::<CloseQuery>();
+    }
+}
+
 /// Closes a connection.
 pub(crate) async fn close(
     State(state): State<AppState>,
     caller: Caller,
     Path(name): Path<String>,
     Reason(reason): Reason,
-) -> Answer {
+) -> Answer<NoContent> {
     let owner = || state.source.connections().into_iter().find(|it| it.name == name).map(|it| it.user);
     let by = caller.permit_closing(None).or_else(|_| caller.permit_closing(owner().as_deref()))?;
     if !state.source.close_connection(&name, &reason) {
         return Err(Fault::NoConnection(name));
     }
     log_closed(&by, &name, &reason);
-    Ok(StatusCode::NO_CONTENT.into_response())
+    Ok(NoContent)
 }
 
 /// Closes all connections of a user.
@@ -162,12 +167,12 @@ pub(crate) async fn close_of_user(
     caller: Caller,
     Path(user): Path<String>,
     Reason(reason): Reason,
-) -> Result<StatusCode, Fault> {
+) -> Answer<NoContent> {
     let by = caller.permit_closing(Some(&user))?;
     for name in state.source.close_connections_of(&user, &reason) {
         log_closed(&by, &name, &reason);
     }
-    Ok(StatusCode::NO_CONTENT)
+    Ok(NoContent)
 }
 
 fn log_closed(by: &Actor, name: &str, reason: &str) {

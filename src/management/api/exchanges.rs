@@ -1,20 +1,24 @@
 //! `/api/exchanges`: shows, declares and deletes exchanges, and lists their bindings. The default exchange
 //! has an empty name. Addresses call it `amq.default`.
 
-use super::changes::{self, Conditions};
-use super::fields::Fields;
+use super::changes::{self, IfUnused, Stored};
+use super::fields::{Arguments, Body, Fields, FromFields};
 use crate::access::{Manager, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
-use crate::api::pages::Paging;
-use crate::lists::object::Object;
-use crate::lists::rates::{Figures, Kind, named};
+use crate::api::pages::{List, One, Paging};
+use crate::lists::rates::{Figures, Kind, Sampling};
+use crate::model::Table;
+use crate::model::statistics::MessageStats;
+use crate::model::topology::{Binding, Exchange};
 use crate::{AppState, to_json};
 use axum::extract::{Path, Query, State};
-use fairlead_amqp_0_9_1::translate::{Declared, EXCHANGE_TYPES, declared_exchange};
+use axum::response::NoContent;
+use fairlead_amqp_0_9_1::translate::{Declared, EXCHANGE_TYPES, declared_exchange, exchange_type_of};
 use fairlead_engine::administration::Command;
 use fairlead_engine::report::{BindingReport, ExchangeReport};
 use fairlead_kernel::settings::{Destination, ExchangeKind};
+use schemars::JsonSchema;
 
 /// The name of the exchange that this segment of an address means.
 pub(crate) fn name_of(segment: String) -> String {
@@ -33,13 +37,13 @@ fn find(state: &AppState, vhost: &str, name: String) -> Result<ExchangeReport, F
 pub(crate) async fn all(
     State(state): State<AppState>,
     visible: Visible,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Exchange>> {
     let exchanges = visible.of(state.source.exchanges(), |exchange| &exchange.vhost);
-    paging.list(
+    paging.sampled_list(
         &exchanges,
         |exchange| &exchange.name,
-        |exchange, object| put_exchange(object, &state, exchange),
+        |exchange, sampling| build(&state, exchange, sampling),
     )
 }
 
@@ -47,21 +51,79 @@ pub(crate) async fn all(
 pub(crate) async fn one(
     State(state): State<AppState>,
     Path((vhost, name)): Path<(String, String)>,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<One<Exchange>> {
     let exchange = find(&state, &vhost, name)?;
-    paging.one(|object| put_exchange(object, &state, &exchange))
+    paging.one(|sampling| build(&state, &exchange, sampling))
 }
 
-fn put_exchange(object: &mut Object<'_>, state: &AppState, exchange: &ExchangeReport) {
-    object.members(&to_json::exchange(exchange));
-    object.object("message_stats", |stats| {
-        let (routed, dropped) = (exchange.traffic.routed.messages, exchange.traffic.dropped.messages);
-        let history = state.samples.exchange(&exchange.vhost, &exchange.name);
-        let figures = Figures::new([routed + dropped, routed], &history);
-        figures.put(stats, Kind::Messages, named!("publish_in"), &[0]);
-        figures.put(stats, Kind::Messages, named!("publish_out"), &[1]);
-    });
+fn build(state: &AppState, report: &ExchangeReport, sampling: &Sampling) -> Exchange {
+    let (routed, dropped) = (report.traffic.routed.messages, report.traffic.dropped.messages);
+    let history = state.samples.exchange(&report.vhost, &report.name);
+    let figures = Figures::new(sampling, [routed + dropped, routed], &history);
+    let mut stats = MessageStats::default();
+    (stats.publish_in, stats.publish_in_details) = figures.optional(Kind::Messages, &[0]);
+    (stats.publish_out, stats.publish_out_details) = figures.optional(Kind::Messages, &[1]);
+    let settings = &report.settings;
+    Exchange {
+        name: report.name.clone(),
+        vhost: report.vhost.clone(),
+        kind: exchange_type_of(settings.kind.name()),
+        durable: settings.durable,
+        auto_delete: settings.auto_delete,
+        internal: settings.internal,
+        arguments: settings.arguments.iter().map(|it| (it.name.clone(), to_json::value(&it.value))).collect(),
+        policy: report.policy.clone(),
+        message_stats: stats,
+    }
+}
+
+/// An exchange declaration.
+#[derive(JsonSchema)]
+pub(crate) struct NewExchange {
+    /// The default is false.
+    durable: Option<bool>,
+    /// One of the overview's `exchange_types`. The default is `direct`.
+    #[schemars(rename = "type", with = "Option<String>")]
+    kind: ExchangeKind,
+    #[schemars(with = "Option<Table>")]
+    arguments: Arguments,
+    #[serde(default)]
+    auto_delete: bool,
+    #[serde(default)]
+    internal: bool,
+}
+
+impl FromFields for NewExchange {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(NewExchange {
+            durable: fields.optional_flag("durable")?,
+            kind: fields.choice("type", &EXCHANGE_TYPES)?.unwrap_or(ExchangeKind::Direct),
+            arguments: fields.arguments()?,
+            auto_delete: fields.flag("auto_delete")?,
+            internal: fields.flag("internal")?,
+        })
+    }
+}
+
+impl NewExchange {
+    /// The command that declares the exchange as an AMQP 0-9-1 client would.
+    pub(crate) fn command(
+        self,
+        vhost: String,
+        name: String,
+        durable_by_default: bool,
+    ) -> Result<Command, Fault> {
+        let declared = Declared {
+            name: &name,
+            vhost: &vhost,
+            durable: self.durable.unwrap_or(durable_by_default),
+            auto_delete: self.auto_delete,
+            arguments: &self.arguments,
+        };
+        let settings = declared_exchange(&declared, self.kind, self.internal).map_err(Fault::Body)?;
+        Ok(Command::DeclareExchange { vhost, name, settings })
+    }
 }
 
 /// Declares an exchange.
@@ -69,32 +131,12 @@ pub(crate) async fn put(
     State(state): State<AppState>,
     manager: Manager,
     Path((vhost, name)): Path<(String, String)>,
-    fields: Fields,
-) -> Answer {
+    body: Body<NewExchange>,
+) -> Answer<Stored> {
     check_vhost(&state, &vhost)?;
-    let command = declaration(vhost, name_of(name), fields.flag("durable")?, &fields)?;
+    let command = body.parse()?.command(vhost, name_of(name), false)?;
     let by = manager.permit(&state, &command)?;
     changes::put(&state, command, by).await
-}
-
-/// The command that declares an exchange as an AMQP 0-9-1 client would.
-pub(crate) fn declaration(
-    vhost: String,
-    name: String,
-    durable: bool,
-    fields: &Fields,
-) -> Result<Command, Fault> {
-    let kind = fields.choice("type", &EXCHANGE_TYPES)?.unwrap_or(ExchangeKind::Direct);
-    let arguments = fields.arguments()?;
-    let declared = Declared {
-        name: &name,
-        vhost: &vhost,
-        durable,
-        auto_delete: fields.flag("auto_delete")?,
-        arguments: &arguments,
-    };
-    let settings = declared_exchange(&declared, kind, fields.flag("internal")?).map_err(Fault::Body)?;
-    Ok(Command::DeclareExchange { vhost, name, settings })
 }
 
 /// Deletes an exchange with its bindings.
@@ -102,20 +144,20 @@ pub(crate) async fn delete(
     State(state): State<AppState>,
     manager: Manager,
     Path((vhost, name)): Path<(String, String)>,
-    Query(conditions): Query<Conditions>,
-) -> Answer {
-    let (name, if_unused) = (name_of(name), conditions.if_unused()?);
+    Query(if_unused): Query<IfUnused>,
+) -> Answer<NoContent> {
+    let (name, if_unused) = (name_of(name), if_unused.parse()?);
     let command = Command::DeleteExchange { vhost, name, if_unused };
     let by = manager.permit(&state, &command)?;
-    changes::delete(&state, command, by).await
+    changes::apply(&state, command, by).await
 }
 
 /// Lists the bindings that lead from an exchange.
 pub(crate) async fn bindings_from(
     State(state): State<AppState>,
     Path((vhost, name)): Path<(String, String)>,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Binding>> {
     let exchange = find(&state, &vhost, name)?;
     super::bindings::answer(
         &paging,
@@ -127,8 +169,8 @@ pub(crate) async fn bindings_from(
 pub(crate) async fn bindings_to(
     State(state): State<AppState>,
     Path((vhost, name)): Path<(String, String)>,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Binding>> {
     let exchange = find(&state, &vhost, name)?;
     let to = Destination::Exchange(exchange.name.to_string());
     super::bindings::answer(&paging, &bindings(&state, &exchange, |one| one.binding.destination == to))

@@ -27,8 +27,10 @@ use crate::AppState;
 use crate::access::Visible;
 use crate::answers::{Answer, Fault};
 use crate::cluster::refresh_figures;
-use crate::lists::object::Object;
-use crate::lists::rates::{Figures, Kind, named};
+use crate::lists::rates::{Figures, Kind};
+use crate::model::Table;
+use crate::model::broker::{self, ExchangeType, ObjectTotals, Retention};
+use crate::model::statistics::{Churn, MessageStats, QueueTotals};
 use crate::parameters::global::cluster_name;
 use axum::extract::Request;
 use axum::extract::{Query, State};
@@ -38,8 +40,7 @@ use fairlead_amqp_0_9_1::translate::EXCHANGE_TYPES;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::report::Overview;
 use fairlead_engine::samples::RETENTION;
-use pages::Paging;
-use serde_json::{Value, json};
+use pages::{List, One, Paging};
 
 /// The RabbitMQ version that this API and the broker's AMQP 0-9-1 are compatible with. Clients ask for it.
 pub const RABBITMQ_VERSION: &str = "3.13.7";
@@ -61,35 +62,32 @@ pub(crate) fn check_vhost(state: &AppState, vhost: &str) -> Result<(), Fault> {
 }
 
 /// Lists federation links or shovels. There are none, but Telegraf and the Java client fail without these lists.
-pub(crate) async fn empty_list(_: Visible, Query(paging): Query<Paging>) -> Answer {
-    paging.list::<()>(&[], |()| "", |(), _| {})
+pub(crate) async fn empty_list(_: Visible, paging: Paging) -> Answer<List<Table>> {
+    paging.list(&[], |_| "", Table::clone)
 }
 
 /// Shows the broker's version, and the totals of the virtual hosts that the caller may see.
 pub(crate) async fn overview(
     State(state): State<AppState>,
     visible: Visible,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<One<broker::Overview>> {
     refresh_figures(&state).await;
     if !state.source.vhosts().iter().all(|vhost| visible.includes(vhost)) {
         return partial_overview(&state, &visible, &paging);
     }
     let (overview, histories) = (state.source.overview(), state.samples.broker());
-    let lengths =
-        Figures::new([overview.messages_ready, overview.messages_unacknowledged], &histories.lengths);
-    let counts = std::array::from_fn(|place| overview.count(Counter::ALL[place]));
-    let counts = Figures::new(counts, &histories.counters);
-    paging.one(|object| {
-        object.members(&summary(&state, &overview));
-        object.object("queue_totals", |totals| lengths.put_lengths(totals));
-        object.object("message_stats", |stats| put_message_stats(stats, &counts));
-        object.object("churn_rates", |churn| put_churn(churn, &counts));
+    paging.one(|sampling| {
+        let lengths = [overview.messages_ready, overview.messages_unacknowledged];
+        let lengths = Figures::new(sampling, lengths, &histories.lengths).lengths();
+        let counts = std::array::from_fn(|index| overview.count(Counter::ALL[index]));
+        let counts = Figures::new(sampling, counts, &histories.counters);
+        build_overview(&state, &overview, lengths, message_stats(&counts), churn(&counts))
     })
 }
 
 /// The overview for a user who may not see all virtual hosts.
-fn partial_overview(state: &AppState, visible: &Visible, paging: &Paging) -> Answer {
+fn partial_overview(state: &AppState, visible: &Visible, paging: &Paging) -> Answer<One<broker::Overview>> {
     let queues = visible.of(state.source.queues(), |queue| &queue.vhost);
     let overview = Overview {
         connections: visible.of_user(state.source.connections(), |it| (&it.vhost, &it.user)).len() as u64,
@@ -101,14 +99,13 @@ fn partial_overview(state: &AppState, visible: &Visible, paging: &Paging) -> Ans
     };
     let hosts = visible.of(state.source.vhosts(), |vhost| vhost);
     let histories: Vec<_> = hosts.iter().map(|vhost| state.samples.host(vhost).messages).collect();
-    let mut figures = Figures::sum_of(&histories);
-    figures
-        .set_lengths(queues.iter().map(|it| it.ready).sum(), queues.iter().map(|it| it.unacknowledged).sum());
-    paging.one(|object| {
-        object.members(&summary(state, &overview));
-        object.object("queue_totals", |totals| figures.put_lengths(totals));
-        object.object("message_stats", |stats| figures.put_counts(stats));
-        object.object("churn_rates", |_| {});
+    paging.one(|sampling| {
+        let mut figures = Figures::sum_of(sampling, &histories);
+        figures.set_lengths(
+            queues.iter().map(|it| it.ready).sum(),
+            queues.iter().map(|it| it.unacknowledged).sum(),
+        );
+        build_overview(state, &overview, figures.lengths(), figures.message_stats(), Churn::default())
     })
 }
 
@@ -125,73 +122,83 @@ pub(crate) async fn refuse_dry_run(request: Request, next: Next) -> Answer {
     Ok(next.run(request).await)
 }
 
-/// The part of the overview that has no rates.
-fn summary(state: &AppState, overview: &Overview) -> Value {
+fn build_overview(
+    state: &AppState,
+    overview: &Overview,
+    queue_totals: QueueTotals,
+    message_stats: MessageStats,
+    churn_rates: Churn,
+) -> broker::Overview {
     let journal = state.source.journal();
     let ages = RETENTION.map(|(age, _)| age);
-    json!({
-        "product_name": "Fairlead",
-        "product_version": env!("CARGO_PKG_VERSION"),
-        "rabbitmq_version": RABBITMQ_VERSION,
-        "management_version": RABBITMQ_VERSION,
-        "node": &*state.options.node,
-        "listeners": nodes::listeners(state),
-        "contexts": [],
-        "cluster_name": cluster_name(state),
-        "exchange_types": EXCHANGE_TYPES.map(|(name, _)| json!({ "name": name, "enabled": true })),
-        "rates_mode": "basic",
-        "sample_retention_policies": { "global": ages, "basic": ages, "detailed": [] },
-        // Clients cannot read an overview without these three.
-        "erlang_version": "",
-        "erlang_full_version": "",
-        "statistics_db_event_queue": 0,
-        "uptime": overview.uptime_seconds * 1000,
-        "object_totals": {
-            "connections": overview.connections,
-            "channels": overview.channels,
-            "consumers": overview.consumers,
-            "queues": overview.queues,
-            "exchanges": overview.exchanges,
+    broker::Overview {
+        product_name: "Fairlead",
+        product_version: env!("CARGO_PKG_VERSION"),
+        rabbitmq_version: RABBITMQ_VERSION,
+        management_version: RABBITMQ_VERSION,
+        node: state.options.node.clone(),
+        listeners: nodes::listeners(state),
+        contexts: Vec::new(),
+        cluster_name: cluster_name(state),
+        exchange_types: EXCHANGE_TYPES.map(|(name, _)| ExchangeType { name, enabled: true }).into(),
+        rates_mode: "basic",
+        sample_retention_policies: Retention {
+            global: ages.into(),
+            basic: ages.into(),
+            detailed: Vec::new(),
         },
-        "mem_used": overview.memory_used,
-        "mem_limit": overview.memory_limit,
-        "mem_alarm": overview.memory_alarm,
-        "disk_free": journal.as_ref().map(|journal| journal.free_bytes),
-        "disk_free_limit": journal.as_ref().map(|journal| journal.free_mark),
-        "disk_free_alarm": overview.disk_alarm,
-    })
+        // Clients cannot read an overview without these three.
+        erlang_version: "",
+        erlang_full_version: "",
+        statistics_db_event_queue: 0,
+        uptime: overview.uptime_seconds * 1000,
+        object_totals: ObjectTotals {
+            connections: overview.connections,
+            channels: overview.channels,
+            consumers: overview.consumers,
+            queues: overview.queues,
+            exchanges: overview.exchanges,
+        },
+        mem_used: overview.memory_used,
+        mem_limit: overview.memory_limit,
+        mem_alarm: overview.memory_alarm,
+        disk_free: journal.as_ref().map(|journal| journal.free_bytes),
+        disk_free_limit: journal.as_ref().map(|journal| journal.free_mark),
+        disk_free_alarm: overview.disk_alarm,
+        queue_totals,
+        message_stats,
+        churn_rates,
+    }
 }
 
 type Counts<'a> = Figures<'a, { Counter::ALL.len() }>;
 
-fn put_message_stats(stats: &mut Object<'_>, counts: &Counts<'_>) {
-    for (names, counter) in [
-        (named!("publish"), Counter::Published),
-        (named!("confirm"), Counter::Confirmed),
-        (named!("return_unroutable"), Counter::UnroutableReturned),
-        (named!("drop_unroutable"), Counter::UnroutableDropped),
-        (named!("deliver"), Counter::Delivered),
-        (named!("deliver_no_ack"), Counter::DeliveredSettled),
-        (named!("get"), Counter::Got),
-        (named!("get_empty"), Counter::GotEmpty),
-        (named!("redeliver"), Counter::Redelivered),
-        (named!("ack"), Counter::Acknowledged),
-    ] {
-        counts.put(stats, Kind::Messages, names, &[counter as usize]);
-    }
+fn message_stats(counts: &Counts<'_>) -> MessageStats {
+    let get = |counter: Counter| counts.optional(Kind::Messages, &[counter as usize]);
+    let mut stats = MessageStats::default();
+    (stats.publish, stats.publish_details) = get(Counter::Published);
+    (stats.confirm, stats.confirm_details) = get(Counter::Confirmed);
+    (stats.return_unroutable, stats.return_unroutable_details) = get(Counter::UnroutableReturned);
+    (stats.drop_unroutable, stats.drop_unroutable_details) = get(Counter::UnroutableDropped);
+    (stats.deliver, stats.deliver_details) = get(Counter::Delivered);
+    (stats.deliver_no_ack, stats.deliver_no_ack_details) = get(Counter::DeliveredSettled);
+    (stats.get, stats.get_details) = get(Counter::Got);
+    (stats.get_empty, stats.get_empty_details) = get(Counter::GotEmpty);
+    (stats.redeliver, stats.redeliver_details) = get(Counter::Redelivered);
+    (stats.ack, stats.ack_details) = get(Counter::Acknowledged);
     let deliveries = [Counter::Delivered, Counter::DeliveredSettled, Counter::Got].map(|it| it as usize);
-    counts.put(stats, Kind::Messages, named!("deliver_get"), &deliveries);
+    (stats.deliver_get, stats.deliver_get_details) = counts.optional(Kind::Messages, &deliveries);
+    stats
 }
 
-fn put_churn(churn: &mut Object<'_>, counts: &Counts<'_>) {
-    for (names, counter) in [
-        (named!("connection_created"), Counter::ConnectionsOpened),
-        (named!("connection_closed"), Counter::ConnectionsClosed),
-        (named!("channel_created"), Counter::SessionsOpened),
-        (named!("channel_closed"), Counter::SessionsClosed),
-        (named!("queue_created"), Counter::QueuesCreated),
-        (named!("queue_deleted"), Counter::QueuesDeleted),
-    ] {
-        counts.put(churn, Kind::Node, names, &[counter as usize]);
-    }
+fn churn(counts: &Counts<'_>) -> Churn {
+    let get = |counter: Counter| counts.optional(Kind::Node, &[counter as usize]);
+    let mut churn = Churn::default();
+    (churn.connection_created, churn.connection_created_details) = get(Counter::ConnectionsOpened);
+    (churn.connection_closed, churn.connection_closed_details) = get(Counter::ConnectionsClosed);
+    (churn.channel_created, churn.channel_created_details) = get(Counter::SessionsOpened);
+    (churn.channel_closed, churn.channel_closed_details) = get(Counter::SessionsClosed);
+    (churn.queue_created, churn.queue_created_details) = get(Counter::QueuesCreated);
+    (churn.queue_deleted, churn.queue_deleted_details) = get(Counter::QueuesDeleted);
+    churn
 }

@@ -2,33 +2,30 @@
 
 use crate::access::Monitor;
 use crate::answers::{Answer, Fault};
-use crate::api::pages::Paging;
-use crate::lists::object::Object;
-use crate::lists::rates::{Figures, Kind, named};
+use crate::api::pages::{List, One, Paging};
+use crate::cluster::other_nodes;
+use crate::lists::rates::{Figures, Kind, Sampling};
 use crate::metrics::process;
+use crate::model::broker::{
+    ErlangMemory, Listener, LocalNode, Memory, MemoryTotals, MemoryUsage, Node, NodeMemory, NodeType,
+    NotAvailable,
+};
 use crate::{AppState, open_files};
-use axum::extract::{Path, Query, State};
-use serde_json::{Value, json};
-
-/// The parts of RabbitMQ's memory that are Erlang's processes and tables. Clients need all of them.
-const ERLANG_MEMORY: &str = "connection_readers connection_writers connection_channels connection_other \
-    queue_procs queue_slave_procs quorum_queue_procs stream_queue_procs stream_queue_replica_reader_procs \
-    stream_queue_coordinator_procs plugins metadata_store other_proc metrics mgmt_db mnesia quorum_ets \
-    metadata_store_ets other_ets msg_index atom allocated_unused reserved_unallocated";
-
-fn others(state: &AppState) -> Vec<Value> {
-    let nodes = crate::cluster::other_nodes(state).into_iter();
-    nodes.map(|(name, running)| json!({ "name": name, "type": "disc", "running": running })).collect()
-}
+use axum::extract::{Path, State};
+use std::sync::Arc;
 
 /// Lists all nodes, this one first.
-pub(crate) async fn all(State(state): State<AppState>, _: Monitor, Query(paging): Query<Paging>) -> Answer {
-    let own = json!({ "name": &*state.options.node });
-    let nodes = [vec![own.clone()], others(&state)].concat();
-    paging.list(
-        &nodes,
-        |node| node["name"].as_str().unwrap_or_default(),
-        |node, object| if *node == own { put_node(&state, object) } else { object.members(node) },
+pub(crate) async fn all(State(state): State<AppState>, _: Monitor, paging: Paging) -> Answer<List<Node>> {
+    let others = other_nodes(&state);
+    let names: Vec<&str> =
+        [&*state.options.node].into_iter().chain(others.keys().map(String::as_str)).collect();
+    paging.sampled_list(
+        &names,
+        |name| name,
+        |name, sampling| match others.get(*name) {
+            Some(running) => other_node(name, *running),
+            None => this_node(&state, sampling),
+        },
     )
 }
 
@@ -41,13 +38,13 @@ pub(crate) async fn one(
     State(state): State<AppState>,
     _: Monitor,
     Path(name): Path<String>,
-    Query(paging): Query<Paging>,
-) -> Answer {
-    if let Some(other) = others(&state).iter().find(|node| node["name"] == name) {
-        return paging.one(|object| object.members(other));
+    paging: Paging,
+) -> Answer<One<Node>> {
+    if let Some(running) = other_nodes(&state).get(&name) {
+        return paging.one(|_| other_node(&name, *running));
     }
     check_node(&state, name)?;
-    paging.one(|object| put_node(&state, object))
+    paging.one(|sampling| this_node(&state, sampling))
 }
 
 /// Shows what a node's resident memory is used for: messages, code, and the rest.
@@ -55,74 +52,82 @@ pub(crate) async fn memory(
     State(state): State<AppState>,
     _: Monitor,
     Path(name): Path<String>,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<One<NodeMemory>> {
     check_node(&state, name)?;
     let Some(resident) = process::resident() else {
-        return paging.one(|object| object.put("memory", "not_available"));
+        return paging.one(|_| NodeMemory { memory: Memory::Unknown(NotAvailable::NotAvailable) });
     };
     let allocated = resident.all.saturating_sub(resident.code);
     let messages = state.source.overview().memory_used.min(allocated);
-    paging.one(|object| {
-        object.object("memory", |memory| {
-            memory.put("binary", messages);
-            memory.put("code", resident.code);
-            memory.put("other_system", allocated - messages);
-            ERLANG_MEMORY.split(' ').for_each(|name| memory.put(name, 0));
-            memory.put("strategy", "rss");
-            memory.member("total", &json!({ "rss": resident.all, "allocated": allocated, "erlang": 0 }));
-        });
-    })
+    let usage = MemoryUsage {
+        binary: messages,
+        code: resident.code,
+        other_system: allocated - messages,
+        strategy: "rss",
+        total: MemoryTotals { rss: resident.all, allocated, erlang: 0 },
+        erlang: ErlangMemory::default(),
+    };
+    paging.one(|_| NodeMemory { memory: Memory::Known(Box::new(usage)) })
 }
 
-fn put_node(state: &AppState, object: &mut Object<'_>) {
-    let overview = state.source.overview();
-    let journal = state.source.journal();
-    let (files, files_most) = open_files::count();
-    object.members(&json!({
-        "name": &*state.options.node,
-        "type": if journal.is_some() { "disc" } else { "ram" },
-        "running": true,
-        "being_drained": state.options.life.is_leaving(),
-        "partitions": [],
-        "enabled_plugins": [],
-        "rabbitmq_version": super::RABBITMQ_VERSION,
-        "rates_mode": "basic",
-        "os_pid": std::process::id().to_string(),
-        "processors": std::thread::available_parallelism().map_or(1, usize::from),
-        "run_queue": tokio::runtime::Handle::current().metrics().global_queue_depth(),
-        "uptime": overview.uptime_seconds * 1000,
-        "mem_limit": overview.memory_limit,
-        "mem_alarm": overview.memory_alarm,
-        "disk_free_limit": journal.as_ref().map(|journal| journal.free_mark),
-        "disk_free_alarm": overview.disk_alarm,
-        "fd_used": files,
-        "fd_total": files_most,
-        "sockets_total": overview.connections_limit,
-    }));
+fn other_node(name: &str, running: bool) -> Node {
+    Node { name: name.into(), kind: NodeType::Disc, running, local: None }
+}
+
+fn this_node(state: &AppState, sampling: &Sampling) -> Node {
+    let (overview, journal) = (state.source.overview(), state.source.journal());
+    let (fd_used, fd_total) = open_files::count();
     let [free, written, syncs] =
         journal.as_ref().map_or([0; 3], |it| [it.free_bytes, it.written_bytes, it.syncs]);
     let history = state.samples.broker().node;
-    let figures = Figures::new([overview.memory_used, overview.connections, free, written, syncs], &history);
-    figures.put(object, Kind::Node, named!("mem_used"), &[0]);
-    figures.put(object, Kind::Node, named!("sockets_used"), &[1]);
-    match journal {
-        Some(_) => figures.put(object, Kind::Node, named!("disk_free"), &[2]),
-        None => object.put("disk_free", Value::Null),
-    }
-    figures.put(object, Kind::Node, named!("io_write_bytes"), &[3]);
-    figures.put(object, Kind::Node, named!("io_sync_count"), &[4]);
+    let figures =
+        Figures::new(sampling, [overview.memory_used, overview.connections, free, written, syncs], &history);
+    let (mem_used, mem_used_details) = figures.get(Kind::Node, &[0]);
+    let (sockets_used, sockets_used_details) = figures.get(Kind::Node, &[1]);
+    let (disk_free, disk_free_details) = journal.as_ref().map(|_| figures.get(Kind::Node, &[2])).unzip();
+    let (io_write_bytes, io_write_bytes_details) = figures.get(Kind::Node, &[3]);
+    let (io_sync_count, io_sync_count_details) = figures.get(Kind::Node, &[4]);
+    let local = LocalNode {
+        being_drained: state.options.life.is_leaving(),
+        partitions: Vec::new(),
+        enabled_plugins: Vec::new(),
+        rabbitmq_version: super::RABBITMQ_VERSION,
+        rates_mode: "basic",
+        os_pid: std::process::id().to_string(),
+        processors: std::thread::available_parallelism().map_or(1, usize::from),
+        run_queue: tokio::runtime::Handle::current().metrics().global_queue_depth(),
+        uptime: overview.uptime_seconds * 1000,
+        mem_used,
+        mem_used_details,
+        mem_limit: overview.memory_limit,
+        mem_alarm: overview.memory_alarm,
+        disk_free,
+        disk_free_details,
+        disk_free_limit: journal.as_ref().map(|journal| journal.free_mark),
+        disk_free_alarm: overview.disk_alarm,
+        fd_used,
+        fd_total,
+        sockets_total: overview.connections_limit,
+        sockets_used,
+        sockets_used_details,
+        io_write_bytes,
+        io_write_bytes_details,
+        io_sync_count,
+        io_sync_count_details,
+    };
+    let kind = if journal.is_some() { NodeType::Disc } else { NodeType::Ram };
+    Node { name: Arc::clone(&state.options.node), kind, running: true, local: Some(local) }
 }
 
 /// The addresses where AMQP clients connect.
-pub(crate) fn listeners(state: &AppState) -> Value {
-    let listener = |protocol, address: std::net::SocketAddr| {
-        json!({
-            "node": &*state.options.node,
-            "protocol": protocol,
-            "ip_address": address.ip().to_string(),
-            "port": address.port(),
-        })
+pub(crate) fn listeners(state: &AppState) -> Vec<Listener> {
+    let listener = |address: std::net::SocketAddr| Listener {
+        node: Arc::clone(&state.options.node),
+        protocol: "amqp",
+        ip_address: Some(address.ip().to_string()),
+        port: address.port(),
+        expires_at: None,
     };
-    state.options.amqp.map(|address| listener("amqp", address)).into_iter().collect()
+    state.options.amqp.map(listener).into_iter().collect()
 }

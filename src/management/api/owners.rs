@@ -3,21 +3,24 @@
 //! A mark may be set before its object exists. The broker stores it with the object's data and gives it no meaning.
 
 use super::changes;
-use super::fields::Fields;
+use super::fields::{Body, Fields, FromFields};
+use super::pages::{List, Paging};
 use crate::AppState;
 use crate::access::Administrator;
 use crate::answers::{Answer, Fault};
 use axum::Json;
 use axum::extract::{Path, Query, State};
+use axum::response::NoContent;
 use fairlead_engine::administration::{AnnotationKey, Command};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 const TOPIC: &str = "owner/";
-const KINDS: [&str; 6] = ["vhosts", "users", "permissions", "queues", "exchanges", "policies"];
+pub(crate) const KINDS: [&str; 6] = ["vhosts", "users", "permissions", "queues", "exchanges", "policies"];
 
 /// The virtual host of a queue, an exchange, a policy or a permission.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 pub(crate) struct InHost {
     #[serde(default)]
     vhost: String,
@@ -30,12 +33,52 @@ fn key((kind, name): (String, String), InHost { vhost }: InHost) -> Result<Annot
     Ok(AnnotationKey { topic: format!("{TOPIC}{kind}").into(), vhost: vhost.into(), name: name.into() })
 }
 
+/// Records which tool manages an object.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Mark {
+    kind: String,
+    vhost: Arc<str>,
+    name: Arc<str>,
+    owner: Arc<str>,
+}
+
+/// The tool that manages an object.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct OwnerOfObject {
+    /// Null if the object has no ownership mark.
+    owner: Option<Arc<str>>,
+}
+
+/// An ownership mark.
+#[derive(JsonSchema)]
+pub(crate) struct NewMark {
+    /// The name of the tool, or of the resource on whose behalf it manages the object.
+    owner: String,
+}
+
+impl FromFields for NewMark {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(NewMark { owner: fields.needed_text("owner")? })
+    }
+}
+
 /// Lists all marks.
-pub(crate) async fn all(State(state): State<AppState>, _: Administrator) -> Json<Value> {
-    let marks = state.administration.annotations(TOPIC).into_iter().map(|(key, owner)| {
-        json!({ "kind": key.topic.strip_prefix(TOPIC), "vhost": key.vhost, "name": key.name, "owner": owner })
-    });
-    Json(marks.collect())
+pub(crate) async fn all(
+    State(state): State<AppState>,
+    _: Administrator,
+    paging: Paging,
+) -> Answer<List<Mark>> {
+    let marks = Vec::from_iter(state.administration.annotations(TOPIC));
+    paging.list(
+        &marks,
+        |(key, _)| &key.name,
+        |(key, owner)| Mark {
+            kind: key.topic.strip_prefix(TOPIC).unwrap_or_default().to_owned(),
+            vhost: Arc::clone(&key.vhost),
+            name: Arc::clone(&key.name),
+            owner: Arc::clone(owner),
+        },
+    )
 }
 
 /// Shows the owner of an object, which is null if it has no mark.
@@ -44,8 +87,8 @@ pub(crate) async fn one(
     _: Administrator,
     Path(path): Path<(String, String)>,
     Query(host): Query<InHost>,
-) -> Result<Json<Value>, Fault> {
-    Ok(Json(json!({ "owner": state.administration.annotation(&key(path, host)?) })))
+) -> Answer<Json<OwnerOfObject>> {
+    Ok(Json(OwnerOfObject { owner: state.administration.annotation(&key(path, host)?) }))
 }
 
 /// Sets a mark.
@@ -54,10 +97,10 @@ pub(crate) async fn put(
     Administrator(by): Administrator,
     Path(path): Path<(String, String)>,
     Query(host): Query<InHost>,
-    fields: Fields,
-) -> Answer {
-    let change = (key(path, host)?, Some(fields.needed_text("owner")?.into()));
-    changes::put(&state, Command::Annotate(vec![change]), by).await
+    body: Body<NewMark>,
+) -> Answer<NoContent> {
+    let change = (key(path, host)?, Some(body.parse()?.owner.into()));
+    changes::apply(&state, Command::Annotate(vec![change]), by).await
 }
 
 /// Removes a mark, if there is one.
@@ -66,6 +109,6 @@ pub(crate) async fn delete(
     Administrator(by): Administrator,
     Path(path): Path<(String, String)>,
     Query(host): Query<InHost>,
-) -> Answer {
-    changes::delete(&state, Command::Annotate(vec![(key(path, host)?, None)]), by).await
+) -> Answer<NoContent> {
+    changes::apply(&state, Command::Annotate(vec![(key(path, host)?, None)]), by).await
 }

@@ -3,12 +3,21 @@
 //! Without `page` the answer is the whole list, and `name` is ignored. RabbitMQ does the same.
 
 use crate::answers::{Answer, Fault};
-use crate::lists::object::{Columns, Object, Output};
-use crate::lists::order::sorted;
-use crate::lists::rates::Ranges;
+use crate::lists::columns::Columns;
+use crate::lists::order::{WriteItem, sorted};
+use crate::lists::rates::{Ranges, Sampling};
+use crate::model::statistics::Details;
+use crate::openapi::{Operation, Output};
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{FromRequestParts, Query};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
 use fairlead_kernel::pattern::{Pattern, TooManySteps};
-use serde::Deserialize;
-use serde_json::Value;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::marker::PhantomData;
 
 /// The usual number of objects on a page.
 const PAGE_SIZE: usize = 100;
@@ -17,26 +26,152 @@ const PAGE_SIZE_MAX: usize = 500;
 /// The largest size of a client's regular expression once it is compiled, in bytes.
 const PATTERN_BYTES: usize = 1 << 20;
 
-/// The parameters of a request that reads.
-#[derive(Debug, Default, Deserialize)]
+/// The query parameters of a request that reads. They are strings so that errors can say what was expected.
 pub(crate) struct Paging {
-    page: Option<String>,
-    page_size: Option<String>,
-    name: Option<String>,
-    use_regex: Option<String>,
-    sort: Option<String>,
-    sort_reverse: Option<String>,
+    list: ListQuery,
+    ranges: RangesQuery,
+}
+
+impl<S: Sync> FromRequestParts<S> for Paging {
+    type Rejection = QueryRejection;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Paging, QueryRejection> {
+        Ok(Paging { list: Query::try_from_uri(&parts.uri)?.0, ranges: Query::try_from_uri(&parts.uri)?.0 })
+    }
+}
+
+/// Selects the fields of an object.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "One")]
+struct OneQuery {
+    /// The fields to return, separated by commas. A dot selects a field of a nested object.
     columns: Option<String>,
-    disable_stats: Option<String>,
-    enable_queue_totals: Option<String>,
+}
+
+/// Selects the page, the order and the fields of a list.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "List")]
+struct ListQuery {
+    /// The page to return, starting at 1. Without it, the response is the whole list.
+    #[schemars(with = "Option<i64>")]
+    page: Option<String>,
+    /// The number of items per page. The default is 100, and the maximum is 500.
+    #[schemars(with = "Option<i64>")]
+    page_size: Option<String>,
+    /// Only return items whose name contains this string. Requires `page`.
+    name: Option<String>,
+    /// Treat `name` as a regular expression.
+    #[schemars(with = "Option<bool>")]
+    use_regex: Option<String>,
+    /// The field to sort by.
+    sort: Option<String>,
+    #[schemars(with = "Option<bool>")]
+    sort_reverse: Option<String>,
+    #[serde(flatten)]
+    item: OneQuery,
+}
+
+/// Requests the samples of the last `age` seconds, `incr` seconds apart. Both parameters of a pair are required.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "Ranges")]
+struct RangesQuery {
+    #[schemars(with = "Option<i64>")]
     lengths_age: Option<String>,
+    #[schemars(with = "Option<i64>")]
     lengths_incr: Option<String>,
+    #[schemars(with = "Option<i64>")]
     msg_rates_age: Option<String>,
+    #[schemars(with = "Option<i64>")]
     msg_rates_incr: Option<String>,
+    #[schemars(with = "Option<i64>")]
     data_rates_age: Option<String>,
+    #[schemars(with = "Option<i64>")]
     data_rates_incr: Option<String>,
+    #[schemars(with = "Option<i64>")]
     node_stats_age: Option<String>,
+    #[schemars(with = "Option<i64>")]
     node_stats_incr: Option<String>,
+}
+
+/// Selects the statistics of queues.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "Statistics")]
+pub(crate) struct StatisticsQuery {
+    /// Omit the statistics.
+    #[schemars(with = "Option<bool>")]
+    disable_stats: Option<String>,
+    /// Keep the message counts despite `disable_stats`.
+    #[schemars(with = "Option<bool>")]
+    enable_queue_totals: Option<String>,
+}
+
+impl StatisticsQuery {
+    pub(crate) fn parse(&self) -> Result<Statistics, Fault> {
+        let lengths = flag("enable_queue_totals", &self.enable_queue_totals)?;
+        Ok(match flag("disable_stats", &self.disable_stats)? {
+            false => Statistics::All,
+            true if lengths => Statistics::Lengths,
+            true => Statistics::Nothing,
+        })
+    }
+}
+
+/// A response with the selected columns of one `T`.
+pub(crate) struct One<T>(Vec<u8>, PhantomData<fn() -> T>);
+
+/// A response with a list of `T`, or with one page of it.
+pub(crate) struct List<T>(Vec<u8>, PhantomData<fn() -> T>);
+
+/// One page of a list.
+#[derive(Serialize, JsonSchema)]
+#[schemars(inline)]
+struct Page {
+    filtered_count: usize,
+    item_count: usize,
+    total_count: usize,
+    page: usize,
+    page_count: usize,
+    page_size: usize,
+}
+
+impl<T> IntoResponse for One<T> {
+    fn into_response(self) -> Response {
+        ([(header::CONTENT_TYPE, "application/json")], self.0).into_response()
+    }
+}
+
+impl<T> IntoResponse for List<T> {
+    fn into_response(self) -> Response {
+        ([(header::CONTENT_TYPE, "application/json")], self.0).into_response()
+    }
+}
+
+/// Returns the schema of an object from which `columns` can omit any field. Adds the parameters for samples if it has any.
+fn describe_item<T: JsonSchema>(operation: &mut Operation<'_>) -> Value {
+    let schema = operation.schemas.partial_response::<T>();
+    if operation.schemas.referenced_by(&schema).contains(&*Details::schema_name()) {
+        operation.query_first::<RangesQuery>();
+    }
+    schema
+}
+
+impl<T: JsonSchema> Output for One<T> {
+    fn describe(operation: &mut Operation<'_>) {
+        let schema = describe_item::<T>(operation);
+        operation.query_first::<OneQuery>();
+        operation.response(StatusCode::OK, "application/json", &schema);
+    }
+}
+
+impl<T: JsonSchema> Output for List<T> {
+    fn describe(operation: &mut Operation<'_>) {
+        let items = json!({ "type": "array", "items": describe_item::<T>(operation) });
+        let mut page = operation.schemas.response::<Page>();
+        page["properties"]["items"] = items.clone();
+        page["required"].as_array_mut().into_iter().for_each(|names| names.push("items".into()));
+        operation.query::<ListQuery>();
+        operation.response(StatusCode::OK, "application/json", &json!({ "oneOf": [items, page] }));
+    }
 }
 
 /// Which figures of queues an answer has.
@@ -65,92 +200,97 @@ impl Wanted {
 }
 
 impl Paging {
-    /// Answers with all objects, or with the page that was asked for. `name` gives the name that the filter
-    /// looks at.
-    pub(crate) fn answer<T>(
+    /// Returns all reports, or the requested page. `name` gives the name that the filter applies to.
+    ///
+    /// Each report is converted just before it is written, so only one response object exists at a time.
+    pub(crate) fn list<R, T: Serialize>(
         &self,
-        objects: &[T],
-        name: impl Fn(&T) -> &str,
-        shape: impl Fn(&T) -> Value,
-    ) -> Answer {
-        self.list(objects, name, |one, object| object.members(&shape(one)))
+        reports: &[R],
+        name: impl Fn(&R) -> &str,
+        convert: impl Fn(&R) -> T,
+    ) -> Answer<List<T>> {
+        self.sampled_list(reports, name, |report, _| convert(report))
     }
 
-    /// Like [`Paging::answer`], for objects that are written member by member.
-    pub(crate) fn list<T>(
+    /// Like [`Paging::list`], for objects that have rates and samples.
+    pub(crate) fn sampled_list<R, T: Serialize>(
         &self,
-        objects: &[T],
-        name: impl Fn(&T) -> &str,
-        write: impl Fn(&T, &mut Object<'_>),
-    ) -> Answer {
-        self.list_by_index(objects.len(), &|index| name(&objects[index]), &|index, object| {
-            write(&objects[index], object)
-        })
+        reports: &[R],
+        name: impl Fn(&R) -> &str,
+        convert: impl Fn(&R, &Sampling) -> T,
+    ) -> Answer<List<T>> {
+        let json = self.write_list(
+            reports.len(),
+            &|index| name(&reports[index]),
+            &|index, columns, sampling, json| {
+                columns.write(&convert(&reports[index], sampling), json)?;
+                sampling.check_limit()
+            },
+        );
+        Ok(List(json?, PhantomData))
     }
 
-    /// This is not generic, so that the program has it once and not for each kind of object.
-    fn list_by_index<'a>(
+    /// Returns one object with the requested columns and samples.
+    pub(crate) fn one<T: Serialize>(&self, build: impl FnOnce(&Sampling) -> T) -> Answer<One<T>> {
+        let (sampling, mut json) = (Sampling::new(self.ranges.parse()?), Vec::new());
+        self.list.columns()?.write(&build(&sampling), &mut json)?;
+        sampling.check_limit()?;
+        Ok(One(json, PhantomData))
+    }
+
+    /// This is not generic, so that the binary contains it once instead of once per type.
+    fn write_list<'a>(
         &self,
-        total: usize,
+        total_count: usize,
         name: &dyn Fn(usize) -> &'a str,
-        write: &dyn Fn(usize, &mut Object<'_>),
-    ) -> Answer {
-        let (columns, ranges) = (self.columns()?, self.ranges()?);
-        let mut items = self.filtered(total, name)?;
-        let page = self.page(items.len())?;
-        if let Some(column) = self.sort.as_deref().filter(|column| !column.is_empty()) {
+        write: WriteItem<'_>,
+    ) -> Answer<Vec<u8>> {
+        let query = &self.list;
+        let (columns, ranges) = (query.columns()?, self.ranges.parse()?);
+        let mut items = query.filtered(total_count, name)?;
+        let page = query.page(items.len())?;
+        if let Some(column) = query.sort.as_deref().filter(|column| !column.is_empty()) {
             items = sorted(items, column, ranges, write)?;
         }
-        if flag("sort_reverse", &self.sort_reverse)? {
+        if flag("sort_reverse", &query.sort_reverse)? {
             items.reverse();
         }
-        let mut output = Output::new(ranges);
-        if let Some((page, size)) = page {
-            let filtered = items.len();
-            items = items.into_iter().skip((page - 1) * size).take(size).collect();
-            let (count, pages) = (items.len(), filtered.div_ceil(size));
-            let counts = format!(r#""filtered_count":{filtered},"item_count":{count},"total_count":{total}"#);
-            let head =
-                format!(r#"{{{counts},"page":{page},"page_count":{pages},"page_size":{size},"items":"#);
-            output.bytes.extend(head.bytes());
+        let (sampling, mut json) = (Sampling::new(ranges), Vec::new());
+        if let Some((page, page_size)) = page {
+            let filtered_count = items.len();
+            items = items.into_iter().skip((page - 1) * page_size).take(page_size).collect();
+            let (item_count, page_count) = (items.len(), filtered_count.div_ceil(page_size));
+            let counts = Page { filtered_count, item_count, total_count, page, page_count, page_size };
+            Columns::default().write(&counts, &mut json)?;
+            // Reopen the object to append the items.
+            json.pop();
+            json.extend_from_slice(br#","items":"#);
         }
-        output.bytes.push(b'[');
-        for item in items {
-            output.item(&columns, |object| write(item, object))?;
+        json.push(b'[');
+        for (position, item) in items.into_iter().enumerate() {
+            json.extend((position > 0).then_some(b','));
+            write(item, &columns, &sampling, &mut json)?;
         }
-        output.bytes.push(b']');
-        output.bytes.extend(page.map(|_| b'}'));
-        output.answer()
+        json.push(b']');
+        json.extend(page.map(|_| b'}'));
+        Ok(json)
     }
+}
 
-    /// Answers with one object, with the columns and samples that were asked for.
-    pub(crate) fn one(&self, write: impl FnOnce(&mut Object<'_>)) -> Answer {
-        let mut output = Output::new(self.ranges()?);
-        output.item(&self.columns()?, write)?;
-        output.answer()
-    }
-
-    /// Which figures of queues are wanted.
-    pub(crate) fn statistics(&self) -> Result<Statistics, Fault> {
-        let lengths = flag("enable_queue_totals", &self.enable_queue_totals)?;
-        Ok(match flag("disable_stats", &self.disable_stats)? {
-            false => Statistics::All,
-            true if lengths => Statistics::Lengths,
-            true => Statistics::Nothing,
-        })
-    }
-
-    fn columns(&self) -> Result<Columns, Fault> {
-        Columns::parse(self.columns.as_deref().unwrap_or_default())
-    }
-
-    fn ranges(&self) -> Result<Ranges, Fault> {
+impl RangesQuery {
+    fn parse(&self) -> Result<Ranges, Fault> {
         Ok([
             range("lengths", &self.lengths_age, &self.lengths_incr)?,
             range("msg_rates", &self.msg_rates_age, &self.msg_rates_incr)?,
             range("data_rates", &self.data_rates_age, &self.data_rates_incr)?,
             range("node_stats", &self.node_stats_age, &self.node_stats_incr)?,
         ])
+    }
+}
+
+impl ListQuery {
+    fn columns(&self) -> Result<Columns, Fault> {
+        Columns::parse(self.item.columns.as_deref().unwrap_or_default())
     }
 
     /// The number and the size of the page, if one of a list with so many items is asked for.

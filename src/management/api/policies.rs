@@ -1,99 +1,96 @@
 //! `/api/policies`: limits and alternate exchanges for all queues and exchanges whose name matches a pattern.
 
-use super::changes;
-use super::fields::Fields;
+use super::changes::{self, Stored};
+use super::fields::{Body, Fields, FromFields};
 use crate::AppState;
 use crate::access::{PolicyAdministrator, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
-use crate::api::pages::Paging;
+use crate::api::pages::{List, Paging};
+use crate::model::policies::{ALTERNATE, Policy};
 use axum::Json;
-use axum::extract::{Path, Query, State};
-use axum::response::IntoResponse;
+use axum::extract::{Path, State};
+use axum::response::NoContent;
 use fairlead_arguments::compatibility::Place;
-use fairlead_arguments::{OVERFLOWS, QUEUE_ARGUMENTS, Values, is_kept_as_given, policy_range};
+use fairlead_arguments::{QUEUE_ARGUMENTS, Values, is_kept_as_given, policy_range};
 use fairlead_engine::administration::{Command, PolicyReport};
 use fairlead_kernel::settings::{Limits, QueueSettings};
 use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind};
-use serde_json::{Map, Value, json};
+use schemars::JsonSchema;
 
-const ALTERNATE: &str = "alternate-exchange";
 /// The keys of operator policies: numbers, of which the lower one wins.
 const OPERATOR_KEYS: [&str; 5] =
     ["max-length", "max-length-bytes", "message-ttl", "expires", "delivery-limit"];
 
-fn word_of<T: PartialEq>(words: &[(&'static str, T)], wanted: &T) -> Option<&'static str> {
-    words.iter().find(|(_, one)| one == wanted).map(|(word, _)| *word)
+/// A policy for the queues and exchanges whose names contain a match of `pattern`.
+#[derive(JsonSchema)]
+pub(crate) struct NewPolicy {
+    /// A regular expression.
+    pattern: String,
+    #[serde(rename = "apply-to", default)]
+    #[schemars(schema_with = "crate::model::policies::apply_to_schema")]
+    apply_to: Option<AppliesTo>,
+    #[serde(default)]
+    priority: i32,
+    // The valid keys depend on the kind of the policy.
+    #[schemars(with = "crate::model::policies::PolicyDefinition")]
+    definition: Fields,
 }
 
-pub(crate) fn policy(report: &PolicyReport) -> Value {
-    let policy = &report.definition;
-    json!({
-        "vhost": &*report.vhost,
-        "name": policy.name,
-        "pattern": policy.pattern,
-        "apply-to": word_of(&AppliesTo::NAMES, &policy.applies_to),
-        "definition": definition(policy),
-        "priority": policy.priority,
-    })
+impl FromFields for NewPolicy {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(NewPolicy {
+            definition: fields.object("definition")?,
+            pattern: fields.needed_text("pattern")?,
+            apply_to: fields.choice("apply-to", &AppliesTo::NAMES)?,
+            priority: fields.integer("priority", i32::MIN.into(), i32::MAX.into())?.unwrap_or(0) as i32,
+        })
+    }
 }
 
-/// The keys of a definition that are set.
-pub(super) fn definition(policy: &PolicyDefinition) -> Value {
-    let Limits {
-        max_messages,
-        max_bytes,
-        overflow,
-        message_ttl,
-        expires,
-        dead_letter_exchange,
-        dead_letter_key,
-        delivery_limit,
-        consumer_timeout,
-        // These are in `other_keys`.
-        dead_letters_at_least_once: _,
-        requeue_at_tail: _,
-    } = &policy.limits;
-    let keys = [
-        ("max-length", json!(max_messages)),
-        ("max-length-bytes", json!(max_bytes)),
-        ("overflow", json!(overflow.as_ref().and_then(|overflow| word_of(&OVERFLOWS, overflow)))),
-        ("message-ttl", json!(message_ttl)),
-        ("expires", json!(expires)),
-        ("dead-letter-exchange", json!(dead_letter_exchange)),
-        ("dead-letter-routing-key", json!(dead_letter_key)),
-        ("delivery-limit", json!(delivery_limit)),
-        ("consumer-timeout", json!(consumer_timeout)),
-        (ALTERNATE, json!(policy.alternate)),
-    ];
-    let said = keys.into_iter().filter(|(_, value)| !value.is_null());
-    let others = policy.other_keys.iter().map(|(key, value)| (key.clone(), crate::to_json::value(value)));
-    Value::Object(said.map(|(key, value)| (key.to_owned(), value)).chain(others).collect::<Map<_, _>>())
+impl NewPolicy {
+    /// Converts the keys that are known for this kind of policy, and ignores the others.
+    pub(crate) fn with_known_keys(self, kind: PolicyKind, name: String) -> Result<PolicyDefinition, Fault> {
+        Ok(PolicyDefinition {
+            name,
+            pattern: self.pattern,
+            applies_to: self.apply_to.unwrap_or_default(),
+            priority: self.priority,
+            limits: limits(kind, &self.definition)?,
+            other_keys: other_keys(kind, &self.definition)?,
+            alternate: self.definition.text(ALTERNATE)?.filter(|_| kind == PolicyKind::Regular),
+        })
+    }
 }
 
 /// Lists all policies, or those of one virtual host.
 pub(crate) async fn all(
     State(state): State<AppState>,
     visible: Visible,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Policy>> {
     let policies = visible.of(state.administration.policies(), |report| &report.vhost);
-    paging.answer(&policies, |report| &report.definition.name, policy)
+    paging.list(&policies, |report| &report.definition.name, Policy::new)
 }
 
 /// Shows one policy.
 pub(crate) async fn one(
     State(state): State<AppState>,
     Path((vhost, name)): Path<(String, String)>,
-) -> Answer {
+) -> Answer<Json<Policy>> {
     show(&state, &state.administration.policies(), vhost, name)
 }
 
 /// Answers with one of these policies.
-pub(crate) fn show(state: &AppState, policies: &[PolicyReport], vhost: String, name: String) -> Answer {
+pub(crate) fn show(
+    state: &AppState,
+    policies: &[PolicyReport],
+    vhost: String,
+    name: String,
+) -> Answer<Json<Policy>> {
     check_vhost(state, &vhost)?;
     let found = policies.iter().find(|one| *one.vhost == *vhost && one.definition.name == name);
-    found.map(|found| Json(policy(found)).into_response()).ok_or(Fault::NoPolicy { vhost, name })
+    found.map(|found| Json(Policy::new(found))).ok_or(Fault::NoPolicy { vhost, name })
 }
 
 /// Creates or replaces a policy.
@@ -101,9 +98,9 @@ pub(crate) async fn put(
     State(state): State<AppState>,
     PolicyAdministrator(by): PolicyAdministrator,
     Path((vhost, name)): Path<(String, String)>,
-    fields: Fields,
-) -> Answer {
-    let policy = read(PolicyKind::Regular, name, &fields)?;
+    body: Body<NewPolicy>,
+) -> Answer<Stored> {
+    let policy = read(PolicyKind::Regular, name, body)?;
     changes::put(&state, Command::PutPolicy { vhost, policy }, by).await
 }
 
@@ -112,20 +109,20 @@ pub(crate) async fn delete(
     State(state): State<AppState>,
     PolicyAdministrator(by): PolicyAdministrator,
     Path((vhost, name)): Path<(String, String)>,
-) -> Answer {
-    changes::delete(&state, Command::DeletePolicy { vhost, name }, by).await
+) -> Answer<NoContent> {
+    changes::apply(&state, Command::DeletePolicy { vhost, name }, by).await
 }
 
 /// Reads a policy, and refuses unknown keys.
-pub(crate) fn read(kind: PolicyKind, name: String, fields: &Fields) -> Result<PolicyDefinition, Fault> {
-    if let Some(unknown) = unknown_keys(kind, fields)?.first() {
+pub(crate) fn read(kind: PolicyKind, name: String, body: Body<NewPolicy>) -> Result<PolicyDefinition, Fault> {
+    if let Some(unknown) = unknown_keys(kind, body.fields())?.first() {
         let known = known_keys(kind).collect::<Vec<_>>().join(", ");
         let what = if Place::PolicyKey.treatment(unknown).is_some() { "unsupported" } else { "unknown" };
         return Err(Fault::Body(format!(
             "definition has the {what} key {unknown:?}, expected some of {known}"
         )));
     }
-    checked(read_known(kind, name, fields)?)
+    checked(body.parse()?.with_known_keys(kind, name)?)
 }
 
 fn known_keys(kind: PolicyKind) -> impl Iterator<Item = &'static str> {
@@ -140,20 +137,6 @@ pub(crate) fn unknown_keys(kind: PolicyKind, fields: &Fields) -> Result<Vec<Stri
         .names()
         .filter(|name| !known_keys(kind).any(|key| key == *name) && !Place::PolicyKey.is_inert(name));
     Ok(unknown.map(str::to_owned).collect())
-}
-
-/// Reads a policy by the keys that are known.
-pub(crate) fn read_known(kind: PolicyKind, name: String, fields: &Fields) -> Result<PolicyDefinition, Fault> {
-    let given = fields.object("definition")?;
-    Ok(PolicyDefinition {
-        name,
-        pattern: fields.needed_text("pattern")?,
-        applies_to: fields.choice("apply-to", &AppliesTo::NAMES)?.unwrap_or_default(),
-        priority: fields.integer("priority", i32::MIN.into(), i32::MAX.into())?.unwrap_or(0) as i32,
-        limits: limits(kind, &given)?,
-        other_keys: other_keys(kind, &given)?,
-        alternate: given.text(ALTERNATE)?.filter(|_| kind == PolicyKind::Regular),
-    })
 }
 
 /// Refuses a policy that has no keys, or some that could never apply.
@@ -219,10 +202,11 @@ fn limit(given: &Fields, key: &str, values: Values, queue: &mut QueueSettings) -
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::{Value, json};
 
     fn parsed(body: &Value) -> Result<PolicyDefinition, String> {
         let fields = Fields::parse(body.to_string().as_bytes()).unwrap();
-        read(PolicyKind::Regular, "p".to_owned(), &fields).map_err(|fault| fault.to_string())
+        read(PolicyKind::Regular, "p".to_owned(), Body::new(fields)).map_err(|fault| fault.to_string())
     }
 
     #[test]
@@ -237,7 +221,8 @@ mod tests {
             },
         });
         let definition = parsed(&given).unwrap();
-        let shown = policy(&PolicyReport { vhost: "/".into(), definition, of_configuration: false });
+        let shown =
+            json!(Policy::new(&PolicyReport { vhost: "/".into(), definition, of_configuration: false }));
         for field in ["pattern", "apply-to", "priority", "definition"] {
             assert_eq!(shown[field], given[field]);
         }

@@ -1,34 +1,38 @@
 //! `/api/queues`: shows, declares, purges and deletes queues, and lists their bindings.
 
-use super::changes::{self, Conditions};
-use super::fields::Fields;
+use super::changes::{self, IfEmpty, IfUnused, Stored};
+use super::fields::{Arguments, Body, Fields, FromFields};
 use crate::AppState;
 use crate::access::{Caller, Manager, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
-use crate::api::pages::Paging;
+use crate::api::pages::{List, One, Paging, StatisticsQuery};
 use crate::cluster::refresh_figures;
-use crate::lists::queue::QueueWriter;
+use crate::lists::queue::QueueBuilder;
+use crate::model::Table;
+use crate::model::topology::{Binding, Queue};
 use axum::Json;
 use axum::extract::{Path, Query, State};
-use axum::response::IntoResponse;
+use axum::response::NoContent;
 use fairlead_amqp_0_9_1::translate::{Declared, declared_queue};
 use fairlead_engine::administration::Command;
 use fairlead_engine::report::QueueReport;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::settings::Destination;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 use tracing::info;
 
 /// Lists all queues, or those of one virtual host.
 pub(crate) async fn all(
     State(state): State<AppState>,
     visible: Visible,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+    Query(statistics): Query<StatisticsQuery>,
+) -> Answer<List<Queue>> {
     refresh_figures(&state).await;
-    answer(&state, &paging, &visible.of(state.source.queues(), |queue| &queue.vhost))
+    list(&state, &paging, &statistics, &visible.of(state.source.queues(), |queue| &queue.vhost))
 }
 
 /// Lists all queues: RabbitMQ has this address because its usual list has fewer fields. A virtual host with
@@ -36,19 +40,25 @@ pub(crate) async fn all(
 pub(crate) async fn detailed(
     State(state): State<AppState>,
     visible: Visible,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+    Query(statistics): Query<StatisticsQuery>,
+) -> Answer<List<Queue>> {
     refresh_figures(&state).await;
     let mut queues = visible.of(state.source.queues(), |queue| &queue.vhost);
     if check_vhost(&state, "detailed").is_ok() {
         queues.retain(|queue| &*queue.vhost == "detailed");
     }
-    answer(&state, &paging, &queues)
+    list(&state, &paging, &statistics, &queues)
 }
 
-fn answer(state: &AppState, paging: &Paging, queues: &[QueueReport]) -> Answer {
-    let writer = QueueWriter::new(state, paging.statistics()?);
-    paging.list(queues, |queue| &queue.name, |queue, object| writer.put(object, queue))
+fn list(
+    state: &AppState,
+    paging: &Paging,
+    statistics: &StatisticsQuery,
+    queues: &[QueueReport],
+) -> Answer<List<Queue>> {
+    let builder = QueueBuilder::new(state, statistics.parse()?);
+    paging.sampled_list(queues, |queue| &queue.name, |queue, sampling| builder.queue(queue, sampling))
 }
 
 fn find(state: &AppState, vhost: String, name: String) -> Result<QueueReport, Fault> {
@@ -60,15 +70,55 @@ fn find(state: &AppState, vhost: String, name: String) -> Result<QueueReport, Fa
 pub(crate) async fn one(
     State(state): State<AppState>,
     Path((vhost, name)): Path<(String, String)>,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+    Query(statistics): Query<StatisticsQuery>,
+) -> Answer<One<Queue>> {
     refresh_figures(&state).await;
     let queue = find(&state, vhost, name)?;
-    let writer = QueueWriter::new(&state, paging.statistics()?);
-    paging.one(|object| {
-        writer.put(object, &queue);
-        writer.put_consumers(object, &queue);
-    })
+    let builder = QueueBuilder::new(&state, statistics.parse()?);
+    paging.one(|sampling| builder.queue_with_consumers(&queue, sampling))
+}
+
+/// A queue declaration, with the arguments of AMQP 0-9-1.
+#[derive(JsonSchema)]
+pub(crate) struct NewQueue {
+    /// The default is false.
+    durable: Option<bool>,
+    #[schemars(with = "Option<Table>")]
+    arguments: Arguments,
+    #[serde(default)]
+    auto_delete: bool,
+}
+
+impl FromFields for NewQueue {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        let durable = fields.optional_flag("durable")?;
+        if fields.flag("exclusive")? {
+            let why = "exclusive is true, expected false: an exclusive queue belongs to an AMQP connection";
+            return Err(Fault::Body(why.to_owned()));
+        }
+        Ok(NewQueue { durable, arguments: fields.arguments()?, auto_delete: fields.flag("auto_delete")? })
+    }
+}
+
+impl NewQueue {
+    /// The command that declares the queue as an AMQP 0-9-1 client would.
+    pub(crate) fn command(
+        self,
+        vhost: String,
+        name: String,
+        durable_by_default: bool,
+    ) -> Result<Command, Fault> {
+        let declared = Declared {
+            name: &name,
+            vhost: &vhost,
+            durable: self.durable.unwrap_or(durable_by_default),
+            auto_delete: self.auto_delete,
+            arguments: &self.arguments,
+        };
+        let settings = Box::new(declared_queue(&declared).map_err(Fault::Body)?);
+        Ok(Command::DeclareQueue { vhost, name, settings })
+    }
 }
 
 /// Declares a queue.
@@ -76,35 +126,12 @@ pub(crate) async fn put(
     State(state): State<AppState>,
     manager: Manager,
     Path((vhost, name)): Path<(String, String)>,
-    fields: Fields,
-) -> Answer {
+    body: Body<NewQueue>,
+) -> Answer<Stored> {
     check_vhost(&state, &vhost)?;
-    let command = declaration(vhost, name, fields.flag("durable")?, &fields)?;
+    let command = body.parse()?.command(vhost, name, false)?;
     let by = manager.permit(&state, &command)?;
     changes::put(&state, command, by).await
-}
-
-/// The command that declares a queue as an AMQP 0-9-1 client would.
-pub(crate) fn declaration(
-    vhost: String,
-    name: String,
-    durable: bool,
-    fields: &Fields,
-) -> Result<Command, Fault> {
-    if fields.flag("exclusive")? {
-        let why = "exclusive is true, expected false: an exclusive queue belongs to an AMQP connection";
-        return Err(Fault::Body(why.to_owned()));
-    }
-    let arguments = fields.arguments()?;
-    let declared = Declared {
-        name: &name,
-        vhost: &vhost,
-        durable,
-        auto_delete: fields.flag("auto_delete")?,
-        arguments: &arguments,
-    };
-    let settings = Box::new(declared_queue(&declared).map_err(Fault::Body)?);
-    Ok(Command::DeclareQueue { vhost, name, settings })
 }
 
 /// Deletes a queue with its messages.
@@ -112,11 +139,19 @@ pub(crate) async fn delete(
     State(state): State<AppState>,
     manager: Manager,
     Path((vhost, name)): Path<(String, String)>,
-    Query(conditions): Query<Conditions>,
-) -> Answer {
-    let command = Command::DeleteQueue { vhost, name, conditions: conditions.of_queue()? };
+    Query(if_unused): Query<IfUnused>,
+    Query(if_empty): Query<IfEmpty>,
+) -> Answer<NoContent> {
+    let command = Command::DeleteQueue { vhost, name, conditions: if_empty.parse(&if_unused)? };
     let by = manager.permit(&state, &command)?;
-    changes::delete(&state, command, by).await
+    changes::apply(&state, command, by).await
+}
+
+/// The result of a purge.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Purged {
+    /// The number of messages that were deleted.
+    messages: u64,
 }
 
 /// Deletes the ready messages of a queue.
@@ -124,7 +159,7 @@ pub(crate) async fn purge(
     State(state): State<AppState>,
     caller: Caller,
     Path((vhost, name)): Path<(String, String)>,
-) -> Answer {
+) -> Answer<Json<Purged>> {
     let by = caller.permit_purge(&state, &vhost, &name)?;
     let purged = state.source.purge(&vhost, &name).map_err(|refusal| match refusal {
         Refusal::NotFound(Resource::Queue, _) => Fault::NoQueue { vhost: vhost.clone(), name: name.clone() },
@@ -134,15 +169,15 @@ pub(crate) async fn purge(
     let messages = purged?.on_disk().await?;
     let (peer, user) = (by.peer, &*by.user);
     info!(target: "audit", audit = "change", %peer, user, vhost, queue = name, messages, "queue purged over HTTP");
-    Ok(Json(json!({ "messages": messages })).into_response())
+    Ok(Json(Purged { messages }))
 }
 
 /// Lists the bindings that lead to a queue.
 pub(crate) async fn bindings(
     State(state): State<AppState>,
     Path((vhost, name)): Path<(String, String)>,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Binding>> {
     let queue = find(&state, vhost, name)?;
     let to = Destination::Queue(queue.name.to_string());
     let mut bindings = state.source.bindings();

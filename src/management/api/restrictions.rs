@@ -1,18 +1,19 @@
 //! `/api/topic-permissions`, `/api/user-limits` and `/api/vhost-limits`.
 
-use super::fields::Fields;
+use super::changes::Stored;
+use super::fields::{Body, Fields, FromFields};
+use super::pages::{List, Paging};
 use super::{changes, check_vhost, users};
 use crate::AppState;
 use crate::access::{Administrator, Visible};
 use crate::answers::{Answer, Fault};
-use axum::Json;
+use crate::model::access::{HeldLimits, Limits, TopicPermission};
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use axum::response::IntoResponse;
+use axum::response::NoContent;
 use fairlead_engine::access::Holder;
-use fairlead_engine::administration::{Administration, Command, TopicPermission};
+use fairlead_engine::administration::{self, Administration, Command};
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// What an address names. Each route has some of these.
@@ -58,26 +59,40 @@ pub(crate) async fn topics(
     State(state): State<AppState>,
     _: Administrator,
     Path(named): Path<Named>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<TopicPermission>> {
     named.check(&state)?;
     let mut topics = state.administration.topic_permissions();
     topics.retain(|it| fits(named.vhost.as_ref(), &it.vhost) && fits(named.name.as_ref(), &it.user));
     match (named.vhost, named.name) {
         (Some(vhost), Some(user)) if topics.is_empty() => Err(Fault::NoPermission { vhost, user }),
-        _ => Ok(Json(topics).into_response()),
+        _ => paging.list(&topics, |it| &it.user, TopicPermission::new),
     }
 }
 
-/// Reads a topic permission.
-pub(crate) fn topic(vhost: String, user: String, fields: &Fields) -> Result<Command, Fault> {
-    let [exchange, write, read] = ["exchange", "write", "read"].map(|name| fields.needed_text(name));
-    Ok(Command::PutTopicPermission(TopicPermission {
-        vhost,
-        user,
-        exchange: exchange?,
-        write: write?,
-        read: read?,
-    }))
+/// The routing keys that a user may use with an exchange, as regular expressions.
+#[derive(JsonSchema)]
+pub(crate) struct NewTopicPermission {
+    exchange: String,
+    write: String,
+    read: String,
+}
+
+impl FromFields for NewTopicPermission {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(NewTopicPermission {
+            exchange: fields.needed_text("exchange")?,
+            write: fields.needed_text("write")?,
+            read: fields.needed_text("read")?,
+        })
+    }
+}
+
+impl NewTopicPermission {
+    pub(crate) fn command(self, vhost: String, user: String) -> Command {
+        let NewTopicPermission { exchange, write, read } = self;
+        Command::PutTopicPermission(administration::TopicPermission { vhost, user, exchange, write, read })
+    }
 }
 
 /// Sets a topic permission.
@@ -85,9 +100,9 @@ pub(crate) async fn put_topic(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path((vhost, user)): Path<(String, String)>,
-    fields: Fields,
-) -> Answer {
-    changes::put(&state, topic(vhost, user, &fields)?, by).await
+    body: Body<NewTopicPermission>,
+) -> Answer<Stored> {
+    changes::put(&state, body.parse()?.command(vhost, user), by).await
 }
 
 /// Deletes a user's topic permissions for one exchange, or for all.
@@ -95,17 +110,16 @@ pub(crate) async fn delete_topics(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path(named): Path<Named>,
-) -> Answer {
+) -> Answer<NoContent> {
     let (vhost, user) = named.vhost.zip(named.name).unwrap_or_default();
-    changes::delete(&state, Command::DeleteTopicPermission { vhost, user, exchange: named.exchange }, by)
-        .await
+    changes::apply(&state, Command::DeleteTopicPermission { vhost, user, exchange: named.exchange }, by).await
 }
 
 /// The limits of each user and virtual host that has some, as an object.
-pub(crate) fn limits(administration: &dyn Administration) -> BTreeMap<Holder, Value> {
-    let mut all = BTreeMap::<Holder, Value>::new();
+pub(crate) fn limits(administration: &dyn Administration) -> BTreeMap<Holder, Limits> {
+    let mut all = BTreeMap::<Holder, Limits>::new();
     for ((holder, limit), value) in administration.limits() {
-        all.entry(holder).or_default()[limit.name()] = value.into();
+        all.entry(holder).or_default().0.insert(limit.name(), value);
     }
     all
 }
@@ -115,22 +129,48 @@ pub(crate) async fn user_limits(
     State(state): State<AppState>,
     _: Administrator,
     Path(named): Path<Named>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<HeldLimits>> {
     named.check(&state)?;
     let of_users = limits(&*state.administration)
         .into_iter()
         .filter(|(holder, _)| matches!(holder, Holder::User(name) if fits(named.name.as_ref(), name)));
-    let shown = of_users.map(|(user, value)| json!({ "user": &**user.name(), "value": value }));
-    Ok(Json(shown.collect::<Value>()).into_response())
+    paging.list(
+        &Vec::from_iter(of_users),
+        |(user, _)| user.name(),
+        |(user, value)| HeldLimits { user: Some(user.name().clone()), vhost: None, value: value.clone() },
+    )
 }
 
 /// Lists the limits of all virtual hosts, or of one.
-pub(crate) async fn host_limits(State(state): State<AppState>, visible: Visible) -> Json<Value> {
+pub(crate) async fn host_limits(
+    State(state): State<AppState>,
+    visible: Visible,
+    paging: Paging,
+) -> Answer<List<HeldLimits>> {
     let of_hosts = limits(&*state.administration)
         .into_iter()
         .filter(|(holder, _)| matches!(holder, Holder::VirtualHost(_)));
     let of_hosts = visible.of(of_hosts.collect(), |(host, _)| host.name());
-    Json(of_hosts.iter().map(|(host, value)| json!({ "vhost": &**host.name(), "value": value })).collect())
+    paging.list(
+        &of_hosts,
+        |(host, _)| host.name(),
+        |(host, value)| HeldLimits { user: None, vhost: Some(host.name().clone()), value: value.clone() },
+    )
+}
+
+/// The value of a limit.
+#[derive(JsonSchema)]
+pub(crate) struct NewLimit {
+    /// -1 removes the limit.
+    value: i64,
+}
+
+impl FromFields for NewLimit {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        let missing = || Fault::Body("value is missing, expected a whole number".to_owned());
+        Ok(NewLimit { value: fields.integer("value", -1, i64::MAX)?.ok_or_else(missing)? })
+    }
 }
 
 /// Sets a limit. A negative value removes it.
@@ -138,12 +178,9 @@ pub(crate) async fn put_limit(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path(named): Path<Named>,
-    fields: Fields,
-) -> Answer {
-    let value = fields.integer("value", -1, i64::MAX)?;
-    let value = value.ok_or_else(|| Fault::Body("value is missing, expected a whole number".to_owned()))?;
-    changes::carry_out(&state, named.set_limit(value.try_into().ok())?, by).await?;
-    Ok(StatusCode::NO_CONTENT.into_response())
+    body: Body<NewLimit>,
+) -> Answer<NoContent> {
+    changes::apply(&state, named.set_limit(body.parse()?.value.try_into().ok())?, by).await
 }
 
 /// Removes a limit.
@@ -151,6 +188,6 @@ pub(crate) async fn delete_limit(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path(named): Path<Named>,
-) -> Answer {
-    changes::delete(&state, named.set_limit(None)?, by).await
+) -> Answer<NoContent> {
+    changes::apply(&state, named.set_limit(None)?, by).await
 }

@@ -1,62 +1,122 @@
 //! `/api/users`, `/api/permissions` and `/api/whoami`: users and what they may do.
 
-use super::changes;
-use super::fields::Fields;
+use super::changes::{self, Stored};
+use super::fields::{Body, Fields, FromFields};
 use super::restrictions::limits;
 use crate::AppState;
 use crate::access::{Administrator, Caller};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
-use crate::api::pages::Paging;
+use crate::api::pages::{List, Paging};
+use crate::model::access::{Permission, User};
+use crate::openapi::schemas::one_of;
 use axum::Json;
-use axum::extract::{Path, Query, State};
-use axum::http::StatusCode;
-use axum::response::IntoResponse;
-use fairlead_engine::access::{Holder, Principal};
-use fairlead_engine::administration::{Command, Permission, UserReport};
+use axum::extract::{Path, State};
+use axum::response::NoContent;
+use fairlead_engine::access::Principal;
+use fairlead_engine::administration::{self, Command, UserReport};
 use fairlead_engine::auth::{HashAlgorithm, PasswordHash, Secret};
-use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub(crate) fn user(user: &UserReport, limits: &BTreeMap<Holder, Value>) -> Value {
-    // RabbitMQ shows an empty hash for a user without a password.
-    let hash = user
-        .password_hash
-        .map(|hash| if hash == PasswordHash::OF_NOTHING { String::new() } else { hash.to_string() });
-    json!({
-        "name": &*user.name,
-        "tags": &*user.tags,
-        "password_hash": hash,
-        "hashing_algorithm": user.password_hash.map(|hash| hash.algorithm().name()),
-        "limits": limits.get(&Holder::User(Arc::clone(&user.name))).unwrap_or(&json!({})),
-    })
+/// The password and the tags of a user. Omitted fields keep their values.
+#[derive(JsonSchema)]
+pub(crate) struct NewUser {
+    #[serde(flatten)]
+    credentials: Credentials,
+    #[serde(default)]
+    #[schemars(schema_with = "super::fields::words_schema")]
+    tags: Option<Vec<String>>,
 }
 
-pub(crate) fn permission(permission: &Permission) -> Value {
-    json!({
-        "user": permission.user,
-        "vhost": permission.vhost,
-        "configure": permission.configure,
-        "write": permission.write,
-        "read": permission.read,
-    })
+impl FromFields for NewUser {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(NewUser { credentials: Credentials::read(fields)?, tags: fields.words("tags")? })
+    }
+}
+
+#[derive(JsonSchema)]
+pub(crate) struct Credentials {
+    /// An empty string removes the password.
+    password: Option<String>,
+    /// A hash in RabbitMQ's format, instead of `password`. An empty string removes the password.
+    password_hash: Option<String>,
+    #[serde(default)]
+    #[schemars(schema_with = "algorithm_schema")]
+    hashing_algorithm: Option<HashAlgorithm>,
+}
+
+fn algorithm_schema(_: &mut SchemaGenerator) -> Schema {
+    one_of(HashAlgorithm::ALL.map(HashAlgorithm::name))
+}
+
+impl FromFields for Credentials {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        let (password, password_hash) = (fields.secret("password")?, fields.secret("password_hash")?);
+        // The algorithm is ignored unless the hash is used.
+        let uses_hash = password.as_ref().is_none_or(String::is_empty)
+            && password_hash.as_ref().is_some_and(|it| !it.trim().is_empty());
+        let algorithms = HashAlgorithm::ALL.map(|it| (it.name(), it));
+        let hashing_algorithm =
+            if uses_hash { fields.choice("hashing_algorithm", &algorithms)? } else { None };
+        Ok(Credentials { password, password_hash, hashing_algorithm })
+    }
+}
+
+/// The users to delete.
+#[derive(JsonSchema)]
+pub(crate) struct UserNames {
+    users: Vec<String>,
+}
+
+impl FromFields for UserNames {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        let missing = || Fault::Body("users is missing, expected a list of names".to_owned());
+        Ok(UserNames { users: fields.words("users")?.ok_or_else(missing)? })
+    }
+}
+
+/// The permissions of a user in a virtual host, as regular expressions for resource names.
+#[derive(JsonSchema)]
+pub(crate) struct NewPermission {
+    configure: String,
+    write: String,
+    read: String,
+}
+
+impl FromFields for NewPermission {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(NewPermission {
+            configure: fields.needed_text("configure")?,
+            write: fields.needed_text("write")?,
+            read: fields.needed_text("read")?,
+        })
+    }
+}
+
+impl NewPermission {
+    pub(crate) fn command(self, vhost: String, user: String) -> Command {
+        let NewPermission { configure, write, read } = self;
+        Command::PutPermission(administration::Permission { vhost, user, configure, write, read })
+    }
 }
 
 /// Shows the user who sent the request.
-pub(crate) async fn whoami(caller: Caller) -> Answer {
+pub(crate) async fn whoami(caller: Caller) -> Answer<Json<User>> {
     let identity = caller.identity()?;
-    Ok(Json(json!({ "name": &*identity.name, "tags": &*identity.tags })).into_response())
+    let (name, tags) = (Arc::clone(&identity.name), Arc::clone(&identity.tags));
+    Ok(Json(User { name, tags, password_hash: None, hashing_algorithm: None, limits: None }))
 }
 
 /// Lists all users.
 pub(crate) async fn all(
     State(state): State<AppState>,
     _: Administrator,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<User>> {
     let limits = limits(&*state.administration);
-    paging.answer(&state.administration.users(), |user| &user.name, |one| user(one, &limits))
+    paging.list(&state.administration.users(), |user| &user.name, |one| User::new(one, &limits))
 }
 
 pub(crate) fn find(state: &AppState, name: &str) -> Result<UserReport, Fault> {
@@ -65,8 +125,12 @@ pub(crate) fn find(state: &AppState, name: &str) -> Result<UserReport, Fault> {
 }
 
 /// Shows one user.
-pub(crate) async fn one(State(state): State<AppState>, _: Administrator, Path(name): Path<String>) -> Answer {
-    Ok(Json(user(&find(&state, &name)?, &limits(&*state.administration))).into_response())
+pub(crate) async fn one(
+    State(state): State<AppState>,
+    _: Administrator,
+    Path(name): Path<String>,
+) -> Answer<Json<User>> {
+    Ok(Json(User::new(&find(&state, &name)?, &limits(&*state.administration))))
 }
 
 /// Creates or changes a user.
@@ -74,15 +138,16 @@ pub(crate) async fn put(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path(name): Path<String>,
-    fields: Fields,
-) -> Answer {
-    let (secret, tags) = (secret(&fields)?, fields.words("tags")?);
+    body: Body<NewUser>,
+) -> Answer<Stored> {
+    let NewUser { credentials, tags } = body.parse()?;
+    let secret = secret(credentials)?;
     changes::put(&state, Command::PutUser { name, secret, tags }, by).await
 }
 
-/// Reads a password or its hash. An empty one removes the password, and `None` keeps it.
-pub(crate) fn secret(fields: &Fields) -> Result<Option<Secret>, Fault> {
-    let (password, hash) = (fields.secret("password")?, fields.secret("password_hash")?);
+/// Converts a password or its hash. An empty one removes the password, and `None` keeps it.
+pub(crate) fn secret(credentials: Credentials) -> Result<Option<Secret>, Fault> {
+    let Credentials { password, password_hash: hash, hashing_algorithm: named } = credentials;
     let is_given = password.is_some() || hash.is_some();
     match (password.filter(|it| !it.is_empty()), hash.filter(|it| !it.trim().is_empty())) {
         (Some(_), Some(_)) => {
@@ -90,7 +155,6 @@ pub(crate) fn secret(fields: &Fields) -> Result<Option<Secret>, Fault> {
         }
         (Some(password), None) => Ok(Some(Secret::Password(password.into_bytes()))),
         (None, Some(hash)) => {
-            let named = fields.choice("hashing_algorithm", &HashAlgorithm::ALL.map(|it| (it.name(), it)))?;
             let hash: PasswordHash =
                 hash.parse().map_err(|error| Fault::Body(format!("password_hash is {error}")))?;
             match named.filter(|named| *named != hash.algorithm()) {
@@ -111,44 +175,46 @@ pub(crate) async fn delete(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path(name): Path<String>,
-) -> Answer {
-    changes::delete(&state, Command::DeleteUser { name }, by).await
+) -> Answer<NoContent> {
+    changes::apply(&state, Command::DeleteUser { name }, by).await
 }
 
 /// Deletes several users: all of them, or none.
 pub(crate) async fn delete_many(
     State(state): State<AppState>,
     Administrator(by): Administrator,
-    fields: Fields,
-) -> Answer {
-    let names = fields
-        .words("users")?
-        .ok_or_else(|| Fault::Body("users is missing, expected a list of names".to_owned()))?;
+    body: Body<UserNames>,
+) -> Answer<NoContent> {
+    let names = body.parse()?.users;
     let commands = BTreeSet::from_iter(names).into_iter().map(|name| Command::DeleteUser { name });
     changes::carry_out_all(&state, commands.collect(), by).await?;
-    Ok(StatusCode::NO_CONTENT.into_response())
+    Ok(NoContent)
 }
 
 /// Lists the users who may use no virtual host.
-pub(crate) async fn without_permissions(State(state): State<AppState>, _: Administrator) -> Json<Value> {
+pub(crate) async fn without_permissions(
+    State(state): State<AppState>,
+    _: Administrator,
+    paging: Paging,
+) -> Answer<List<User>> {
     let administration = &*state.administration;
     let permitted: BTreeSet<String> = administration.permissions().into_iter().map(|it| it.user).collect();
     // A user whom nothing restricts has no permissions either. A script that tidies up must not find them here.
     let is_free = |name: &Arc<str>| {
         administration.may_use(&Principal { name: Arc::clone(name), token: None }, &"/".into())
     };
-    let (users, limits) = (administration.users(), limits(administration));
-    let without = users.iter().filter(|it| !permitted.contains(&*it.name) && !is_free(&it.name));
-    Json(without.map(|one| user(one, &limits)).collect())
+    let (mut users, limits) = (administration.users(), limits(administration));
+    users.retain(|it| !permitted.contains(&*it.name) && !is_free(&it.name));
+    paging.list(&users, |user| &user.name, |one| User::new(one, &limits))
 }
 
 /// Lists all permissions.
 pub(crate) async fn permissions(
     State(state): State<AppState>,
     _: Administrator,
-    Query(paging): Query<Paging>,
-) -> Answer {
-    paging.answer(&state.administration.permissions(), |permission| &permission.user, permission)
+    paging: Paging,
+) -> Answer<List<Permission>> {
+    paging.list(&state.administration.permissions(), |permission| &permission.user, Permission::new)
 }
 
 /// Lists the permissions of a user.
@@ -156,11 +222,12 @@ pub(crate) async fn permissions_of_user(
     State(state): State<AppState>,
     _: Administrator,
     Path(name): Path<String>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Permission>> {
     find(&state, &name)?;
     let mut permissions = state.administration.permissions();
     permissions.retain(|permission| permission.user == name);
-    Ok(Json(permissions.iter().map(permission).collect::<Value>()).into_response())
+    paging.list(&permissions, |permission| &permission.user, Permission::new)
 }
 
 /// Lists the permissions in a virtual host.
@@ -168,11 +235,12 @@ pub(crate) async fn permissions_in_vhost(
     State(state): State<AppState>,
     _: Administrator,
     Path(vhost): Path<String>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Permission>> {
     check_vhost(&state, &vhost)?;
     let mut permissions = state.administration.permissions();
     permissions.retain(|permission| permission.vhost == vhost);
-    Ok(Json(permissions.iter().map(permission).collect::<Value>()).into_response())
+    paging.list(&permissions, |permission| &permission.user, Permission::new)
 }
 
 /// Shows the permissions of a user in a virtual host.
@@ -180,11 +248,11 @@ pub(crate) async fn permission_of(
     State(state): State<AppState>,
     _: Administrator,
     Path((vhost, user)): Path<(String, String)>,
-) -> Answer {
+) -> Answer<Json<Permission>> {
     check_vhost(&state, &vhost)?;
     let permissions = state.administration.permissions();
     let found = permissions.iter().find(|permission| permission.vhost == vhost && permission.user == user);
-    found.map(|found| Json(permission(found)).into_response()).ok_or(Fault::NoPermission { vhost, user })
+    found.map(|found| Json(Permission::new(found))).ok_or(Fault::NoPermission { vhost, user })
 }
 
 /// Gives a user permissions in a virtual host.
@@ -192,11 +260,9 @@ pub(crate) async fn permit(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path((vhost, user)): Path<(String, String)>,
-    fields: Fields,
-) -> Answer {
-    let [configure, write, read] = ["configure", "write", "read"].map(|name| fields.needed_text(name));
-    let permission = Permission { vhost, user, configure: configure?, write: write?, read: read? };
-    changes::put(&state, Command::PutPermission(permission), by).await
+    body: Body<NewPermission>,
+) -> Answer<Stored> {
+    changes::put(&state, body.parse()?.command(vhost, user), by).await
 }
 
 /// Takes away the permissions of a user in a virtual host.
@@ -204,6 +270,6 @@ pub(crate) async fn forbid(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path((vhost, user)): Path<(String, String)>,
-) -> Answer {
-    changes::delete(&state, Command::DeletePermission { vhost, user }, by).await
+) -> Answer<NoContent> {
+    changes::apply(&state, Command::DeletePermission { vhost, user }, by).await
 }

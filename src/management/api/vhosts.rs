@@ -1,23 +1,25 @@
 //! `/api/vhosts`: shows, creates, changes and deletes virtual hosts.
 
-use super::changes;
-use super::fields::Fields;
+use super::changes::{self, Stored};
+use super::fields::{Body, Fields, FromFields};
+use crate::AppState;
 use crate::access::{Administrator, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
-use crate::api::pages::Paging;
+use crate::api::pages::{List, One, Paging};
 use crate::cluster::refresh_figures;
-use crate::lists::object::Object;
-use crate::lists::rates::Figures;
-use crate::{AppState, to_json};
+use crate::lists::rates::{Figures, Kind, Sampling};
+use crate::model::health::Check;
+use crate::model::topology::{Metadata, VirtualHost};
+use crate::openapi::schemas::one_of;
 use axum::Json;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, State};
 use axum::http::Method;
-use axum::response::IntoResponse;
+use axum::response::NoContent;
 use fairlead_engine::administration::{Command, VirtualHostReport};
 use fairlead_engine::report::QueueReport;
 use fairlead_kernel::settings::QueueKind;
-use serde_json::json;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use std::collections::HashMap;
 
 /// The numbers of messages in all queues of a virtual host.
@@ -44,45 +46,104 @@ fn messages(queues: &[QueueReport]) -> HashMap<&str, Messages> {
 pub(crate) async fn all(
     State(state): State<AppState>,
     visible: Visible,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<VirtualHost>> {
     refresh_figures(&state).await;
     let queues = state.source.queues();
     let messages = messages(&queues);
     let hosts = visible.of(state.administration.virtual_hosts(), |host| &host.name);
     let of = |name: &str| messages.get(name).copied().unwrap_or_default();
-    paging.list(&hosts, |host| &host.name, |host, object| put_host(object, &state, host, of(&host.name)))
+    paging.sampled_list(
+        &hosts,
+        |host| &host.name,
+        |host, sampling| build(&state, host, of(&host.name), sampling),
+    )
 }
 
 /// Shows one virtual host.
 pub(crate) async fn one(
     State(state): State<AppState>,
     Path(name): Path<String>,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<One<VirtualHost>> {
     let found = state.administration.virtual_hosts().into_iter().find(|host| *host.name == *name);
     let host = found.ok_or(Fault::NoVirtualHost(name))?;
     refresh_figures(&state).await;
     let queues = state.source.queues();
     let messages = messages(&queues).get(&*host.name).copied().unwrap_or_default();
-    paging.one(|object| put_host(object, &state, &host, messages))
+    paging.one(|sampling| build(&state, &host, messages, sampling))
 }
 
-fn put_host(object: &mut Object<'_>, state: &AppState, host: &VirtualHostReport, messages: Messages) {
-    object.members(&to_json::vhost(host, &state.options.node));
+fn build(state: &AppState, host: &VirtualHostReport, messages: Messages, sampling: &Sampling) -> VirtualHost {
     let histories = state.samples.host(&host.name);
-    let mut figures = Figures::new(histories.messages.newest(), &histories.messages);
+    let mut figures = Figures::new(sampling, histories.messages.newest(), &histories.messages);
     figures.set_lengths(messages.ready, messages.unacknowledged);
-    figures.put_lengths(object);
-    object.object("message_stats", |stats| figures.put_counts(stats));
-    Figures::new(histories.bytes.newest(), &histories.bytes).put_bytes(object);
+    let bytes = Figures::new(sampling, histories.bytes.newest(), &histories.bytes);
+    let (recv_oct, recv_oct_details) = bytes.get(Kind::Data, &[0]);
+    let (send_oct, send_oct_details) = bytes.get(Kind::Data, &[1]);
+    VirtualHost {
+        name: host.name.clone(),
+        description: host.description.clone(),
+        tags: host.tags.clone(),
+        tracing: false,
+        metadata: Metadata {
+            description: host.description.clone(),
+            tags: host.tags.clone(),
+            default_queue_type: None,
+            protected_from_deletion: None,
+        },
+        default_queue_type: host.default_queue_type.into(),
+        protected_from_deletion: host.protected,
+        cluster_state: [(state.options.node.clone(), "running")].into(),
+        lengths: figures.lengths(),
+        message_stats: figures.message_stats(),
+        recv_oct,
+        recv_oct_details,
+        send_oct,
+        send_oct_details,
+    }
 }
 
 /// Answers that clients can use this virtual host. Many clients of RabbitMQ's API ask this first. RabbitMQ 4
 /// does no real test either.
-pub(crate) async fn is_alive(State(state): State<AppState>, Path(name): Path<String>) -> Answer {
+pub(crate) async fn is_alive(State(state): State<AppState>, Path(name): Path<String>) -> Answer<Json<Check>> {
     check_vhost(&state, &name)?;
-    Ok(Json(json!({ "status": "ok" })).into_response())
+    Ok(Json(Check::passed()))
+}
+
+const QUEUE_TYPES: [(&str, QueueKind); 3] =
+    [("classic", QueueKind::Classic), ("quorum", QueueKind::Quorum), ("undefined", QueueKind::Classic)];
+
+fn queue_type_schema(_: &mut SchemaGenerator) -> Schema {
+    one_of(QUEUE_TYPES.map(|(name, _)| name))
+}
+
+/// The settings of a virtual host. Omitted fields keep their values.
+#[derive(JsonSchema)]
+pub(crate) struct NewVirtualHost {
+    /// Has no effect.
+    #[serde(default)]
+    tracing: bool,
+    #[serde(default)]
+    #[schemars(schema_with = "queue_type_schema")]
+    default_queue_type: Option<QueueKind>,
+    description: Option<String>,
+    #[serde(default)]
+    #[schemars(schema_with = "super::fields::words_schema")]
+    tags: Option<Vec<String>>,
+    protected_from_deletion: Option<bool>,
+}
+
+impl FromFields for NewVirtualHost {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(NewVirtualHost {
+            tracing: fields.flag("tracing")?,
+            default_queue_type: queue_type(fields)?,
+            description: fields.text("description")?,
+            tags: fields.words("tags")?,
+            protected_from_deletion: fields.optional_flag("protected_from_deletion")?,
+        })
+    }
 }
 
 /// Creates a virtual host, or changes its settings.
@@ -90,14 +151,13 @@ pub(crate) async fn put(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path(name): Path<String>,
-    fields: Fields,
-) -> Answer {
-    if fields.flag("tracing")? {
+    body: Body<NewVirtualHost>,
+) -> Answer<Stored> {
+    let NewVirtualHost { tracing, default_queue_type, description, tags, protected_from_deletion: protected } =
+        body.parse()?;
+    if tracing {
         tracing::warn!(vhost = name, "tracing has no effect: there is no firehose; use OpenTelemetry traces");
     }
-    let default_queue_type = queue_type(&fields)?;
-    let (description, tags) = (fields.text("description")?, fields.words("tags")?);
-    let protected = fields.optional_flag("protected_from_deletion")?;
     changes::put(
         &state,
         Command::PutVirtualHost { name, description, tags, default_queue_type, protected },
@@ -111,9 +171,7 @@ pub(crate) fn queue_type(fields: &Fields) -> Result<Option<QueueKind>, Fault> {
     if fields.json("default_queue_type") == "" {
         return Ok(None);
     }
-    let types =
-        [("classic", QueueKind::Classic), ("quorum", QueueKind::Quorum), ("undefined", QueueKind::Classic)];
-    fields.choice("default_queue_type", &types)
+    fields.choice("default_queue_type", &QUEUE_TYPES)
 }
 
 /// Protects a virtual host from deletion (POST), or lifts the protection (DELETE).
@@ -122,10 +180,10 @@ pub(crate) async fn protect(
     Administrator(by): Administrator,
     Path(name): Path<String>,
     method: Method,
-) -> Answer {
+) -> Answer<NoContent> {
     check_vhost(&state, &name)?;
     let protected = Some(method == Method::POST);
-    changes::put(
+    changes::apply(
         &state,
         Command::PutVirtualHost { name, description: None, tags: None, default_queue_type: None, protected },
         by,
@@ -138,6 +196,6 @@ pub(crate) async fn delete(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path(name): Path<String>,
-) -> Answer {
-    changes::delete(&state, Command::DeleteVirtualHost { name }, by).await
+) -> Answer<NoContent> {
+    changes::apply(&state, Command::DeleteVirtualHost { name }, by).await
 }

@@ -6,8 +6,9 @@ mod metrics;
 
 use crate::AppState;
 use crate::access::{Administrator, Caller};
-use crate::answers::Fault;
-use crate::api::Fields;
+use crate::answers::{Answer, Fault};
+use crate::api::fields::{Body, Fields, FromFields};
+use crate::model::{self, Empty};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -15,7 +16,7 @@ use fairlead_cluster::{Error, Node, NodeState, NodeStatus};
 use fairlead_engine::Broker;
 use fairlead_engine::report::NotReady;
 use fairlead_kernel::refusal::Unavailable;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -135,30 +136,60 @@ pub(crate) fn code(error: &Error) -> (StatusCode, &'static str) {
 }
 
 /// Shows the cluster.
-pub(crate) async fn status(State(state): State<AppState>, caller: Caller) -> Result<Json<Value>, Fault> {
+pub(crate) async fn status(
+    State(state): State<AppState>,
+    caller: Caller,
+) -> Answer<Json<model::cluster::Cluster>> {
     caller.check_sees_all()?;
     let cluster = of(&state)?;
-    let mut status = json!(cluster.node.status());
+    let status = cluster.node.status();
     // The hash takes the longer the more is declared.
     let broker = Arc::clone(&cluster.broker);
     let map = tokio::task::spawn_blocking(move || broker.map_hash()).await.map_err(|_| Fault::Ending)?;
-    status["map"] = json!(map.map(|(index, hash)| json!({ "index": index, "hash": format!("{hash:016x}") })));
-    Ok(Json(status))
+    Ok(Json(model::cluster::Cluster::new(status, map)))
+}
+
+/// The node to remove.
+#[derive(JsonSchema)]
+pub(crate) struct Forget {
+    name: String,
+    /// Remove the node even if the cluster has no majority.
+    #[serde(default)]
+    lost: bool,
+}
+
+impl FromFields for Forget {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(Forget { name: fields.needed_text("name")?, lost: fields.flag("lost")? })
+    }
+}
+
+/// The peers to bootstrap the cluster without.
+#[derive(JsonSchema)]
+pub(crate) struct Found {
+    without: Vec<String>,
+}
+
+impl FromFields for Found {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        let missing = || Fault::Body("without is missing or empty, expected names of nodes".to_owned());
+        Ok(Found { without: fields.words("without")?.filter(|names| !names.is_empty()).ok_or_else(missing)? })
+    }
 }
 
 /// Removes a node that will never come back, and its queues.
 pub(crate) async fn forget(
     State(state): State<AppState>,
     Administrator(by): Administrator,
-    fields: Fields,
-) -> Result<Json<Value>, Fault> {
-    let (name, lost) = (fields.needed_text("name")?, fields.flag("lost")?);
+    body: Body<Forget>,
+) -> Answer<Json<Empty>> {
+    let Forget { name, lost } = body.parse()?;
     let node = of(&state)?.node.clone();
     // In a task of its own, so that it is finished and audited also if the client leaves.
     let forgetting = tokio::spawn(async move {
         node.forget(&name, lost).await?;
         warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, node = name, lost, "a node was forgotten");
-        Ok(Json(json!({})))
+        Ok(Json(Empty {}))
     });
     forgetting.await.map_err(|_| Fault::Ending)?
 }
@@ -167,12 +198,10 @@ pub(crate) async fn forget(
 pub(crate) async fn found(
     State(state): State<AppState>,
     Administrator(by): Administrator,
-    fields: Fields,
-) -> Result<Json<Value>, Fault> {
-    let without = fields.words("without")?.filter(|names| !names.is_empty());
-    let without = without
-        .ok_or_else(|| Fault::Body("without is missing or empty, expected names of nodes".to_owned()))?;
+    body: Body<Found>,
+) -> Answer<Json<Empty>> {
+    let Found { without } = body.parse()?;
     of(&state)?.node.found_without(&without)?;
     warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, ?without, "told to found the cluster without some peers");
-    Ok(Json(json!({})))
+    Ok(Json(Empty {}))
 }

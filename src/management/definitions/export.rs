@@ -1,55 +1,28 @@
 //! Writes definitions in the form that RabbitMQ imports.
 
 use super::existing::{Existing, alike, alike_exchanges};
-use super::read::{OWN_FORMAT, OWN_LIMITS, RESERVED};
-use crate::api::{RABBITMQ_VERSION, policies, restrictions, users};
-use crate::parameters::{self, HOST_LIMITS, Parameter};
+use super::read::RESERVED;
+use crate::answers::Fault;
+use crate::api::{RABBITMQ_VERSION, restrictions};
+use crate::model::Serialised;
+use crate::model::access::{Limits, Permission, TopicPermission, User};
+use crate::model::definitions::{
+    Definitions, ExportedBinding, ExportedExchange, ExportedParameter, ExportedQueue, ExportedUser,
+    ExportedVirtualHost,
+};
+use crate::model::policies::Policy;
+use crate::model::topology::{Metadata, QueueType, split_destination};
+use crate::parameters::{self, global};
 use crate::to_json;
-use fairlead_amqp_0_9_1::translate::{Declared, declared_exchange, declared_queue};
+use fairlead_amqp_0_9_1::translate::{Declared, declared_exchange, declared_queue, exchange_type_of};
 use fairlead_arguments::is_in_force;
-use fairlead_engine::administration::{Administration, UserReport, VirtualHostReport};
-use fairlead_engine::report::{ExchangeReport, QueueReport, Source};
+use fairlead_engine::access::Holder;
+use fairlead_engine::administration::{Administration, VirtualHostReport};
+use fairlead_engine::report::{BindingReport, ExchangeReport, QueueReport, Source};
 use fairlead_kernel::settings::{Argument, Destination, QueueKind};
 use fairlead_kernel::topology::is_predeclared;
-use serde_json::{Value, json};
 use std::collections::HashSet;
-
-/// What an import reads of each kind.
-const POLICY: [&str; 6] = ["vhost", "name", "pattern", "apply-to", "definition", "priority"];
-const QUEUE: [&str; 5] = ["vhost", "name", "durable", "auto_delete", "arguments"];
-const EXCHANGE: [&str; 7] = ["vhost", "name", "type", "durable", "auto_delete", "internal", "arguments"];
-const BINDING: [&str; 6] = ["vhost", "source", "destination", "destination_type", "routing_key", "arguments"];
-
-/// The object without what an import does not read. In definitions of one virtual host, that is not named.
-fn only(mut object: Value, names: &[&str], of_host: bool) -> Value {
-    if let Some(fields) = object.as_object_mut() {
-        fields.retain(|name, _| names.contains(&name.as_str()) && !(of_host && name == "vhost"));
-    }
-    object
-}
-
-/// The JSON of an export. It is written one object at a time, because a tree of it would be many times as large.
-struct Export {
-    json: String,
-    /// What an import would not create as it is now, because RabbitMQ's form cannot say it.
-    incomplete: Vec<String>,
-}
-
-impl Export {
-    fn section<T>(
-        &mut self,
-        name: &str,
-        items: impl IntoIterator<Item = T>,
-        mut object: impl FnMut(T, &mut Vec<String>) -> Value,
-    ) {
-        self.json += &format!(",\"{name}\":[");
-        for (index, item) in items.into_iter().enumerate() {
-            self.json.extend((index > 0).then_some(','));
-            self.json += &object(item, &mut self.incomplete).to_string();
-        }
-        self.json.push(']');
-    }
-}
+use std::sync::Arc;
 
 /// All definitions, or those of one virtual host. Exclusive queues are not among them, because they belong to a
 /// connection.
@@ -57,18 +30,25 @@ pub(super) fn export(
     source: &dyn Source,
     administration: &dyn Administration,
     vhost: Option<&str>,
-) -> String {
-    let of_host = vhost.is_some();
+) -> Result<Definitions, Fault> {
     let is_wanted = |of: &str| vhost.is_none_or(|vhost| vhost == of);
-    let mut head = json!({ "rabbit_version": RABBITMQ_VERSION, "rabbitmq_version": RABBITMQ_VERSION, "product_name": "Fairlead", "product_version": env!("CARGO_PKG_VERSION"), OWN_FORMAT: 2 }).to_string();
-    head.pop();
-    let mut export = Export { json: head, incomplete: Vec::new() };
+    // The definitions of one virtual host do not name it, so that they can be imported into another one.
+    let named = |name: &Arc<str>| vhost.is_none().then(|| Arc::clone(name));
+    let mut export = Definitions {
+        rabbit_version: RABBITMQ_VERSION,
+        rabbitmq_version: RABBITMQ_VERSION,
+        product_name: "Fairlead",
+        product_version: env!("CARGO_PKG_VERSION"),
+        fairlead_format: 2,
+        ..Definitions::default()
+    };
+    let incomplete = &mut export.incomplete;
 
     let exchanges =
         source.exchanges().into_iter().filter(|one| is_wanted(&one.vhost) && !is_predeclared(&one.name));
-    export.section("exchanges", exchanges, |one, incomplete| {
-        only(exchange(&one, incomplete), &EXCHANGE, of_host)
-    });
+    export.exchanges = Serialised::all(
+        exchanges.map(|one| ExportedExchange { vhost: named(&one.vhost), ..exchange(&one, incomplete) }),
+    )?;
 
     let mut queues = source.queues();
     queues.retain(|one| {
@@ -77,9 +57,10 @@ pub(super) fn export(
     let hosts = administration.virtual_hosts();
     let quorum_hosts: HashSet<_> =
         hosts.iter().filter(|it| it.default_queue_type == QueueKind::Quorum).map(|it| &it.name).collect();
-    export.section("queues", &queues, |one, incomplete| {
-        only(queue(one, quorum_hosts.contains(&one.vhost), incomplete), &QUEUE, of_host)
-    });
+    export.queues = Serialised::all(queues.iter().map(|one| ExportedQueue {
+        vhost: named(&one.vhost),
+        ..queue(one, quorum_hosts.contains(&one.vhost), incomplete)
+    }))?;
 
     let names: HashSet<_> = queues.iter().map(|one| (&*one.vhost, &*one.name)).collect();
     let bindings = source.bindings().into_iter().filter(|one| {
@@ -89,18 +70,29 @@ pub(super) fn export(
         };
         to && !one.binding.source.is_empty()
     });
-    export.section("bindings", bindings, |one, _| only(to_json::binding(&one), &BINDING, of_host));
+    export.bindings =
+        Serialised::all(bindings.map(|one| ExportedBinding { vhost: named(&one.vhost), ..binding(&one) }))?;
     let policies = administration.policies().into_iter().filter(|one| is_wanted(&one.vhost));
-    export.section("policies", policies, |one, _| only(policies::policy(&one), &POLICY, of_host));
-    let parameters = parameters::list(administration).into_iter().filter(|one| is_wanted(&one.vhost));
-    export.section("parameters", parameters, |one, _| parameter(&one));
-    if !of_host {
-        export.section("vhosts", &hosts, |one, _| host(one));
-        add_administered(&mut export, administration);
+    export.policies =
+        Serialised::all(policies.map(|one| Policy { vhost: named(&one.vhost), ..Policy::new(&one) }))?;
+    export.parameters = host_parameters(administration, &is_wanted)?;
+    if vhost.is_none() {
+        export.vhosts = Some(Serialised::all(hosts.iter().map(host))?);
+        add_administered(&mut export, administration)?;
     }
-    let incomplete = std::mem::take(&mut export.incomplete);
-    export.section("incomplete", incomplete, |line, _| line.into());
-    export.json + "}"
+    Ok(export)
+}
+
+fn binding(BindingReport { binding, .. }: &BindingReport) -> ExportedBinding {
+    let (destination, destination_type) = split_destination(&binding.destination);
+    ExportedBinding {
+        vhost: None,
+        source: binding.source.clone(),
+        destination,
+        destination_type,
+        routing_key: binding.key.clone(),
+        arguments: to_json::map(&binding.arguments),
+    }
 }
 
 fn pairs<'a>(arguments: impl Iterator<Item = &'a Argument>) -> Vec<(String, fairlead_kernel::Value)> {
@@ -109,7 +101,7 @@ fn pairs<'a>(arguments: impl Iterator<Item = &'a Argument>) -> Vec<(String, fair
 
 /// AMQP 0-10 stores RabbitMQ's arguments without checking them or acting on them. An import would put them into force, so
 /// they are left out.
-fn queue(report: &QueueReport, has_quorum_default: bool, incomplete: &mut Vec<String>) -> Value {
+fn queue(report: &QueueReport, has_quorum_default: bool, incomplete: &mut Vec<String>) -> ExportedQueue {
     let QueueReport { vhost, name, settings, .. } = report;
     let mut arguments = pairs(settings.arguments.iter().filter(|argument| is_in_force(argument, settings)));
     if has_quorum_default
@@ -128,12 +120,16 @@ fn queue(report: &QueueReport, has_quorum_default: bool, incomplete: &mut Vec<St
     if !declared_queue(&declared).is_ok_and(|copy| alike(&copy, settings)) {
         incomplete.push(format!("some settings of queue '{name}' in virtual host '{vhost}'"));
     }
-    let mut object = to_json::queue(report, "");
-    object["arguments"] = to_json::map(&arguments);
-    object
+    ExportedQueue {
+        vhost: None,
+        name: Arc::clone(name),
+        durable: settings.durable,
+        auto_delete: settings.auto_delete,
+        arguments: to_json::map(&arguments),
+    }
 }
 
-fn exchange(report: &ExchangeReport, incomplete: &mut Vec<String>) -> Value {
+fn exchange(report: &ExchangeReport, incomplete: &mut Vec<String>) -> ExportedExchange {
     let ExchangeReport { vhost, name, settings, .. } = report;
     let is_in_force = |argument: &&Argument| match argument.name.as_str() {
         "alternate-exchange" => {
@@ -156,58 +152,76 @@ fn exchange(report: &ExchangeReport, incomplete: &mut Vec<String>) -> Value {
     {
         incomplete.push(format!("some settings of exchange '{name}' in virtual host '{vhost}'"));
     }
-    let mut object = to_json::exchange(report);
-    object["arguments"] = to_json::map(&arguments);
-    object
+    ExportedExchange {
+        vhost: None,
+        name: Arc::clone(name),
+        kind: exchange_type_of(settings.kind.name()),
+        durable: settings.durable,
+        auto_delete: settings.auto_delete,
+        internal: settings.internal,
+        arguments: to_json::map(&arguments),
+    }
 }
 
-fn host(host: &VirtualHostReport) -> Value {
-    let VirtualHostReport { name, description, tags, default_queue_type, protected } = host;
-    let mut metadata = json!({ "description": description, "tags": tags });
-    if *default_queue_type == QueueKind::Quorum {
-        metadata["default_queue_type"] = "quorum".into();
-    }
-    if *protected {
-        metadata["protected_from_deletion"] = true.into();
-    }
-    json!({ "name": name, "description": description, "tags": tags, "metadata": metadata })
+fn host(host: &VirtualHostReport) -> ExportedVirtualHost {
+    let VirtualHostReport { name, description, tags, default_queue_type, protected } = host.clone();
+    let metadata = Metadata {
+        description: description.clone(),
+        tags: tags.clone(),
+        default_queue_type: (default_queue_type == QueueKind::Quorum).then_some(QueueType::Quorum),
+        protected_from_deletion: protected.then_some(true),
+    };
+    ExportedVirtualHost { name, description, tags, metadata }
 }
 
 /// Adds users, permissions and global parameters.
-fn add_administered(export: &mut Export, administration: &dyn Administration) {
+fn add_administered(export: &mut Definitions, administration: &dyn Administration) -> Result<(), Fault> {
     let (limits, existing) = (restrictions::limits(administration), Existing::of(administration));
-    export.section("users", administration.users(), |one: UserReport, incomplete| {
-        let mut user = users::user(&one, &limits);
-        set_own_limits_apart(&mut user, "limits", ["max-connections", "max-channels"]);
-        // An empty hash would remove the password when the file is imported.
-        if let (None, Some(fields)) = (one.password_hash, user.as_object_mut()) {
-            fields.retain(|_, value| !value.is_null());
-            incomplete.push(format!("the password of user '{}'", one.name));
+    let users = administration.users().into_iter().map(|one| {
+        if one.password_hash.is_none() {
+            export.incomplete.push(format!("the password of user '{}'", one.name));
         }
         if existing.is_unrestricted(&one.name, administration) {
-            incomplete.push(format!("the right of user '{}' to do everything", one.name));
+            export.incomplete.push(format!("the right of user '{}' to do everything", one.name));
         }
-        user
+        let User { name, tags, password_hash, hashing_algorithm, limits } = User::new(&one, &limits);
+        let (limits, fairlead_limits) =
+            split_limits(limits.unwrap_or_default(), ["max-connections", "max-channels"]);
+        // An unknown hash is omitted, because an empty one would remove the password when the file is imported.
+        let (password_hash, hashing_algorithm) = (password_hash.flatten(), hashing_algorithm.flatten());
+        ExportedUser { name, tags, password_hash, hashing_algorithm, limits, fairlead_limits }
     });
-    export.section("permissions", administration.permissions(), |one, _| users::permission(&one));
-    export.section("topic_permissions", administration.topic_permissions(), |one, _| json!(one));
-    let parameters = parameters::global::list(administration);
-    export.section("global_parameters", parameters.as_array().into_iter().flatten(), |one, _| one.clone());
+    export.users = Some(Serialised::all(users)?);
+    export.permissions = Some(Serialised::all(administration.permissions().iter().map(Permission::new))?);
+    let topics = administration.topic_permissions();
+    export.topic_permissions = Some(Serialised::all(topics.iter().map(TopicPermission::new))?);
+    let parameters = administration.global_parameters();
+    export.global_parameters =
+        Some(Serialised::all(parameters.iter().map(|(name, json)| global::parameter(name, json)))?);
+    Ok(())
 }
 
-fn parameter(parameter: &Parameter) -> Value {
-    let mut object = json!(parameter);
-    if parameter.component == HOST_LIMITS {
-        set_own_limits_apart(&mut object, "value", ["max-connections", "max-queues"]);
-    }
-    object
+/// The limits and the operator policies of the wanted virtual hosts.
+fn host_parameters(
+    administration: &dyn Administration,
+    is_wanted: &dyn Fn(&str) -> bool,
+) -> Result<Vec<Serialised<ExportedParameter>>, Fault> {
+    let limits =
+        restrictions::limits(administration).into_iter().filter_map(|(holder, limits)| match holder {
+            Holder::VirtualHost(vhost) if is_wanted(&vhost) => {
+                let (limits, fairlead_limits) = split_limits(limits, ["max-connections", "max-queues"]);
+                Some(ExportedParameter { parameter: parameters::of_limits(vhost, &limits), fairlead_limits })
+            }
+            Holder::VirtualHost(_) | Holder::User(_) => None,
+        });
+    let policies = administration.operator_policies().into_iter().filter(|one| is_wanted(&one.vhost));
+    let policies = policies
+        .map(|one| ExportedParameter { parameter: parameters::of_policy(&one), fairlead_limits: None });
+    Serialised::all(limits.chain(policies))
 }
 
-/// RabbitMQ refuses a file with a limit that it does not know, but ignores an unknown field.
-fn set_own_limits_apart(object: &mut Value, field: &str, of_rabbitmq: [&str; 2]) {
-    let Value::Object(limits) = std::mem::replace(&mut object[field], json!({})) else { return };
-    for (name, value) in limits {
-        let place = if of_rabbitmq.contains(&name.as_str()) { field } else { OWN_LIMITS };
-        object[place][name] = value;
-    }
+/// Separates RabbitMQ's limits from Fairlead's own. RabbitMQ rejects a file with an unknown limit, but ignores an unknown field.
+fn split_limits(limits: Limits, of_rabbitmq: [&str; 2]) -> (Limits, Option<Limits>) {
+    let (shared, own) = limits.0.into_iter().partition(|(name, _)| of_rabbitmq.contains(name));
+    (Limits(shared), Some(Limits(own)).filter(|own| !own.0.is_empty()))
 }

@@ -18,16 +18,18 @@ mod startup;
 use crate::AppState;
 use crate::access::Administrator;
 use crate::answers::{Answer, Fault};
+use crate::api::fields::LargeBody;
 use crate::api::{Fields, check_vhost};
+use crate::model::definitions::Definitions as Export;
+use crate::openapi::{Input, Operation};
 use crate::port::request_body::RequestBody;
 use axum::Json;
 use axum::extract::{Path, Query, State};
-use axum::http::header::CONTENT_TYPE;
-use axum::response::IntoResponse;
 use fairlead_arguments::compatibility;
 use fairlead_engine::administration::{Administration, Command};
 use plan::{Plan, Rules, Step};
 use read::{Definitions, Place};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,17 +38,17 @@ use std::sync::Arc;
 const MOST_BYTES: usize = 64 << 20;
 
 /// What an import has done, or would do.
-#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Imported {
-    /// What was made.
+    /// The objects that were created.
     pub made: Vec<String>,
-    /// What was there with other settings, and was changed.
+    /// The objects that existed with other settings and were updated.
     pub changed: Vec<String>,
-    /// What was there with settings that cannot be changed, or belongs to the configuration file. It stays.
+    /// The objects that were kept although they differ, because they are immutable or defined in the configuration file.
     pub differing: Vec<String>,
-    /// What has no counterpart here.
+    /// The objects and settings that Fairlead does not support.
     pub left_out: Vec<String>,
-    /// How many things were there already.
+    /// The number of objects that already existed with the same settings.
     pub unchanged: usize,
     /// What could not be created or changed at startup, and why.
     #[serde(skip)]
@@ -132,24 +134,33 @@ pub(crate) async fn show(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     vhost: Option<Path<String>>,
-) -> Answer {
+) -> Answer<Json<Export>> {
     let vhost = vhost.map(|Path(vhost)| vhost);
     if let Some(vhost) = &vhost {
         check_vhost(&state, vhost)?;
     }
     let (peer, user) = (by.peer, &*by.user);
     tracing::info!(target: "audit", audit = "change", %peer, user, vhost, "definitions exported over HTTP");
-    let json = export::export(&*state.source, &*state.administration, vhost.as_deref());
-    Ok(([(CONTENT_TYPE, "application/json")], json).into_response())
+    export::export(&*state.source, &*state.administration, vhost.as_deref()).map(Json)
 }
 
-/// The parameters of an import. A misspelt `dry_run` must not import.
-#[derive(Debug, Default, Deserialize)]
+// Unknown parameters are rejected, because a misspelled `dry_run` must not start an import.
+/// The parameters of an import.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[schemars(rename = "DryRun")]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Parameters {
-    /// Only say what would be done.
+    /// Only report what the import would do.
     #[serde(default)]
     dry_run: bool,
+}
+
+impl Input for LargeBody<Export> {
+    /// An import takes the format of an export, but any section and many fields may be omitted.
+    fn describe(operation: &mut Operation<'_>) {
+        let schema = operation.schemas.partial_response::<Export>();
+        operation.body_with_schema(&schema, false);
+    }
 }
 
 /// Imports definitions, and answers when all is on disk.
@@ -158,8 +169,8 @@ pub(crate) async fn take(
     Administrator(by): Administrator,
     vhost: Option<Path<String>>,
     Query(Parameters { dry_run }): Query<Parameters>,
-    mut body: RequestBody,
-) -> Answer {
+    LargeBody(mut body, _): LargeBody<Export>,
+) -> Answer<Json<Imported>> {
     if let Some(Path(vhost)) = &vhost {
         check_vhost(&state, vhost)?;
     }
@@ -178,5 +189,5 @@ pub(crate) async fn take(
     if let Some(last) = last {
         last.on_disk().await?;
     }
-    Ok(Json(imported).into_response())
+    Ok(Json(imported))
 }

@@ -2,13 +2,19 @@
 
 use super::sections::{Sections, parse_object, wrong_kind};
 use crate::answers::Fault;
+use crate::api::exchanges::NewExchange;
+use crate::api::fields::FromFields;
 use crate::api::fields::json_size::JsonSize;
-use crate::api::{Fields, exchanges, policies, queues, restrictions, users, vhosts};
+use crate::api::policies::NewPolicy;
+use crate::api::queues::NewQueue;
+use crate::api::restrictions::NewTopicPermission;
+use crate::api::users::{Credentials, NewPermission};
+use crate::api::{Fields, policies, restrictions, users, vhosts};
 use crate::parameters::{HOST_LIMITS, OPERATOR_POLICY, global};
 use fairlead_amqp_0_9_1::translate::{EXCHANGE_TYPES, declared_binding};
 use fairlead_arguments::compatibility;
 use fairlead_engine::access::Holder;
-use fairlead_engine::administration::{Command, Permission, Thing};
+use fairlead_engine::administration::{Command, Thing};
 use fairlead_engine::auth::{HashAlgorithm, PasswordHash, Secret};
 use fairlead_kernel::router::MAX_WEIGHT;
 use fairlead_kernel::settings::{Destination, Limits};
@@ -16,9 +22,11 @@ use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind, is_pred
 use std::collections::HashSet;
 
 /// The field for limits that RabbitMQ does not have.
-pub(super) const OWN_LIMITS: &str = "fairlead_limits";
+const OWN_LIMITS: &str = "fairlead_limits";
 /// Exports of Fairlead have this field since an empty hash means "no password" in them.
-pub(super) const OWN_FORMAT: &str = "fairlead_format";
+const OWN_FORMAT: &str = "fairlead_format";
+/// Unlike `PUT`, definitions declare durable objects by default, as in RabbitMQ.
+const DURABLE_BY_DEFAULT: bool = true;
 /// The most objects that are listed of an unknown section.
 const MAX_LISTED: usize = 1000;
 
@@ -109,11 +117,6 @@ struct Object<'f> {
 }
 
 impl Object<'_> {
-    /// Unlike `PUT`, definitions are durable by default, as in RabbitMQ.
-    fn is_durable(&self) -> Result<bool, Fault> {
-        Ok(self.fields.optional_flag("durable")?.unwrap_or(true))
-    }
-
     fn vhost(&self) -> Result<String, Fault> {
         match self.only {
             Some(vhost) => Ok(vhost.to_owned()),
@@ -244,11 +247,8 @@ impl Reader {
     }
 
     fn topic_permission(&mut self, object: &Object<'_>) -> Result<(), Fault> {
-        self.commands.push(restrictions::topic(
-            object.vhost()?,
-            object.fields.needed_text("user")?,
-            object.fields,
-        )?);
+        let (vhost, user) = (object.vhost()?, object.fields.needed_text("user")?);
+        self.commands.push(NewTopicPermission::read(object.fields)?.command(vhost, user));
         Ok(())
     }
 
@@ -300,7 +300,7 @@ impl Reader {
         if kind == "x-consistent-hash" {
             self.weighted.insert((vhost.clone(), name.clone()));
         }
-        self.commands.push(exchanges::declaration(vhost, name, object.is_durable()?, object.fields)?);
+        self.commands.push(NewExchange::read(object.fields)?.command(vhost, name, DURABLE_BY_DEFAULT)?);
         Ok(())
     }
 
@@ -317,7 +317,7 @@ impl Reader {
         } else if name.starts_with(RESERVED) {
             format!("queue '{name}' with a reserved name")
         } else {
-            self.commands.push(queues::declaration(vhost, name, object.is_durable()?, object.fields)?);
+            self.commands.push(NewQueue::read(object.fields)?.command(vhost, name, DURABLE_BY_DEFAULT)?);
             return Ok(());
         };
         self.leave_out_with_bindings(&what, vhost, Destination::Queue(name))
@@ -369,7 +369,7 @@ impl Reader {
             return self.leave_out(format!("{of}, which applies to streams"));
         }
         self.left_out.extend(unknown.iter().map(|key| format!("{key} of {of}")));
-        let mut policy = policies::read_known(kind, name, fields)?;
+        let mut policy = NewPolicy::read(fields)?.with_known_keys(kind, name)?;
         if let Some(keys) = remove_idle_keys(&mut policy) {
             self.left_out.push(format!("the keys for {keys} of {of}, which applies to no {keys}"));
         }
@@ -391,7 +391,7 @@ impl Reader {
         let name = fields.needed_text("name")?;
         let none = Some(Secret::Hash(PasswordHash::OF_NOTHING));
         let algorithm = fields.text("hashing_algorithm")?.filter(|it| it != HashAlgorithm::Sha256.name());
-        let secret = match (users::secret(fields), algorithm) {
+        let secret = match (Credentials::read(fields).and_then(users::secret), algorithm) {
             (Ok(secret), _) if secret == none && self.empty_hash_keeps_password => None,
             // The previous password must not stay valid.
             (Err(_), Some(algorithm)) => {
@@ -412,14 +412,8 @@ impl Reader {
     }
 
     fn permission(&mut self, object: &Object<'_>) -> Result<(), Fault> {
-        let text = |name| object.fields.needed_text(name);
-        self.commands.push(Command::PutPermission(Permission {
-            vhost: object.vhost()?,
-            user: text("user")?,
-            configure: text("configure")?,
-            write: text("write")?,
-            read: text("read")?,
-        }));
+        let (vhost, user) = (object.vhost()?, object.fields.needed_text("user")?);
+        self.commands.push(NewPermission::read(object.fields)?.command(vhost, user));
         Ok(())
     }
 }

@@ -3,13 +3,14 @@
 use crate::AppState;
 use crate::access::Administrator;
 use crate::answers::{Answer, Fault};
+use crate::model::broker;
+use crate::model::health::{Alarm, Check, CheckStatus, Missing};
+use axum::Extension;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
+use axum::response::NoContent;
 use fairlead_tls::Acceptor;
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Value, json};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::UNIX_EPOCH;
 use tokio::net::TcpListener;
@@ -41,97 +42,83 @@ impl Listeners {
     }
 }
 
-fn passed(mut details: Value) -> Response {
-    details["status"] = "ok".into();
-    Json(details).into_response()
-}
-
-fn failed(reason: &str, mut details: Value) -> Response {
-    details["status"] = "failed".into();
-    details["reason"] = reason.into();
-    (StatusCode::SERVICE_UNAVAILABLE, Json(details)).into_response()
-}
-
 /// Fails while this node has stopped publishers for lack of memory or disk.
-pub(crate) async fn alarms(State(state): State<AppState>) -> Response {
+pub(crate) async fn alarms(State(state): State<AppState>) -> Check {
     let (mut alarms, mut reasons) = (Vec::new(), Vec::new());
     for trouble in state.source.not_ready() {
         if let Some(resource) = trouble.reason.strip_suffix("_alarm") {
-            alarms.push(json!({ "node": &*state.options.node, "resource": resource }));
+            alarms.push(Alarm { node: Arc::clone(&state.options.node), resource });
             reasons.push(trouble.detail);
         }
     }
     if alarms.is_empty() {
-        passed(json!({}))
+        Check::passed()
     } else {
-        failed(&reasons.join("; "), json!({ "alarms": alarms }))
+        Check { alarms: Some(alarms), ..Check::failed(&reasons.join("; ")) }
     }
 }
 
 /// The same for a node by its name. Of another node, it is only known whether it is up.
-pub(crate) async fn node(state: State<AppState>, Path(name): Path<String>) -> Answer {
+pub(crate) async fn node(state: State<AppState>, Path(name): Path<String>) -> Answer<Check> {
     match crate::cluster::other_nodes(&state).get(&name) {
-        Some(true) => Ok(passed(json!({}))),
-        Some(false) => Ok(failed("the node is away", json!({}))),
+        Some(true) => Ok(Check::passed()),
+        Some(false) => Ok(Check::failed("the node is away")),
         None if *state.options.node == *name => Ok(alarms(state).await),
         None => Err(Fault::NoNode(name)),
     }
 }
 
 /// Fails while clients are turned away. Virtual hosts cannot stop one by one.
-pub(crate) async fn in_service(State(state): State<AppState>) -> Response {
+pub(crate) async fn in_service(State(state): State<AppState>) -> Check {
     match super::not_ready(&state).iter().find(|trouble| trouble.keep_away) {
-        Some(trouble) => failed(&trouble.detail, json!({})),
-        None => passed(json!({})),
+        Some(trouble) => Check::failed(&trouble.detail),
+        None => Check::passed(),
     }
 }
 
 /// Fails while the node has as many connections as it may.
-pub(crate) async fn below_connection_limit(State(state): State<AppState>) -> Response {
+pub(crate) async fn below_connection_limit(State(state): State<AppState>) -> Check {
     let overview = state.source.overview();
     if overview.connections < overview.connections_limit {
-        passed(json!({}))
+        Check::passed()
     } else {
-        failed("the node has reached its connection limit", json!({}))
+        Check::failed("the node has reached its connection limit")
     }
 }
 
 /// Fails while clients are turned away, for any reason.
-pub(crate) async fn ready_to_serve(state: State<AppState>) -> Response {
+pub(crate) async fn ready_to_serve(state: State<AppState>) -> Check {
     let answer = in_service(state.clone()).await;
-    if answer.status().is_success() { below_connection_limit(state).await } else { answer }
+    if answer.status == CheckStatus::Ok { below_connection_limit(state).await } else { answer }
 }
 
 /// Fails if the others need this node for their majority. For a single broker, RabbitMQ answers the same.
-pub(crate) async fn not_critical(State(state): State<AppState>) -> Response {
+pub(crate) async fn not_critical(State(state): State<AppState>) -> Check {
     match &state.options.cluster {
-        None => passed(json!({ "reason": "single node cluster" })),
+        None => Check { reason: Some("single node cluster".to_owned()), ..Check::passed() },
         Some(cluster) if cluster.is_critical() => {
-            failed("the cluster has no majority without this node", json!({}))
+            Check::failed("the cluster has no majority without this node")
         }
-        Some(_) => passed(json!({})),
+        Some(_) => Check::passed(),
     }
 }
 
 /// Succeeds at once, because a queue never leaves its node.
-pub(crate) async fn rebalance(_: Administrator) -> StatusCode {
-    StatusCode::NO_CONTENT
+pub(crate) async fn rebalance(_: Administrator) -> NoContent {
+    NoContent
 }
 
 /// Fails unless the broker listens on this port.
-pub(crate) async fn port(Extension(listeners): Extension<Listeners>, Path(port): Path<u16>) -> Response {
+pub(crate) async fn port(Extension(listeners): Extension<Listeners>, Path(port): Path<u16>) -> Check {
     let ports: Vec<u16> = listeners.all().map(|listener| listener.port).collect();
     if ports.contains(&port) {
-        return passed(json!({ "port": port }));
+        return Check { port: Some(port), ..Check::passed() };
     }
-    failed("No active listener", json!({ "missing": port, "ports": ports }))
+    Check { missing: Some(Missing::Port(port)), ports: Some(ports), ..Check::failed("No active listener") }
 }
 
 /// Fails unless the broker listens for this protocol.
-pub(crate) async fn protocol(
-    Extension(listeners): Extension<Listeners>,
-    Path(given): Path<String>,
-) -> Response {
+pub(crate) async fn protocol(Extension(listeners): Extension<Listeners>, Path(given): Path<String>) -> Check {
     let given = given.to_ascii_lowercase();
     let wanted = match given.as_str() {
         "amqp091" | "amqp0.9.1" | "amqp0-9-1" | "amqp010" | "amqp0-10" => "amqp",
@@ -141,13 +128,16 @@ pub(crate) async fn protocol(
     };
     let protocols: Vec<&str> = listeners.all().map(|listener| listener.protocol).collect();
     if protocols.contains(&wanted) {
-        return passed(json!({ "protocol": wanted }));
+        return Check { protocol: Some(wanted.to_owned()), ..Check::passed() };
     }
-    failed("No active listener", json!({ "missing": wanted, "protocols": protocols }))
+    let missing = Some(Missing::Protocol(wanted.to_owned()));
+    Check { missing, protocols: Some(protocols), ..Check::failed("No active listener") }
 }
 
-/// A unit of time, as its days.
-#[derive(Deserialize)]
+// The discriminants are numbers of days.
+/// A unit of time.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(inline)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Unit {
     Days = 1,
@@ -161,19 +151,23 @@ pub(crate) async fn certificates(
     State(state): State<AppState>,
     Extension(listeners): Extension<Listeners>,
     Path((within, unit)): Path<(u32, Unit)>,
-) -> Response {
+) -> Check {
     let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as i64;
     let until = now + i64::from(within) * unit as i64 * 86_400;
     let expiring = |Listener { protocol, port, tls }| {
         let expiry = tls?.expiry().filter(|expiry| *expiry < until)?;
-        Some(
-            json!({ "node": &*state.options.node, "protocol": protocol, "port": port, "expires_at": expiry }),
-        )
+        Some(broker::Listener {
+            node: Arc::clone(&state.options.node),
+            protocol,
+            ip_address: None,
+            port,
+            expires_at: Some(expiry),
+        })
     };
-    let expired: Vec<Value> = listeners.all().filter_map(expiring).collect();
+    let expired: Vec<_> = listeners.all().filter_map(expiring).collect();
     if expired.is_empty() {
-        passed(json!({}))
+        Check::passed()
     } else {
-        failed("Certificates expiring", json!({ "expired": expired }))
+        Check { expired: Some(expired), ..Check::failed("Certificates expiring") }
     }
 }

@@ -3,11 +3,10 @@
 pub(crate) mod checks;
 
 use crate::AppState;
+use crate::model::health::{Health, Trouble};
 use axum::Json;
 use axum::extract::State;
-use axum::http::StatusCode;
 use fairlead_engine::report::NotReady;
-use serde_json::{Value, json};
 
 /// The reason that a stopping broker gives for not being ready.
 const DRAINING: &str = "draining";
@@ -20,26 +19,25 @@ fn not_ready(state: &AppState) -> Vec<NotReady> {
 }
 
 /// Answers that the process lives. That it answers at all is the proof.
-pub(crate) async fn live() -> Json<Value> {
-    Json(json!({ "status": "ok" }))
+pub(crate) async fn live() -> Json<Health> {
+    Json(Health::ALIVE)
 }
 
 /// Answers with status 200 if clients can be served, and names problems that only some clients have. Status
 /// 503 means that clients should go elsewhere.
-pub(crate) async fn ready(State(state): State<AppState>) -> (StatusCode, Json<Value>) {
+pub(crate) async fn ready(State(state): State<AppState>) -> Health {
     let mut reasons = not_ready(&state);
     if state.options.life.is_leaving() && !reasons.iter().any(|reason| reason.reason == DRAINING) {
         let detail = "the broker will stop, and serves until then".to_owned();
         reasons.push(NotReady { keep_away: true, reason: DRAINING, detail });
     }
-    let (code, status) = if reasons.iter().any(|reason| reason.keep_away) {
-        (StatusCode::SERVICE_UNAVAILABLE, "not ready")
+    let status = if reasons.iter().any(|reason| reason.keep_away) {
+        Health::NOT_READY
     } else if reasons.is_empty() {
-        (StatusCode::OK, "ok")
+        "ok"
     } else {
-        (StatusCode::OK, "degraded")
+        "degraded"
     };
-    let reasons: Vec<Value> =
-        reasons.iter().map(|reason| json!({ "reason": reason.reason, "detail": reason.detail })).collect();
-    (code, Json(json!({ "status": status, "reasons": reasons })))
+    let reasons = reasons.into_iter().map(|NotReady { reason, detail, .. }| Trouble { reason, detail });
+    Health { status, reasons: Some(reasons.collect()) }
 }

@@ -1,13 +1,11 @@
-//! Writes the JSON of lists and their objects. `api::pages` reads what a request asks for.
+//! Writes the JSON of lists and their objects. `api::pages` parses the query parameters that control this.
 //!
-//! - `object`: writes the chosen columns of an object directly into the answer.
+//! - `columns`: serialises the selected columns of a value directly into the response.
 //! - `order`: sorts by any column.
-//! - `plain`: the same for routes that answer with plain JSON.
-//! - `queue`: the members of a queue.
-//! - `rates`: the rates and samples beside a figure, and the task that has samples taken.
+//! - `queue`: builds the response type of a queue.
+//! - `rates`: the rates and samples of statistics, and the task that takes the samples.
 
-pub(crate) mod object;
+pub(crate) mod columns;
 pub(crate) mod order;
-pub(crate) mod plain;
 pub(crate) mod queue;
 pub(crate) mod rates;

@@ -1,11 +1,14 @@
 //! Sorts a list by any column. The column is written alone and read back, so that whatever an answer can show
 //! can be sorted by.
 
-use super::object::{Columns, DEPTH, Object, Output};
-use super::rates::Ranges;
+use super::columns::{Columns, DEPTH};
+use super::rates::{Ranges, Sampling};
 use crate::answers::Fault;
 use serde_json::Value;
 use std::cmp::Ordering;
+
+/// Appends the selected columns of the item with this index to a buffer.
+pub(crate) type WriteItem<'a> = &'a dyn Fn(usize, &Columns, &Sampling, &mut Vec<u8>) -> Result<(), Fault>;
 
 /// What an item is sorted by.
 #[derive(PartialEq, PartialOrd)]
@@ -22,15 +25,15 @@ pub(crate) fn sorted(
     items: Vec<usize>,
     column: &str,
     ranges: Ranges,
-    write: &dyn Fn(usize, &mut Object<'_>),
+    write: WriteItem<'_>,
 ) -> Result<Vec<usize>, Fault> {
-    let (columns, mut output) = (Columns::parse(column)?, Output::new(ranges));
+    let (columns, sampling, mut json) = (Columns::parse(column)?, Sampling::new(ranges), Vec::new());
     let path: Vec<&str> = column.splitn(DEPTH, '.').collect();
     let mut keyed = Vec::with_capacity(items.len());
     for item in items {
-        output.bytes.clear();
-        output.item(&columns, |object| write(item, object))?;
-        let written: Value = serde_json::from_slice(&output.bytes).unwrap_or_default();
+        json.clear();
+        write(item, &columns, &sampling, &mut json)?;
+        let written: Value = serde_json::from_slice(&json).unwrap_or_default();
         let key = match path.iter().fold(&written, |value, name| &value[name]) {
             Value::Null | Value::Array(_) | Value::Object(_) => Key::Nothing,
             Value::Bool(flag) => Key::Flag(*flag),

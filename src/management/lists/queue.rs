@@ -1,45 +1,47 @@
-//! The members of a queue. Lists of queues are the longest and are asked for most, so no tree is made for them.
+//! Builds the response type of a queue. Queue lists are the longest and the most requested, so policies and consumers
+//! are looked up once per request, and a typical queue needs no allocation.
 
-use super::object::Object;
-use super::rates::Figures;
+use super::rates::{Figures, Kind, Sampling};
 use crate::api::pages::Statistics;
-use crate::api::policies;
-use crate::{AppState, cluster, to_json};
+use crate::model::clients::{Consumer, Owner};
+use crate::model::policies::PolicyDefinition;
+use crate::model::topology::{Queue, QueueArguments};
+use crate::{AppState, cluster};
 use fairlead_engine::administration::PolicyReport;
 use fairlead_engine::report::{ConsumerReport, QueueReport};
 use fairlead_kernel::settings::QueueKind;
-use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// A virtual host, and a name in it.
 type Key = (Arc<str>, Arc<str>);
 
-/// Writes queues, with what was looked up once for all of them.
-pub(crate) struct QueueWriter<'a> {
-    node: &'a str,
+/// The data that all queues of a response share.
+pub(crate) struct QueueBuilder<'a> {
+    node: &'a Arc<str>,
     /// Whether each of the other nodes is up.
     others: BTreeMap<String, bool>,
     statistics: Statistics,
-    /// The definitions of policies.
-    policies: HashMap<Key, Value>,
-    operator_policies: HashMap<Key, Value>,
+    policies: HashMap<Key, PolicyDefinition>,
+    operator_policies: HashMap<Key, PolicyDefinition>,
+    no_policy: PolicyDefinition,
     consumers: HashMap<Key, Vec<ConsumerReport>>,
 }
 
-impl<'a> QueueWriter<'a> {
+impl<'a> QueueBuilder<'a> {
     pub(crate) fn new(state: &'a AppState, statistics: Statistics) -> Self {
         let mut consumers: HashMap<Key, Vec<_>> = HashMap::new();
         for consumer in state.source.consumers() {
             let key = (Arc::clone(&consumer.vhost), Arc::clone(&consumer.queue));
             consumers.entry(key).or_insert_with(|| Vec::with_capacity(1)).push(consumer);
         }
-        QueueWriter {
+        QueueBuilder {
             node: &state.options.node,
             others: cluster::other_nodes(state),
             statistics,
             policies: definitions(state.administration.policies()),
             operator_policies: definitions(state.administration.operator_policies()),
+            no_policy: PolicyDefinition::default(),
             consumers,
         }
     }
@@ -48,112 +50,119 @@ impl<'a> QueueWriter<'a> {
         self.consumers.get(&(Arc::clone(&queue.vhost), Arc::clone(&queue.name))).map_or(&[], Vec::as_slice)
     }
 
-    /// Writes what lists have of a queue.
-    pub(crate) fn put(&self, object: &mut Object<'_>, queue: &QueueReport) {
-        self.put_settings(object, queue);
+    /// A queue as an item of a list.
+    pub(crate) fn queue(&self, report: &QueueReport, sampling: &Sampling) -> Queue {
+        let mut queue = self.settings(report);
         match self.statistics {
             Statistics::Nothing => {}
             Statistics::Lengths => {
-                object.put("messages", queue.ready + queue.unacknowledged);
-                object.put("messages_ready", queue.ready);
-                object.put("messages_unacknowledged", queue.unacknowledged);
+                queue.messages = Some(report.ready + report.unacknowledged);
+                queue.messages_ready = Some(report.ready);
+                queue.messages_unacknowledged = Some(report.unacknowledged);
             }
-            Statistics::All => self.put_figures(object, queue),
+            Statistics::All => self.add_statistics(&mut queue, report, sampling),
+        }
+        queue
+    }
+
+    /// A queue with its consumers.
+    pub(crate) fn queue_with_consumers(&self, report: &QueueReport, sampling: &Sampling) -> Queue {
+        let consumers = self.consumers(report).iter().map(|one| Consumer::new(one, self.node));
+        Queue { consumer_details: Some(consumers.collect()), ..self.queue(report, sampling) }
+    }
+
+    fn settings(&self, report: &QueueReport) -> Queue {
+        let settings = &report.settings;
+        let node =
+            report.node.as_deref().map_or_else(|| Arc::clone(self.node), |it| cluster::full_name(it).into());
+        let is_up = report.node.is_none() || self.others.get(&*node) == Some(&true);
+        let leader = (settings.kind == QueueKind::Quorum).then(|| Arc::clone(&node));
+        Queue {
+            name: Arc::clone(&report.name),
+            vhost: Arc::clone(&report.vhost),
+            node,
+            kind: settings.kind.into(),
+            state: if is_up { "running" } else { "down" },
+            durable: settings.durable,
+            auto_delete: settings.auto_delete,
+            exclusive: settings.exclusive.is_some(),
+            owner_pid_details: report.owner.clone().map(|name| Owner { name, ..Owner::default() }),
+            arguments: QueueArguments(Arc::clone(settings)),
+            policy: report.policy.clone(),
+            operator_policy: report.operator_policy.clone(),
+            effective_policy_definition: self.effective_definition(report),
+            members: leader.clone().map(|node| vec![node]),
+            online: leader.clone().map(|node| if is_up { vec![node] } else { Vec::new() }),
+            leader,
+            messages: None,
+            messages_details: None,
+            messages_ready: None,
+            messages_ready_details: None,
+            messages_unacknowledged: None,
+            messages_unacknowledged_details: None,
+            message_bytes: None,
+            message_bytes_ready: None,
+            message_bytes_unacknowledged: None,
+            message_bytes_persistent: None,
+            messages_dlx: None,
+            memory: None,
+            consumers: None,
+            exclusive_consumer_tag: None,
+            single_active_consumer_tag: None,
+            message_stats: None,
+            consumer_details: None,
         }
     }
 
-    /// Writes the consumers of a queue.
-    pub(crate) fn put_consumers(&self, object: &mut Object<'_>, queue: &QueueReport) {
-        let consumers = self.consumers(queue).iter().map(|one| to_json::consumer(one, self.node));
-        object.member("consumer_details", &consumers.collect());
-    }
-
-    fn put_settings(&self, object: &mut Object<'_>, queue: &QueueReport) {
-        let settings = &queue.settings;
-        let other = queue.node.as_deref().map(cluster::full_name);
-        let node = other.as_deref().unwrap_or(self.node);
-        let is_up = other.is_none() || self.others.get(node) == Some(&true);
-        object.put("name", &*queue.name);
-        object.put("vhost", &*queue.vhost);
-        object.put("node", node);
-        object.put("type", to_json::queue_type(settings.kind));
-        object.put("state", if is_up { "running" } else { "down" });
-        object.put("durable", settings.durable);
-        object.put("auto_delete", settings.auto_delete);
-        object.put("exclusive", settings.exclusive.is_some());
-        object.put("owner_pid_details", queue.owner.as_ref().map(|name| json!({ "name": name })));
-        object.object("arguments", |arguments| {
-            settings
-                .arguments
-                .iter()
-                .for_each(|one| arguments.member(&one.name, &to_json::value(&one.value)));
-        });
-        object.put("policy", queue.policy.as_deref());
-        object.put("operator_policy", queue.operator_policy.as_deref());
-        object.object("effective_policy_definition", |definition| self.put_definition(definition, queue));
-        if settings.kind == QueueKind::Quorum {
-            object.put("leader", node);
-            object.put("members", [node]);
-            object.put("online", is_up.then_some(node).as_slice());
+    fn effective_definition(&self, report: &QueueReport) -> PolicyDefinition {
+        let key = |name: &Arc<str>| (Arc::clone(&report.vhost), Arc::clone(name));
+        let regular = report.policy.as_ref().and_then(|name| self.policies.get(&key(name)));
+        let operator =
+            report.operator_policy.as_ref().and_then(|name| self.operator_policies.get(&key(name)));
+        match (regular, operator) {
+            (Some(regular), Some(operator)) => regular.capped_by(operator),
+            _ => regular.or(operator).unwrap_or(&self.no_policy).clone(),
         }
     }
 
-    /// Writes the keys of both policies. Where both have one, it is a number, and the lower one counts.
-    fn put_definition(&self, object: &mut Object<'_>, queue: &QueueReport) {
-        let [regular, upper] =
-            [(&self.policies, &queue.policy), (&self.operator_policies, &queue.operator_policy)].map(
-                |(all, name)| {
-                    name.clone()
-                        .and_then(|name| all.get(&(Arc::clone(&queue.vhost), name)))
-                        .unwrap_or(&Value::Null)
-                },
-            );
-        // A limit of -1 is none.
-        let bound = |value: &Value| value.as_u64().unwrap_or(u64::MAX);
-        for (key, value) in regular.as_object().into_iter().flatten() {
-            object.member(key, upper.get(key).filter(|limit| bound(limit) < bound(value)).unwrap_or(value));
-        }
-        let others = upper.as_object().into_iter().flatten().filter(|(key, _)| regular.get(key).is_none());
-        others.for_each(|(key, value)| object.member(key, value));
-    }
-
-    fn put_figures(&self, object: &mut Object<'_>, queue: &QueueReport) {
+    fn add_statistics(&self, queue: &mut Queue, report: &QueueReport, sampling: &Sampling) {
         let now = [
-            queue.ready,
-            queue.unacknowledged,
-            queue.published,
-            queue.delivered,
-            queue.to_acknowledge,
-            queue.acknowledged,
-            queue.redelivered,
+            report.ready,
+            report.unacknowledged,
+            report.published,
+            report.delivered,
+            report.to_acknowledge,
+            report.acknowledged,
+            report.redelivered,
         ];
-        let figures = Figures::new(now, &queue.history);
-        figures.put_lengths(object);
-        object.put("message_bytes", queue.bytes);
-        object.put("message_bytes_ready", queue.ready_bytes);
-        object.put("message_bytes_unacknowledged", queue.bytes.saturating_sub(queue.ready_bytes));
-        object.put("message_bytes_persistent", queue.bytes.saturating_sub(queue.unstored_bytes));
-        object.put("messages_dlx", queue.leaving);
-        object.put("memory", queue.memory);
-        object.put("consumers", queue.consumers);
-        let active = self.consumers(queue).iter().find(|one| one.active).map(|one| &one.settings);
-        object.put("exclusive_consumer_tag", active.filter(|one| one.exclusive).map(|one| &one.tag));
-        let single = active.filter(|_| queue.settings.single_active_consumer);
-        object.put("single_active_consumer_tag", single.map(|one| &one.tag));
-        object.object("message_stats", |stats| {
-            figures.put_counts(stats);
-            stats.put("refused", queue.refused);
-            stats.put("expired", queue.expired);
-            stats.put("displaced", queue.displaced);
-            stats.put("exhausted", queue.exhausted);
-            stats.put("dead_lettered", queue.dead_lettered);
-        });
+        let figures = Figures::new(sampling, now, &report.history);
+        (queue.messages, queue.messages_details) = figures.optional(Kind::Lengths, &[0, 1]);
+        (queue.messages_ready, queue.messages_ready_details) = figures.optional(Kind::Lengths, &[0]);
+        (queue.messages_unacknowledged, queue.messages_unacknowledged_details) =
+            figures.optional(Kind::Lengths, &[1]);
+        queue.message_bytes = Some(report.bytes);
+        queue.message_bytes_ready = Some(report.ready_bytes);
+        queue.message_bytes_unacknowledged = Some(report.bytes.saturating_sub(report.ready_bytes));
+        queue.message_bytes_persistent = Some(report.bytes.saturating_sub(report.unstored_bytes));
+        queue.messages_dlx = Some(report.leaving);
+        queue.memory = Some(report.memory);
+        queue.consumers = Some(report.consumers);
+        let active = self.consumers(report).iter().find(|one| one.active).map(|one| &one.settings);
+        queue.exclusive_consumer_tag = Some(active.filter(|one| one.exclusive).map(|one| one.tag.clone()));
+        let single = active.filter(|_| report.settings.single_active_consumer);
+        queue.single_active_consumer_tag = Some(single.map(|one| one.tag.clone()));
+        let stats = queue.message_stats.insert(figures.message_stats());
+        stats.refused = Some(report.refused);
+        stats.expired = Some(report.expired);
+        stats.displaced = Some(report.displaced);
+        stats.exhausted = Some(report.exhausted);
+        stats.dead_lettered = Some(report.dead_lettered);
     }
 }
 
-fn definitions(policies: Vec<PolicyReport>) -> HashMap<Key, Value> {
+fn definitions(policies: Vec<PolicyReport>) -> HashMap<Key, PolicyDefinition> {
     let entry = |report: PolicyReport| {
-        let definition = policies::policy(&report)["definition"].take();
+        let definition = PolicyDefinition::new(&report.definition);
         ((report.vhost, report.definition.name.into()), definition)
     };
     policies.into_iter().map(entry).collect()

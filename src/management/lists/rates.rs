@@ -1,16 +1,21 @@
 //! Figures with their rates and samples: `"publish": 70, "publish_details": {"rate": 2.0}`.
 
-use super::object::Object;
+use crate::answers::Fault;
+use crate::model::statistics::{LazyDetails, MessageStats, QueueTotals, Sample};
 use fairlead_engine::report::Source;
 use fairlead_engine::samples::{History, Samples};
-use serde::Serialize;
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
-/// Has samples taken for as long as the broker and the present runtime exist.
+/// The maximum number of samples in a response. They take about 20 MB.
+const MAX_SAMPLES: usize = 500_000;
+
+/// Takes samples for as long as the broker and the current runtime exist.
 pub(crate) fn start_sampling(source: &Arc<impl Source>) -> Arc<Samples> {
     let samples = Arc::new(Samples::default());
     let (source, taken) = (Arc::downgrade(source), Arc::clone(&samples));
@@ -40,122 +45,140 @@ pub(crate) enum Kind {
 /// For each [`Kind`], how many seconds of samples are wanted, and how many seconds apart.
 pub(crate) type Ranges = [Option<(u64, u64)>; 4];
 
-/// The names of a figure and its details.
-pub(crate) struct Names {
-    pub(crate) figure: &'static str,
-    pub(crate) details: &'static str,
-    /// The JSON before and after the figure, when its rate is 0.
-    pub(crate) at_rest: [&'static str; 2],
+/// The samples that a request asks for, and the number that its response contains so far.
+pub(crate) struct Sampling {
+    ranges: Ranges,
+    count: Rc<Cell<usize>>,
 }
 
-/// The [`Names`] of a figure.
-macro_rules! named {
-    ($name:literal) => {
-        &$crate::lists::rates::Names {
-            figure: $name,
-            details: concat!($name, "_details"),
-            at_rest: [concat!('"', $name, "\":"), concat!(",\"", $name, r#"_details":{"rate":0.0}"#)],
+impl Sampling {
+    pub(crate) fn new(ranges: Ranges) -> Sampling {
+        Sampling { ranges, count: Rc::default() }
+    }
+
+    /// Fails once the response contains too many samples.
+    pub(crate) fn check_limit(&self) -> Result<(), Fault> {
+        if self.count.get() > MAX_SAMPLES {
+            return Err(Fault::Address(format!(
+                "the response would have more than {MAX_SAMPLES} samples, expected a page, fewer columns or a shorter age"
+            )));
         }
-    };
-}
-pub(crate) use named;
-
-#[derive(Serialize)]
-struct Sample {
-    sample: u64,
-    timestamp: u64,
+        Ok(())
+    }
 }
 
-/// Some figures as they are now, with their history.
+/// The current values of `N` statistics, with their history.
 pub(crate) struct Figures<'a, const N: usize> {
+    sampling: &'a Sampling,
     now: [u64; N],
     rates: [f64; N],
     histories: &'a [History<N>],
 }
 
 impl<'a, const N: usize> Figures<'a, N> {
-    pub(crate) fn new(now: [u64; N], history: &'a History<N>) -> Self {
-        Figures { now, rates: history.rates(), histories: std::slice::from_ref(history) }
+    pub(crate) fn new(sampling: &'a Sampling, now: [u64; N], history: &'a History<N>) -> Self {
+        Figures { sampling, now, rates: history.rates(), histories: std::slice::from_ref(history) }
     }
 
-    /// The sums of the newest figures of several histories.
-    pub(crate) fn sum_of(histories: &'a [History<N>]) -> Self {
+    /// The sums of the newest values of several histories.
+    pub(crate) fn sum_of(sampling: &'a Sampling, histories: &'a [History<N>]) -> Self {
         let (mut now, mut rates) = ([0; N], [0.0; N]);
         for history in histories {
             now.iter_mut().zip(history.newest()).for_each(|(sum, value)| *sum += value);
             rates.iter_mut().zip(history.rates()).for_each(|(sum, rate)| *sum += rate);
         }
-        Figures { now, rates, histories }
+        Figures { sampling, now, rates, histories }
     }
 
-    /// Replaces the first two figures by the current numbers of ready and unacknowledged messages.
+    /// Replaces the first two values by the current numbers of ready and unacknowledged messages.
     pub(crate) fn set_lengths(&mut self, ready: u64, unacknowledged: u64) {
         self.now[..2].copy_from_slice(&[ready, unacknowledged]);
     }
 
-    /// Writes the sum of the figures at these places, and its details.
-    pub(crate) fn put(&self, object: &mut Object<'_>, kind: Kind, names: &Names, places: &[usize]) {
-        let sum = |values: &[u64; N]| places.iter().map(|place| values[*place]).sum::<u64>();
-        let rate: f64 = places.iter().map(|place| self.rates[*place]).sum();
-        let range = object.output.ranges[kind as usize];
-        // Nearly half of a queue's members are figures and their details, and in a long list most of them rest.
-        if rate == 0.0 && range.is_none() && object.is_whole() {
-            return object.put_between(names.at_rest, sum(&self.now));
+    /// The sum of the values at these indexes, and its rate and samples.
+    pub(crate) fn get(&self, kind: Kind, indexes: &[usize]) -> (u64, LazyDetails) {
+        let (mut value, mut rate) = (0, 0.0);
+        for &index in indexes {
+            value += self.now[index];
+            rate += self.rates[index];
         }
-        object.put(names.figure, sum(&self.now));
-        object.object(names.details, |details| {
-            // A sum of fifths is not exact.
-            details.put("rate", (rate * 1000.0).round() / 1000.0);
-            if let Some((age, step)) = range {
-                let mut sums = BTreeMap::new();
-                for (timestamp, values) in
-                    self.histories.iter().flat_map(|history| history.samples(age, step))
-                {
-                    *sums.entry(timestamp).or_default() += sum(&values);
-                }
-                // Clients take the first sample without a check, also of an object that was not sampled yet.
-                if sums.is_empty() {
-                    sums.insert(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64, sum(&self.now));
-                }
-                let samples = sums.into_iter().rev().map(|(timestamp, sample)| Sample { sample, timestamp });
-                put_samples(details, &samples.collect::<Vec<_>>());
-            }
-        });
+        let Some(range) = self.sampling.ranges[kind as usize] else {
+            return (value, LazyDetails { rate, samples: None });
+        };
+        let (histories, indexes, count) =
+            (self.histories.to_vec(), indexes.to_vec(), Rc::clone(&self.sampling.count));
+        let read = move || {
+            let samples = samples(&histories, &indexes, range, value);
+            count.set(count.get() + samples.len());
+            samples
+        };
+        (value, LazyDetails { rate, samples: Some(Box::new(read)) })
     }
 
-    /// Writes the first two figures as ready and unacknowledged messages.
-    pub(crate) fn put_lengths(&self, object: &mut Object<'_>) {
-        self.put(object, Kind::Lengths, named!("messages"), &[0, 1]);
-        self.put(object, Kind::Lengths, named!("messages_ready"), &[0]);
-        self.put(object, Kind::Lengths, named!("messages_unacknowledged"), &[1]);
+    /// Like [`Figures::get`], for a pair of optional fields.
+    pub(crate) fn optional(&self, kind: Kind, indexes: &[usize]) -> (Option<u64>, Option<LazyDetails>) {
+        let (value, details) = self.get(kind, indexes);
+        (Some(value), Some(details))
+    }
+
+    /// Interprets the first two values as the numbers of ready and unacknowledged messages.
+    pub(crate) fn lengths(&self) -> QueueTotals {
+        let (messages, messages_details) = self.get(Kind::Lengths, &[0, 1]);
+        let (messages_ready, messages_ready_details) = self.get(Kind::Lengths, &[0]);
+        let (messages_unacknowledged, messages_unacknowledged_details) = self.get(Kind::Lengths, &[1]);
+        QueueTotals {
+            messages,
+            messages_details,
+            messages_ready,
+            messages_ready_details,
+            messages_unacknowledged,
+            messages_unacknowledged_details,
+        }
     }
 }
 
 impl Figures<'_, 7> {
-    /// Writes the counts of a queue or virtual host.
-    pub(crate) fn put_counts(&self, object: &mut Object<'_>) {
-        let names =
-            [named!("publish"), named!("deliver_get"), named!("deliver"), named!("ack"), named!("redeliver")];
-        for (names, place) in names.into_iter().zip(2..) {
-            self.put(object, Kind::Messages, names, &[place]);
-        }
+    /// The message counters of a queue or virtual host.
+    pub(crate) fn message_stats(&self) -> MessageStats {
+        let mut stats = MessageStats::default();
+        (stats.publish, stats.publish_details) = self.optional(Kind::Messages, &[2]);
+        (stats.deliver_get, stats.deliver_get_details) = self.optional(Kind::Messages, &[3]);
+        (stats.deliver, stats.deliver_details) = self.optional(Kind::Messages, &[4]);
+        (stats.ack, stats.ack_details) = self.optional(Kind::Messages, &[5]);
+        (stats.redeliver, stats.redeliver_details) = self.optional(Kind::Messages, &[6]);
+        stats
     }
 }
 
-impl Figures<'_, 2> {
-    /// Writes the bytes of a connection or virtual host.
-    pub(crate) fn put_bytes(&self, object: &mut Object<'_>) {
-        self.put(object, Kind::Data, named!("recv_oct"), &[0]);
-        self.put(object, Kind::Data, named!("send_oct"), &[1]);
+/// The samples of a sum of statistics, newest first.
+fn samples<const N: usize>(
+    histories: &[History<N>],
+    indexes: &[usize],
+    (age, step): (u64, u64),
+    current: u64,
+) -> Vec<Sample> {
+    let mut sums = BTreeMap::new();
+    for (timestamp, values) in histories.iter().flat_map(|history| history.samples(age, step)) {
+        *sums.entry(timestamp).or_default() += indexes.iter().map(|index| values[*index]).sum::<u64>();
     }
+    // Clients read the first sample without a check, even if the object has not been sampled yet.
+    if sums.is_empty() {
+        sums.insert(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64, current);
+    }
+    sums.into_iter().rev().map(|(timestamp, sample)| Sample { sample, timestamp }).collect()
 }
 
-fn put_samples(details: &mut Object<'_>, samples: &[Sample]) {
-    details.output.samples += samples.len();
-    details.put("samples", samples);
-    if let [newest, .., oldest] = samples {
-        let seconds = (newest.timestamp - oldest.timestamp) as f64 / 1000.0;
-        details.put("avg_rate", (newest.sample as f64 - oldest.sample as f64) / seconds);
-        details.put("avg", samples.iter().map(|one| one.sample as f64).sum::<f64>() / samples.len() as f64);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_serialised_samples_count_towards_the_limit() {
+        let (sampling, history) = (Sampling::new([Some((60, 5)); 4]), History::default());
+        sampling.count.set(MAX_SAMPLES);
+        let (_, details) = Figures::new(&sampling, [7], &history).get(Kind::Data, &[0]);
+        assert!(sampling.check_limit().is_ok());
+        assert_eq!(serde_json::to_value(details).unwrap()["samples"][0]["sample"], 7);
+        assert!(sampling.check_limit().unwrap_err().to_string().contains("expected a page"));
     }
 }

@@ -15,17 +15,20 @@ pub(crate) mod transfer;
 use crate::AppState;
 use crate::access::Manager;
 use crate::answers::Fault;
-use crate::api::Fields;
+use crate::api::fields::{Body, Fields, FromFields};
+use crate::model::ErrorBody;
+use crate::openapi::{Input, Operation};
+use axum::Json;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
 use fairlead_engine::administration::{self, Thing};
 use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::selector::Selector;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -63,7 +66,7 @@ impl IntoResponse for Failure {
         match self {
             Failure::Request(fault) => fault.into_response(),
             Failure::Unavailable(reason) => {
-                let body = json!({ "error": "unavailable", "reason": reason });
+                let body = ErrorBody { error: "unavailable", reason };
                 (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response()
             }
         }
@@ -91,31 +94,45 @@ impl Slots {
         Slots::new(2, "publishing large messages")
     }
 
-    async fn take(self) -> Result<OwnedSemaphorePermit, Failure> {
-        let Slots { free, count, doing } = self;
+    async fn take(&self) -> Result<OwnedSemaphorePermit, Failure> {
+        let Slots { free, count, doing } = self.clone();
         let slot = tokio::time::timeout(WAIT, free.acquire_owned()).await.ok().and_then(Result::ok);
         slot.ok_or_else(|| Failure::Unavailable(format!("{count} requests are {doing} already: ask again")))
     }
 }
 
-/// A request to read or move the messages of a queue.
-pub(crate) struct QueueRequest {
-    state: AppState,
-    manager: Manager,
-    slots: Slots,
-    vhost: String,
-    queue: String,
-    fields: Fields,
+/// How `payload` represents the body of a message.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+pub(crate) enum PayloadEncoding {
+    String,
+    Base64,
 }
 
-impl FromRequestParts<AppState> for QueueRequest {
+/// A request to read or move the messages of a queue.
+pub(crate) struct QueueRequest<T> {
+    state: AppState,
+    manager: Manager,
+    vhost: String,
+    queue: String,
+    body: T,
+}
+
+impl<T: FromFields> FromRequestParts<AppState> for QueueRequest<T> {
     type Rejection = Response;
 
-    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<QueueRequest, Response> {
-        let (manager, Extension(slots), Path((vhost, queue)), fields) =
-            <(Manager, Extension<Slots>, Path<(String, String)>, Fields)>::from_request_parts(parts, state)
-                .await?;
-        Ok(QueueRequest { state: state.clone(), manager, slots, vhost, queue, fields })
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Response> {
+        let (manager, Path((vhost, queue)), body) =
+            <(Manager, Path<(String, String)>, Body<T>)>::from_request_parts(parts, state).await?;
+        let body = body.parse().map_err(IntoResponse::into_response)?;
+        Ok(QueueRequest { state: state.clone(), manager, vhost, queue, body })
+    }
+}
+
+impl<T: FromFields> Input for QueueRequest<T> {
+    fn describe(operation: &mut Operation<'_>) {
+        operation.body::<T>();
     }
 }
 

@@ -1,31 +1,54 @@
 //! The properties of AMQP 0-9-1 as JSON, by RabbitMQ's names.
 
 use crate::answers::Fault;
-use crate::api::Fields;
+use crate::api::fields::{Fields, FromFields};
+use crate::model::Table;
 use crate::to_json;
 use fairlead_amqp_0_9_1::codec::TableWriter;
 use fairlead_amqp_0_9_1::spec::BasicProperties;
 use fairlead_amqp_0_9_1::translate::{HEAD_READER, put_value};
 use fairlead_kernel::HeadReader;
-use serde_json::{Map, Value};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
 
 /// Most bytes of all properties. They have to fit into one frame.
 const HEAD_BYTES: usize = 64 << 10;
 
-/// The properties that are texts.
-fn texts<'p, 'a>(it: &'p mut BasicProperties<'a>) -> [(&'static str, &'p mut Option<&'a [u8]>); 10] {
-    [
-        ("content_type", &mut it.content_type),
-        ("content_encoding", &mut it.content_encoding),
-        ("correlation_id", &mut it.correlation_id),
-        ("reply_to", &mut it.reply_to),
-        ("expiration", &mut it.expiration),
-        ("message_id", &mut it.message_id),
-        ("type", &mut it.type_),
-        ("user_id", &mut it.user_id),
-        ("app_id", &mut it.app_id),
-        ("cluster_id", &mut it.reserved),
-    ]
+/// The message properties of AMQP 0-9-1.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Properties {
+    #[schemars(with = "Option<Table>")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    headers: Option<Fields>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delivery_mode: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    priority: Option<u8>,
+    /// Seconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timestamp: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    content_type: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    content_encoding: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    correlation_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reply_to: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expiration: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message_id: Option<String>,
+    #[serde(rename = "type")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kind: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    app_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cluster_id: Option<String>,
 }
 
 /// Checks that a text fits into a short string.
@@ -44,41 +67,84 @@ fn check_header_names(value: &Value) -> Result<(), Fault> {
     value.as_array().into_iter().flatten().try_for_each(check_header_names)
 }
 
-/// Encodes properties. Unknown ones are ignored, as by RabbitMQ.
-pub(super) fn encode(fields: &Fields) -> Result<Vec<u8>, Fault> {
-    check_header_names(fields.json("headers"))?;
-    let headers = fields.table("headers")?;
-    let mut table = TableWriter::new();
-    headers.iter().for_each(|(name, value)| put_value(&mut table, name, value));
-    let mut properties = BasicProperties {
-        headers: (!fields.json("headers").is_null()).then(|| table.as_table()),
-        delivery_mode: fields.integer("delivery_mode", 1, 2)?.map(|mode| mode as u8),
-        priority: fields.integer("priority", 0, 255)?.map(|priority| priority as u8),
-        timestamp: fields.integer("timestamp", 0, i64::MAX)?.map(i64::unsigned_abs),
-        ..BasicProperties::default()
-    };
-    for (name, property) in texts(&mut properties) {
-        check_short(name, &fields.text(name)?.unwrap_or_default())?;
-        *property = fields.json(name).as_str().map(str::as_bytes);
-    }
-    let mut head = Vec::new();
-    properties.encode(&mut head);
-    match head.len() {
-        ..=HEAD_BYTES => Ok(head),
-        length => Err(Fault::Body(format!("properties have {length} bytes, expected {HEAD_BYTES} at most"))),
+impl FromFields for Properties {
+    /// Unknown properties are ignored, as in RabbitMQ.
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        check_header_names(fields.json("headers"))?;
+        let short = |name| {
+            let text = fields.text(name)?;
+            check_short(name, text.as_deref().unwrap_or_default()).map(|()| text)
+        };
+        Ok(Properties {
+            headers: (!fields.json("headers").is_null()).then(|| fields.object("headers")).transpose()?,
+            delivery_mode: fields.integer("delivery_mode", 1, 2)?.map(|mode| mode as u8),
+            priority: fields.integer("priority", 0, 255)?.map(|priority| priority as u8),
+            timestamp: fields.integer("timestamp", 0, i64::MAX)?.map(i64::unsigned_abs),
+            content_type: short("content_type")?,
+            content_encoding: short("content_encoding")?,
+            correlation_id: short("correlation_id")?,
+            reply_to: short("reply_to")?,
+            expiration: short("expiration")?,
+            message_id: short("message_id")?,
+            kind: short("type")?,
+            user_id: short("user_id")?,
+            app_id: short("app_id")?,
+            cluster_id: short("cluster_id")?,
+        })
     }
 }
 
-/// The properties that are set in a head.
-pub(super) fn decode(head: &[u8]) -> Map<String, Value> {
-    let mut properties = BasicProperties::decode(head).unwrap_or_default();
-    let others = [
-        ("headers", properties.headers.map(|_| to_json::map(&HEAD_READER.headers(head)))),
-        ("delivery_mode", properties.delivery_mode.map(Value::from)),
-        ("priority", properties.priority.map(Value::from)),
-        ("timestamp", properties.timestamp.map(Value::from)),
-    ];
-    let texts = texts(&mut properties)
-        .map(|(name, text)| (name, text.map(|text| String::from_utf8_lossy(text).into())));
-    others.into_iter().chain(texts).filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+impl Properties {
+    /// Encodes the properties for a content header frame.
+    pub(super) fn encode(self) -> Result<Vec<u8>, Fault> {
+        let (has_headers, mut table) = (self.headers.is_some(), TableWriter::new());
+        let headers = self.headers.unwrap_or_default().to_table()?;
+        headers.iter().for_each(|(name, value)| put_value(&mut table, name, value));
+        let properties = BasicProperties {
+            headers: has_headers.then(|| table.as_table()),
+            delivery_mode: self.delivery_mode,
+            priority: self.priority,
+            timestamp: self.timestamp,
+            content_type: self.content_type.as_deref().map(str::as_bytes),
+            content_encoding: self.content_encoding.as_deref().map(str::as_bytes),
+            correlation_id: self.correlation_id.as_deref().map(str::as_bytes),
+            reply_to: self.reply_to.as_deref().map(str::as_bytes),
+            expiration: self.expiration.as_deref().map(str::as_bytes),
+            message_id: self.message_id.as_deref().map(str::as_bytes),
+            type_: self.kind.as_deref().map(str::as_bytes),
+            user_id: self.user_id.as_deref().map(str::as_bytes),
+            app_id: self.app_id.as_deref().map(str::as_bytes),
+            reserved: self.cluster_id.as_deref().map(str::as_bytes),
+        };
+        let mut head = Vec::new();
+        properties.encode(&mut head);
+        match head.len() {
+            ..=HEAD_BYTES => Ok(head),
+            length => {
+                Err(Fault::Body(format!("properties have {length} bytes, expected {HEAD_BYTES} at most")))
+            }
+        }
+    }
+
+    /// The properties that are set in an encoded content header.
+    pub(super) fn decode(head: &[u8]) -> Properties {
+        let properties = BasicProperties::decode(head).unwrap_or_default();
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        Properties {
+            headers: properties.headers.map(|_| to_json::map(&HEAD_READER.headers(head)).into()),
+            delivery_mode: properties.delivery_mode,
+            priority: properties.priority,
+            timestamp: properties.timestamp,
+            content_type: properties.content_type.map(text),
+            content_encoding: properties.content_encoding.map(text),
+            correlation_id: properties.correlation_id.map(text),
+            reply_to: properties.reply_to.map(text),
+            expiration: properties.expiration.map(text),
+            message_id: properties.message_id.map(text),
+            kind: properties.type_.map(text),
+            user_id: properties.user_id.map(text),
+            app_id: properties.app_id.map(text),
+            cluster_id: properties.reserved.map(text),
+        }
+    }
 }

@@ -1,30 +1,95 @@
 //! Publishes one message, or lists the queues that it would reach.
 
+use super::properties::{self, Properties};
 use super::session::{SESSION, Session};
-use super::{Failure, Slots, check_names, properties};
+use super::{Failure, PayloadEncoding, check_names};
 use crate::AppState;
 use crate::access::Manager;
 use crate::answers::Fault;
 use crate::api::exchanges::name_of;
+use crate::api::fields::{Body, FromFields, LargeBody};
 use crate::api::{BODY_BYTES, Fields};
-use crate::port::request_body::RequestBody;
+use crate::model::Table;
+use crate::openapi::{Input, Operation};
+use axum::Json;
 use axum::extract::{Path, State};
-use axum::{Extension, Json};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use fairlead_amqp_0_9_1::translate::checked_publish;
 use fairlead_engine::auth::needs::Right;
 use fairlead_kernel::MessageView;
-use fairlead_kernel::message::Body;
+use fairlead_kernel::message;
 use fairlead_kernel::session::Publish;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 /// The largest request to publish, in bytes. It holds the largest payload that `get` shows, in base64.
 const REQUEST_BYTES: usize = 12 << 20;
 
-fn payload(fields: &Fields, most: u64) -> Result<Vec<u8>, Fault> {
-    let mut body = fields.needed_text("payload")?.into_bytes();
-    if fields.choice("payload_encoding", &[("string", false), ("base64", true)])? == Some(true) {
+/// A message to publish.
+#[derive(JsonSchema)]
+#[schemars(rename = "Publish")]
+pub(crate) struct NewMessage {
+    routing_key: String,
+    #[schemars(rename = "properties", with = "Option<Properties>")]
+    head: Vec<u8>,
+    payload: String,
+    payload_encoding: Option<PayloadEncoding>,
+}
+
+impl FromFields for NewMessage {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        let encodings = [("string", PayloadEncoding::String), ("base64", PayloadEncoding::Base64)];
+        Ok(NewMessage {
+            routing_key: fields.needed_text("routing_key")?,
+            head: Properties::read(&fields.object("properties")?)?.encode()?,
+            payload: fields.needed_text("payload")?,
+            payload_encoding: fields.choice("payload_encoding", &encodings)?,
+        })
+    }
+}
+
+impl Input for LargeBody<NewMessage> {
+    fn describe(operation: &mut Operation<'_>) {
+        operation.body::<NewMessage>();
+    }
+}
+
+/// The result of a publish.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Published {
+    /// Whether the message reached at least one queue.
+    routed: bool,
+}
+
+/// The parts of a message that determine its routing.
+#[derive(JsonSchema)]
+pub(crate) struct Route {
+    #[serde(default)]
+    routing_key: String,
+    #[schemars(rename = "headers", with = "Option<Table>")]
+    head: Vec<u8>,
+}
+
+impl FromFields for Route {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        check_names(fields, &["routing_key", "headers"])?;
+        Ok(Route {
+            routing_key: fields.text("routing_key")?.unwrap_or_default(),
+            head: Properties::read(fields)?.encode()?,
+        })
+    }
+}
+
+/// The queues that a message would reach.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Reached {
+    queues: Vec<String>,
+}
+
+fn decode_payload(payload: String, encoding: Option<PayloadEncoding>, most: u64) -> Result<Vec<u8>, Fault> {
+    let mut body = payload.into_bytes();
+    if encoding == Some(PayloadEncoding::Base64) {
         body.retain(|byte| !byte.is_ascii_whitespace());
         body = BASE64.decode(body).map_err(|error| Fault::Body(format!("payload is no base64: {error}")))?;
     }
@@ -42,7 +107,8 @@ fn checked<'a>(
     body: &'a [u8],
 ) -> Result<Publish<'a>, Fault> {
     properties::check_short("routing_key", routing_key)?;
-    let message = MessageView { exchange, routing_key, head, body: Body::Slice(body), ..MessageView::EMPTY };
+    let message =
+        MessageView { exchange, routing_key, head, body: message::Body::Slice(body), ..MessageView::EMPTY };
     checked_publish(SESSION, message).map_err(Fault::Body)
 }
 
@@ -51,18 +117,19 @@ pub(crate) async fn publish(
     State(state): State<AppState>,
     manager: Manager,
     Path((vhost, name)): Path<(String, String)>,
-    Extension(slots): Extension<Slots>,
-    body: RequestBody,
-) -> Result<Json<Value>, Failure> {
-    let is_large = body.announced_bytes() > BODY_BYTES;
-    let (_slot, most) =
-        if is_large { (Some(slots.take().await?), REQUEST_BYTES) } else { (None, BODY_BYTES) };
-    let fields = Fields::read(&body, most).await?;
-    let (exchange, key) = (name_of(name), fields.needed_text("routing_key")?);
-    let head = properties::encode(&fields.object("properties")?)?;
-    let body = payload(&fields, state.options.configuration.message_size())?;
-    // Parsed JSON can be much larger than its text, and the wait can be long.
-    drop(fields);
+    body: LargeBody<NewMessage>,
+) -> Result<Json<Published>, Failure> {
+    let is_large = body.0.announced_bytes() > BODY_BYTES;
+    let (_slot, most) = if is_large {
+        (Some(state.large_publish_slots.take().await?), REQUEST_BYTES)
+    } else {
+        (None, BODY_BYTES)
+    };
+    // The parsed JSON is dropped here. It can be much larger than its text, and the wait for the confirm can be long.
+    let message = NewMessage::read(&Fields::read(&body.0, most).await?)?;
+    let (exchange, NewMessage { routing_key: key, head, payload, payload_encoding }) =
+        (name_of(name), message);
+    let body = decode_payload(payload, payload_encoding, state.options.configuration.message_size())?;
     let publish = checked(&exchange, &key, &head, &body)?;
     let mut session = Session::open(&state, &manager, vhost.clone())?;
     session.connection.permit(&[Right::Write.topic(&exchange, &key)])?;
@@ -75,7 +142,7 @@ pub(crate) async fn publish(
         crate::cluster::check_homes(&state, &vhost, &reached.unwrap_or_default())?;
         return Err(Fault::Body("a queue is full, and has refused the message".to_owned()).into());
     }
-    Ok(Json(json!({ "routed": !published.returned })))
+    Ok(Json(Published { routed: !published.returned }))
 }
 
 /// Lists the queues that a message with this key and these headers would reach.
@@ -83,12 +150,10 @@ pub(crate) async fn route(
     State(state): State<AppState>,
     manager: Manager,
     Path((vhost, name)): Path<(String, String)>,
-    fields: Fields,
-) -> Result<Json<Value>, Failure> {
-    check_names(&fields, &["routing_key", "headers"])?;
-    let (exchange, key) = (name_of(name), fields.text("routing_key")?.unwrap_or_default());
-    let head = properties::encode(&fields)?;
+    body: Body<Route>,
+) -> Result<Json<Reached>, Failure> {
+    let (exchange, Route { routing_key: key, head }) = (name_of(name), body.parse()?);
     let session = Session::open(&state, &manager, vhost)?;
     let queues = session.connection.queues_reached(&checked(&exchange, &key, &head, &[])?)?;
-    Ok(Json(json!({ "queues": queues })))
+    Ok(Json(Reached { queues }))
 }

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::properties::Properties;
 use super::session::{Received, Session};
-use super::{Failure, QueueRequest, check_names, properties, selector};
+use super::{Failure, PayloadEncoding, QueueRequest, check_names, selector};
 use crate::answers::Fault;
-use crate::api::Fields;
-use axum::http::header::CONTENT_TYPE;
-use axum::response::{IntoResponse, Response};
+use crate::api::fields::{Fields, FromFields};
+use crate::model::Serialised;
+use crate::openapi::schemas::one_of;
+use axum::Json;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use fairlead_amqp_0_9_1::translate::shown_head;
@@ -20,7 +22,8 @@ use fairlead_kernel::queue::Cursor;
 use fairlead_kernel::selector::Selector;
 use fairlead_kernel::session::{Outcome, Unsettled};
 use fairlead_kernel::settings::QueueKind;
-use serde_json::json;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::Serialize;
 
 /// Most messages of an answer.
 const MESSAGES: u64 = 10_000;
@@ -41,85 +44,193 @@ const ACK_MODES: [(&str, Outcome); 4] = [
     ("reject_requeue_false", Outcome::Rejected),
 ];
 
-/// An answer while it is written.
-struct Listing {
-    wanted: u64,
-    truncate: usize,
-    always_base64: bool,
+const ENCODINGS: [(&str, bool); 2] = [("auto", false), ("base64", true)];
+
+fn ack_mode_schema(_: &mut SchemaGenerator) -> Schema {
+    one_of(ACK_MODES.map(|(name, _)| name))
+}
+
+fn encoding_schema(_: &mut SchemaGenerator) -> Schema {
+    one_of(ENCODINGS.map(|(name, _)| name))
+}
+
+#[derive(JsonSchema)]
+struct ListingOptions {
+    /// The maximum number of messages. The default is 1.
+    #[schemars(with = "Option<i64>")]
     count: u64,
-    /// Bytes of the whole bodies so far.
-    read: usize,
-    /// The messages so far as JSON, with commas between them.
-    text: String,
+    /// Truncates each payload to this many bytes.
+    #[schemars(with = "Option<i64>")]
+    truncate: usize,
+    /// `auto` only uses base64 for payloads that are not UTF-8.
+    #[serde(rename = "encoding", default)]
+    #[schemars(schema_with = "encoding_schema")]
+    always_base64: Option<bool>,
+}
+
+impl FromFields for ListingOptions {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(ListingOptions {
+            count: fields.integer("count", 0, i64::MAX)?.map_or(1, i64::unsigned_abs).min(MESSAGES),
+            truncate: fields.integer("truncate", 0, i64::MAX)?.map_or(usize::MAX, |bytes| bytes as usize),
+            always_base64: fields.choice("encoding", &ENCODINGS)?,
+        })
+    }
+}
+
+/// How many messages to get, and how to settle them.
+#[derive(JsonSchema)]
+pub(crate) struct Get {
+    #[serde(flatten)]
+    options: ListingOptions,
+    #[schemars(schema_with = "ack_mode_schema")]
+    ackmode: Outcome,
+}
+
+impl FromFields for Get {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        let missing = || {
+            let modes = ACK_MODES.map(|(name, _)| name).join(", ");
+            Fault::Body(format!("ackmode is missing, expected one of {modes}"))
+        };
+        Ok(Get {
+            options: ListingOptions::read(fields)?,
+            ackmode: fields.choice("ackmode", &ACK_MODES)?.ok_or_else(missing)?,
+        })
+    }
+}
+
+/// The messages to read.
+#[derive(JsonSchema)]
+pub(crate) struct Browse {
+    #[serde(flatten)]
+    options: ListingOptions,
+    /// A JMS message selector.
+    #[schemars(with = "Option<String>")]
+    selector: Option<Selector>,
+    /// Return a page after searching for at most one second.
+    #[serde(default)]
+    paged: bool,
+    /// The value of `next` in the previous page.
+    after: Option<String>,
+}
+
+impl FromFields for Browse {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        check_names(fields, &["count", "selector", "encoding", "truncate", "paged", "after"])?;
+        Ok(Browse {
+            options: ListingOptions::read(fields)?,
+            selector: selector(fields)?,
+            paged: fields.flag("paged")?,
+            after: fields.text("after")?,
+        })
+    }
+}
+
+/// A message.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Message")]
+pub(crate) struct ShownMessage {
+    exchange: String,
+    routing_key: String,
+    redelivered: bool,
+    /// The number of ready messages in the queue. `get` counts those after this message.
+    message_count: u64,
+    properties: Properties,
+    /// The size of the body before truncation.
+    payload_bytes: usize,
+    payload: String,
+    payload_encoding: PayloadEncoding,
+}
+
+type Messages = Vec<Serialised<ShownMessage>>;
+
+/// A part of a queue.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct MessagePage {
+    items: Messages,
+    /// The value of `after` for the next page, or null at the end of the queue.
+    next: Option<String>,
+    /// The number of messages that were examined.
+    scanned: u64,
+}
+
+/// A page if the request has `paged`, and otherwise a list.
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline)]
+pub(crate) enum Browsed {
+    List(Messages),
+    Page(MessagePage),
+}
+
+/// The messages of a response, while they are collected.
+struct Listing {
+    options: ListingOptions,
+    messages: Messages,
+    /// The size of the messages as JSON.
+    json_bytes: usize,
+    /// The size of their bodies before truncation.
+    body_bytes: usize,
 }
 
 impl Listing {
-    fn new(fields: &Fields) -> Result<Listing, Fault> {
-        Ok(Listing {
-            wanted: fields.integer("count", 0, i64::MAX)?.map_or(1, i64::unsigned_abs).min(MESSAGES),
-            truncate: fields.integer("truncate", 0, i64::MAX)?.map_or(usize::MAX, |bytes| bytes as usize),
-            always_base64: fields.choice("encoding", &[("auto", false), ("base64", true)])? == Some(true),
-            count: 0,
-            read: 0,
-            text: String::new(),
-        })
+    fn new(options: ListingOptions) -> Listing {
+        Listing { options, messages: Vec::new(), json_bytes: 0, body_bytes: 0 }
+    }
+
+    fn count(&self) -> u64 {
+        self.messages.len() as u64
     }
 
     /// How many more messages are wanted.
     fn room(&self) -> u64 {
-        if self.text.len() < ANSWER_BYTES && self.read < READ_BYTES { self.wanted - self.count } else { 0 }
+        let has_room = self.json_bytes < ANSWER_BYTES && self.body_bytes < READ_BYTES;
+        if has_room { self.options.count - self.count() } else { 0 }
     }
 
     fn add(&mut self, broker: &Broker, received: &Received, remaining: u64) -> Result<(), Fault> {
         let message = Message::view(&received.message);
         let length = message.body.len();
-        if length.min(self.truncate) > ANSWER_BYTES {
+        if length.min(self.options.truncate) > ANSWER_BYTES {
             return Err(Fault::Body(format!(
                 "a message has {length} bytes, expected truncate of {ANSWER_BYTES} at most"
             )));
         }
         let mut body = Vec::new();
         for segment in &received.message.body {
-            body.extend_from_slice(&segment[..segment.len().min(self.truncate - body.len())]);
+            body.extend_from_slice(&segment[..segment.len().min(self.options.truncate - body.len())]);
         }
-        let (payload, encoding) = match str::from_utf8(&body) {
-            Ok(text) if !self.always_base64 => (text.to_owned(), "string"),
-            _ => (BASE64.encode(&body), "base64"),
+        let (payload, payload_encoding) = match str::from_utf8(&body) {
+            Ok(text) if self.options.always_base64 != Some(true) => {
+                (text.to_owned(), PayloadEncoding::String)
+            }
+            _ => (BASE64.encode(&body), PayloadEncoding::Base64),
         };
         let head = shown_head(&message, broker.readers(), received.delivery_count);
-        let shown = json!({
-            "exchange": message.exchange,
-            "routing_key": message.routing_key,
-            "redelivered": received.redelivered,
-            "message_count": remaining,
-            "properties": properties::decode(&head),
-            "payload_bytes": length,
-            "payload": payload,
-            "payload_encoding": encoding,
-        });
-        self.text.extend((self.count > 0).then_some(','));
-        self.text += &shown.to_string();
-        self.count += 1;
-        self.read += length;
+        let shown = Serialised::new(&ShownMessage {
+            exchange: message.exchange.to_owned(),
+            routing_key: message.routing_key.to_owned(),
+            redelivered: received.redelivered,
+            message_count: remaining,
+            properties: Properties::decode(&head),
+            payload_bytes: length,
+            payload,
+            payload_encoding,
+        })?;
+        // Messages are separated by commas.
+        self.json_bytes += shown.bytes() + usize::from(!self.messages.is_empty());
+        self.body_bytes += length;
+        self.messages.push(shown);
         Ok(())
-    }
-
-    fn answer(self) -> Response {
-        ([(CONTENT_TYPE, "application/json")], format!("[{}]", self.text)).into_response()
     }
 }
 
-/// Gets messages, and settles them when the answer is complete.
-pub(crate) async fn get(request: QueueRequest) -> Result<Response, Failure> {
-    let QueueRequest { state, manager, slots, vhost, queue, fields } = request;
-    let mut listing = Listing::new(&fields)?;
-    let outcome = fields.choice("ackmode", &ACK_MODES)?.ok_or_else(|| {
-        Fault::Body(format!(
-            "ackmode is missing, expected one of {}",
-            ACK_MODES.map(|(name, _)| name).join(", ")
-        ))
-    })?;
-    let _slot = slots.take().await?;
+/// Gets messages, and settles them when the response is complete.
+pub(crate) async fn get(request: QueueRequest<Get>) -> Result<Json<Messages>, Failure> {
+    let QueueRequest { state, manager, vhost, queue, body: Get { options, ackmode: outcome } } = request;
+    let mut listing = Listing::new(options);
+    let _slot = state.reading_slots.take().await?;
     let mut session = Session::open(&state, &manager, vhost)?;
     while listing.room() > 0
         && let Some(received) = session.get(&queue).await?
@@ -127,17 +238,16 @@ pub(crate) async fn get(request: QueueRequest) -> Result<Response, Failure> {
         listing.add(&session.broker, &received, received.remaining)?;
     }
     session.settle(outcome, |_| true);
-    session.audit(if outcome == Outcome::Returned { "read" } else { "taken" }, &queue, None, listing.count);
-    Ok(listing.answer())
+    session.audit(if outcome == Outcome::Returned { "read" } else { "taken" }, &queue, None, listing.count());
+    Ok(Json(listing.messages))
 }
 
 /// Shows ready messages. They stay ready, and are not marked as redelivered.
-pub(crate) async fn browse(request: QueueRequest) -> Result<Response, Failure> {
-    let QueueRequest { state, manager, slots, vhost, queue, fields } = request;
-    check_names(&fields, &["count", "selector", "encoding", "truncate", "paged", "after"])?;
-    let (mut listing, selector) = (Listing::new(&fields)?, selector(&fields)?);
-    let (is_paged, after) = (fields.flag("paged")?, fields.text("after")?);
-    let slot = slots.take().await?;
+pub(crate) async fn browse(request: QueueRequest<Browse>) -> Result<Json<Browsed>, Failure> {
+    let QueueRequest { state, manager, vhost, queue, body } = request;
+    let Browse { options, selector, paged: is_paged, after } = body;
+    let mut listing = Listing::new(options);
+    let slot = state.reading_slots.take().await?;
     let mut session = Session::open(&state, &manager, vhost)?;
     session.connection.permit(&[Right::Read.queue(&queue)])?;
     let Some(mut scan) = Scan::open(&session.connection, &queue, selector.clone())? else {
@@ -148,8 +258,8 @@ pub(crate) async fn browse(request: QueueRequest) -> Result<Response, Failure> {
             .into());
         }
         browse_on_other_node(&mut session, &queue, selector, &mut listing).await?;
-        session.audit("read", &queue, None, listing.count);
-        return Ok(listing.answer());
+        session.audit("read", &queue, None, listing.count());
+        return Ok(Json(Browsed::List(listing.messages)));
     };
     // Sequences of messages that are not stored begin anew with the process.
     let scope = format!("{:x}.{:x}", session.broker.clock().started().0, scan.queue().0.0);
@@ -162,12 +272,10 @@ pub(crate) async fn browse(request: QueueRequest) -> Result<Response, Failure> {
         fill(&mut listing, &mut scan, &broker, limit).map(|next| (listing, next, scan.scanned))
     };
     let (listing, next, scanned) = tokio::task::spawn_blocking(work).await.map_err(|_| Fault::Ending)??;
-    session.audit("read", &queue, None, listing.count);
+    session.audit("read", &queue, None, listing.count());
     if is_paged {
-        let next =
-            json!(next.map(|Cursor { level, sequence }| format!("{scope}.{level:x}.{:x}", sequence.0)));
-        let page = format!(r#"{{"items":[{}],"next":{next},"scanned":{scanned}}}"#, listing.text);
-        return Ok(([(CONTENT_TYPE, "application/json")], page).into_response());
+        let next = next.map(|Cursor { level, sequence }| format!("{scope}.{level:x}.{:x}", sequence.0));
+        return Ok(Json(Browsed::Page(MessagePage { items: listing.messages, next, scanned })));
     }
     if next.is_some() && listing.room() > 0 {
         return Err(Failure::Unavailable(format!(
@@ -175,7 +283,7 @@ pub(crate) async fn browse(request: QueueRequest) -> Result<Response, Failure> {
             limit.as_secs()
         )));
     }
-    Ok(listing.answer())
+    Ok(Json(Browsed::List(listing.messages)))
 }
 
 fn parse_cursor(text: &str, scope: &str) -> Option<Cursor> {

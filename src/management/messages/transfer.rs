@@ -5,13 +5,17 @@
 
 use super::session::{Received, SESSION, Session};
 use super::{Failure, QueueRequest, check_names, selector};
+use crate::AppState;
 use crate::answers::Fault;
+use crate::api::fields::{Fields, FromFields};
 use axum::Json;
 use fairlead_engine::auth::needs::Right;
 use fairlead_kernel::MessageView;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::Volume;
+use fairlead_kernel::selector::Selector;
 use fairlead_kernel::session::{Outcome, Publish};
+use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -21,11 +25,12 @@ const TIME: Duration = Duration::from_secs(15);
 /// A request stops when it has skipped this many bytes. The queue has read them into memory.
 const SKIPPED_BYTES: usize = 64 << 20;
 
-/// What a request has done.
-#[derive(Default, Serialize)]
+/// The result of moving messages.
+#[derive(Default, Serialize, JsonSchema)]
+#[schemars(rename = "Moved")]
 pub(crate) struct Report {
     moved: u64,
-    /// Messages that stay because they have no queue to go to, or that a consumer took first.
+    /// Messages that have no destination queue, or that a consumer took first.
     skipped: u64,
     /// Why the request ended early.
     stopped: Option<String>,
@@ -41,32 +46,82 @@ struct Transfer {
     report: Report,
 }
 
+/// The messages to move, and their destination.
+#[derive(JsonSchema)]
+pub(crate) struct Move {
+    /// The name of a queue in the same virtual host.
+    destination: String,
+    #[serde(flatten)]
+    selection: Selection,
+}
+
+impl FromFields for Move {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        check_names(fields, &["destination", "count", "selector"])?;
+        Ok(Move { destination: fields.needed_text("destination")?, selection: Selection::read(fields)? })
+    }
+}
+
+/// The dead letters to return to the queues that dead-lettered them.
+#[derive(JsonSchema)]
+pub(crate) struct Retry {
+    #[serde(flatten)]
+    selection: Selection,
+}
+
+impl FromFields for Retry {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        check_names(fields, &["count", "selector"])?;
+        Ok(Retry { selection: Selection::read(fields)? })
+    }
+}
+
+#[derive(JsonSchema)]
+struct Selection {
+    /// The maximum number of messages. The default is all.
+    #[schemars(with = "Option<i64>")]
+    count: u64,
+    /// A JMS message selector.
+    #[schemars(with = "Option<String>")]
+    selector: Option<Selector>,
+}
+
+impl FromFields for Selection {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(Selection {
+            count: fields.integer("count", 1, i64::MAX)?.map_or(u64::MAX, i64::unsigned_abs),
+            selector: selector(fields)?,
+        })
+    }
+}
+
 /// Moves ready messages to the queue `destination`.
-pub(crate) async fn move_to(request: QueueRequest) -> Result<Json<Report>, Failure> {
-    check_names(&request.fields, &["destination", "count", "selector"])?;
-    let destination = request.fields.needed_text("destination")?;
-    if destination == request.queue {
+pub(crate) async fn move_to(request: QueueRequest<Move>) -> Result<Json<Report>, Failure> {
+    let QueueRequest { state, manager, vhost, queue, body: Move { destination, selection } } = request;
+    if destination == queue {
         return Err(Fault::Body("destination is the queue itself, expected another one".to_owned()).into());
     }
-    run(request, Some(destination)).await
+    run(&state, Session::open(&state, &manager, vhost)?, queue, Some(destination), selection).await
 }
 
-/// Moves dead letters to the queues where they last died.
-pub(crate) async fn retry(request: QueueRequest) -> Result<Json<Report>, Failure> {
-    check_names(&request.fields, &["count", "selector"])?;
-    run(request, None).await
+/// Moves dead letters to the queues that last dead-lettered them.
+pub(crate) async fn retry(request: QueueRequest<Retry>) -> Result<Json<Report>, Failure> {
+    let QueueRequest { state, manager, vhost, queue, body: Retry { selection } } = request;
+    run(&state, Session::open(&state, &manager, vhost)?, queue, None, selection).await
 }
 
-async fn run(request: QueueRequest, destination: Option<String>) -> Result<Json<Report>, Failure> {
-    let QueueRequest { state, manager, slots, vhost, queue: source, fields } = request;
-    let mut session = Session::open(&state, &manager, vhost)?;
-    let (count, selector) =
-        (fields.integer("count", 1, i64::MAX)?.map_or(u64::MAX, i64::unsigned_abs), selector(&fields)?);
+async fn run(
+    state: &AppState,
+    mut session: Session,
+    source: String,
+    destination: Option<String>,
+    Selection { count, selector }: Selection,
+) -> Result<Json<Report>, Failure> {
     session.connection.permit(&[Right::Write.exchange("")])?;
     if let Some(destination) = &destination {
         room(&session, destination)?;
     }
-    let (slot, selects) = (slots.take().await?, selector.is_some());
+    let (slot, selects) = (state.reading_slots.take().await?, selector.is_some());
     let ready = session.begin_browsing(&source, selector).await?;
     let mut transfer =
         Transfer { session, source, destination, selects, skipped_bytes: 0, report: Report::default() };

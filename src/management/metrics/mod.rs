@@ -9,6 +9,7 @@ pub(crate) mod process;
 pub(crate) mod rabbitmq;
 
 use crate::AppState;
+use crate::openapi::{Operation, Output};
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -28,7 +29,7 @@ pub enum MetricsError {
 }
 
 /// Answers `/metrics`.
-pub(crate) async fn metrics(State(state): State<AppState>) -> Response {
+pub(crate) async fn metrics(State(state): State<AppState>) -> Scrape {
     let source = &state.source;
     let mut families = source.journal().as_ref().map(journal::families).unwrap_or_default();
     families.extend(state.options.configuration.families());
@@ -39,19 +40,31 @@ pub(crate) async fn metrics(State(state): State<AppState>) -> Response {
     ));
     match state.options.cluster.as_ref().map(|cluster| cluster.families()).transpose() {
         Ok(of_cluster) => families.extend(of_cluster.into_iter().flatten()),
-        Err(error) => return respond(Err(error)),
+        Err(error) => return Scrape(Err(error)),
     }
     let mut queues = source.queues();
     queues.retain(|queue| queue.node.is_none());
-    respond(render(&source.own_overview(), families, queues, state.options.queue_metrics))
+    Scrape(render(&source.own_overview(), families, queues, state.options.queue_metrics))
 }
 
-fn respond(rendered: Result<Vec<u8>, MetricsError>) -> Response {
-    match rendered {
-        Ok(text) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
-        Err(fault) => {
-            error!(%fault, "metrics");
-            (StatusCode::INTERNAL_SERVER_ERROR, fault.to_string()).into_response()
+/// The metrics in Prometheus text format, or the error that prevented their encoding.
+pub(crate) struct Scrape(Result<Vec<u8>, MetricsError>);
+
+impl Output for Scrape {
+    fn describe(operation: &mut Operation<'_>) {
+        let text = operation.schemas.response::<String>();
+        operation.response(StatusCode::OK, "text/plain", &text);
+    }
+}
+
+impl IntoResponse for Scrape {
+    fn into_response(self) -> Response {
+        match self.0 {
+            Ok(text) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
+            Err(fault) => {
+                error!(%fault, "metrics");
+                (StatusCode::INTERNAL_SERVER_ERROR, fault.to_string()).into_response()
+            }
         }
     }
 }

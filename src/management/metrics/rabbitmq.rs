@@ -1,12 +1,11 @@
 //! `/metrics/rabbitmq`: sums over the broker by the names of RabbitMQ's Prometheus plugin, for dashboards and
 //! alerts that were made for it. What is not measured here has no series.
 
-use super::{MetricsError, name_and_help, process, respond};
+use super::{MetricsError, Scrape, name_and_help, process};
 use crate::api::RABBITMQ_VERSION;
 use crate::parameters::global::cluster_name;
 use crate::{AppState, open_files};
 use axum::extract::State;
-use axum::response::Response;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::report::{JournalReport, Overview, QueueReport};
 use prometheus::{Encoder, IntCounter, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
@@ -48,19 +47,19 @@ const COUNTERS: &[(Counter, &[&str])] = &[
 type Series = (&'static str, &'static str, u64);
 
 /// Answers `/metrics/rabbitmq`.
-pub(crate) async fn metrics(State(state): State<AppState>) -> Response {
-    respond(render(&state, false))
+pub(crate) async fn metrics(State(state): State<AppState>) -> Scrape {
+    Scrape(render(&state, false))
 }
 
 /// Answers `/metrics/per-object`: the same, with the gauges of queues for each queue.
-pub(crate) async fn per_object(State(state): State<AppState>) -> Response {
-    respond(render(&state, true))
+pub(crate) async fn per_object(State(state): State<AppState>) -> Scrape {
+    Scrape(render(&state, true))
 }
 
 /// Answers `/metrics/detailed`: the gauges of each queue, whatever families are asked for.
-pub(crate) async fn detailed(State(state): State<AppState>) -> Response {
+pub(crate) async fn detailed(State(state): State<AppState>) -> Scrape {
     let registry = Registry::new();
-    respond(register_queues(&registry, &state, "rabbitmq_detailed").and_then(|()| encode(&registry)))
+    Scrape(register_queues(&registry, &state, "rabbitmq_detailed").and_then(|()| encode(&registry)))
 }
 
 /// The gauges of a queue: name, help text and value.

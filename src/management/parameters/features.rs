@@ -1,11 +1,13 @@
 //! `/api/feature-flags`: those of RabbitMQ's flags whose features Fairlead has. They are always on.
 
 use crate::access::Administrator;
-use crate::answers::Fault;
-use axum::Json;
+use crate::answers::{Answer, Fault};
+use crate::api::pages::{List, Paging};
+use crate::model::Table;
 use axum::extract::Path;
-use axum::http::StatusCode;
-use serde_json::{Value, json};
+use axum::response::NoContent;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 const FLAGS: [(&str, &str); 6] = [
     ("drop_unroutable_metric", "Messages that reach no queue are counted"),
@@ -16,27 +18,43 @@ const FLAGS: [(&str, &str); 6] = [
     ("virtual_host_metadata", "Virtual hosts have a description and tags"),
 ];
 
+/// One of RabbitMQ's feature flags.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct FeatureFlag {
+    name: &'static str,
+    desc: &'static str,
+    doc_url: &'static str,
+    state: &'static str,
+    stability: &'static str,
+    provided_by: &'static str,
+}
+
 /// Lists the flags.
-pub(crate) async fn flags() -> Json<Value> {
-    let flag = |(name, description)| {
-        json!({
-            "name": name, "desc": description, "doc_url": "",
-            "state": "enabled", "stability": "required", "provided_by": "fairlead",
-        })
-    };
-    Json(FLAGS.into_iter().map(flag).collect())
+pub(crate) async fn flags(paging: Paging) -> Answer<List<FeatureFlag>> {
+    paging.list(
+        &FLAGS,
+        |(name, _)| name,
+        |&(name, desc)| FeatureFlag {
+            name,
+            desc,
+            doc_url: "",
+            state: "enabled",
+            stability: "required",
+            provided_by: "fairlead",
+        },
+    )
 }
 
 /// Succeeds for a flag that there is.
-pub(crate) async fn enable(_: Administrator, Path(name): Path<String>) -> Result<StatusCode, Fault> {
+pub(crate) async fn enable(_: Administrator, Path(name): Path<String>) -> Answer<NoContent> {
     let known = FLAGS.map(|(name, _)| name);
     if known.contains(&name.as_str()) {
-        return Ok(StatusCode::NO_CONTENT);
+        return Ok(NoContent);
     }
     Err(Fault::Address(format!("no feature flag {name:?}, expected one of {}", known.join(", "))))
 }
 
 /// Lists deprecated features or extensions of management. There are none of either.
-pub(crate) async fn none() -> Json<Value> {
-    Json(json!([]))
+pub(crate) async fn none(paging: Paging) -> Answer<List<Table>> {
+    paging.list(&[], |_| "", Table::clone)
 }

@@ -1,28 +1,34 @@
 //! `/api/global-parameters`, and `/api/cluster-name`, which is one of them.
 
-use super::not_found;
+use super::{NewParameter, not_found};
 use crate::AppState;
 use crate::access::{Administrator, PolicyAdministrator};
 use crate::answers::{Answer, Fault};
+use crate::api::changes::Stored;
+use crate::api::fields::{Body, FromFields};
+use crate::api::pages::{List, Paging};
 use crate::api::{Fields, changes};
+use crate::model::policies::Parameter;
 use axum::Json;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use axum::response::IntoResponse;
-use fairlead_engine::administration::{Administration, Command};
-use serde_json::{Value, json};
+use axum::response::NoContent;
+use fairlead_engine::administration::Command;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
 
 const CLUSTER_NAME: &str = "cluster_name";
 /// How deep a value may be nested. A deeper one could make an export that cannot be read.
 const DEPTH: usize = 16;
 
-fn parameter(name: &str, value: &str) -> Value {
-    json!({ "name": name, "value": serde_json::from_str::<Value>(value).unwrap_or_default() })
-}
-
-/// All global parameters, as the API and definitions have them.
-pub(crate) fn list(administration: &dyn Administration) -> Value {
-    administration.global_parameters().iter().map(|(name, value)| parameter(name, value)).collect()
+/// Converts a global parameter. `json` is its stored value.
+pub(crate) fn parameter(name: &str, json: &str) -> Parameter {
+    Parameter {
+        component: None,
+        vhost: None,
+        name: name.to_owned(),
+        value: serde_json::from_str(json).unwrap_or_default(),
+    }
 }
 
 fn depth(value: &Value) -> usize {
@@ -52,8 +58,13 @@ pub(crate) fn cluster_name(state: &AppState) -> String {
 }
 
 /// Lists all global parameters. They may hold secrets, so not every reader may see them.
-pub(crate) async fn all(State(state): State<AppState>, _: PolicyAdministrator) -> Json<Value> {
-    Json(list(&*state.administration))
+pub(crate) async fn all(
+    State(state): State<AppState>,
+    _: PolicyAdministrator,
+    paging: Paging,
+) -> Answer<List<Parameter>> {
+    let all = Vec::from_iter(state.administration.global_parameters());
+    paging.list(&all, |(name, _)| name, |(name, json)| parameter(name, json))
 }
 
 /// Shows one global parameter.
@@ -61,9 +72,9 @@ pub(crate) async fn one(
     State(state): State<AppState>,
     _: PolicyAdministrator,
     Path(name): Path<String>,
-) -> Answer {
+) -> Answer<Json<Parameter>> {
     let value = state.administration.global_parameters().remove(name.as_str());
-    Ok(Json(parameter(&name, &value.ok_or_else(|| not_found(&name))?)).into_response())
+    Ok(Json(parameter(&name, &value.ok_or_else(|| not_found(&name))?)))
 }
 
 /// Sets a global parameter.
@@ -71,9 +82,9 @@ pub(crate) async fn put(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path(name): Path<String>,
-    fields: Fields,
-) -> Answer {
-    changes::put(&state, command(name, fields.json("value"))?, by).await
+    body: Body<NewParameter>,
+) -> Answer<Stored> {
+    changes::put(&state, command(name, &body.parse()?.value)?, by).await
 }
 
 /// Deletes a global parameter.
@@ -81,22 +92,34 @@ pub(crate) async fn delete(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path(name): Path<String>,
-) -> Answer {
-    changes::delete(&state, Command::SetGlobalParameter { name, value: None }, by).await
+) -> Answer<NoContent> {
+    changes::apply(&state, Command::SetGlobalParameter { name, value: None }, by).await
+}
+
+/// The name of the cluster.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Named {
+    name: String,
+}
+
+impl FromFields for Named {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(Named { name: fields.needed_text("name")? })
+    }
 }
 
 /// Shows the cluster's name.
-pub(crate) async fn show_cluster_name(State(state): State<AppState>) -> Json<Value> {
-    Json(json!({ "name": cluster_name(&state) }))
+pub(crate) async fn show_cluster_name(State(state): State<AppState>) -> Json<Named> {
+    Json(Named { name: cluster_name(&state) })
 }
 
 /// Sets the cluster's name.
 pub(crate) async fn put_cluster_name(
     State(state): State<AppState>,
     Administrator(by): Administrator,
-    fields: Fields,
-) -> Answer {
-    let command = command(CLUSTER_NAME.to_owned(), &fields.needed_text("name")?.into())?;
+    body: Body<Named>,
+) -> Answer<NoContent> {
+    let command = command(CLUSTER_NAME.to_owned(), &body.parse()?.name.into())?;
     changes::carry_out(&state, command, by).await?;
-    Ok(StatusCode::NO_CONTENT.into_response())
+    Ok(NoContent)
 }

@@ -8,16 +8,21 @@ pub(crate) mod operator_policies;
 use crate::AppState;
 use crate::access::{Administrator, Visible};
 use crate::answers::{Answer, Fault};
-use crate::api::{Fields, changes, check_vhost, policies, restrictions};
+use crate::api::changes::Stored;
+use crate::api::fields::{Body, FromFields};
+use crate::api::pages::{List, Paging};
+use crate::api::{Fields, changes, check_vhost, restrictions};
+use crate::model::access::Limits;
+use crate::model::policies::{Parameter, Policy};
 use axum::Json;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use axum::response::IntoResponse;
+use axum::response::NoContent;
 use fairlead_engine::access::Holder;
-use fairlead_engine::administration::{self, Administration, Thing};
+use fairlead_engine::administration::{self, Administration, PolicyReport, Thing};
 use fairlead_engine::events::Actor;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Value, json};
 use std::sync::Arc;
 
 pub(crate) const HOST_LIMITS: &str = "vhost-limits";
@@ -25,13 +30,17 @@ pub(crate) const OPERATOR_POLICY: &str = "operator_policy";
 /// The name of the only parameter of [`HOST_LIMITS`].
 const LIMITS: &str = "limits";
 
-/// A parameter of a virtual host.
-#[derive(Serialize)]
-pub(crate) struct Parameter {
-    pub(crate) component: &'static str,
-    pub(crate) vhost: Arc<str>,
-    name: String,
+/// The value of a parameter.
+#[derive(JsonSchema)]
+pub(crate) struct NewParameter {
+    /// Any JSON value except null.
     value: Value,
+}
+
+impl FromFields for NewParameter {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(NewParameter { value: fields.json("value").clone() })
+    }
 }
 
 /// What an address names. A list leaves some of it empty.
@@ -47,32 +56,38 @@ fn not_found(name: &str) -> Fault {
     administration::Fault::NotFound { what: Thing::Parameter, name: name.to_owned() }.into()
 }
 
+/// The limits of a virtual host as a parameter.
+pub(crate) fn of_limits(vhost: Arc<str>, limits: &Limits) -> Parameter {
+    Parameter {
+        component: Some(HOST_LIMITS),
+        vhost: Some(vhost),
+        name: LIMITS.to_owned(),
+        value: json!(limits),
+    }
+}
+
+/// An operator policy as a parameter.
+pub(crate) fn of_policy(report: &PolicyReport) -> Parameter {
+    let Policy { vhost, name, pattern, apply_to, definition, priority } = Policy::new(report);
+    let value =
+        json!({ "pattern": pattern, "apply-to": apply_to, "priority": priority, "definition": definition });
+    Parameter { component: Some(OPERATOR_POLICY), vhost, name, value }
+}
+
 /// The parameters of all virtual hosts.
-pub(crate) fn list(administration: &dyn Administration) -> Vec<Parameter> {
+fn list(administration: &dyn Administration) -> Vec<Parameter> {
     let limits =
-        restrictions::limits(administration).into_iter().filter_map(|(holder, value)| match holder {
-            Holder::VirtualHost(vhost) => {
-                Some(Parameter { component: HOST_LIMITS, vhost, name: LIMITS.to_owned(), value })
-            }
+        restrictions::limits(administration).into_iter().filter_map(|(holder, limits)| match holder {
+            Holder::VirtualHost(vhost) => Some(of_limits(vhost, &limits)),
             Holder::User(_) => None,
         });
-    let policies = administration.operator_policies().into_iter().map(|report| {
-        let mut policy = policies::policy(&report);
-        let value = ["pattern", "apply-to", "priority", "definition"].map(|key| (key, policy[key].take()));
-        Parameter {
-            component: OPERATOR_POLICY,
-            vhost: report.vhost,
-            name: report.definition.name,
-            value: Value::from_iter(value),
-        }
-    });
-    limits.chain(policies).collect()
+    limits.chain(administration.operator_policies().iter().map(of_policy)).collect()
 }
 
 fn find(state: &AppState, Named { component, vhost, name }: &Named) -> Result<Parameter, Fault> {
     check_vhost(state, vhost)?;
     let mut all = list(&*state.administration).into_iter();
-    all.find(|it| it.component == component && *it.vhost == **vhost && it.name == *name)
+    all.find(|it| it.component == Some(component) && it.vhost.as_deref() == Some(vhost) && it.name == *name)
         .ok_or_else(|| not_found(name))
 }
 
@@ -81,10 +96,11 @@ pub(crate) async fn all(
     State(state): State<AppState>,
     visible: Visible,
     Path(named): Path<Named>,
-) -> Json<Vec<Parameter>> {
-    let mut all = visible.of(list(&*state.administration), |parameter| &parameter.vhost);
-    all.retain(|it| named.component.is_empty() || it.component == named.component);
-    Json(all)
+    paging: Paging,
+) -> Answer<List<Parameter>> {
+    let mut all = visible.of(list(&*state.administration), |it| it.vhost.as_deref().unwrap_or_default());
+    all.retain(|it| named.component.is_empty() || it.component == Some(&named.component));
+    paging.list(&all, |it| &it.name, Parameter::clone)
 }
 
 /// Shows one parameter.
@@ -100,24 +116,29 @@ pub(crate) async fn put(
     state: State<AppState>,
     by: Administrator,
     Path(named): Path<Named>,
-    fields: Fields,
-) -> Answer {
+    body: Body<NewParameter>,
+) -> Answer<Stored> {
     check_vhost(&state, &named.vhost)?;
     match named.component.as_str() {
         OPERATOR_POLICY => {
-            operator_policies::put(state, by, Path((named.vhost, named.name)), fields.object("value")?).await
+            operator_policies::put(
+                state,
+                by,
+                Path((named.vhost, named.name)),
+                Body::new(body.fields().object("value")?),
+            )
+            .await
         }
         HOST_LIMITS => {
-            let limits = fields.object("value")?;
+            let limits = body.fields().object("value")?;
             if named.name != LIMITS || limits.names().next().is_none() {
                 return Err(Fault::Body(format!(
                     "the name is wrong or value is empty, expected the name {LIMITS:?} and some limits"
                 )));
             }
-            let code =
-                if find(&state, &named).is_ok() { StatusCode::NO_CONTENT } else { StatusCode::CREATED };
+            let stored = if find(&state, &named).is_ok() { Stored::Existed } else { Stored::Created };
             replace_limits(&state, named.vhost, &limits, by.0).await?;
-            Ok(code.into_response())
+            Ok(stored)
         }
         other => Err(Fault::Address(format!(
             "Fairlead cannot carry out the component {other:?}, expected {HOST_LIMITS} or {OPERATOR_POLICY}"
@@ -126,12 +147,16 @@ pub(crate) async fn put(
 }
 
 /// Deletes a parameter.
-pub(crate) async fn delete(state: State<AppState>, by: Administrator, Path(named): Path<Named>) -> Answer {
-    if find(&state, &named)?.component == OPERATOR_POLICY {
+pub(crate) async fn delete(
+    state: State<AppState>,
+    by: Administrator,
+    Path(named): Path<Named>,
+) -> Answer<NoContent> {
+    if find(&state, &named)?.component == Some(OPERATOR_POLICY) {
         return operator_policies::delete(state, by, Path((named.vhost, named.name))).await;
     }
     replace_limits(&state, named.vhost, &Fields::default(), by.0).await?;
-    Ok(StatusCode::NO_CONTENT.into_response())
+    Ok(NoContent)
 }
 
 /// Sets these limits of a virtual host, and removes its others.

@@ -3,9 +3,15 @@
 use crate::AppState;
 use crate::access::{Administrator, Visible};
 use crate::answers::Answer;
-use crate::api::pages::Paging;
-use crate::api::{Fields, changes, policies};
-use axum::extract::{Path, Query, State};
+use crate::api::changes::Stored;
+use crate::api::fields::Body;
+use crate::api::pages::{List, Paging};
+use crate::api::policies::NewPolicy;
+use crate::api::{changes, policies};
+use crate::model::policies::Policy;
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::NoContent;
 use fairlead_engine::administration::Command;
 use fairlead_kernel::topology::PolicyKind;
 
@@ -13,17 +19,17 @@ use fairlead_kernel::topology::PolicyKind;
 pub(crate) async fn all(
     State(state): State<AppState>,
     visible: Visible,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Policy>> {
     let all = visible.of(state.administration.operator_policies(), |report| &report.vhost);
-    paging.answer(&all, |report| &report.definition.name, policies::policy)
+    paging.list(&all, |report| &report.definition.name, Policy::new)
 }
 
 /// Shows one operator policy.
 pub(crate) async fn one(
     State(state): State<AppState>,
     Path((vhost, name)): Path<(String, String)>,
-) -> Answer {
+) -> Answer<Json<Policy>> {
     policies::show(&state, &state.administration.operator_policies(), vhost, name)
 }
 
@@ -32,9 +38,9 @@ pub(crate) async fn put(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path((vhost, name)): Path<(String, String)>,
-    fields: Fields,
-) -> Answer {
-    let policy = policies::read(PolicyKind::Operator, name, &fields)?;
+    body: Body<NewPolicy>,
+) -> Answer<Stored> {
+    let policy = policies::read(PolicyKind::Operator, name, body)?;
     changes::put(&state, Command::PutOperatorPolicy { vhost, policy }, by).await
 }
 
@@ -43,6 +49,6 @@ pub(crate) async fn delete(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path((vhost, name)): Path<(String, String)>,
-) -> Answer {
-    changes::delete(&state, Command::DeleteOperatorPolicy { vhost, name }, by).await
+) -> Answer<NoContent> {
+    changes::apply(&state, Command::DeleteOperatorPolicy { vhost, name }, by).await
 }

@@ -5,6 +5,8 @@
 //! connections that were opened before.
 
 use super::connection_slots::AllSlots;
+use crate::model::ErrorBody;
+use crate::model::health::{Health, Trouble};
 use crate::{Listeners, Options, router};
 use axum::body::HttpBody;
 use axum::extract::{Request, State};
@@ -15,7 +17,6 @@ use fairlead_engine::administration::Administration;
 use fairlead_engine::report::Source;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
-use serde_json::json;
 use std::sync::{Arc, OnceLock};
 
 /// How much of the journal has been read, in bytes.
@@ -64,17 +65,17 @@ impl StartupServer {
             of => format!("the journal is being read: {} of {of} bytes", read.min(of)),
         };
         match path {
-            "/health/live" => Json(json!({ "status": "ok" })).into_response(),
+            "/health/live" => Json(Health::ALIVE).into_response(),
             "/health/ready" => {
-                let reasons = [json!({ "reason": "recovering", "detail": detail })];
-                unavailable(json!({ "status": "not ready", "reasons": reasons }))
+                let reasons = Some(vec![Trouble { reason: "recovering", detail }]);
+                unavailable(Health { status: Health::NOT_READY, reasons })
             }
-            _ => unavailable(json!({ "error": "recovering", "reason": detail })),
+            _ => unavailable(ErrorBody { error: "recovering", reason: detail }),
         }
     }
 }
 
-fn unavailable(body: serde_json::Value) -> Response {
+fn unavailable(body: impl serde::Serialize) -> Response {
     (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "1")], Json(body)).into_response()
 }
 

@@ -5,25 +5,30 @@ pub(crate) mod properties_key;
 
 use super::changes;
 use super::exchanges::name_of;
-use super::fields::Fields;
+use super::fields::{Arguments, Body, Fields, FromFields};
+use crate::AppState;
 use crate::access::{Manager, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
-use crate::api::pages::Paging;
-use crate::{AppState, to_json};
-use axum::extract::{Path, Query, State};
+use crate::api::pages::{List, One, Paging};
+use crate::model::Table;
+use crate::model::topology::Binding;
+use crate::openapi::{Operation, Output};
+use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, NoContent, Response};
 use fairlead_amqp_0_9_1::translate::declared_binding;
 use fairlead_engine::administration::Command;
 use fairlead_engine::report::BindingReport;
 use fairlead_kernel::settings::Destination;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
-/// The kind of a binding's destination, by its letter in addresses.
-#[derive(Clone, Copy, Debug, Deserialize)]
-enum Kind {
+/// The type of a binding's destination: `q` for a queue, or `e` for an exchange.
+#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub(crate) enum Kind {
     #[serde(rename = "q")]
     Queue,
     #[serde(rename = "e")]
@@ -78,24 +83,59 @@ impl BindingEnds {
 pub(crate) async fn all(
     State(state): State<AppState>,
     visible: Visible,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Binding>> {
     let bindings = visible.of(state.source.bindings(), |report| &report.vhost);
     answer(&paging, &bindings)
 }
 
 /// Answers with a list of bindings.
-pub(super) fn answer(paging: &Paging, bindings: &[BindingReport]) -> Answer {
-    paging.answer(bindings, |report| &report.binding.source, to_json::binding)
+pub(super) fn answer(paging: &Paging, bindings: &[BindingReport]) -> Answer<List<Binding>> {
+    paging.list(bindings, |report| &report.binding.source, Binding::new)
 }
 
 /// Lists the bindings between an exchange and a destination.
 pub(crate) async fn between(
     State(state): State<AppState>,
     Path(ends): Path<BindingEnds>,
-    Query(paging): Query<Paging>,
-) -> Answer {
+    paging: Paging,
+) -> Answer<List<Binding>> {
     answer(&paging, &ends.bindings(&state)?)
+}
+
+/// The routing key and the arguments of a binding.
+#[derive(JsonSchema)]
+pub(crate) struct NewBinding {
+    #[serde(default)]
+    routing_key: String,
+    #[schemars(with = "Option<Table>")]
+    arguments: Arguments,
+}
+
+impl FromFields for NewBinding {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(NewBinding {
+            routing_key: fields.text("routing_key")?.unwrap_or_default(),
+            arguments: fields.arguments()?,
+        })
+    }
+}
+
+/// Status 201 with the URL of a new binding.
+pub(crate) struct Bound {
+    location: String,
+}
+
+impl IntoResponse for Bound {
+    fn into_response(self) -> Response {
+        (StatusCode::CREATED, [(header::LOCATION, self.location)]).into_response()
+    }
+}
+
+impl Output for Bound {
+    fn describe(operation: &mut Operation<'_>) {
+        operation.empty_response(StatusCode::CREATED);
+    }
 }
 
 /// Makes a binding. The answer's `Location` is the address of the binding.
@@ -103,18 +143,18 @@ pub(crate) async fn bind(
     State(state): State<AppState>,
     manager: Manager,
     Path(ends): Path<BindingEnds>,
-    fields: Fields,
-) -> Answer {
+    body: Body<NewBinding>,
+) -> Answer<Bound> {
     check_vhost(&state, &ends.vhost)?;
-    let key = fields.text("routing_key")?.unwrap_or_default();
-    let binding = declared_binding(&ends.source(), &ends.destination(), &key, &fields.arguments()?);
+    let NewBinding { routing_key, arguments } = body.parse()?;
+    let binding = declared_binding(&ends.source(), &ends.destination(), &routing_key, &arguments);
     let binding = binding.map_err(Fault::Body)?;
     // As in RabbitMQ, the address is relative to the request's, and the key is encoded once more: clients decode it once.
     let location = format!("{}/{}", segment(&ends.destination), segment(&properties_key::of(&binding)));
     let command = Command::Bind { vhost: ends.vhost, binding };
     let by = manager.permit(&state, &command)?;
     changes::carry_out(&state, command, by).await?;
-    Ok((StatusCode::CREATED, [(header::LOCATION, location)]).into_response())
+    Ok(Bound { location })
 }
 
 /// Encodes a name as one segment of an address.
@@ -144,10 +184,10 @@ impl BindingLocation {
 pub(crate) async fn one(
     State(state): State<AppState>,
     Path(location): Path<BindingLocation>,
-    Query(paging): Query<Paging>,
-) -> Answer {
-    let binding = to_json::binding(&location.find(&state)?);
-    paging.one(|object| object.members(&binding))
+    paging: Paging,
+) -> Answer<One<Binding>> {
+    let report = location.find(&state)?;
+    paging.one(|_| Binding::new(&report))
 }
 
 /// Deletes a binding.
@@ -155,9 +195,9 @@ pub(crate) async fn unbind(
     State(state): State<AppState>,
     manager: Manager,
     Path(location): Path<BindingLocation>,
-) -> Answer {
+) -> Answer<NoContent> {
     let BindingReport { vhost, binding } = location.find(&state)?;
     let command = Command::Unbind { vhost: vhost.to_string(), binding };
     let by = manager.permit(&state, &command)?;
-    changes::delete(&state, command, by).await
+    changes::apply(&state, command, by).await
 }

@@ -3,14 +3,17 @@
 //! An error names the field, its value and what was expected. As with RabbitMQ, booleans and numbers may be
 //! given as text, an empty body counts as an empty object, and unknown fields are ignored.
 
+mod body;
 pub(crate) mod json_size;
+
+pub(crate) use body::{Body, FromFields, LargeBody};
 
 use self::json_size::JsonSize;
 use crate::answers::Fault;
 use crate::port::request_body::RequestBody;
-use axum::extract::FromRequestParts;
-use axum::http::request::Parts;
 use fairlead_kernel::Value;
+use schemars::{Schema, SchemaGenerator, json_schema};
+use serde::Serialize;
 use serde_json::{Map, Value as Json};
 
 /// The largest body that is read, in bytes.
@@ -23,14 +26,20 @@ const DEPTH: usize = 16;
 const SHOWN: usize = 200;
 
 /// A JSON object.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub(crate) struct Fields(Map<String, Json>);
 
-impl<S: Sync> FromRequestParts<S> for Fields {
-    type Rejection = Fault;
+/// Named AMQP values, in the form that the engine takes.
+pub(crate) type Arguments = Vec<(String, Value)>;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Fields, Fault> {
-        Fields::read(&RequestBody::from_request_parts(parts, state).await?, BODY_BYTES).await
+/// The schema of a field that [`Fields::words`] reads.
+pub(crate) fn words_schema(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({ "anyOf": [{ "type": "array", "items": { "type": "string" } }, { "type": "string" }] })
+}
+
+impl From<Map<String, Json>> for Fields {
+    fn from(fields: Map<String, Json>) -> Fields {
+        Fields(fields)
     }
 }
 
@@ -174,14 +183,13 @@ impl Fields {
     }
 
     /// Reads the arguments of a declaration, as an AMQP 0-9-1 client would send them.
-    pub(crate) fn arguments(&self) -> Result<Vec<(String, Value)>, Fault> {
-        self.table("arguments")
+    pub(crate) fn arguments(&self) -> Result<Arguments, Fault> {
+        self.object("arguments")?.to_table()
     }
 
-    /// Reads a nested object as a field table of AMQP 0-9-1.
-    pub(crate) fn table(&self, name: &str) -> Result<Vec<(String, Value)>, Fault> {
-        let fields = self.object(name)?;
-        fields.0.iter().map(|(name, value)| Ok((name.clone(), to_value(name, value, DEPTH)?))).collect()
+    /// Converts this object to an AMQP 0-9-1 field table.
+    pub(crate) fn to_table(&self) -> Result<Arguments, Fault> {
+        self.0.iter().map(|(name, value)| Ok((name.clone(), to_value(name, value, DEPTH)?))).collect()
     }
 }
 

@@ -1,0 +1,210 @@
+//! The cluster status.
+//!
+//! The conversions destructure the types of `fairlead_cluster` completely, so the compiler reports a field that is added
+//! there. The CLI parses this JSON back into those types.
+
+use fairlead_cluster::{self as source, NodeStatus, Status};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// The cluster as one node sees it. Ids have 16 hexadecimal digits, and indexes refer to the Raft log.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Cluster {
+    /// The name of this node.
+    name: String,
+    /// The id of this node.
+    id: String,
+    /// The id of the cluster, once this node is a member.
+    cluster: Option<String>,
+    phase: Phase,
+    /// What prevents this node from joining.
+    waiting_for: Option<String>,
+    /// The incarnation number of this node.
+    run: Option<u32>,
+    /// The name of the leader.
+    leader: Option<String>,
+    term: u64,
+    /// The id of the node that this node voted for in `term`.
+    vote: Option<String>,
+    /// The term in which this node is the leader, if it is.
+    leads_in_term: Option<u64>,
+    committed: u64,
+    applied: u64,
+    /// The index up to which every node that may route messages has applied the log.
+    known_everywhere: u64,
+    log_entries: u64,
+    /// The newest cluster format that this node supports.
+    format: u32,
+    /// The format that the cluster uses.
+    cluster_format: u32,
+    /// The members that do not support `format` yet.
+    format_waits_for: Vec<String>,
+    /// Whether this node is partitioned from the cluster.
+    cut_off: bool,
+    has_majority: bool,
+    pending_changes: u64,
+    refused_connections: u64,
+    commit_times: CommitTimes,
+    nodes: Vec<ClusterNode>,
+    map: Option<MetadataHash>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+pub(crate) enum Phase {
+    Founding,
+    Joining,
+    Running,
+    Stopped,
+}
+
+/// A histogram of the time that this node's metadata changes took to be applied.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct CommitTimes {
+    count: u64,
+    /// The sum of all times.
+    seconds: f64,
+    /// Cumulative counts, with the buckets of the metric `fairlead_cluster_commit_seconds`.
+    buckets: Vec<u64>,
+}
+
+/// The hash of the cluster metadata after applying the log up to `index`.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct MetadataHash {
+    index: u64,
+    hash: String,
+}
+
+/// A node, as seen by the node that serves the request.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ClusterNode {
+    name: String,
+    /// Null until the node is a member.
+    id: Option<String>,
+    address: String,
+    state: NodeState,
+    voter: bool,
+    /// The incarnation number.
+    run: Option<u32>,
+    applied: u64,
+    format: Option<u32>,
+    linked: bool,
+    sent_bytes: u64,
+    received_bytes: u64,
+    /// Why the node was last rejected or unreachable.
+    problem: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+pub(crate) enum NodeState {
+    Up,
+    Joining,
+    Silent,
+    Down,
+}
+
+impl Cluster {
+    /// `map` is a log index and the hash of the metadata at that index.
+    pub(crate) fn new(status: Status, map: Option<(u64, u64)>) -> Cluster {
+        let Status {
+            name,
+            id,
+            cluster,
+            phase,
+            waiting_for,
+            run,
+            leader,
+            term,
+            vote,
+            leads_in_term,
+            committed,
+            applied,
+            known_everywhere,
+            log_entries,
+            format,
+            cluster_format,
+            format_waits_for,
+            cut_off,
+            has_majority,
+            pending_changes,
+            refused_connections,
+            commit_times,
+            nodes,
+        } = status;
+        let source::CommitTimes { count, seconds, buckets } = commit_times;
+        let phase = match phase {
+            source::Phase::Founding => Phase::Founding,
+            source::Phase::Joining => Phase::Joining,
+            source::Phase::Running => Phase::Running,
+            source::Phase::Stopped => Phase::Stopped,
+        };
+        Cluster {
+            name,
+            id,
+            cluster,
+            phase,
+            waiting_for,
+            run,
+            leader,
+            term,
+            vote,
+            leads_in_term,
+            committed,
+            applied,
+            known_everywhere,
+            log_entries,
+            format,
+            cluster_format,
+            format_waits_for,
+            cut_off,
+            has_majority,
+            pending_changes,
+            refused_connections,
+            commit_times: CommitTimes { count, seconds, buckets: buckets.into() },
+            nodes: nodes.into_iter().map(ClusterNode::new).collect(),
+            map: map.map(|(index, hash)| MetadataHash { index, hash: format!("{hash:016x}") }),
+        }
+    }
+}
+
+impl ClusterNode {
+    fn new(status: NodeStatus) -> ClusterNode {
+        let NodeStatus {
+            name,
+            id,
+            address,
+            state,
+            voter,
+            run,
+            applied,
+            format,
+            linked,
+            sent_bytes,
+            received_bytes,
+            problem,
+        } = status;
+        let state = match state {
+            source::NodeState::Up => NodeState::Up,
+            source::NodeState::Joining => NodeState::Joining,
+            source::NodeState::Silent => NodeState::Silent,
+            source::NodeState::Down => NodeState::Down,
+        };
+        ClusterNode {
+            name,
+            id,
+            address,
+            state,
+            voter,
+            run,
+            applied,
+            format,
+            linked,
+            sent_bytes,
+            received_bytes,
+            problem,
+        }
+    }
+}

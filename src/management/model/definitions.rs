@@ -1,0 +1,109 @@
+//! The objects of a definitions file. They only have the fields that an import reads.
+
+use super::access::{Limits, Permission, TopicPermission};
+use super::policies::{Parameter, Policy};
+use super::topology::{DestinationType, Metadata};
+use super::{Serialised, Table};
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::sync::Arc;
+
+/// Topology, users and settings in RabbitMQ's export format. The definitions of a single virtual host omit the sections
+/// that belong to the whole broker, and `vhost` in their exchanges, queues, bindings and policies.
+#[derive(Default, Serialize, JsonSchema)]
+pub(crate) struct Definitions {
+    pub(crate) rabbit_version: &'static str,
+    pub(crate) rabbitmq_version: &'static str,
+    pub(crate) product_name: &'static str,
+    pub(crate) product_version: &'static str,
+    pub(crate) fairlead_format: u32,
+    pub(crate) exchanges: Vec<Serialised<ExportedExchange>>,
+    pub(crate) queues: Vec<Serialised<ExportedQueue>>,
+    pub(crate) bindings: Vec<Serialised<ExportedBinding>>,
+    pub(crate) policies: Vec<Serialised<Policy>>,
+    pub(crate) parameters: Vec<Serialised<ExportedParameter>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) vhosts: Option<Vec<Serialised<ExportedVirtualHost>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) users: Option<Vec<Serialised<ExportedUser>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) permissions: Option<Vec<Serialised<Permission>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) topic_permissions: Option<Vec<Serialised<TopicPermission>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) global_parameters: Option<Vec<Serialised<Parameter>>>,
+    /// The settings that this format cannot express, so that an import would not restore them.
+    pub(crate) incomplete: Vec<String>,
+}
+
+/// An exchange in a definitions file.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ExportedExchange {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) vhost: Option<Arc<str>>,
+    pub(crate) name: Arc<str>,
+    #[serde(rename = "type")]
+    pub(crate) kind: &'static str,
+    pub(crate) durable: bool,
+    pub(crate) auto_delete: bool,
+    pub(crate) internal: bool,
+    pub(crate) arguments: Table,
+}
+
+/// A queue in a definitions file.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ExportedQueue {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) vhost: Option<Arc<str>>,
+    pub(crate) name: Arc<str>,
+    pub(crate) durable: bool,
+    pub(crate) auto_delete: bool,
+    pub(crate) arguments: Table,
+}
+
+/// A binding in a definitions file.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ExportedBinding {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) vhost: Option<Arc<str>>,
+    pub(crate) source: String,
+    pub(crate) destination: String,
+    pub(crate) destination_type: DestinationType,
+    pub(crate) routing_key: String,
+    pub(crate) arguments: Table,
+}
+
+/// A virtual host in a definitions file.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ExportedVirtualHost {
+    pub(crate) name: Arc<str>,
+    pub(crate) description: String,
+    pub(crate) tags: Vec<String>,
+    pub(crate) metadata: Metadata,
+}
+
+/// A user in a definitions file.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ExportedUser {
+    pub(crate) name: Arc<str>,
+    pub(crate) tags: Arc<[String]>,
+    /// Empty if the user has no password, and omitted if the password cannot be exported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) password_hash: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) hashing_algorithm: Option<&'static str>,
+    pub(crate) limits: Limits,
+    /// The limits that RabbitMQ does not have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) fairlead_limits: Option<Limits>,
+}
+
+/// A parameter of a virtual host in a definitions file.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ExportedParameter {
+    #[serde(flatten)]
+    pub(crate) parameter: Parameter,
+    /// The limits that RabbitMQ does not have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) fairlead_limits: Option<Limits>,
+}

@@ -1,0 +1,143 @@
+//! Policies and parameters.
+
+use super::Table;
+use crate::openapi::schemas::one_of;
+use crate::to_json;
+use fairlead_arguments::{OVERFLOWS, QUEUE_ARGUMENTS, Values};
+use fairlead_engine::administration::PolicyReport;
+use fairlead_kernel::settings::Limits;
+use fairlead_kernel::topology::{self, AppliesTo};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::borrow::Cow;
+use std::sync::Arc;
+
+/// The only policy key that applies to exchanges.
+pub(crate) const ALTERNATE: &str = "alternate-exchange";
+
+fn word_of<T: PartialEq>(words: &[(&'static str, T)], wanted: &T) -> Option<&'static str> {
+    words.iter().find(|(_, one)| one == wanted).map(|(word, _)| *word)
+}
+
+pub(crate) fn apply_to_schema(_: &mut SchemaGenerator) -> Schema {
+    one_of(AppliesTo::NAMES.map(|(name, _)| name))
+}
+
+/// A policy or an operator policy.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Policy {
+    /// Omitted in the definitions of a single virtual host.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) vhost: Option<Arc<str>>,
+    pub(crate) name: String,
+    pub(crate) pattern: String,
+    #[serde(rename = "apply-to")]
+    #[schemars(schema_with = "apply_to_schema")]
+    pub(crate) apply_to: &'static str,
+    pub(crate) definition: PolicyDefinition,
+    pub(crate) priority: i32,
+}
+
+impl Policy {
+    pub(crate) fn new(report: &PolicyReport) -> Policy {
+        let policy = &report.definition;
+        Policy {
+            vhost: Some(Arc::clone(&report.vhost)),
+            name: policy.name.clone(),
+            pattern: policy.pattern.clone(),
+            apply_to: word_of(&AppliesTo::NAMES, &policy.applies_to).unwrap_or_default(),
+            definition: PolicyDefinition::new(policy),
+            priority: policy.priority,
+        }
+    }
+}
+
+/// The keys that a policy sets. This is a map because some of RabbitMQ's keys are stored without being interpreted.
+#[derive(Clone, Default, Serialize)]
+pub(crate) struct PolicyDefinition(Arc<Table>);
+
+impl PolicyDefinition {
+    pub(crate) fn new(policy: &topology::PolicyDefinition) -> PolicyDefinition {
+        let Limits {
+            max_messages,
+            max_bytes,
+            overflow,
+            message_ttl,
+            expires,
+            dead_letter_exchange,
+            dead_letter_key,
+            delivery_limit,
+            consumer_timeout,
+            // These are in `other_keys`.
+            dead_letters_at_least_once: _,
+            requeue_at_tail: _,
+        } = &policy.limits;
+        let keys = [
+            ("max-length", json!(max_messages)),
+            ("max-length-bytes", json!(max_bytes)),
+            ("overflow", json!(overflow.as_ref().and_then(|overflow| word_of(&OVERFLOWS, overflow)))),
+            ("message-ttl", json!(message_ttl)),
+            ("expires", json!(expires)),
+            ("dead-letter-exchange", json!(dead_letter_exchange)),
+            ("dead-letter-routing-key", json!(dead_letter_key)),
+            ("delivery-limit", json!(delivery_limit)),
+            ("consumer-timeout", json!(consumer_timeout)),
+            (ALTERNATE, json!(policy.alternate)),
+        ];
+
+        let set = keys
+            .into_iter()
+            .filter(|(_, value)| !value.is_null())
+            .map(|(key, value)| (key.to_owned(), value));
+        let others = policy.other_keys.iter().map(|(key, value)| (key.clone(), to_json::value(value)));
+        PolicyDefinition(Arc::new(set.chain(others).collect()))
+    }
+
+    /// Combines the keys of a policy and an operator policy. A key that both have is a limit, and the lower value applies.
+    pub(crate) fn capped_by(&self, operator: &PolicyDefinition) -> PolicyDefinition {
+        // A limit of -1 means no limit.
+        let limit = |value: &Value| value.as_u64().unwrap_or(u64::MAX);
+        let mut keys = Table::clone(&self.0);
+        for (key, cap) in operator.0.iter() {
+            if keys.get(key).is_none_or(|value| limit(cap) < limit(value)) {
+                keys.insert(key.clone(), cap.clone());
+            }
+        }
+        PolicyDefinition(Arc::new(keys))
+    }
+}
+
+impl JsonSchema for PolicyDefinition {
+    fn schema_name() -> Cow<'static, str> {
+        "PolicyDefinition".into()
+    }
+
+    /// Uses the table that validates the keys.
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let mut keys = json!({ ALTERNATE: generator.subschema_for::<String>() });
+        for argument in &QUEUE_ARGUMENTS {
+            let Some(key) = argument.policy_key else { continue };
+            keys[key] = match argument.values {
+                Values::Number(..) => generator.subschema_for::<i64>(),
+                Values::Flag(_) => generator.subschema_for::<bool>(),
+                Values::Text(_) | Values::Name(_) | Values::Word(..) => generator.subschema_for::<String>(),
+            }
+            .to_value();
+        }
+        let description = "The settings of a policy. Times are in milliseconds.";
+        json_schema!({ "type": "object", "description": description, "properties": keys })
+    }
+}
+
+/// A parameter. A global parameter has no `component` and no `vhost`.
+#[derive(Clone, Serialize, JsonSchema)]
+pub(crate) struct Parameter {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) component: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) vhost: Option<Arc<str>>,
+    pub(crate) name: String,
+    /// Any JSON value.
+    pub(crate) value: Value,
+}

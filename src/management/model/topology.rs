@@ -1,0 +1,203 @@
+//! Virtual hosts, queues, exchanges and bindings.
+
+use super::Table;
+use super::clients::{Consumer, Owner};
+use super::policies::PolicyDefinition;
+use super::statistics::{LazyDetails, MessageStats, QueueTotals};
+use crate::api::bindings::properties_key;
+use crate::to_json;
+use fairlead_engine::report::BindingReport;
+use fairlead_kernel::settings::{Destination, QueueKind, QueueSettings};
+use schemars::JsonSchema;
+use serde::{Serialize, Serializer};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A virtual host, with totals over its queues and connections.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct VirtualHost {
+    pub(crate) name: Arc<str>,
+    pub(crate) description: String,
+    pub(crate) tags: Vec<String>,
+    /// Always false.
+    pub(crate) tracing: bool,
+    pub(crate) metadata: Metadata,
+    pub(crate) default_queue_type: QueueType,
+    pub(crate) protected_from_deletion: bool,
+    /// The state of the virtual host by node name.
+    pub(crate) cluster_state: BTreeMap<Arc<str>, &'static str>,
+    #[serde(flatten)]
+    pub(crate) lengths: QueueTotals,
+    pub(crate) message_stats: MessageStats,
+    pub(crate) recv_oct: u64,
+    pub(crate) recv_oct_details: LazyDetails,
+    pub(crate) send_oct: u64,
+    pub(crate) send_oct_details: LazyDetails,
+}
+
+/// The description and tags of a virtual host. The other fields only occur in definitions.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Metadata {
+    pub(crate) description: String,
+    #[schemars(schema_with = "crate::api::fields::words_schema")]
+    pub(crate) tags: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) default_queue_type: Option<QueueType>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) protected_from_deletion: Option<bool>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+pub(crate) enum QueueType {
+    Classic,
+    Quorum,
+}
+
+impl From<QueueKind> for QueueType {
+    fn from(kind: QueueKind) -> QueueType {
+        match kind {
+            QueueKind::Classic => QueueType::Classic,
+            QueueKind::Quorum => QueueType::Quorum,
+        }
+    }
+}
+
+// This type avoids `#[serde(flatten)]`, which would make long lists slower to write and to filter.
+/// A queue. `disable_stats` omits its statistics.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Queue {
+    pub(crate) name: Arc<str>,
+    pub(crate) vhost: Arc<str>,
+    pub(crate) node: Arc<str>,
+    #[serde(rename = "type")]
+    pub(crate) kind: QueueType,
+    /// `running`, or `down` while the node of the queue is unavailable.
+    pub(crate) state: &'static str,
+    pub(crate) durable: bool,
+    pub(crate) auto_delete: bool,
+    pub(crate) exclusive: bool,
+    /// The connection that owns an exclusive queue.
+    pub(crate) owner_pid_details: Option<Owner>,
+    #[schemars(with = "Table")]
+    pub(crate) arguments: QueueArguments,
+    pub(crate) policy: Option<Arc<str>>,
+    pub(crate) operator_policy: Option<Arc<str>>,
+    pub(crate) effective_policy_definition: PolicyDefinition,
+    /// Only for quorum queues.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) leader: Option<Arc<str>>,
+    /// Only for quorum queues.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) members: Option<Vec<Arc<str>>>,
+    /// Only for quorum queues.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) online: Option<Vec<Arc<str>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) messages: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) messages_details: Option<LazyDetails>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) messages_ready: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) messages_ready_details: Option<LazyDetails>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) messages_unacknowledged: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) messages_unacknowledged_details: Option<LazyDetails>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) message_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) message_bytes_ready: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) message_bytes_unacknowledged: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) message_bytes_persistent: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) messages_dlx: Option<u64>,
+    /// Bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) memory: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) consumers: Option<u64>,
+    #[schemars(extend("nullable" = true))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) exclusive_consumer_tag: Option<Option<String>>,
+    #[schemars(extend("nullable" = true))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) single_active_consumer_tag: Option<Option<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) message_stats: Option<MessageStats>,
+    /// Not included in lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) consumer_details: Option<Vec<Consumer>>,
+}
+
+/// The arguments of a queue. They are only converted if their column is selected.
+pub(crate) struct QueueArguments(pub(crate) Arc<QueueSettings>);
+
+impl Serialize for QueueArguments {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.arguments.iter().map(|one| (&one.name, to_json::value(&one.value))))
+    }
+}
+
+/// An exchange.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Exchange {
+    pub(crate) name: Arc<str>,
+    pub(crate) vhost: Arc<str>,
+    #[serde(rename = "type")]
+    pub(crate) kind: &'static str,
+    pub(crate) durable: bool,
+    pub(crate) auto_delete: bool,
+    pub(crate) internal: bool,
+    pub(crate) arguments: Table,
+    pub(crate) policy: Option<Arc<str>>,
+    pub(crate) message_stats: MessageStats,
+}
+
+/// A binding.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Binding {
+    vhost: Arc<str>,
+    source: String,
+    destination: String,
+    destination_type: DestinationType,
+    routing_key: String,
+    arguments: Table,
+    /// The last segment of the binding's URL.
+    properties_key: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+pub(crate) enum DestinationType {
+    Queue,
+    Exchange,
+}
+
+/// Splits a destination into its name and its type.
+pub(crate) fn split_destination(destination: &Destination) -> (String, DestinationType) {
+    match destination {
+        Destination::Queue(name) => (name.clone(), DestinationType::Queue),
+        Destination::Exchange(name) => (name.clone(), DestinationType::Exchange),
+    }
+}
+
+impl Binding {
+    pub(crate) fn new(BindingReport { vhost, binding }: &BindingReport) -> Binding {
+        let (destination, destination_type) = split_destination(&binding.destination);
+        Binding {
+            vhost: Arc::clone(vhost),
+            source: binding.source.clone(),
+            destination,
+            destination_type,
+            routing_key: binding.key.clone(),
+            arguments: to_json::map(&binding.arguments),
+            properties_key: properties_key::of(binding),
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! The routes of the HTTP port. Each entry defines both the route and its operation in the OpenAPI document.
+
+use crate::api::{
+    self, bindings, branches, connections, exchanges, nodes, owners, policies, queues, restrictions, users,
+    vhosts,
+};
+use crate::health::{self, checks};
+use crate::messages::{publish, read, transfer};
+use crate::model::access::limit_names;
+use crate::openapi::schemas::one_of;
+use crate::openapi::{self, Routes};
+use crate::parameters::{self, features, global, operator_policies};
+use crate::{cluster, configuration, definitions, metrics, snapshot};
+use axum::http::StatusCode;
+use schemars::JsonSchema;
+
+/// The path parameters that are not arbitrary strings.
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "handlers extract these parameters individually")]
+pub(crate) struct Segments {
+    kind: bindings::Kind,
+    #[schemars(schema_with = "object_kinds")]
+    object_kind: String,
+    #[schemars(schema_with = "limits")]
+    limit: String,
+    unit: checks::Unit,
+    within: u32,
+    port: u16,
+}
+
+fn object_kinds(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    one_of(owners::KINDS)
+}
+
+fn limits(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    one_of(limit_names())
+}
+
+/// Health probes. They need no login.
+pub(crate) fn probes() -> Routes {
+    let mut routes = Routes::default();
+    routes.get(&["/health/live"], health::live, "Check that the process is alive");
+    routes.get(&["/health/ready"], health::ready, "Check that the broker can serve clients");
+    routes
+}
+
+/// Prometheus metrics. They need no login.
+pub(crate) fn metrics() -> Routes {
+    use metrics::rabbitmq;
+    let mut routes = Routes::default();
+    routes.get(&["/metrics"], metrics::metrics, "Get the metrics");
+    routes.get(&["/metrics/rabbitmq"], rabbitmq::metrics, "Get the metrics under RabbitMQ's names");
+    routes.get(&["/metrics/per-object"], rabbitmq::per_object, "Get RabbitMQ's per-object metrics");
+    routes.get(&["/metrics/detailed"], rabbitmq::detailed, "Get RabbitMQ's detailed metrics");
+    routes
+}
+
+/// All routes under `/api`.
+pub(crate) fn api() -> Routes {
+    let mut routes = Routes::default();
+    for add in [
+        broker_routes,
+        client_routes,
+        vhost_routes,
+        queue_routes,
+        exchange_routes,
+        policy_routes,
+        parameter_routes,
+        user_routes,
+        restriction_routes,
+        health_check_routes,
+    ] {
+        add(&mut routes);
+    }
+    routes
+}
+
+fn broker_routes(routes: &mut Routes) {
+    routes.get(&["/api/openapi.json"], openapi::show, "Get this document");
+    routes.get(&["/api/overview"], api::overview, "Show versions and totals");
+    routes.get(&["/api/nodes"], nodes::all, "List nodes");
+    routes.get(&["/api/nodes/{name}"], nodes::one, "Show a node");
+    routes.get(&["/api/nodes/{name}/memory"], nodes::memory, "Show the memory usage of a node");
+    routes.get(&["/api/cluster"], cluster::status, "Show the cluster as this node sees it");
+    routes
+        .post(&["/api/cluster/forget"], cluster::forget, "Permanently remove a stopped node and its queues")
+        .may_fail_with(StatusCode::CONFLICT);
+    routes
+        .post(&["/api/cluster/found"], cluster::found, "Bootstrap the cluster without unstarted peers")
+        .may_fail_with(StatusCode::CONFLICT);
+    routes.get(&["/api/configuration"], configuration::configuration, "Show the active configuration");
+    let paths = &["/api/journal/snapshot"];
+    routes.get(paths, snapshot::progress, "Show the state of the last snapshot");
+    routes
+        .post(paths, snapshot::begin, "Start a snapshot of the data directory")
+        .may_fail_with(StatusCode::CONFLICT);
+    routes.get(
+        &["/api/branches", "/api/branches/{vhost}"],
+        branches::branches,
+        "List the prepared branches of distributed transactions",
+    );
+    routes.delete(&["/api/branches/{vhost}/{xid}"], branches::end, "Commit or roll back a prepared branch");
+    let paths = &["/api/definitions", "/api/definitions/{vhost}"];
+    routes.get(paths, definitions::show, "Export definitions");
+    routes.post(
+        paths,
+        definitions::take,
+        "Import all definitions or none; the body may also be a multipart form with the field `file`",
+    );
+    routes.get(
+        &["/api/federation-links", "/api/federation-links/{vhost}", "/api/shovels", "/api/shovels/{vhost}"],
+        api::empty_list,
+        "Return an empty list, for RabbitMQ's tools",
+    );
+}
+
+fn client_routes(routes: &mut Routes) {
+    routes.get(
+        &["/api/connections", "/api/vhosts/{vhost}/connections"],
+        connections::all,
+        "List connections",
+    );
+    let paths = &["/api/connections/{name}"];
+    routes.get(paths, connections::one, "Show a connection");
+    routes.delete(paths, connections::close, "Close a connection");
+    let paths = &["/api/connections/username/{user}"];
+    routes.get(paths, connections::of_user, "List a user's connections");
+    routes.delete(paths, connections::close_of_user, "Close a user's connections");
+    routes.get(
+        &["/api/connections/{name}/channels"],
+        connections::channels_of,
+        "List the channels or sessions of a connection",
+    );
+    routes.get(
+        &["/api/channels", "/api/vhosts/{vhost}/channels"],
+        connections::channels,
+        "List channels and sessions",
+    );
+    routes.get(&["/api/channels/{name}"], connections::channel, "Show a channel with its consumers");
+    routes.get(&["/api/consumers", "/api/consumers/{vhost}"], connections::consumers, "List consumers");
+}
+
+fn vhost_routes(routes: &mut Routes) {
+    routes.get(&["/api/vhosts"], vhosts::all, "List virtual hosts");
+    let paths = &["/api/vhosts/{vhost}"];
+    routes.get(paths, vhosts::one, "Show a virtual host");
+    routes.put(paths, vhosts::put, "Create or update a virtual host");
+    routes
+        .delete(paths, vhosts::delete, "Delete a virtual host with everything in it")
+        .may_fail_with(StatusCode::PRECONDITION_FAILED);
+    let paths = &["/api/vhosts/{vhost}/deletion/protection"];
+    routes.post(paths, vhosts::protect, "Protect a virtual host from deletion");
+    routes.delete(paths, vhosts::protect, "Allow the deletion of a virtual host");
+    routes.get(&["/api/aliveness-test/{vhost}"], vhosts::is_alive, "Check that a virtual host exists");
+    routes.get(&["/api/owners"], owners::all, "List ownership marks");
+    let paths = &["/api/owners/{object_kind}/{name}"];
+    routes.get(paths, owners::one, "Show which tool manages an object");
+    routes.put(paths, owners::put, "Mark an object as managed by a tool");
+    routes.delete(paths, owners::delete, "Remove an ownership mark");
+}
+
+fn queue_routes(routes: &mut Routes) {
+    routes.get(&["/api/queues", "/api/queues/{vhost}"], queues::all, "List queues");
+    routes.get(&["/api/queues/detailed"], queues::detailed, "List queues");
+    let paths = &["/api/queues/{vhost}/{name}"];
+    routes.get(paths, queues::one, "Show a queue with its consumers");
+    routes.put(paths, queues::put, "Declare a queue");
+    routes.delete(paths, queues::delete, "Delete a queue");
+    routes.delete(&["/api/queues/{vhost}/{name}/contents"], queues::purge, "Purge the ready messages");
+    routes.get(&["/api/queues/{vhost}/{name}/bindings"], queues::bindings, "List the bindings to a queue");
+    // Routes that access messages use POST, so that a link or a page of another site cannot trigger them.
+    routes.post(&["/api/queues/{vhost}/{name}/get"], read::get, "Get messages as a consumer does");
+    routes
+        .post(&["/api/queues/{vhost}/{name}/browse"], read::browse, "Read messages without affecting them")
+        .may_fail_with(StatusCode::CONFLICT);
+    routes.post(&["/api/queues/{vhost}/{name}/move"], transfer::move_to, "Move messages to another queue");
+    routes.post(
+        &["/api/queues/{vhost}/{name}/retry"],
+        transfer::retry,
+        "Return dead letters to the queues that dead-lettered them",
+    );
+}
+
+fn exchange_routes(routes: &mut Routes) {
+    routes.get(&["/api/exchanges", "/api/exchanges/{vhost}"], exchanges::all, "List exchanges");
+    let paths = &["/api/exchanges/{vhost}/{name}"];
+    routes.get(paths, exchanges::one, "Show an exchange; `amq.default` is the default exchange");
+    routes.put(paths, exchanges::put, "Declare an exchange");
+    routes.delete(paths, exchanges::delete, "Delete an exchange");
+    routes.get(
+        &["/api/exchanges/{vhost}/{name}/bindings/source"],
+        exchanges::bindings_from,
+        "List the bindings from an exchange",
+    );
+    routes.get(
+        &["/api/exchanges/{vhost}/{name}/bindings/destination"],
+        exchanges::bindings_to,
+        "List the bindings to an exchange",
+    );
+    routes.post(&["/api/exchanges/{vhost}/{name}/publish"], publish::publish, "Publish a message");
+    routes.post(
+        &["/api/exchanges/{vhost}/{name}/route"],
+        publish::route,
+        "List the queues that a message would reach",
+    );
+    routes.get(&["/api/bindings", "/api/bindings/{vhost}"], bindings::all, "List bindings");
+    let paths = &["/api/bindings/{vhost}/e/{source}/{kind}/{destination}"];
+    routes.get(paths, bindings::between, "List the bindings between an exchange and a destination");
+    routes.post(paths, bindings::bind, "Create a binding; the Location header has its relative URL");
+    let paths = &["/api/bindings/{vhost}/e/{source}/{kind}/{destination}/{properties_key}"];
+    routes.get(paths, bindings::one, "Show a binding");
+    routes.delete(paths, bindings::unbind, "Delete a binding");
+}
+
+fn policy_routes(routes: &mut Routes) {
+    routes.get(&["/api/policies", "/api/policies/{vhost}"], policies::all, "List policies");
+    let paths = &["/api/policies/{vhost}/{name}"];
+    routes.get(paths, policies::one, "Show a policy");
+    routes.put(paths, policies::put, "Create or replace a policy");
+    routes.delete(paths, policies::delete, "Delete a policy");
+    let paths = &["/api/operator-policies", "/api/operator-policies/{vhost}"];
+    routes.get(paths, operator_policies::all, "List operator policies");
+    let paths = &["/api/operator-policies/{vhost}/{name}"];
+    routes.get(paths, operator_policies::one, "Show an operator policy");
+    routes.put(paths, operator_policies::put, "Create or replace an operator policy");
+    routes.delete(paths, operator_policies::delete, "Delete an operator policy");
+}
+
+fn parameter_routes(routes: &mut Routes) {
+    let paths = &["/api/parameters", "/api/parameters/{component}", "/api/parameters/{component}/{vhost}"];
+    routes.get(paths, parameters::all, "List parameters");
+    let paths = &["/api/parameters/{component}/{vhost}/{name}"];
+    routes.get(paths, parameters::one, "Show a parameter");
+    routes.put(paths, parameters::put, "Set a parameter");
+    routes.delete(paths, parameters::delete, "Delete a parameter");
+    routes.get(&["/api/global-parameters"], global::all, "List global parameters");
+    let paths = &["/api/global-parameters/{name}"];
+    routes.get(paths, global::one, "Show a global parameter");
+    routes.put(paths, global::put, "Set a global parameter");
+    routes.delete(paths, global::delete, "Delete a global parameter");
+    routes.get(&["/api/cluster-name"], global::show_cluster_name, "Show the cluster name");
+    routes.put(&["/api/cluster-name"], global::put_cluster_name, "Set the cluster name");
+    routes.get(&["/api/feature-flags"], features::flags, "List feature flags");
+    routes.put(
+        &["/api/feature-flags/{name}/enable"],
+        features::enable,
+        "Succeed if the flag exists; all flags are always enabled",
+    );
+    let paths = &["/api/deprecated-features", "/api/deprecated-features/used", "/api/extensions"];
+    routes.get(paths, features::none, "Return an empty list, for RabbitMQ's tools");
+}
+
+fn user_routes(routes: &mut Routes) {
+    routes.get(&["/api/whoami"], users::whoami, "Show the authenticated user");
+    routes.get(&["/api/users"], users::all, "List users");
+    routes.get(
+        &["/api/users/without-permissions"],
+        users::without_permissions,
+        "List the users who cannot use any virtual host",
+    );
+    routes.post(&["/api/users/bulk-delete"], users::delete_many, "Delete several users, all or none");
+    let paths = &["/api/users/{name}"];
+    routes.get(paths, users::one, "Show a user");
+    routes.put(paths, users::put, "Create or update a user");
+    routes.delete(paths, users::delete, "Delete a user");
+    routes.get(&["/api/permissions"], users::permissions, "List permissions");
+    routes.get(&["/api/users/{name}/permissions"], users::permissions_of_user, "List a user's permissions");
+    routes.get(
+        &["/api/vhosts/{vhost}/permissions"],
+        users::permissions_in_vhost,
+        "List the permissions in a virtual host",
+    );
+    let paths = &["/api/permissions/{vhost}/{user}"];
+    routes.get(paths, users::permission_of, "Show a user's permissions");
+    routes.put(paths, users::permit, "Set a user's permissions");
+    routes.delete(paths, users::forbid, "Revoke a user's permissions");
+}
+
+fn restriction_routes(routes: &mut Routes) {
+    let paths = &[
+        "/api/topic-permissions",
+        "/api/topic-permissions/{vhost}/{name}",
+        "/api/users/{name}/topic-permissions",
+        "/api/vhosts/{vhost}/topic-permissions",
+    ];
+    routes.get(paths, restrictions::topics, "List topic permissions");
+    routes.put(
+        &["/api/topic-permissions/{vhost}/{name}"],
+        restrictions::put_topic,
+        "Set a user's topic permission",
+    );
+    let paths =
+        &["/api/topic-permissions/{vhost}/{name}", "/api/topic-permissions/{vhost}/{name}/{exchange}"];
+    routes.delete(paths, restrictions::delete_topics, "Delete a user's topic permissions");
+    let paths = &["/api/user-limits", "/api/user-limits/{name}"];
+    routes.get(paths, restrictions::user_limits, "List the limits of users");
+    let paths = &["/api/vhost-limits", "/api/vhost-limits/{vhost}"];
+    routes.get(paths, restrictions::host_limits, "List the limits of virtual hosts");
+    let paths = &["/api/user-limits/{name}/{limit}", "/api/vhost-limits/{vhost}/{limit}"];
+    routes.put(paths, restrictions::put_limit, "Set a limit");
+    routes.delete(paths, restrictions::delete_limit, "Remove a limit");
+}
+
+/// RabbitMQ's health checks, and the route that its upgrade scripts call after them.
+fn health_check_routes(routes: &mut Routes) {
+    let paths = &["/api/health/checks/alarms", "/api/health/checks/local-alarms", "/api/healthchecks/node"];
+    routes.get(paths, checks::alarms, "Fail while a resource alarm blocks publishers");
+    let paths = &["/api/healthchecks/node/{name}"];
+    routes.get(paths, checks::node, "Fail if the node is unavailable, or is this node and has an alarm");
+    let paths = &["/api/health/checks/certificate-expiration/{within}/{unit}"];
+    routes.get(paths, checks::certificates, "Fail if a certificate expires within this time");
+    let paths = &["/api/health/checks/port-listener/{port}"];
+    routes.get(paths, checks::port, "Fail unless the broker listens on this port");
+    let paths = &["/api/health/checks/protocol-listener/{protocol}"];
+    routes.get(paths, checks::protocol, "Fail unless the broker listens for this protocol");
+    let paths = &["/api/health/checks/virtual-hosts", "/api/health/checks/is-in-service"];
+    routes.get(paths, checks::in_service, "Fail while the node is out of service");
+    let paths = &["/api/health/checks/ready-to-serve-clients"];
+    routes.get(paths, checks::ready_to_serve, "Fail while the node rejects new clients");
+    let paths = &["/api/health/checks/below-node-connection-limit"];
+    routes.get(paths, checks::below_connection_limit, "Fail at the connection limit");
+    let paths =
+        &["/api/health/checks/node-is-mirror-sync-critical", "/api/health/checks/node-is-quorum-critical"];
+    routes.get(paths, checks::not_critical, "Fail if the cluster needs this node for its majority");
+    routes.post(&["/api/rebalance/queues"], checks::rebalance, "Do nothing: queues stay on their nodes");
+}
