@@ -1,4 +1,4 @@
-//! Errors, in the JSON form that RabbitMQ's clients read: `{"error": WORD, "reason": TEXT}`.
+//! Request errors, and their responses in the JSON format of RabbitMQ: `{"error": CATEGORY, "reason": MESSAGE}`.
 
 use crate::access::UntrustedReason;
 use crate::model::ErrorBody;
@@ -25,10 +25,10 @@ pub(crate) type Answer<T = Response> = Result<T, Fault>;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
     /// There is no route with this path.
-    #[error("no address '{0}'")]
+    #[error("no route for path '{0}'")]
     NoAddress(String),
     /// A single broker was asked about its cluster.
-    #[error("this broker is no node of a cluster: its configuration has no cluster.name")]
+    #[error("clustering is not enabled: the configuration has no cluster.name")]
     NoCluster,
     /// The cluster did not do what it was asked.
     #[error(transparent)]
@@ -101,16 +101,16 @@ pub(crate) enum Fault {
         xid: Xid,
     },
     /// This client gets no answer from the API without a login.
-    #[error("a login is needed {0}; reads need none where management.anonymous_reads is true")]
+    #[error("authentication is required {0}; set management.anonymous_reads to allow reads without it")]
     LoginNeeded(UntrustedReason),
     /// Clients on this machine may do a few things without a login, but not this.
-    #[error("a login is needed for this, also on the machine itself")]
+    #[error("authentication is required for this operation, even for local clients")]
     LoginNeededHere,
     /// The header `Authorization` cannot be used. The text says what was expected.
-    #[error("the header Authorization is of no login that is known here: {0}")]
+    #[error("invalid Authorization header: {0}")]
     LoginMalformed(&'static str),
     /// There is no user with this name and this password.
-    #[error("the name or the password is wrong")]
+    #[error("wrong user name or password")]
     LoginRefused,
     /// The Bearer token is not valid. The log says why.
     #[error("the token is not valid")]
@@ -119,10 +119,10 @@ pub(crate) enum Fault {
     #[error(transparent)]
     LoginNotFromThere(LoginFault),
     /// There were too many wrong passwords in the last seconds.
-    #[error("too many wrong passwords for this name from this address: wait a second")]
+    #[error("too many failed logins for this user from this address: retry in one second")]
     TooManyFailedLogins,
     /// The user lacks the tag that this needs.
-    #[error("user '{user}' has none of the tags that are needed for this: {}", .tags.join(", "))]
+    #[error("user '{user}' needs one of these tags for this operation: {}", .tags.join(", "))]
     TagNeeded {
         /// The user's name.
         user: String,
@@ -130,13 +130,13 @@ pub(crate) enum Fault {
         tags: &'static [&'static str],
     },
     /// A web page of another site made a browser send this request.
-    #[error("changes are not taken from a page of another site")]
+    #[error("cross-site requests are not allowed to make changes")]
     OtherSite,
     /// The path exists, but not for this method.
-    #[error("the address does not know the method {0}")]
+    #[error("method {0} is not allowed for this path")]
     NoMethod(Method),
     /// The client asked for a page after the last one.
-    #[error("there are {pages} pages of {size}, and page {page} was asked for")]
+    #[error("page {page} is out of range: there are {pages} pages of {size} items")]
     NoPage {
         /// The number of pages.
         pages: usize,
@@ -149,7 +149,7 @@ pub(crate) enum Fault {
     #[error("{0}")]
     Paging(String),
     /// Another snapshot is being written to this folder.
-    #[error("a snapshot to {} is being made, and one is made at a time", .0.display())]
+    #[error("a snapshot to {} is already in progress", .0.display())]
     SnapshotRunning(PathBuf),
     /// The path or its parameters cannot be read, for this reason.
     #[error("{0}")]
@@ -161,21 +161,23 @@ pub(crate) enum Fault {
     #[error(transparent)]
     NotOnDisk(#[from] NotOnDisk),
     /// The broker stopped before it even tried.
-    #[error("the broker is ending")]
+    #[error("the broker is shutting down")]
     Ending,
     /// Clients have not read their earlier answers yet.
-    #[error("clients have not read their answers yet, and there is no memory for another one: ask again")]
+    #[error("too much memory is held by responses that clients have not read: try again")]
     TooMuchUnread,
     /// Other requests hold the memory that this one needs.
-    #[error("other requests hold the memory that this one needs: try again")]
+    #[error("not enough request memory is available: try again")]
     NoRequestMemory,
     /// The request needs more than all requests together may have.
     #[error(
-        "this request needs more than the {0} bytes that requests may use: split it, or give the broker more memory"
+        "the request exceeds the request memory limit of {0} bytes: split it, or give the broker more memory"
     )]
     TooLargeForMemory(usize),
     /// A cursor is not one of this queue since the broker started.
-    #[error("after is not a position in this queue since the broker started: begin again without it")]
+    #[error(
+        "the cursor in 'after' is invalid for this queue or predates a broker restart: start again without it"
+    )]
     StaleCursor,
     /// A response type has a form that JSON cannot represent. This is a bug.
     #[error("failed to serialise the response: {0}")]

@@ -1,8 +1,7 @@
-//! Shows which configuration is in force, and whether the newest one was accepted. This is for operators who
-//! have changed a file and want to know.
+//! Reports which configuration is active, and whether the latest reload succeeded.
 //!
-//! The broker reports each reading here, and `/api/configuration` and `/metrics` show it. They show names of
-//! keys, no values, so there are no secrets in them.
+//! The broker records each reload here, and `/api/configuration` and `/metrics` expose the result. They contain the names
+//! of keys but not their values, so they reveal no secrets.
 
 use crate::AppState;
 use crate::access::Monitor;
@@ -98,19 +97,19 @@ impl Configuration {
         let loaded_at = known.loaded.at as f64 / 1000.0;
         let waiting = known.loaded.waiting_for_restart.len() as f64;
         [
-            gauge("configuration_loaded_timestamp_seconds", "When the one in force was read.", loaded_at),
+            gauge(
+                "configuration_loaded_timestamp_seconds",
+                "Time at which the active configuration was loaded.",
+                loaded_at,
+            ),
             gauge(
                 "configuration_refused",
-                "1 while the newest configuration is wrong and an older one in force.",
+                "1 while the newest configuration is invalid and an older one is active.",
                 f64::from(u8::from(known.refused.is_some())),
             ),
             gauge("configuration_waiting_for_restart", "Changed keys that need a restart.", waiting),
-            counter("configuration_reloads", "Times that it was read again and taken.", known.reloads as f64),
-            counter(
-                "configuration_refusals",
-                "Times that it was read again and refused.",
-                known.refusals as f64,
-            ),
+            counter("configuration_reloads", "Successful configuration reloads.", known.reloads as f64),
+            counter("configuration_refusals", "Rejected configuration reloads.", known.refusals as f64),
         ]
     }
 }

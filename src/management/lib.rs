@@ -1,20 +1,22 @@
-//! Metrics, health and the HTTP API, on one port.
+//! The HTTP port: metrics, health probes and the management API.
 //!
-//! A request asks an [`fairlead_engine::report::Source`] for plain values. These come from published state,
-//! and reading them never takes a queue's lock. Then `metrics` turns them into Prometheus text, `health` into
-//! reasons, and `api` into the JSON of RabbitMQ's management API.
+//! Handlers read reports from a [`fairlead_engine::report::Source`]. Reports come from published state, so reading them
+//! never takes a queue's lock. `metrics` converts them to Prometheus text, `health` to probe results, and `api` to the
+//! JSON of RabbitMQ's management API.
 //!
-//! - `access`: who sent a request, and what that client may do.
-//! - `api`: one file for each kind of object; `api::changes` has the engine carry out changes.
-//! - `cluster`: status, health and metrics of a node of a cluster.
-//! - `definitions`: all that is declared and administered, as one file.
-//! - `lists`: columns, order, rates and samples.
-//! - `messages`: publishes, shows and moves messages.
-//! - `parameters`: parameters, the cluster's name, and feature flags.
-//! - `openapi`: the description of all routes.
-//! - `answers`: errors, and their HTTP form.
-//! - `port`: the connections, their limits, and the answers while the broker starts.
-//! - `life`: whether the broker is about to stop.
+//! - `routes`: the table of all routes.
+//! - `model`: the response types.
+//! - `openapi`: generates the OpenAPI document from the routes and their types.
+//! - `access`: authentication and authorisation.
+//! - `api`: the handlers for each kind of object. `api::changes` passes commands to the engine.
+//! - `cluster`: the status, health and metrics of a cluster node.
+//! - `definitions`: exports and imports topology, users and settings as one file.
+//! - `lists`: columns, sorting, rates and samples.
+//! - `messages`: publishes, reads and moves messages.
+//! - `parameters`: parameters, the cluster name and feature flags.
+//! - `answers`: errors and their HTTP responses.
+//! - `port`: connections, their limits, and the responses during startup.
+//! - `life`: whether the broker is about to shut down.
 
 mod access;
 mod answers;

@@ -1,4 +1,4 @@
-//! Whether the broker is about to stop. Only the process knows this, not the engine.
+//! Tracks whether the broker is about to shut down. The binary knows this before the engine does.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,7 +1,7 @@
-//! Keeps some of the process's open files for the journal.
+//! Reserves file descriptors for the journal.
 //!
-//! Sockets and the journal's files share one limit. If the journal cannot open a file for its next segment,
-//! the broker can confirm nothing. That is why clients do not get the last files.
+//! Sockets and journal files count towards the same limit. If the journal cannot open its next segment, the broker cannot
+//! confirm any message, so clients are not allowed to use the last descriptors.
 
 use rustix::process::{Resource, getrlimit};
 use std::os::fd::AsRawFd;

@@ -1,7 +1,6 @@
-//! `/api/journal/snapshot`: copies of the data folder, one at a time.
+//! `/api/journal/snapshot`: copies the data directory. Only one snapshot runs at a time.
 //!
-//! One request starts a copy and others ask how far it is, because a copy may take longer than any connection
-//! lasts.
+//! A snapshot can take longer than an HTTP connection may last, so one request starts it and later requests poll its state.
 
 use crate::AppState;
 use crate::access::{Monitor, Operator};
@@ -123,7 +122,7 @@ pub(crate) async fn begin(
     let NewSnapshot { folder } = body.parse()?;
     state.snapshots.begin(&folder)?;
     let (peer, user, name) = (by.peer, &*by.user, folder.to_string_lossy().into_owned());
-    tracing::info!(target: "audit", audit = "change", %peer, user, folder = name, "snapshot begun");
+    tracing::info!(target: "audit", audit = "change", %peer, user, folder = name, "snapshot started");
     let running = state.snapshots.get();
     tokio::task::spawn_blocking(move || make(&state, folder));
     Ok(Started(running))
@@ -137,7 +136,7 @@ fn make(state: &AppState, folder: PathBuf) {
     let progress = match state.source.snapshot(&folder) {
         Ok(snapshot) => {
             let seconds = began.elapsed().as_secs_f64();
-            tracing::info!(folder = name, position = snapshot.position, seconds, "snapshot made");
+            tracing::info!(folder = name, position = snapshot.position, seconds, "snapshot completed");
             Progress {
                 position: Some(snapshot.position),
                 seconds: Some(seconds),
@@ -146,7 +145,7 @@ fn make(state: &AppState, folder: PathBuf) {
         }
         Err(error) => {
             let error = error.to_string();
-            tracing::warn!(folder = name, error, "no snapshot could be made");
+            tracing::warn!(folder = name, error, "snapshot failed");
             Progress { reason: Some(error), ..Progress::new(Stage::Failed, folder) }
         }
     };

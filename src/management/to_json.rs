@@ -1,4 +1,4 @@
-//! Converts reports to the JSON of RabbitMQ's management API.
+//! Converts AMQP values and field tables to JSON.
 
 use crate::model::Table;
 use base64::Engine as _;

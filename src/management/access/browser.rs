@@ -1,12 +1,11 @@
-//! Tells requests that another site's page made a browser send from requests that people and programs send
-//! themselves.
+//! Detects requests that a browser sends on behalf of a page from another site.
 //!
-//! Two attacks are possible. A page can make its visitor's browser send simple requests to any address, with
-//! the login that the browser remembers. And the page's owner can let the page's host name resolve to
-//! 127.0.0.1, so that the browser takes the broker for part of that page's site.
+//! There are two attacks:
 //!
-//! Browsers reveal the first attack in `Sec-Fetch-Site` and `Origin`, and the second by the name in `Host`.
-//! Other clients send neither `Sec-Fetch-Site` nor `Origin`.
+//! - Cross-site request forgery: a page makes the browser send requests with the credentials that it has cached. The
+//!   headers `Sec-Fetch-Site` and `Origin` reveal this. Clients other than browsers send neither.
+//! - DNS rebinding: the page's host name resolves to 127.0.0.1, so that the browser treats the broker as part of the
+//!   page's site. The header `Host` reveals this.
 
 use axum::http::HeaderMap;
 use axum::http::uri::Authority;

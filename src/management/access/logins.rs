@@ -1,7 +1,7 @@
-//! Checks names and passwords of HTTP's Basic login, and Bearer tokens.
+//! Verifies HTTP Basic credentials and Bearer tokens.
 //!
-//! A login that was right before is checked at once. All others cost work, and are checked one at a time, so
-//! that an attacker who guesses passwords takes neither the processor nor the answers of others.
+//! Credentials that were valid before are verified immediately. All others are expensive and are verified one at a time,
+//! so that password guessing can neither exhaust the CPU nor delay authenticated clients.
 
 use crate::answers::Fault;
 use axum::http::HeaderValue;
@@ -44,7 +44,7 @@ impl Credentials {
         let decoded = BASE64.decode(encoded.trim());
         let decoded = decoded.map_err(|_| Fault::LoginMalformed("expected NAME:PASSWORD in base64"))?;
         let colon = decoded.iter().position(|byte| *byte == b':');
-        let colon = colon.ok_or(Fault::LoginMalformed("expected a colon behind the name"))?;
+        let colon = colon.ok_or(Fault::LoginMalformed("expected a colon after the name"))?;
         match std::str::from_utf8(&decoded[..colon]) {
             Ok(name) => Ok(Credentials { name: name.to_owned(), password: decoded[colon + 1..].to_vec() }),
             Err(_) => Err(Fault::LoginMalformed("expected a name in UTF-8")),

@@ -1,13 +1,12 @@
-//! Who sent a request, and what that client may do.
+//! Authenticates requests and checks their authorisation.
 //!
-//! [`identify`] finds out who sent a request to the API, and refuses clients that may not even read. The
-//! request then carries its [`Caller`]. A route that needs more rights takes an [`Administrator`], a
-//! [`PolicyAdministrator`] or an [`Operator`] as a parameter. These can only be made for clients that have
-//! the right.
+//! [`identify`] authenticates a request to the API, rejects clients that may not read, and attaches a [`Caller`] to the
+//! request. A handler that needs more rights takes an [`Administrator`], a [`PolicyAdministrator`] or an [`Operator`] as a
+//! parameter. Extracting one of these fails unless the client has the corresponding right.
 //!
-//! - `browser`: recognises requests that a web page of another site made a browser send.
-//! - `logins`: checks passwords and tokens.
-//! - `permissions`: holds users to their virtual hosts, and to their permissions there.
+//! - `browser`: detects cross-site requests from browsers.
+//! - `logins`: verifies passwords and tokens.
+//! - `permissions`: restricts users to their virtual hosts and their permissions.
 
 mod browser;
 mod logins;
@@ -45,16 +44,16 @@ pub(crate) struct LocalAddress(pub SocketAddr);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum UntrustedReason {
     /// The request came from another machine.
-    #[error("from another machine")]
+    #[error("for requests from another machine")]
     Elsewhere,
     /// The configuration says that this machine is not trusted either.
-    #[error("since management.trust_loopback is false")]
+    #[error("because management.trust_loopback is false")]
     SwitchedOff,
     /// The request came through a proxy, so its client may be anywhere.
-    #[error("through a proxy")]
+    #[error("for requests through a proxy")]
     Proxy,
     /// The request names this host, so a web page may have led a browser here.
-    #[error("for the host {0:?}: this machine is trusted as localhost, by its own name and by its addresses")]
+    #[error("for the host {0:?}: local requests must use localhost, this machine's name or an IP address")]
     Host(String),
 }
 

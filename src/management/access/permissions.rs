@@ -1,5 +1,5 @@
-//! Holds users to their virtual hosts, and to their permissions there. Administrators are held to nothing, because
-//! they could give themselves any permission.
+//! Restricts users to their virtual hosts, and to their permissions in them. Administrators are exempt, because they could
+//! grant themselves any permission.
 
 use super::{ADMINISTRATOR, Caller, MANAGEMENT, MONITORING, Requester, check_tags};
 use crate::AppState;

@@ -1,4 +1,4 @@
-//! `/api/branches`: the prepared branches of distributed transactions. An operator can end them.
+//! `/api/branches`: lists the prepared branches of distributed transactions, and commits or rolls them back.
 
 use crate::AppState;
 use crate::access::{Operator, Visible};
@@ -69,7 +69,7 @@ pub(crate) async fn end(
     Path((vhost, name)): Path<(String, String)>,
     Query(EndQuery { outcome }): Query<EndQuery>,
 ) -> Answer<Json<Empty>> {
-    let xid: Xid = name.parse().map_err(|error| Fault::Body(format!("the xid '{name}': {error}")))?;
+    let xid: Xid = name.parse().map_err(|error| Fault::Body(format!("invalid xid '{name}': {error}")))?;
     let ended = state.source.end_branch(&vhost, &xid, matches!(outcome, Outcome::Commit));
     let ended = ended.map_err(|refusal| match refusal {
         Refusal::NoVirtualHost(vhost) => Fault::NoVirtualHost(vhost),
@@ -78,6 +78,6 @@ pub(crate) async fn end(
     });
     ended?.on_disk().await?;
     let (peer, user) = (by.peer, &*by.user);
-    warn!(target: "audit", audit = "change", %peer, user, vhost, %xid, ?outcome, "a prepared branch was ended by hand");
+    warn!(target: "audit", audit = "change", %peer, user, vhost, %xid, ?outcome, "prepared branch ended manually");
     Ok(Json(Empty {}))
 }

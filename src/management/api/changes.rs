@@ -1,4 +1,4 @@
-//! Carries out changes. Each is logged with the user who wanted it, and answered when it is on disk.
+//! Executes commands. Each change is logged with the user who requested it, and the response waits until it is on disk.
 
 use crate::AppState;
 use crate::answers::{Answer, Fault};
@@ -229,7 +229,7 @@ impl Subject {
         let (peer, user) = (by.peer, &*by.user);
         let (vhost, destination) = (vhost.as_deref(), destination.as_deref());
         let (done, messages) = match outcome {
-            Outcome::Made => ("made", None),
+            Outcome::Made => ("created", None),
             Outcome::Changed => ("changed", None),
             Outcome::Deleted { messages } => ("deleted", (messages > 0).then_some(messages)),
             Outcome::Unchanged => return,

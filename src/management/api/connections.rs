@@ -1,5 +1,4 @@
-//! `/api/connections`, `/api/channels` and `/api/consumers`: what clients have open. Connections can be
-//! closed.
+//! `/api/connections`, `/api/channels` and `/api/consumers`: lists these objects, and closes connections.
 
 use crate::AppState;
 use crate::access::{Caller, Visible};

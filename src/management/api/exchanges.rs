@@ -1,5 +1,5 @@
-//! `/api/exchanges`: shows, declares and deletes exchanges, and lists their bindings. The default exchange
-//! has an empty name. Addresses call it `amq.default`.
+//! `/api/exchanges`: shows, declares and deletes exchanges, and lists their bindings. The default exchange has an empty
+//! name, so paths refer to it as `amq.default`.
 
 use super::changes::{self, IfUnused, Stored};
 use super::fields::{Arguments, Body, Fields, FromFields};

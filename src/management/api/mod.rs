@@ -1,9 +1,9 @@
-//! `/api`, with the paths and the JSON of RabbitMQ's management API. The overview is here, and each kind of
-//! object has a file.
+//! The handlers under `/api`, which uses the paths and JSON of RabbitMQ's management API. This file has the overview, and
+//! each kind of object has its own module.
 //!
-//! - `changes`: carries out all changes.
-//! - `fields`: reads the body of a request, within bounds.
-//! - `pages`: pages, order, columns and samples, as a request asks for them.
+//! - `changes`: executes and logs commands.
+//! - `fields`: parses and validates request bodies within memory limits.
+//! - `pages`: paging, sorting, columns and samples.
 
 pub(crate) mod bindings;
 pub(crate) mod branches;

@@ -1,4 +1,4 @@
-//! `/api/nodes`: this broker, and the other nodes of its cluster. RabbitMQ's tools ask for this first.
+//! `/api/nodes`: this node and the other nodes of its cluster. RabbitMQ's tools request this list first.
 
 use crate::access::Monitor;
 use crate::answers::{Answer, Fault};

@@ -1,6 +1,6 @@
-//! `/api/owners`: marks by which a tool, such as the Kubernetes operator, remembers that it manages an object.
+//! `/api/owners`: ownership marks, with which a tool such as the Kubernetes operator records that it manages an object.
 //!
-//! A mark may be set before its object exists. The broker stores it with the object's data and gives it no meaning.
+//! A mark may be set before its object exists. The broker stores the mark but does not interpret it.
 
 use super::changes;
 use super::fields::{Body, Fields, FromFields};

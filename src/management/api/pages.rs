@@ -1,6 +1,6 @@
-//! What a request asks of a list, in the words of RabbitMQ's clients: a page, an order, columns and samples.
+//! Applies RabbitMQ's query parameters for paging, sorting, columns and samples, and produces [`List`] and [`One`] responses.
 //!
-//! Without `page` the answer is the whole list, and `name` is ignored. RabbitMQ does the same.
+//! Without `page`, the response is the whole list and `name` is ignored, as in RabbitMQ.
 
 use crate::answers::{Answer, Fault};
 use crate::lists::columns::Columns;
@@ -325,9 +325,7 @@ impl ListQuery {
         }
         match Pattern::new(name, PATTERN_BYTES, true) {
             Ok(pattern) => Ok(Some(Wanted::Pattern(pattern))),
-            Err(reason) => {
-                Err(Fault::Paging(format!("name is no regular expression that can be used: {reason}")))
-            }
+            Err(reason) => Err(Fault::Paging(format!("name is not a valid regular expression: {reason}"))),
         }
     }
 }
@@ -335,7 +333,7 @@ impl ListQuery {
 fn number(name: &str, text: &str, most: usize) -> Result<usize, Fault> {
     text.parse().ok().filter(|number| (1..=most).contains(number)).ok_or_else(|| {
         let expected = match most {
-            usize::MAX => "a whole number from 1 on".to_owned(),
+            usize::MAX => "a whole number of at least 1".to_owned(),
             most => format!("a whole number from 1 to {most}"),
         };
         Fault::Paging(format!("{name} is {text:?}, expected {expected}"))
@@ -354,7 +352,8 @@ fn flag(name: &str, text: &Option<String>) -> Result<bool, Fault> {
 fn range(kind: &str, age: &Option<String>, step: &Option<String>) -> Result<Option<(u64, u64)>, Fault> {
     let seconds = |end: &str, text: &Option<String>| {
         let Some(text) = text else { return Ok(None) };
-        let wrong = || Fault::Address(format!("{kind}_{end} is {text:?}, expected whole seconds from 1 on"));
+        let wrong =
+            || Fault::Address(format!("{kind}_{end} is {text:?}, expected whole seconds, at least 1"));
         text.parse().ok().filter(|seconds| *seconds > 0).map(Some).ok_or_else(wrong)
     };
     Ok(seconds("age", age)?.zip(seconds("incr", step)?))

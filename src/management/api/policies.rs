@@ -119,7 +119,7 @@ pub(crate) fn read(kind: PolicyKind, name: String, body: Body<NewPolicy>) -> Res
         let known = known_keys(kind).collect::<Vec<_>>().join(", ");
         let what = if Place::PolicyKey.treatment(unknown).is_some() { "unsupported" } else { "unknown" };
         return Err(Fault::Body(format!(
-            "definition has the {what} key {unknown:?}, expected some of {known}"
+            "definition has the {what} key {unknown:?}, expected one of {known}"
         )));
     }
     checked(body.parse()?.with_known_keys(kind, name)?)

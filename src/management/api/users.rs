@@ -1,4 +1,4 @@
-//! `/api/users`, `/api/permissions` and `/api/whoami`: users and what they may do.
+//! `/api/users`, `/api/permissions` and `/api/whoami`: users and their permissions.
 
 use super::changes::{self, Stored};
 use super::fields::{Body, Fields, FromFields};
@@ -151,7 +151,7 @@ pub(crate) fn secret(credentials: Credentials) -> Result<Option<Secret>, Fault> 
     let is_given = password.is_some() || hash.is_some();
     match (password.filter(|it| !it.is_empty()), hash.filter(|it| !it.trim().is_empty())) {
         (Some(_), Some(_)) => {
-            Err(Fault::Body("there are a password and a password_hash, expected one of them".to_owned()))
+            Err(Fault::Body("both password and password_hash are set, expected only one".to_owned()))
         }
         (Some(password), None) => Ok(Some(Secret::Password(password.into_bytes()))),
         (None, Some(hash)) => {

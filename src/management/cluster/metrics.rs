@@ -34,7 +34,7 @@ impl Cluster {
             ),
             gauge(
                 "cluster_cut_off",
-                "1 while this node is cut off, and stops publishers.",
+                "1 while this node is partitioned from the cluster and blocks publishers.",
                 status.cut_off.into(),
             ),
             gauge(
@@ -42,24 +42,32 @@ impl Cluster {
                 "1 while this node knows a leader and sees a majority.",
                 has_leader.into(),
             ),
-            gauge("cluster_is_leader", "1 while this node leads.", status.leads_in_term.is_some().into()),
-            gauge("cluster_term", "The term; it rises with each election.", status.term as f64),
+            gauge(
+                "cluster_is_leader",
+                "1 while this node is the leader.",
+                status.leads_in_term.is_some().into(),
+            ),
+            gauge("cluster_term", "The Raft term, which increases with each election.", status.term as f64),
             gauge(
                 "cluster_applied_index",
-                "The last entry of the log that is applied here.",
+                "Index of the last Raft log entry that this node has applied.",
                 status.applied as f64,
             ),
             gauge(
                 "cluster_pending_changes",
-                "Changes of this node that are not agreed yet.",
+                "Metadata changes proposed by this node that are not committed yet.",
                 status.pending_changes as f64,
             ),
             counter(
                 "cluster_refused_connections",
-                "Connections between nodes that did not pass the handshake.",
+                "Connections between nodes that failed the handshake.",
                 status.refused_connections as f64,
             ),
-            histogram("cluster_commit_seconds", "Time until a change of this node was applied here.", &times),
+            histogram(
+                "cluster_commit_seconds",
+                "Time from proposing a metadata change to applying it on this node.",
+                &times,
+            ),
         ];
         families.extend(of_nodes(&status)?);
         Ok(families)
@@ -72,7 +80,8 @@ fn of_nodes(status: &Status) -> Result<Vec<MetricFamily>, MetricsError> {
     for (state, word) in STATES {
         nodes.with_label_values(&[word]).set(members().filter(|node| node.state == state).count() as i64);
     }
-    let bytes = Opts::new("fairlead_link_bytes_total", "Bytes of clients' work on the link to another node.");
+    let bytes =
+        Opts::new("fairlead_link_bytes_total", "Bytes of client traffic on the link to another node.");
     let bytes = IntCounterVec::new(bytes, &["direction", "peer"])?;
     for peer in members().filter(|node| node.name != status.name) {
         bytes.with_label_values(&["sent", &peer.name]).inc_by(peer.sent_bytes);

@@ -1,6 +1,6 @@
-//! `/api/cluster`: the cluster as this node sees it, and what administrators may tell it.
+//! `/api/cluster`: the cluster status as this node sees it, and the commands to bootstrap the cluster and remove a node.
 //!
-//! - `metrics`: the same for Prometheus.
+//! - `metrics`: the cluster status as Prometheus metrics.
 
 mod metrics;
 
@@ -61,16 +61,20 @@ impl Cluster {
         } else if !self.started.load(Ordering::Acquire) {
             add(true, "not_joined", "this node has not imported its definitions");
         } else if status.cut_off {
-            add(true, "cut_off", "this node is cut off from its cluster, and has stopped publishers");
+            add(true, "cut_off", "this node is partitioned from its cluster and has blocked publishers");
         } else if !status.has_majority {
-            add(false, "no_majority", "nothing can be declared or deleted until more nodes are back");
+            add(
+                false,
+                "no_majority",
+                "nothing can be declared or deleted until a majority of the nodes is available",
+            );
         }
         if status
             .nodes
             .iter()
             .any(|node| node.name != status.name && is_member(node) && node.state != NodeState::Up)
         {
-            add(false, "node_away", "another node is away, and its queues cannot be used");
+            add(false, "node_away", "another node is unavailable, so its queues cannot be used");
         }
         reasons
     }
@@ -172,7 +176,7 @@ pub(crate) struct Found {
 
 impl FromFields for Found {
     fn read(fields: &Fields) -> Result<Self, Fault> {
-        let missing = || Fault::Body("without is missing or empty, expected names of nodes".to_owned());
+        let missing = || Fault::Body("without is missing or empty, expected a list of node names".to_owned());
         Ok(Found { without: fields.words("without")?.filter(|names| !names.is_empty()).ok_or_else(missing)? })
     }
 }
@@ -188,7 +192,7 @@ pub(crate) async fn forget(
     // In a task of its own, so that it is finished and audited also if the client leaves.
     let forgetting = tokio::spawn(async move {
         node.forget(&name, lost).await?;
-        warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, node = name, lost, "a node was forgotten");
+        warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, node = name, lost, "node removed from the cluster");
         Ok(Json(Empty {}))
     });
     forgetting.await.map_err(|_| Fault::Ending)?
@@ -202,6 +206,6 @@ pub(crate) async fn found(
 ) -> Answer<Json<Empty>> {
     let Found { without } = body.parse()?;
     of(&state)?.node.found_without(&without)?;
-    warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, ?without, "told to found the cluster without some peers");
+    warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, ?without, "cluster bootstrap requested without some peers");
     Ok(Json(Empty {}))
 }

@@ -1,4 +1,4 @@
-//! What the broker has already, to compare definitions with it.
+//! A copy of the broker's current definitions, to determine what an import would change.
 
 use fairlead_engine::access::{DeclaredAccess, Holder, Limit, Principal};
 use fairlead_engine::administration::{

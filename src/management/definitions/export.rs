@@ -182,7 +182,7 @@ fn add_administered(export: &mut Definitions, administration: &dyn Administratio
             export.incomplete.push(format!("the password of user '{}'", one.name));
         }
         if existing.is_unrestricted(&one.name, administration) {
-            export.incomplete.push(format!("the right of user '{}' to do everything", one.name));
+            export.incomplete.push(format!("the unrestricted access of user '{}'", one.name));
         }
         let User { name, tags, password_hash, hashing_algorithm, limits } = User::new(&one, &limits);
         let (limits, fairlead_limits) =

@@ -1,4 +1,4 @@
-//! The text of a file of definitions, however it was saved or sent.
+//! Extracts the text of a definitions file, which may be UTF-8 or UTF-16 and may be wrapped in a multipart form.
 
 use crate::answers::Fault;
 use std::borrow::Cow;
@@ -33,7 +33,8 @@ pub(super) fn of_request(body: &[u8]) -> Result<&[u8], Fault> {
     if !body.starts_with(b"--") {
         return Ok(body);
     }
-    let wrong = || Fault::Body("the body is no JSON, and no form with the field 'file'".to_owned());
+    let wrong =
+        || Fault::Body("the body is neither JSON nor a multipart form with the field 'file'".to_owned());
     of_form(body).ok_or_else(wrong)
 }
 

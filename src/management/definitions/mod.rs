@@ -1,11 +1,12 @@
-//! `/api/definitions`: everything that is declared and administered, in one file that RabbitMQ writes and reads.
+//! `/api/definitions`: exports and imports topology, users and settings in RabbitMQ's file format.
 //!
-//! - `file`, `sections`: its text, and its objects one at a time.
-//! - `read`: turns objects into commands.
-//! - `existing`: what these would change.
-//! - `plan`: tries the commands, and carries them out.
-//! - `startup`: the rules for the configured file.
-//! - `export`: writes the file.
+//! - `file`: decodes the text of a file.
+//! - `sections`: parses the file one object at a time.
+//! - `read`: converts objects to commands.
+//! - `existing`: determines what a command would change.
+//! - `plan`: validates the commands, and then executes them.
+//! - `startup`: the rules for importing the configured file at startup.
+//! - `export`: builds an export.
 
 mod existing;
 mod export;

@@ -1,5 +1,5 @@
-//! An import has two passes over its file. The first tries every command on a copy of the broker, and the second carries out
-//! those that change something. Only one object is in memory at a time.
+//! Imports a file in two passes. The first validates every command on a copy of the broker, and the second executes the
+//! commands that change something. Only one object of the file is in memory at a time.
 
 use super::Imported;
 use super::existing::{Difference, Existing};
@@ -122,7 +122,9 @@ impl Plan {
         definitions.for_each(|entry| {
             for command in entry.commands.into_iter().filter_map(|command| steps.next()?.of(command)) {
                 let partial = |fault| {
-                    Fault::Body(format!("only a part was imported, because a client is in the way: {fault}"))
+                    Fault::Body(format!(
+                        "the import is incomplete because of a concurrent change by a client: {fault}"
+                    ))
                 };
                 last = Some(administer(administration, command, by).map_err(partial)?);
             }

@@ -122,7 +122,7 @@ impl Object<'_> {
             Some(vhost) => Ok(vhost.to_owned()),
             None => self.fields.text("vhost")?.ok_or_else(|| {
                 let hint = "the export of one virtual host needs --vhost, or /api/definitions/VHOST";
-                Fault::Body(format!("vhost is missing, expected a text; {hint}"))
+                Fault::Body(format!("vhost is missing, expected a string; {hint}"))
             }),
         }
     }
@@ -134,7 +134,9 @@ impl<'t> Definitions<'t> {
         let sections = Sections::parse(text)?;
         if !sections.names().any(|name| SECTIONS.iter().any(|(section, _)| *section == name)) {
             let known = SECTIONS.map(|(section, _)| section).join(", ");
-            return Err(Fault::Body(format!("these are no definitions, expected some of {known}")));
+            return Err(Fault::Body(format!(
+                "the file contains no definitions, expected at least one of the sections {known}"
+            )));
         }
         Ok(Definitions { sections, only })
     }
@@ -159,8 +161,9 @@ impl<'t> Definitions<'t> {
                     return Err(wrong_kind(&format!("{section}[{index}]"), json, "an object"));
                 }
                 if self.only.is_some() && !OF_ONE_HOST.contains(&section) {
-                    return Err(place
-                        .fault(&"this is the export of a whole broker, expected that of one virtual host"));
+                    return Err(place.fault(
+                        &"this is an export of a whole broker, expected an export of one virtual host",
+                    ));
                 }
                 let (fields, size) = parse_object(json).map_err(|fault| place.fault(&fault))?;
                 read(&mut reader, &Object { fields: &fields, only: self.only })
@@ -371,7 +374,7 @@ impl Reader {
         self.left_out.extend(unknown.iter().map(|key| format!("{key} of {of}")));
         let mut policy = NewPolicy::read(fields)?.with_known_keys(kind, name)?;
         if let Some(keys) = remove_idle_keys(&mut policy) {
-            self.left_out.push(format!("the keys for {keys} of {of}, which applies to no {keys}"));
+            self.left_out.push(format!("the keys for {keys} of {of}, which does not apply to {keys}"));
         }
         let planned = policy
             .other_keys
@@ -396,7 +399,7 @@ impl Reader {
             // The previous password must not stay valid.
             (Err(_), Some(algorithm)) => {
                 self.left_out.push(format!(
-                    "the password of user '{name}', which is no valid hash by {algorithm}; the user has none"
+                    "the password of user '{name}', which is not a valid {algorithm} hash; the user now has no password"
                 ));
                 none
             }

@@ -17,7 +17,7 @@ const MAX_NAME_BYTES: usize = 256;
 pub(super) struct Sections<'t>(BTreeMap<String, &'t str>);
 
 fn no_json(error: serde_json::Error) -> Fault {
-    Fault::Body(format!("the body is no JSON: {error}"))
+    Fault::Body(format!("the body is not valid JSON: {error}"))
 }
 
 /// Names the kind of a value without parsing or repeating it. It may contain passwords.

@@ -1,8 +1,8 @@
-//! The import of the configured file at startup.
+//! Imports the configured definitions file at startup.
 //!
-//! It creates what is missing, and applies what the file has changed since its last import. An object that was changed over
-//! HTTP, and not in the file, stays as it is. For this, a digest of each entry is stored as an annotation. Every node has its
-//! own digests, so that a node with an older file does not undo a newer one.
+//! The import creates missing objects, and applies the entries that have changed in the file since its last import. An
+//! object that was only changed over HTTP keeps its settings. To detect changed entries, a digest of each is stored as an
+//! annotation. Every node has its own digests, so that a node with an older file does not undo a newer one.
 
 use super::Imported;
 use super::plan::{Plan, Rules, Step};

@@ -1,4 +1,4 @@
-//! `/api/health/checks`: RabbitMQ's health checks. Each answers 200, or 503 with a reason.
+//! `/api/health/checks`: RabbitMQ's health checks. Each returns status 200, or 503 with a reason.
 
 use crate::AppState;
 use crate::access::Administrator;
@@ -62,7 +62,7 @@ pub(crate) async fn alarms(State(state): State<AppState>) -> Check {
 pub(crate) async fn node(state: State<AppState>, Path(name): Path<String>) -> Answer<Check> {
     match crate::cluster::other_nodes(&state).get(&name) {
         Some(true) => Ok(Check::passed()),
-        Some(false) => Ok(Check::failed("the node is away")),
+        Some(false) => Ok(Check::failed("the node is unavailable")),
         None if *state.options.node == *name => Ok(alarms(state).await),
         None => Err(Fault::NoNode(name)),
     }

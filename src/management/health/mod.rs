@@ -1,4 +1,4 @@
-//! Health probes: whether the process lives, and whether it can serve clients.
+//! The liveness and readiness probes.
 
 pub(crate) mod checks;
 
@@ -28,7 +28,7 @@ pub(crate) async fn live() -> Json<Health> {
 pub(crate) async fn ready(State(state): State<AppState>) -> Health {
     let mut reasons = not_ready(&state);
     if state.options.life.is_leaving() && !reasons.iter().any(|reason| reason.reason == DRAINING) {
-        let detail = "the broker will stop, and serves until then".to_owned();
+        let detail = "the broker is about to shut down, but is still serving clients".to_owned();
         reasons.push(NotReady { keep_away: true, reason: DRAINING, detail });
     }
     let status = if reasons.iter().any(|reason| reason.keep_away) {

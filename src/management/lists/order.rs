@@ -1,5 +1,5 @@
-//! Sorts a list by any column. The column is written alone and read back, so that whatever an answer can show
-//! can be sorted by.
+//! Sorts a list by any column. The sort key is obtained by serialising only that column and parsing the result, so every
+//! field of a response can be used for sorting.
 
 use super::columns::{Columns, DEPTH};
 use super::rates::{Ranges, Sampling};

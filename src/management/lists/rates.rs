@@ -1,4 +1,4 @@
-//! Figures with their rates and samples: `"publish": 70, "publish_details": {"rate": 2.0}`.
+//! Computes the rates and samples of statistics from their histories, and runs the task that takes the samples.
 
 use crate::answers::Fault;
 use crate::model::statistics::{LazyDetails, MessageStats, QueueTotals, Sample};

@@ -1,10 +1,10 @@
-//! Messages over HTTP. A request is a client of the engine like any other, with its user's permissions and limits.
+//! Access to messages over HTTP. Each request is an ordinary client of the engine, with its user's permissions and limits.
 //!
 //! - `session`: the request's connection to the engine.
-//! - `publish`: publishes a message, or says where it would go.
-//! - `read`: gets and browses.
-//! - `transfer`: moves messages, and sends dead letters back.
-//! - `properties`: properties as JSON, in both directions.
+//! - `publish`: publishes a message, or reports which queues it would reach.
+//! - `read`: gets and browses messages.
+//! - `transfer`: moves messages, and retries dead letters.
+//! - `properties`: converts message properties to and from JSON.
 
 mod properties;
 pub(crate) mod publish;
@@ -97,7 +97,7 @@ impl Slots {
     async fn take(&self) -> Result<OwnedSemaphorePermit, Failure> {
         let Slots { free, count, doing } = self.clone();
         let slot = tokio::time::timeout(WAIT, free.acquire_owned()).await.ok().and_then(Result::ok);
-        slot.ok_or_else(|| Failure::Unavailable(format!("{count} requests are {doing} already: ask again")))
+        slot.ok_or_else(|| Failure::Unavailable(format!("{count} requests are already {doing}: try again")))
     }
 }
 
@@ -140,7 +140,7 @@ impl<T: FromFields> Input for QueueRequest<T> {
 fn check_names(fields: &Fields, known: &[&str]) -> Result<(), Fault> {
     match fields.names().find(|name| !known.contains(name)) {
         Some(name) => {
-            Err(Fault::Body(format!("unknown field '{name:.100}', expected some of {}", known.join(", "))))
+            Err(Fault::Body(format!("unknown field '{name:.100}', expected one of {}", known.join(", "))))
         }
         None => Ok(()),
     }

@@ -1,4 +1,4 @@
-//! The properties of AMQP 0-9-1 as JSON, by RabbitMQ's names.
+//! Converts AMQP 0-9-1 message properties to and from JSON, using RabbitMQ's field names.
 
 use crate::answers::Fault;
 use crate::api::fields::{Fields, FromFields};
@@ -55,7 +55,7 @@ pub(crate) struct Properties {
 pub(super) fn check_short(what: &str, text: &str) -> Result<(), Fault> {
     match text.len() {
         ..=255 => Ok(()),
-        length => Err(Fault::Body(format!("{what} has {length} bytes, expected 255 at most"))),
+        length => Err(Fault::Body(format!("{what} has {length} bytes, expected at most 255"))),
     }
 }
 
@@ -121,7 +121,7 @@ impl Properties {
         match head.len() {
             ..=HEAD_BYTES => Ok(head),
             length => {
-                Err(Fault::Body(format!("properties have {length} bytes, expected {HEAD_BYTES} at most")))
+                Err(Fault::Body(format!("properties have {length} bytes, expected at most {HEAD_BYTES}")))
             }
         }
     }

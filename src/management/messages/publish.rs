@@ -91,10 +91,12 @@ fn decode_payload(payload: String, encoding: Option<PayloadEncoding>, most: u64)
     let mut body = payload.into_bytes();
     if encoding == Some(PayloadEncoding::Base64) {
         body.retain(|byte| !byte.is_ascii_whitespace());
-        body = BASE64.decode(body).map_err(|error| Fault::Body(format!("payload is no base64: {error}")))?;
+        body = BASE64
+            .decode(body)
+            .map_err(|error| Fault::Body(format!("payload is not valid base64: {error}")))?;
     }
     if body.len() as u64 > most {
-        let why = format!("payload has {} bytes, expected {most} at most (limits.message_size)", body.len());
+        let why = format!("payload has {} bytes, expected at most {most} (limits.message_size)", body.len());
         return Err(Fault::Body(why));
     }
     Ok(body)
@@ -140,7 +142,7 @@ pub(crate) async fn publish(
         // A nack does not say why.
         let reached = session.connection.queues_reached(&checked(&exchange, &key, &head, &body)?);
         crate::cluster::check_homes(&state, &vhost, &reached.unwrap_or_default())?;
-        return Err(Fault::Body("a queue is full, and has refused the message".to_owned()).into());
+        return Err(Fault::Body("the message was rejected because a queue is full".to_owned()).into());
     }
     Ok(Json(Published { routed: !published.returned }))
 }

@@ -1,4 +1,4 @@
-//! Shows messages: `get` takes them as a consumer does, and `browse` only looks.
+//! Reads messages. `get` takes them from the queue as a consumer does, and `browse` leaves the queue unchanged.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -194,7 +194,7 @@ impl Listing {
         let length = message.body.len();
         if length.min(self.options.truncate) > ANSWER_BYTES {
             return Err(Fault::Body(format!(
-                "a message has {length} bytes, expected truncate of {ANSWER_BYTES} at most"
+                "a message has {length} bytes, expected truncate to be at most {ANSWER_BYTES}"
             )));
         }
         let mut body = Vec::new();
@@ -253,7 +253,7 @@ pub(crate) async fn browse(request: QueueRequest<Browse>) -> Result<Json<Browsed
     let Some(mut scan) = Scan::open(&session.connection, &queue, selector.clone())? else {
         if is_paged || after.is_some() {
             return Err(Fault::Body(
-                "paged and after need a request to the node that has the queue".to_owned(),
+                "paged and after are only supported on the node that owns the queue".to_owned(),
             )
             .into());
         }
@@ -279,7 +279,7 @@ pub(crate) async fn browse(request: QueueRequest<Browse>) -> Result<Json<Browsed
     }
     if next.is_some() && listing.room() > 0 {
         return Err(Failure::Unavailable(format!(
-            "the queue was not searched within {} s: use paged and after",
+            "searching the queue took more than {} s: use paged and after",
             limit.as_secs()
         )));
     }

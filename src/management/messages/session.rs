@@ -1,5 +1,7 @@
-//! One session on a connection of its own, for as long as an HTTP request lasts. Any answer of the engine may come late.
-//! However the request ends, the messages that it still holds go back to their places.
+//! An engine connection with one session, which exists for the duration of an HTTP request.
+//!
+//! Any reply of the engine may arrive asynchronously. When the request ends for any reason, the messages that it has not
+//! settled return to their positions in the queue.
 
 use super::Failure;
 use crate::AppState;
@@ -102,7 +104,7 @@ impl Session {
         tokio::task::consume_budget().await;
         let (broker, connection) = (&self.broker, &mut self.connection);
         let filled = timeout_at(self.deadline, poll_fn(|context| connection.poll_filled(context))).await;
-        filled.map_err(|_| too_late("the queue has not answered"))?;
+        filled.map_err(|_| too_late("the queue did not respond"))?;
         if let Some(event) = connection.next_urgent().or_else(|| connection.next_event()) {
             return check(event).map(Some);
         }
@@ -215,9 +217,9 @@ impl Session {
     pub(super) async fn publish(&mut self, publishes: &mut [Publish<'_>]) -> Result<Published, Failure> {
         let caught_up =
             timeout_at(self.deadline, poll_fn(|context| self.connection.poll_caught_up(context))).await;
-        caught_up.map_err(|_| too_late("the publish rate or the disk has let nothing through"))?;
+        caught_up.map_err(|_| too_late("the publish rate limit or the disk did not allow publishing"))?;
         if let Some(reason) = self.connection.blocked() {
-            return Err(Failure::Unavailable(format!("publishers are stopped: the broker is {reason}")));
+            return Err(Failure::Unavailable(format!("publishers are blocked: the broker is {reason}")));
         }
         let first = self.published + 1;
         for publish in publishes.iter_mut() {
@@ -259,7 +261,9 @@ fn too_late(what: &str) -> Failure {
 fn check(event: Event) -> Result<Event, Failure> {
     match event {
         Event::PublishRefused { refusal, .. } => Err(refusal.into()),
-        Event::ConsumerCancelled { .. } => Err(Failure::Unavailable("the queue has gone".to_owned())),
+        Event::ConsumerCancelled { .. } => {
+            Err(Failure::Unavailable("the queue was deleted or became unavailable".to_owned()))
+        }
         Event::Close { reason: CloseReason::NotAllowed(reason) | CloseReason::Operator(reason) } => {
             Err(Failure::Unavailable(reason))
         }

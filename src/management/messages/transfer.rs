@@ -1,7 +1,7 @@
-//! Moves messages to another queue, or dead letters back to the queues where they died.
+//! Moves messages to another queue, or returns dead letters to the queues that dead-lettered them.
 //!
-//! A batch is browsed, acquired and published. Only what the destination has confirmed is removed from the source. So
-//! after a crash a message may be in both queues, but never in neither.
+//! Each batch is browsed, acquired and published. A message is only removed from the source after the destination has
+//! confirmed it. After a crash, a message may therefore be in both queues, but it is never lost.
 
 use super::session::{Received, SESSION, Session};
 use super::{Failure, QueueRequest, check_names, selector};
@@ -99,7 +99,9 @@ impl FromFields for Selection {
 pub(crate) async fn move_to(request: QueueRequest<Move>) -> Result<Json<Report>, Failure> {
     let QueueRequest { state, manager, vhost, queue, body: Move { destination, selection } } = request;
     if destination == queue {
-        return Err(Fault::Body("destination is the queue itself, expected another one".to_owned()).into());
+        return Err(
+            Fault::Body("destination is the source queue, expected a different queue".to_owned()).into()
+        );
     }
     run(&state, Session::open(&state, &manager, vhost)?, queue, Some(destination), selection).await
 }
@@ -139,7 +141,7 @@ async fn run(
 
 /// How much a queue takes without dropping anything.
 fn room(session: &Session, queue: &str) -> Result<Volume, Failure> {
-    let why = "may drop what it gets, expected one without a filter or a time to live of 0";
+    let why = "may drop the moved messages because it has a filter or a time to live of 0";
     Ok(session.connection.room_in(queue)?.ok_or_else(|| Fault::Body(format!("queue '{queue}' {why}")))?)
 }
 
@@ -154,12 +156,14 @@ impl Transfer {
             }
             if began.elapsed() > TIME {
                 return Err(Failure::Unavailable(format!(
-                    "{} s have passed: ask again for the rest",
+                    "the time limit of {} s was reached: repeat the request to move the remaining messages",
                     TIME.as_secs()
                 )));
             }
             if self.skipped_bytes > SKIPPED_BYTES {
-                return Err(Failure::Unavailable("too much was skipped: give a selector".to_owned()));
+                return Err(Failure::Unavailable(
+                    "too many messages were skipped: use a selector".to_owned(),
+                ));
             }
             ready = ready.saturating_sub(batch.len() as u64);
             let mut by_queue = BTreeMap::<String, Vec<Received>>::new();
@@ -212,14 +216,14 @@ impl Transfer {
         let mut publishes: Vec<_> = messages.iter().map(|it| publish_to(&self.session, queue, it)).collect();
         let published = self.session.publish(&mut publishes).await?;
         if published.returned {
-            return Err(Failure::Unavailable(format!("queue '{queue}' has gone")));
+            return Err(Failure::Unavailable(format!("queue '{queue}' no longer exists")));
         }
         self.session.settle(Outcome::Accepted, |index| published.accepted.get(index) == Some(&true));
         self.report.moved += published.accepted.iter().filter(|accepted| **accepted).count() as u64;
         if fitting < wanted || published.accepted.contains(&false) {
             // A nack does not say why.
             let may_be_away = fitting == wanted && self.session.broker.is_node();
-            let or_away = if may_be_away { ", or its node is away" } else { "" };
+            let or_away = if may_be_away { ", or its node is unavailable" } else { "" };
             return Err(Failure::Unavailable(format!("queue '{queue}' is full{or_away}")));
         }
         Ok(())

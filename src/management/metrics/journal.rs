@@ -14,7 +14,7 @@ pub(crate) fn families(journal: &JournalReport) -> Vec<MetricFamily> {
         counter("journal_syncs", "Syncs of the journal.", journal.syncs as f64),
         counter(
             "journal_read_errors",
-            "Reads of messages that failed or found damage.",
+            "Message reads that failed or found corrupt data.",
             journal.read_errors as f64,
         ),
         histogram("journal_sync_seconds", "How long syncs took.", &journal.sync_seconds),
@@ -22,10 +22,10 @@ pub(crate) fn families(journal: &JournalReport) -> Vec<MetricFamily> {
         segments(journal),
     ];
     let gauges = [
-        ("pending_bytes", "Bytes that wait for the disk.", journal.pending_bytes as f64),
+        ("pending_bytes", "Bytes waiting to be written to disk.", journal.pending_bytes as f64),
         (
             "waiting_connections",
-            "Connections that are not read until less waits for the disk.",
+            "Connections that are paused until the journal's write backlog shrinks.",
             journal.waiting_connections as f64,
         ),
         (
@@ -34,19 +34,19 @@ pub(crate) fn families(journal: &JournalReport) -> Vec<MetricFamily> {
             journal.durable_position as f64,
         ),
         ("live_records", "Records that are still needed.", journal.live_records as f64),
-        ("live_bytes", "About how many bytes the needed records are.", journal.live_bytes as f64),
+        ("live_bytes", "Approximate size of the records that are still needed.", journal.live_bytes as f64),
         ("used_bytes", "Bytes of all records, needed or not.", journal.used_bytes as f64),
         ("live_ratio", "Share of the records' bytes that is still needed.", live_ratio),
-        ("recovery_seconds", "How long the start took to read the journal.", journal.recovery_seconds),
-        ("recovery_records", "Records that the start has read.", journal.recovery_records as f64),
+        ("recovery_seconds", "Time that recovery took to read the journal.", journal.recovery_seconds),
+        ("recovery_records", "Records read during recovery.", journal.recovery_records as f64),
     ];
     families.extend(gauges.map(|(name, help, value)| gauge(&format!("journal_{name}"), help, value)));
     families.push(gauge(
         "disk_free_bytes",
-        "Free bytes of the data folder's disk.",
+        "Free bytes on the disk of the data directory.",
         journal.free_bytes as f64,
     ));
-    let help = "Free bytes below which publishers are stopped.";
+    let help = "Free bytes below which publishers are blocked.";
     families.push(gauge("disk_free_limit_bytes", help, journal.free_mark as f64));
     families
 }

@@ -1,8 +1,7 @@
-//! `/metrics`: the metrics in Prometheus text format, made anew for each scrape.
+//! `/metrics`: the metrics in Prometheus text format, generated for each scrape.
 //!
-//! Names contain their units. Only a limited number of queues have series of their own, those with the most
-//! messages first, so that ten thousand reply queues do not become ten thousand series. The totals always
-//! include all queues of this node.
+//! Metric names include their units. Only the queues with the most messages have their own series, up to a limit, so that
+//! ten thousand reply queues do not create ten thousand series. The totals always include all queues of this node.
 
 pub(crate) mod journal;
 pub(crate) mod process;
@@ -35,7 +34,7 @@ pub(crate) async fn metrics(State(state): State<AppState>) -> Scrape {
     families.extend(state.options.configuration.families());
     families.push(journal::counter(
         "spans_lost",
-        "Spans that the trace receiver did not get or take.",
+        "Spans that could not be exported to the trace collector.",
         (state.options.lost_spans)() as f64,
     ));
     match state.options.cluster.as_ref().map(|cluster| cluster.families()).transpose() {
@@ -62,7 +61,7 @@ impl IntoResponse for Scrape {
         match self.0 {
             Ok(text) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
             Err(fault) => {
-                error!(%fault, "metrics");
+                error!(%fault, "failed to serve metrics");
                 (StatusCode::INTERNAL_SERVER_ERROR, fault.to_string()).into_response()
             }
         }
@@ -104,7 +103,7 @@ fn gauges(overview: &Overview) -> [(&'static str, &'static str, u64); 15] {
         ("queues", "Queues.", overview.queues),
         (
             "queues_bequeathing",
-            "Deleted queues whose alternate exchanges do not have all that they held yet.",
+            "Deleted queues that are still rerouting their messages to an alternate exchange.",
             overview.emptying_queues,
         ),
         ("exchanges", "Exchanges.", overview.exchanges),
@@ -114,24 +113,20 @@ fn gauges(overview: &Overview) -> [(&'static str, &'static str, u64); 15] {
             "Messages delivered and not yet settled.",
             overview.messages_unacknowledged,
         ),
-        (
-            "distributed_transactions",
-            "Branches of distributed transactions that are known.",
-            overview.branches,
-        ),
+        ("distributed_transactions", "Current branches of distributed transactions.", overview.branches),
         (
             "distributed_transactions_in_doubt",
-            "Branches that are prepared and wait for their manager.",
+            "Prepared branches that are waiting for their transaction manager.",
             overview.branches_prepared,
         ),
         ("message_memory_bytes", "Memory held for messages.", overview.memory_used),
         (
             "message_memory_limit_bytes",
-            "Message memory above which publishers are stopped.",
+            "Message memory above which publishers are blocked.",
             overview.memory_limit,
         ),
-        ("memory_alarm", "1 while publishers are stopped for memory.", overview.memory_alarm.into()),
-        ("disk_alarm", "1 while publishers are stopped for the disk.", overview.disk_alarm.into()),
+        ("memory_alarm", "1 while a memory alarm blocks publishers.", overview.memory_alarm.into()),
+        ("disk_alarm", "1 while a disk alarm blocks publishers.", overview.disk_alarm.into()),
     ]
 }
 
@@ -144,7 +139,7 @@ fn queue_series(registry: &Registry, mut queues: Vec<QueueReport>, bound: usize)
         ("queue_messages_ready", "Ready messages of a queue.", |q| q.ready),
         ("queue_messages_unacknowledged", "Unsettled messages of a queue.", |q| q.unacknowledged),
         ("queue_message_bytes", "Bytes of the bodies in a queue.", |q| q.bytes),
-        ("queue_memory_bytes", "Memory that a queue takes.", |q| q.memory),
+        ("queue_memory_bytes", "Memory used by a queue.", |q| q.memory),
         ("queue_consumers", "Consumers of a queue.", |q| q.consumers),
     ];
     for (name, help, read) in gauges {
@@ -158,11 +153,19 @@ fn queue_series(registry: &Registry, mut queues: Vec<QueueReport>, bound: usize)
     let counters: [Gauge; 8] = [
         ("queue_messages_published_total", "Messages put into a queue.", |q| q.published),
         ("queue_messages_delivered_total", "Deliveries from a queue.", |q| q.delivered),
-        ("queue_messages_acknowledged_total", "Messages of a queue settled as done.", |q| q.acknowledged),
-        ("queue_messages_refused_total", "Messages that a queue's limit refused.", |q| q.refused),
+        ("queue_messages_acknowledged_total", "Messages of a queue that were acknowledged.", |q| {
+            q.acknowledged
+        }),
+        ("queue_messages_refused_total", "Messages rejected by a queue's limit.", |q| q.refused),
         ("queue_messages_expired_total", "Messages of a queue whose time to live ran out.", |q| q.expired),
-        ("queue_messages_displaced_total", "Messages of a queue that went to make room.", |q| q.displaced),
-        ("queue_messages_exhausted_total", "Messages of a queue delivered too often.", |q| q.exhausted),
+        (
+            "queue_messages_displaced_total",
+            "Messages dropped from a full queue to make room for newer ones.",
+            |q| q.displaced,
+        ),
+        ("queue_messages_exhausted_total", "Messages of a queue that reached the delivery limit.", |q| {
+            q.exhausted
+        }),
         ("queue_messages_dead_lettered_total", "Messages that a queue dead-lettered.", |q| q.dead_lettered),
     ];
     for (name, help, read) in counters {
@@ -172,7 +175,10 @@ fn queue_series(registry: &Registry, mut queues: Vec<QueueReport>, bound: usize)
         }
         register_if_any(registry, family)?;
     }
-    let metric = IntGauge::new("fairlead_queues_without_series", "Queues beyond the series bound.")?;
+    let metric = IntGauge::new(
+        "fairlead_queues_without_series",
+        "Queues that have no series of their own because of the series limit.",
+    )?;
     metric.set(i64::try_from(omitted).unwrap_or(i64::MAX));
     Ok(registry.register(Box::new(metric))?)
 }
@@ -194,26 +200,25 @@ fn name_and_help(counter: Counter) -> (&'static str, &'static str) {
         Counter::UnroutableDropped => ("messages_unroutable_dropped", "Messages that reached no queue."),
         Counter::UnroutableReturned => ("messages_unroutable_returned", "Mandatory messages returned."),
         Counter::Confirmed => ("publishes_confirmed", "Publishes confirmed."),
-        Counter::ConfirmsDelayed => ("confirms_delayed", "Confirms that had to wait for room in a queue."),
+        Counter::ConfirmsDelayed => ("confirms_delayed", "Confirms delayed until a queue had capacity."),
         Counter::Refused => ("publishes_refused", "Publishes refused by a queue's limit."),
-        Counter::Delivered => ("deliveries_acknowledged_mode", "Deliveries that wait to be settled."),
-        Counter::DeliveredSettled => ("deliveries_settled_mode", "Deliveries settled as they left."),
-        Counter::DeliveredBytes => (
-            "deliveries_bytes",
-            "Bytes that deliveries took on their way to connections, heads and bookkeeping included.",
-        ),
-        Counter::Redelivered => ("deliveries_repeated", "Deliveries that may have been made before."),
-        Counter::Got => ("gets", "Messages fetched one by one."),
-        Counter::GotEmpty => ("gets_empty", "Fetches that found nothing."),
-        Counter::Acknowledged => ("settlements_accepted", "Deliveries settled as done."),
-        Counter::Rejected => ("settlements_rejected", "Deliveries settled as not wanted."),
-        Counter::Released => ("settlements_released", "Deliveries given back."),
-        Counter::DeadLettered => ("messages_dead_lettered", "Dead letters sent on."),
-        Counter::DeadLettersDropped => ("messages_dead_letters_dropped", "Dead letters that went nowhere."),
+        Counter::Delivered => ("deliveries_acknowledged_mode", "Deliveries with manual acknowledgement."),
+        Counter::DeliveredSettled => ("deliveries_settled_mode", "Deliveries without acknowledgement."),
+        Counter::DeliveredBytes => {
+            ("deliveries_bytes", "Bytes of deliveries passed to connections, including headers and overhead.")
+        }
+        Counter::Redelivered => ("deliveries_repeated", "Deliveries marked as redelivered."),
+        Counter::Got => ("gets", "Messages fetched by get requests."),
+        Counter::GotEmpty => ("gets_empty", "Get requests that found the queue empty."),
+        Counter::Acknowledged => ("settlements_accepted", "Deliveries acknowledged."),
+        Counter::Rejected => ("settlements_rejected", "Deliveries rejected without being requeued."),
+        Counter::Released => ("settlements_released", "Deliveries returned to their queue."),
+        Counter::DeadLettered => ("messages_dead_lettered", "Dead letters republished."),
+        Counter::DeadLettersDropped => ("messages_dead_letters_dropped", "Unroutable dead letters."),
         Counter::DeadLettersRefused => {
             ("messages_dead_letters_refused", "Dead letters lost because a full queue refused them.")
         }
-        Counter::Replies => ("direct_replies", "Direct replies handed over."),
+        Counter::Replies => ("direct_replies", "Direct replies delivered."),
         Counter::BranchesPrepared => {
             ("distributed_transactions_prepared", "Branches of distributed transactions prepared.")
         }
@@ -227,34 +232,35 @@ fn name_and_help(counter: Counter) -> (&'static str, &'static str) {
             ("distributed_transactions_timed_out", "Branches rolled back because they took too long.")
         }
         Counter::MessagesUnreadable => {
-            ("messages_unreadable", "Messages lost because the disk did not give them back.")
+            ("messages_unreadable", "Messages lost because they could not be read from disk.")
         }
-        Counter::QueuesCreated => ("queues_created", "Queues declared anew."),
+        Counter::QueuesCreated => ("queues_created", "Queues created."),
         Counter::QueuesDeleted => ("queues_deleted", "Queues deleted."),
         Counter::ConnectionsOpened => ("connections_opened", "Connections accepted."),
         Counter::ConnectionsClosed => ("connections_closed", "Connections ended."),
-        Counter::ConnectionsRefused => ("connections_refused", "Connections turned away."),
+        Counter::ConnectionsRefused => ("connections_refused", "Connections rejected."),
         Counter::LoginsRefused => ("logins_refused", "Logins refused."),
-        Counter::SessionsOpened => ("channels_opened", "Channels and sessions begun."),
+        Counter::SessionsOpened => ("channels_opened", "Channels and sessions opened."),
         Counter::SessionsClosed => ("channels_closed", "Channels and sessions ended."),
         Counter::SessionsDetached => ("sessions_detached", "Detached sessions that were kept."),
         Counter::SessionsResumed => ("sessions_resumed", "Detached sessions that were resumed."),
-        Counter::SessionsExpired => ("sessions_expired", "Detached sessions whose time was over."),
+        Counter::SessionsExpired => ("sessions_expired", "Detached sessions that timed out."),
         Counter::SessionErrors => ("channel_errors", "Errors that closed a channel or session."),
         Counter::ConnectionErrors => ("connection_errors", "Errors that closed a connection."),
         Counter::BytesIn => ("received_bytes", "Bytes read from sockets."),
         Counter::BytesOut => ("sent_bytes", "Bytes written to sockets."),
-        Counter::MemoryAlarms => ("memory_alarms", "Times that publishers were stopped for memory."),
-        Counter::DiskAlarms => ("disk_alarms", "Times that publishers were stopped for the disk."),
-        Counter::SnapshotsMade => ("snapshots", "Copies of the data folder that were made."),
-        Counter::SnapshotsFailed => ("snapshots_failed", "Copies of the data folder that failed."),
+        Counter::MemoryAlarms => ("memory_alarms", "Memory alarms raised."),
+        Counter::DiskAlarms => ("disk_alarms", "Disk alarms raised."),
+        Counter::SnapshotsMade => ("snapshots", "Completed data directory snapshots."),
+        Counter::SnapshotsFailed => ("snapshots_failed", "Failed data directory snapshots."),
         Counter::ManagementRequests => ("management_requests", "Requests that the QMF agent answered."),
         Counter::ManagementRefused => ("management_requests_refused", "Requests that the QMF agent refused."),
         Counter::ManagementEvents => ("management_events", "Events that the QMF agent published."),
         Counter::ManagementObjects => ("management_objects", "Objects that the QMF agent published."),
-        Counter::JournalWaits => {
-            ("journal_waits", "Times that a connection was not read because too much waited for the disk.")
-        }
+        Counter::JournalWaits => (
+            "journal_waits",
+            "Times that reading from a connection was paused because of the journal's write backlog.",
+        ),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What the system says about this process.
+//! Reads the memory usage of this process from the OS.
 
 /// The memory that the process has in RAM, in bytes.
 #[derive(Clone, Copy, Debug)]

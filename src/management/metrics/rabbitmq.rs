@@ -1,5 +1,5 @@
-//! `/metrics/rabbitmq`: sums over the broker by the names of RabbitMQ's Prometheus plugin, for dashboards and
-//! alerts that were made for it. What is not measured here has no series.
+//! `/metrics/rabbitmq`: broker totals under the names of RabbitMQ's Prometheus plugin, for existing dashboards and alerts.
+//! Metrics that Fairlead does not measure are omitted.
 
 use super::{MetricsError, Scrape, name_and_help, process};
 use crate::api::RABBITMQ_VERSION;
@@ -68,7 +68,7 @@ const QUEUE_GAUGES: [QueueGauge; 5] = [
     ("queue_messages", "Ready and unacknowledged messages.", |it| it.ready + it.unacknowledged),
     ("queue_messages_ready", "Messages that wait for a consumer.", |it| it.ready),
     ("queue_messages_unacked", "Messages that were delivered and not acknowledged.", |it| it.unacknowledged),
-    ("queue_messages_bytes", "Bytes of their bodies.", |it| it.bytes),
+    ("queue_messages_bytes", "Bytes of the message bodies in the queue.", |it| it.bytes),
     ("queue_consumers", "Consumers.", |it| it.consumers),
 ];
 
@@ -102,10 +102,13 @@ fn render(state: &AppState, per_queue: bool) -> Result<Vec<u8>, MetricsError> {
         .const_label("rabbitmq_node", &*state.options.node)
         .const_label("rabbitmq_cluster", cluster_name(state))
         .const_label("rabbitmq_endpoint", if per_queue { "per-object" } else { "aggregated" });
-    let build = Opts::new("rabbitmq_build_info", "The product, and the RabbitMQ whose names these are.")
-        .const_label("rabbitmq_version", RABBITMQ_VERSION)
-        .const_label("product_name", "Fairlead")
-        .const_label("product_version", env!("CARGO_PKG_VERSION"));
+    let build = Opts::new(
+        "rabbitmq_build_info",
+        "The product version, and the RabbitMQ version whose metric names are used.",
+    )
+    .const_label("rabbitmq_version", RABBITMQ_VERSION)
+    .const_label("product_name", "Fairlead")
+    .const_label("product_version", env!("CARGO_PKG_VERSION"));
     let gauges = gauges(&overview).into_iter().chain(resources(&overview, journal.as_ref()));
     let gauges = gauges.filter(|(name, ..)| !per_queue || QUEUE_GAUGES.iter().all(|it| it.0 != *name));
     let gauges = gauges.map(|(name, help, value)| (Opts::new(format!("rabbitmq_{name}"), help), value));
@@ -136,7 +139,7 @@ fn counters(overview: &Overview, journal: Option<&JournalReport>) -> Vec<Series>
     all.push(("global_messages_delivered", "Deliveries of all kinds.", delivered.iter().sum()));
     // Dashboards add both kinds of fetches to the deliveries, and show no sum if a part is missing.
     for name in ["global_messages_delivered_get_auto_ack", "channel_get"] {
-        all.push((name, "Always 0: all fetches are counted with those that are acknowledged.", 0));
+        all.push((name, "Always 0: all gets are counted as manually acknowledged.", 0));
     }
     if let Some(journal) = journal {
         all.push(("io_write_bytes", "Bytes written to the journal.", journal.written_bytes));
@@ -161,16 +164,8 @@ fn gauges(it: &Overview) -> Vec<Series> {
         ("queue_messages_unacked", "Messages delivered and not yet settled.", it.messages_unacknowledged),
         ("process_open_tcp_sockets", "Open connections.", it.connections),
         ("process_max_tcp_sockets", "The limit of connections.", it.connections_limit),
-        (
-            "alarms_memory_used_watermark",
-            "1 while publishers are stopped for memory.",
-            it.memory_alarm.into(),
-        ),
-        (
-            "alarms_free_disk_space_watermark",
-            "1 while publishers are stopped for the disk.",
-            it.disk_alarm.into(),
-        ),
+        ("alarms_memory_used_watermark", "1 while a memory alarm blocks publishers.", it.memory_alarm.into()),
+        ("alarms_free_disk_space_watermark", "1 while a disk alarm blocks publishers.", it.disk_alarm.into()),
     ]
 }
 
@@ -183,13 +178,17 @@ fn resources(overview: &Overview, journal: Option<&JournalReport>) -> impl Itera
     let (files, files_most) = open_files::count();
     let all = [
         ("process_resident_memory_bytes", "Resident memory of the process.", resident),
-        ("resident_memory_limit_bytes", "Resident memory and what messages may still take.", limit),
+        (
+            "resident_memory_limit_bytes",
+            "Resident memory plus the memory that is still available for messages.",
+            limit,
+        ),
         ("process_open_fds", "Open files.", files.map(|files| files as u64)),
         ("process_max_fds", "The limit of open files.", files_most),
         ("disk_space_available_bytes", "Free bytes of the disk.", journal.map(|it| it.free_bytes)),
         (
             "disk_space_available_limit_bytes",
-            "Free bytes below which publishers are stopped.",
+            "Free bytes below which publishers are blocked.",
             journal.map(|it| it.free_mark),
         ),
     ];

@@ -1,4 +1,4 @@
-//! `/api/feature-flags`: those of RabbitMQ's flags whose features Fairlead has. They are always on.
+//! `/api/feature-flags`: the RabbitMQ feature flags whose features Fairlead implements. They are always enabled.
 
 use crate::access::Administrator;
 use crate::answers::{Answer, Fault};
@@ -10,11 +10,11 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 const FLAGS: [(&str, &str); 6] = [
-    ("drop_unroutable_metric", "Messages that reach no queue are counted"),
+    ("drop_unroutable_metric", "Unroutable messages are counted"),
     ("empty_basic_get_metric", "Gets that find no message are counted"),
     ("implicit_default_bindings", "The default exchange reaches each queue by its name"),
     ("quorum_queue", "Queues may have the type quorum"),
-    ("user_limits", "Users may have limits of connections and channels"),
+    ("user_limits", "Users may have connection and channel limits"),
     ("virtual_host_metadata", "Virtual hosts have a description and tags"),
 ];
 

@@ -1,4 +1,4 @@
-//! `/api/global-parameters`, and `/api/cluster-name`, which is one of them.
+//! `/api/global-parameters` and `/api/cluster-name`. The cluster name is stored as a global parameter.
 
 use super::{NewParameter, not_found};
 use crate::AppState;
@@ -40,11 +40,13 @@ fn depth(value: &Value) -> usize {
 pub(crate) fn command(name: String, value: &Value) -> Result<Command, Fault> {
     if value.is_null() || depth(value) > DEPTH {
         return Err(Fault::Body(format!(
-            "value is missing or nested too deep, expected at most {DEPTH} levels"
+            "value is missing or nested too deeply, expected at most {DEPTH} levels"
         )));
     }
     if name == CLUSTER_NAME && value.as_str().is_none_or(str::is_empty) {
-        return Err(Fault::Body("the cluster's name is empty or no text, expected a text".to_owned()));
+        return Err(Fault::Body(
+            "the cluster name is invalid, expected a string that is not empty".to_owned(),
+        ));
     }
     Ok(Command::SetGlobalParameter { name, value: Some(value.to_string()) })
 }

@@ -1,5 +1,7 @@
-//! `/api/parameters`. In RabbitMQ, limits of virtual hosts and operator policies are parameters, so they are shown and
-//! set here too. Other components belong to plugins. They are refused: a shovel that is only stored moves nothing.
+//! `/api/parameters`. RabbitMQ treats virtual host limits and operator policies as parameters, so they can also be read
+//! and set here.
+//!
+//! Other components belong to RabbitMQ plugins and are rejected. Accepting a shovel, for example, would suggest that it works.
 
 pub(crate) mod features;
 pub(crate) mod global;
@@ -133,7 +135,7 @@ pub(crate) async fn put(
             let limits = body.fields().object("value")?;
             if named.name != LIMITS || limits.names().next().is_none() {
                 return Err(Fault::Body(format!(
-                    "the name is wrong or value is empty, expected the name {LIMITS:?} and some limits"
+                    "invalid parameter, expected the name {LIMITS:?} and a value with at least one limit"
                 )));
             }
             let stored = if find(&state, &named).is_ok() { Stored::Existed } else { Stored::Created };
@@ -141,7 +143,7 @@ pub(crate) async fn put(
             Ok(stored)
         }
         other => Err(Fault::Address(format!(
-            "Fairlead cannot carry out the component {other:?}, expected {HOST_LIMITS} or {OPERATOR_POLICY}"
+            "unsupported component {other:?}, expected {HOST_LIMITS} or {OPERATOR_POLICY}"
         ))),
     }
 }

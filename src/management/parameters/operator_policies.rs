@@ -1,4 +1,4 @@
-//! `/api/operator-policies`: upper limits for queues. Only administrators set them, because they bind policymakers.
+//! `/api/operator-policies`: upper limits for queues. They override regular policies, so only administrators can set them.
 
 use crate::AppState;
 use crate::access::{Administrator, Visible};

@@ -1,7 +1,7 @@
-//! Limits the number of connections. A new one replaces the one that has been idle longest.
+//! Limits the number of connections. At the limit, a new connection replaces the one that has been idle longest.
 //!
-//! Many clients ask something every few seconds and keep their connection open. If they kept their slots too,
-//! a health probe that comes later would have to wait, and the broker would be taken for dead.
+//! Many clients poll every few seconds and keep their connections open. If idle connections kept their slots, a health
+//! probe would have to wait, and the broker would be considered dead.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

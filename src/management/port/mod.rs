@@ -1,9 +1,9 @@
-//! Accepts HTTP connections. Each gets a slot and a time limit, and its requests go to the routes.
+//! Accepts HTTP connections, gives each a slot and a time limit, and passes its requests to the router.
 //!
 //! - `connection_slots`: limits the number of connections.
-//! - `request_body`: limits the memory of requests.
-//! - `startup`: answers requests while the broker still starts.
-//! - `unread`: limits the memory of answers that clients have not read.
+//! - `request_body`: limits the memory used by requests.
+//! - `startup`: responds to requests while the broker is starting.
+//! - `unread`: limits the memory used by responses that clients have not read.
 
 pub(crate) mod connection_slots;
 pub(crate) mod request_body;
@@ -62,7 +62,7 @@ pub(crate) async fn serve(
         let Ok(socket) = Arc::clone(&sockets).acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, _)) if !make_room(&stream, &all_slots) => {
-                tracing::debug!("an HTTP connection was turned away: too many files are open");
+                tracing::debug!("HTTP connection rejected: too many open files");
             }
             Ok((stream, peer)) => {
                 // A listener for IPv6 and IPv4 sees IPv4 clients as mapped IPv6 addresses.
@@ -85,7 +85,7 @@ pub(crate) async fn serve(
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "an HTTP connection could not be accepted");
+                tracing::warn!(%error, "failed to accept an HTTP connection");
                 tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
@@ -131,7 +131,7 @@ async fn shake_hands(
         accepted = timeout(HEADER_TIME, tls.accept_http(stream)) => accepted.ok()?,
         _ = evicted => return None,
     };
-    accepted.inspect_err(|error| tracing::debug!(%error, "an HTTPS connection was turned away")).ok()
+    accepted.inspect_err(|error| tracing::debug!(%error, "HTTPS connection rejected")).ok()
 }
 
 /// Answers the requests of one connection, until it ends or its slot is given to another.

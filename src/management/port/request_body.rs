@@ -1,4 +1,4 @@
-//! Reads the bodies of requests within one memory budget, and disposes of bodies that no route has read.
+//! Reads request bodies within a shared memory budget, and discards bodies that no handler has read.
 
 use crate::answers::Fault;
 use axum::body::{Body, HttpBody};
@@ -105,8 +105,7 @@ impl RequestBody {
 
     /// Reads a body of at most `max_bytes`, and reserves memory for so many `copies` of it.
     pub(crate) async fn read(&self, max_bytes: usize, copies: usize) -> Result<Vec<u8>, Fault> {
-        let broken =
-            || Fault::Body(format!("the body did not come whole, or has more than {max_bytes} bytes"));
+        let broken = || Fault::Body(format!("the body is incomplete or has more than {max_bytes} bytes"));
         let announced = self.announced_bytes();
         if announced > max_bytes {
             return Err(broken());
@@ -130,7 +129,8 @@ impl RequestBody {
             }
             Ok::<(), Fault>(())
         };
-        let too_slow = |_| Fault::Body(format!("the body was not there after {} s", BODY_TIMEOUT.as_secs()));
+        let too_slow =
+            |_| Fault::Body(format!("the body was not received within {} s", BODY_TIMEOUT.as_secs()));
         timeout(BODY_TIMEOUT, collect).await.map_err(too_slow)??;
         self.state().is_complete = true;
         Ok(bytes)

@@ -1,8 +1,7 @@
-//! Answers HTTP requests while the broker starts.
+//! Responds to HTTP requests while the broker is starting.
 //!
-//! A start reads the journal first. Meanwhile health probes hear that the process lives and how far the start
-//! is. After [`StartupServer::serve_broker`], all requests go to the broker's routes, also those of
-//! connections that were opened before.
+//! During recovery, the liveness probe succeeds and all other requests report the progress of reading the journal. After
+//! [`StartupServer::serve_broker`], all requests go to the broker's routes, including those on existing connections.
 
 use super::connection_slots::AllSlots;
 use crate::model::ErrorBody;

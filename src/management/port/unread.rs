@@ -1,7 +1,7 @@
-//! Limits the memory of answers that clients have not read yet.
+//! Limits the memory used by responses that clients have not read yet.
 //!
-//! A list of a large broker takes tens of megabytes, and a client may ask for one and never read it. While
-//! too many bytes are unread, the next request waits before its answer is made.
+//! A list from a large broker takes tens of megabytes, and a client may request one and never read it. While too many
+//! bytes are unread, new requests wait before their handlers run.
 
 use crate::answers::Fault;
 use axum::body::{Body, Bytes, to_bytes};

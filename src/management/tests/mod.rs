@@ -1,4 +1,4 @@
-//! Tests of the HTTP API, with requests as clients send them. The broker keeps nothing on disk.
+//! Tests that send HTTP requests to the router of an in-memory broker.
 
 mod access;
 mod changes;

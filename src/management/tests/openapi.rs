@@ -1,4 +1,5 @@
-//! The OpenAPI document against the router. tests/operations/management holds it against the answers.
+//! Compares the OpenAPI document with the router and with request validation. The tests in tests/operations/management
+//! compare it with the responses.
 
 use super::*;
 use serde_json::json;

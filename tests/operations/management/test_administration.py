@@ -66,12 +66,12 @@ def test_parameters_are_stored_or_refused(node, api, end):
     api.put("vhost-limits/%2F/max-connections", value=9)
     api.put("parameters/vhost-limits/%2F/limits", value={"max-queues": 7})
     for path, value, reason in [
-        ("parameters/shovel/%2F/s", {}, 'cannot carry out the component "shovel"'),
+        ("parameters/shovel/%2F/s", {}, 'unsupported component "shovel"'),
         ("parameters/vhost-limits/%2F/limits", {"max-bytes": 1, "max-publish-rate": 0}, "1 at least"),
         ("parameters/operator_policy/%2F/p", {"pattern": "", "definition": {"dead-letter-exchange": "x"}}, "unsupported key"),
         ("global-parameters/owner", "x" * 20_000, "16384 at most"),
         ("global-parameters/owner", json.loads("[" * 20 + "]" * 20), "too deep"),
-        ("global-parameters/cluster_name", 1, "expected a text"),
+        ("global-parameters/cluster_name", 1, "expected a string"),
     ]:
         assert reason in api.refused(400, "PUT", path, value=value)
     node.restart(end)

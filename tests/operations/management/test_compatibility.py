@@ -102,7 +102,7 @@ def test_the_audit_log_has_exports_passwords_and_policies(node, api):
         api.put("users/ann", password=password)
         logged(node, "user changed", f'password="{word}"')
     api.put("policies/%2F/p", pattern="^all", definition={"message-ttl": 0})
-    logged(node, "policy made", "^all", "message-ttl")
+    logged(node, "policy created", "^all", "message-ttl")
 
 
 def test_a_typo_gets_a_warning_with_the_nearest_name(node, api, tmp_path):

@@ -97,7 +97,7 @@ def test_the_largest_message_comes_back_whole(ctl):
 
 def test_a_password_in_the_address_logs_in_and_is_not_repeated(node, api):
     api.add_user("ann")
-    for password, expected in [("secret", "user 'ann' has none of the tags"), ("mistaken", "--user")]:
+    for password, expected in [("secret", "user 'ann' needs one of these tags"), ("mistaken", "--user")]:
         url = node.http.replace("//", f"//ann:{password}@")
         error = subprocess.run([binary(), "ctl", "--url", url, "users", "list"], capture_output=True, text=True, timeout=TIMEOUT).stderr
         assert expected in error and password not in error

@@ -84,7 +84,7 @@ def test_a_replaced_password_does_not_log_in(node, api, way, fields):
 def test_an_unusable_hash_removes_the_password(node, api):
     api.add_user("ann")
     imported = api.post("definitions", users=[{"name": "ann", "password_hash": "$2a$x", "hashing_algorithm": "rabbit_password_hashing_bcrypt"}])
-    assert "the user has none" in imported["left_out"][0] and not logs_in(node, "ann:secret")
+    assert "the user now has no password" in imported["left_out"][0] and not logs_in(node, "ann:secret")
 
 
 def test_our_own_exports_keep_the_passwords_that_they_lack(node, api):

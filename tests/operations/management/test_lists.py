@@ -73,7 +73,7 @@ def test_what_is_wrong_or_not_there_is_named(node, api):
         assert reason in api.refused(status, "GET", path)
     with pytest.raises(HTTPError) as refused:
         urlopen(node.http + "/metrics", b"")
-    assert b'"reason":"the address does not know the method POST"' in refused.value.read()
+    assert b'"reason":"method POST is not allowed for this path"' in refused.value.read()
 
 
 def test_a_virtual_host_named_detailed_keeps_its_address(api):

@@ -54,7 +54,7 @@ def test_bad_requests_are_refused_with_their_fault(node, api):
     for change, reason in [
         ({}, "full"),
         ({"routing_key": "k" * 256}, "routing_key has 256 bytes"),
-        ({"payload": "!", "payload_encoding": "base64"}, "no base64"),
+        ({"payload": "!", "payload_encoding": "base64"}, "not valid base64"),
         ({"properties": {"user_id": "other"}}, "user id 'other'"),
         ({"properties": {"expiration": "soon"}}, "invalid expiration"),
         ({"properties": {"type": "t" * 256}}, "type has 256 bytes"),
@@ -66,7 +66,7 @@ def test_bad_requests_are_refused_with_their_fault(node, api):
     assert "ackmode is missing" in api.refused(400, "POST", "queues/%2F/q/get")
     assert "selector, character" in api.refused(400, "POST", "queues/%2F/q/browse", selector="n >")
     assert "unknown field 'selektor'" in api.refused(400, "POST", "queues/%2F/q/retry", selektor="n = 1")
-    assert "itself" in api.refused(400, "POST", "queues/%2F/q/move", destination="q")
+    assert "is the source queue" in api.refused(400, "POST", "queues/%2F/q/move", destination="q")
     assert "queue 'x'" in api.refused(404, "POST", "queues/%2F/q/move", destination="x")
     assert numbers(api, "q") == [0]
 
@@ -85,7 +85,7 @@ def test_a_publish_is_held_to_the_message_size_in_force(node, api):
 
 
 def test_large_publishes_have_bounds_that_small_ones_pass(node, api):
-    assert "beside the payload" in api.refused(400, "POST", PUBLISH, routing_key="\\", more=[0] * 400_000, payload="")
+    assert "excluding the payload" in api.refused(400, "POST", PUBLISH, routing_key="\\", more=[0] * 400_000, payload="")
     assert "more than 12582912 bytes" in api.request("POST", PUBLISH, b" " * ((12 << 20) + 1))[1]["reason"]
     head = f"POST /api/{PUBLISH} HTTP/1.1\r\nHost: localhost\r\nAuthorization: {api.login['Authorization']}\r\n"
     with ExitStack() as stack:

@@ -1,5 +1,7 @@
-//! `/api/bindings/VHOST/e/SOURCE/q/QUEUE` and `/e/SOURCE/e/EXCHANGE`: the bindings between an exchange and
-//! its destination. Each binding has an address of its own, which ends with its `properties_key`.
+//! `/api/bindings`: shows, creates and deletes bindings.
+//!
+//! The bindings between an exchange and a destination are under `VHOST/e/SOURCE/q/QUEUE` or `VHOST/e/SOURCE/e/EXCHANGE`.
+//! The path of a single binding ends with its `properties_key`.
 
 pub(crate) mod properties_key;
 

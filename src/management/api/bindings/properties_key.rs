@@ -1,11 +1,11 @@
-//! The `properties_key` of a binding: the last segment of its address, which tells it from other bindings
-//! between the same exchange and destination.
+//! The `properties_key` of a binding: the last segment of its path, which distinguishes it from other bindings between
+//! the same exchange and destination.
 //!
-//! As with RabbitMQ, the key is the percent-encoded routing key, so that it can be part of an address as it
-//! is. `~` stands for an empty routing key, and if the binding has arguments, `~` and a hash follow.
+//! As in RabbitMQ, the key is the percent-encoded routing key, so it can be used in a path unchanged. `~` stands for an
+//! empty routing key. If the binding has arguments, `~` and a hash are appended.
 //!
-//! Many clients encode the key once more all the same. Either way it must lead to the same binding. That is
-//! why a routing key that itself contains `%` or `~` gets a hash too.
+//! Many clients encode the key a second time, and both forms must identify the same binding. A routing key that contains
+//! `%` or `~` therefore also gets a hash.
 
 use crate::to_json;
 use fairlead_kernel::settings::Binding;

@@ -1,7 +1,7 @@
-//! Reads the JSON object of a request's body, field by field.
+//! Reads the JSON object in a request body, field by field.
 //!
-//! An error names the field, its value and what was expected. As with RabbitMQ, booleans and numbers may be
-//! given as text, an empty body counts as an empty object, and unknown fields are ignored.
+//! An error names the field, its value and the expected value. As in RabbitMQ, booleans and numbers may be given as
+//! strings, an empty body counts as an empty object, and unknown fields are ignored.
 
 mod body;
 pub(crate) mod json_size;
@@ -51,7 +51,7 @@ impl Fields {
         let rest = size.bytes - size.longest_string;
         if rest > BODY_BYTES {
             return Err(Fault::Body(format!(
-                "the body has {rest} bytes beside the payload, expected {BODY_BYTES} at most"
+                "the body has {rest} bytes excluding the payload, expected at most {BODY_BYTES}"
             )));
         }
         size.check()?;
@@ -68,7 +68,7 @@ impl Fields {
         match serde_json::from_slice(body) {
             Ok(Json::Object(fields)) => Ok(Fields(fields)),
             Ok(other) => Err(Fault::Body(format!("the body is {}, expected an object", kind_of(&other)))),
-            Err(error) => Err(Fault::Body(format!("the body is no JSON: {error}"))),
+            Err(error) => Err(Fault::Body(format!("the body is not valid JSON: {error}"))),
         }
     }
 
@@ -91,19 +91,19 @@ impl Fields {
     pub(crate) fn text(&self, name: &str) -> Result<Option<String>, Fault> {
         let text = |value: &Json| match value {
             Json::String(text) => Ok(text.clone()),
-            other => Err(wrong(name, other, "a text")),
+            other => Err(wrong(name, other, "a string")),
         };
         self.get(name).map(text).transpose()
     }
 
     /// Reads a secret text. An error does not repeat its value.
     pub(crate) fn secret(&self, name: &str) -> Result<Option<String>, Fault> {
-        self.text(name).map_err(|_| Fault::Body(format!("{name} is no text, expected one")))
+        self.text(name).map_err(|_| Fault::Body(format!("{name} is not a string")))
     }
 
     /// Reads a text that must be there.
     pub(crate) fn needed_text(&self, name: &str) -> Result<String, Fault> {
-        self.text(name)?.ok_or_else(|| Fault::Body(format!("{name} is missing, expected a text")))
+        self.text(name)?.ok_or_else(|| Fault::Body(format!("{name} is missing, expected a string")))
     }
 
     /// Reads a boolean; false if it is missing.
@@ -147,9 +147,9 @@ impl Fields {
 
     /// Reads a list of words. It may also be one text with commas between them.
     pub(crate) fn words(&self, name: &str) -> Result<Option<Vec<String>>, Fault> {
-        const EXPECTED: &str = "a list of texts, or a text with commas between them";
+        const EXPECTED: &str = "a list of strings, or a comma-separated string";
         let word =
-            |value: &Json| value.as_str().map(str::to_owned).ok_or_else(|| wrong(name, value, "a text"));
+            |value: &Json| value.as_str().map(str::to_owned).ok_or_else(|| wrong(name, value, "a string"));
         let words = |value: &Json| match value {
             Json::Array(items) => items.iter().map(word).collect(),
             Json::String(text) => {
@@ -196,7 +196,7 @@ impl Fields {
 /// Converts JSON to an AMQP value. Whole numbers become 64 bits wide.
 fn to_value(name: &str, value: &Json, depth: usize) -> Result<Value, Fault> {
     if depth == 0 {
-        return Err(Fault::Body(format!("{name} is nested too deep, expected at most {DEPTH} levels")));
+        return Err(Fault::Body(format!("{name} is nested too deeply, expected at most {DEPTH} levels")));
     }
     match value {
         Json::Null => Ok(Value::Void),
@@ -204,7 +204,7 @@ fn to_value(name: &str, value: &Json, depth: usize) -> Result<Value, Fault> {
         Json::Number(number) => match (number.as_i64(), number.as_f64()) {
             (Some(number), _) => Ok(Value::Int64(number)),
             (None, Some(float)) if !number.is_u64() => Ok(Value::Float64(float)),
-            _ => Err(wrong(name, value, "a whole number of 64 bits with a sign")),
+            _ => Err(wrong(name, value, "a signed 64-bit integer")),
         },
         Json::String(text) => Ok(Value::Text(text.clone())),
         Json::Array(items) => items
@@ -277,8 +277,8 @@ mod tests {
         let faults = [
             (given.flag("a").unwrap_err(), "a is a list, expected true or false"),
             (given.integer("n", 0, 9).unwrap_err(), "n is 10, expected a whole number from 0 to 9"),
-            (given.text("a").unwrap_err(), "a is a list, expected a text"),
-            (given.needed_text("b").unwrap_err(), "b is missing, expected a text"),
+            (given.text("a").unwrap_err(), "a is a list, expected a string"),
+            (given.needed_text("b").unwrap_err(), "b is missing, expected a string"),
             (given.choice("n", &[("x", 1), ("y", 2)]).unwrap_err(), "n is 10, expected one of x, y"),
             (Fields::parse(b"[]").unwrap_err(), "the body is a list, expected an object"),
         ];
@@ -286,7 +286,9 @@ mod tests {
             assert_eq!(fault.to_string(), expected);
         }
         assert!(given.flag("long").unwrap_err().to_string().len() < 300);
-        assert!(Fields::parse(b"{\"a\"").unwrap_err().to_string().starts_with("the body is no JSON: "));
+        assert!(
+            Fields::parse(b"{\"a\"").unwrap_err().to_string().starts_with("the body is not valid JSON: ")
+        );
     }
 
     #[test]
