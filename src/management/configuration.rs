@@ -1,8 +1,7 @@
-//! Shows which configuration is in force, and whether the newest one was accepted. This is for operators who
-//! have changed a file and want to know.
+//! Reports which configuration is active, and whether the latest reload succeeded.
 //!
-//! The broker reports each reading here, and `/api/configuration` and `/metrics` show it. They show names of
-//! keys, no values, so there are no secrets in them.
+//! The broker records each reload here, and `/api/configuration` and `/metrics` expose the result. They contain the names
+//! of keys but not their values, so they reveal no secrets.
 
 use crate::AppState;
 use crate::access::Monitor;
@@ -10,12 +9,12 @@ use crate::metrics::journal::{counter, gauge};
 use axum::Json;
 use axum::extract::State;
 use prometheus::proto::MetricFamily;
+use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::{Value, json};
 use std::sync::{Mutex, PoisonError};
 
 /// A configuration file, as it was read.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct File {
     /// The path of the file.
     pub name: String,
@@ -35,12 +34,13 @@ pub struct Loaded {
     pub waiting_for_restart: Vec<String>,
 }
 
-/// A configuration that was refused.
-#[derive(Clone, Debug, Serialize)]
+/// A configuration that was rejected.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[schemars(rename = "RefusedConfiguration")]
 pub struct Refused {
-    /// What is wrong with the configuration, and where.
+    /// The error and its location.
     pub message: String,
-    /// The files that it was read from, as far as they could be read.
+    /// The files that could be read.
     pub files: Vec<File>,
 }
 
@@ -97,32 +97,40 @@ impl Configuration {
         let loaded_at = known.loaded.at as f64 / 1000.0;
         let waiting = known.loaded.waiting_for_restart.len() as f64;
         [
-            gauge("configuration_loaded_timestamp_seconds", "When the one in force was read.", loaded_at),
+            gauge(
+                "configuration_loaded_timestamp_seconds",
+                "Time at which the active configuration was loaded.",
+                loaded_at,
+            ),
             gauge(
                 "configuration_refused",
-                "1 while the newest configuration is wrong and an older one in force.",
+                "1 while the newest configuration is invalid and an older one is active.",
                 f64::from(u8::from(known.refused.is_some())),
             ),
             gauge("configuration_waiting_for_restart", "Changed keys that need a restart.", waiting),
-            counter("configuration_reloads", "Times that it was read again and taken.", known.reloads as f64),
-            counter(
-                "configuration_refusals",
-                "Times that it was read again and refused.",
-                known.refusals as f64,
-            ),
+            counter("configuration_reloads", "Successful configuration reloads.", known.reloads as f64),
+            counter("configuration_refusals", "Rejected configuration reloads.", known.refusals as f64),
         ]
     }
 }
 
-/// Answers `/api/configuration`.
-pub(crate) async fn configuration(State(state): State<AppState>, _: Monitor) -> Json<Value> {
+/// The active configuration, and the reason why a newer one was rejected.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Configuration")]
+pub(crate) struct ConfigurationStatus {
+    files: Vec<File>,
+    /// Milliseconds since 1970.
+    loaded_at: u64,
+    error: Option<Refused>,
+    /// The changed keys that only take effect after a restart.
+    waiting_for_restart: Vec<String>,
+}
+
+/// Handles `/api/configuration`.
+pub(crate) async fn configuration(State(state): State<AppState>, _: Monitor) -> Json<ConfigurationStatus> {
     let Known { loaded, refused, .. } = state.options.configuration.known();
-    Json(json!({
-        "files": loaded.files,
-        "loaded_at": loaded.at,
-        "error": refused,
-        "waiting_for_restart": loaded.waiting_for_restart,
-    }))
+    let Loaded { files, at, waiting_for_restart } = loaded;
+    Json(ConfigurationStatus { files, loaded_at: at, error: refused, waiting_for_restart })
 }
 
 #[cfg(test)]

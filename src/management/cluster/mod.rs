@@ -1,13 +1,14 @@
-//! `/api/cluster`: the cluster as this node sees it, and what administrators may tell it.
+//! `/api/cluster`: the cluster status as this node sees it, and the commands to bootstrap the cluster and remove a node.
 //!
-//! - `metrics`: the same for Prometheus.
+//! - `metrics`: the cluster status as Prometheus metrics.
 
 mod metrics;
 
 use crate::AppState;
 use crate::access::{Administrator, Caller};
-use crate::answers::Fault;
-use crate::api::Fields;
+use crate::answers::{Answer, Fault};
+use crate::api::fields::{Body, Fields, FromFields};
+use crate::model::{self, Empty};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -15,7 +16,7 @@ use fairlead_cluster::{Error, Node, NodeState, NodeStatus};
 use fairlead_engine::Broker;
 use fairlead_engine::report::NotReady;
 use fairlead_kernel::refusal::Unavailable;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -60,16 +61,20 @@ impl Cluster {
         } else if !self.started.load(Ordering::Acquire) {
             add(true, "not_joined", "this node has not imported its definitions");
         } else if status.cut_off {
-            add(true, "cut_off", "this node is cut off from its cluster, and has stopped publishers");
+            add(true, "cut_off", "this node is partitioned from its cluster and has blocked publishers");
         } else if !status.has_majority {
-            add(false, "no_majority", "nothing can be declared or deleted until more nodes are back");
+            add(
+                false,
+                "no_majority",
+                "nothing can be declared or deleted until a majority of the nodes is available",
+            );
         }
         if status
             .nodes
             .iter()
             .any(|node| node.name != status.name && is_member(node) && node.state != NodeState::Up)
         {
-            add(false, "node_away", "another node is away, and its queues cannot be used");
+            add(false, "node_away", "another node is unavailable, so its queues cannot be used");
         }
         reasons
     }
@@ -135,30 +140,60 @@ pub(crate) fn code(error: &Error) -> (StatusCode, &'static str) {
 }
 
 /// Shows the cluster.
-pub(crate) async fn status(State(state): State<AppState>, caller: Caller) -> Result<Json<Value>, Fault> {
+pub(crate) async fn status(
+    State(state): State<AppState>,
+    caller: Caller,
+) -> Answer<Json<model::cluster::Cluster>> {
     caller.check_sees_all()?;
     let cluster = of(&state)?;
-    let mut status = json!(cluster.node.status());
+    let status = cluster.node.status();
     // The hash takes the longer the more is declared.
     let broker = Arc::clone(&cluster.broker);
     let map = tokio::task::spawn_blocking(move || broker.map_hash()).await.map_err(|_| Fault::Ending)?;
-    status["map"] = json!(map.map(|(index, hash)| json!({ "index": index, "hash": format!("{hash:016x}") })));
-    Ok(Json(status))
+    Ok(Json(model::cluster::Cluster::new(status, map)))
+}
+
+/// The node to remove.
+#[derive(JsonSchema)]
+pub(crate) struct Forget {
+    name: String,
+    /// Remove the node even if the cluster has no majority.
+    #[serde(default)]
+    lost: bool,
+}
+
+impl FromFields for Forget {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(Forget { name: fields.needed_text("name")?, lost: fields.flag("lost")? })
+    }
+}
+
+/// The peers to bootstrap the cluster without.
+#[derive(JsonSchema)]
+pub(crate) struct Found {
+    without: Vec<String>,
+}
+
+impl FromFields for Found {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        let missing = || Fault::Body("without is missing or empty, expected a list of node names".to_owned());
+        Ok(Found { without: fields.words("without")?.filter(|names| !names.is_empty()).ok_or_else(missing)? })
+    }
 }
 
 /// Removes a node that will never come back, and its queues.
 pub(crate) async fn forget(
     State(state): State<AppState>,
     Administrator(by): Administrator,
-    fields: Fields,
-) -> Result<Json<Value>, Fault> {
-    let (name, lost) = (fields.needed_text("name")?, fields.flag("lost")?);
+    body: Body<Forget>,
+) -> Answer<Json<Empty>> {
+    let Forget { name, lost } = body.parse()?;
     let node = of(&state)?.node.clone();
     // In a task of its own, so that it is finished and audited also if the client leaves.
     let forgetting = tokio::spawn(async move {
         node.forget(&name, lost).await?;
-        warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, node = name, lost, "a node was forgotten");
-        Ok(Json(json!({})))
+        warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, node = name, lost, "node removed from the cluster");
+        Ok(Json(Empty {}))
     });
     forgetting.await.map_err(|_| Fault::Ending)?
 }
@@ -167,12 +202,10 @@ pub(crate) async fn forget(
 pub(crate) async fn found(
     State(state): State<AppState>,
     Administrator(by): Administrator,
-    fields: Fields,
-) -> Result<Json<Value>, Fault> {
-    let without = fields.words("without")?.filter(|names| !names.is_empty());
-    let without = without
-        .ok_or_else(|| Fault::Body("without is missing or empty, expected names of nodes".to_owned()))?;
+    body: Body<Found>,
+) -> Answer<Json<Empty>> {
+    let Found { without } = body.parse()?;
     of(&state)?.node.found_without(&without)?;
-    warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, ?without, "told to found the cluster without some peers");
-    Ok(Json(json!({})))
+    warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, ?without, "cluster bootstrap requested without some peers");
+    Ok(Json(Empty {}))
 }

@@ -1,16 +1,19 @@
-//! Reads the JSON object of a request's body, field by field.
+//! Reads the JSON object in a request body, field by field.
 //!
-//! An error names the field, its value and what was expected. As with RabbitMQ, booleans and numbers may be
-//! given as text, an empty body counts as an empty object, and unknown fields are ignored.
+//! An error names the field, its value and the expected value. As in RabbitMQ, booleans and numbers may be given as
+//! strings, an empty body counts as an empty object, and unknown fields are ignored.
 
+mod body;
 pub(crate) mod json_size;
+
+pub(crate) use body::{Body, FromFields, LargeBody};
 
 use self::json_size::JsonSize;
 use crate::answers::Fault;
 use crate::port::request_body::RequestBody;
-use axum::extract::FromRequestParts;
-use axum::http::request::Parts;
 use fairlead_kernel::Value;
+use schemars::{Schema, SchemaGenerator, json_schema};
+use serde::Serialize;
 use serde_json::{Map, Value as Json};
 
 /// The largest body that is read, in bytes.
@@ -23,14 +26,20 @@ const DEPTH: usize = 16;
 const SHOWN: usize = 200;
 
 /// A JSON object.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub(crate) struct Fields(Map<String, Json>);
 
-impl<S: Sync> FromRequestParts<S> for Fields {
-    type Rejection = Fault;
+/// Named AMQP values, in the form that the engine takes.
+pub(crate) type Arguments = Vec<(String, Value)>;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Fields, Fault> {
-        Fields::read(&RequestBody::from_request_parts(parts, state).await?, BODY_BYTES).await
+/// The schema of a field that [`Fields::words`] reads.
+pub(crate) fn words_schema(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({ "anyOf": [{ "type": "array", "items": { "type": "string" } }, { "type": "string" }] })
+}
+
+impl From<Map<String, Json>> for Fields {
+    fn from(fields: Map<String, Json>) -> Fields {
+        Fields(fields)
     }
 }
 
@@ -42,7 +51,7 @@ impl Fields {
         let rest = size.bytes - size.longest_string;
         if rest > BODY_BYTES {
             return Err(Fault::Body(format!(
-                "the body has {rest} bytes beside the payload, expected {BODY_BYTES} at most"
+                "the body has {rest} bytes excluding the payload, expected at most {BODY_BYTES}"
             )));
         }
         size.check()?;
@@ -59,7 +68,7 @@ impl Fields {
         match serde_json::from_slice(body) {
             Ok(Json::Object(fields)) => Ok(Fields(fields)),
             Ok(other) => Err(Fault::Body(format!("the body is {}, expected an object", kind_of(&other)))),
-            Err(error) => Err(Fault::Body(format!("the body is no JSON: {error}"))),
+            Err(error) => Err(Fault::Body(format!("the body is not valid JSON: {error}"))),
         }
     }
 
@@ -82,19 +91,19 @@ impl Fields {
     pub(crate) fn text(&self, name: &str) -> Result<Option<String>, Fault> {
         let text = |value: &Json| match value {
             Json::String(text) => Ok(text.clone()),
-            other => Err(wrong(name, other, "a text")),
+            other => Err(wrong(name, other, "a string")),
         };
         self.get(name).map(text).transpose()
     }
 
     /// Reads a secret text. An error does not repeat its value.
     pub(crate) fn secret(&self, name: &str) -> Result<Option<String>, Fault> {
-        self.text(name).map_err(|_| Fault::Body(format!("{name} is no text, expected one")))
+        self.text(name).map_err(|_| Fault::Body(format!("{name} is not a string")))
     }
 
     /// Reads a text that must be there.
     pub(crate) fn needed_text(&self, name: &str) -> Result<String, Fault> {
-        self.text(name)?.ok_or_else(|| Fault::Body(format!("{name} is missing, expected a text")))
+        self.text(name)?.ok_or_else(|| Fault::Body(format!("{name} is missing, expected a string")))
     }
 
     /// Reads a boolean; false if it is missing.
@@ -138,9 +147,9 @@ impl Fields {
 
     /// Reads a list of words. It may also be one text with commas between them.
     pub(crate) fn words(&self, name: &str) -> Result<Option<Vec<String>>, Fault> {
-        const EXPECTED: &str = "a list of texts, or a text with commas between them";
+        const EXPECTED: &str = "a list of strings, or a comma-separated string";
         let word =
-            |value: &Json| value.as_str().map(str::to_owned).ok_or_else(|| wrong(name, value, "a text"));
+            |value: &Json| value.as_str().map(str::to_owned).ok_or_else(|| wrong(name, value, "a string"));
         let words = |value: &Json| match value {
             Json::Array(items) => items.iter().map(word).collect(),
             Json::String(text) => {
@@ -174,21 +183,20 @@ impl Fields {
     }
 
     /// Reads the arguments of a declaration, as an AMQP 0-9-1 client would send them.
-    pub(crate) fn arguments(&self) -> Result<Vec<(String, Value)>, Fault> {
-        self.table("arguments")
+    pub(crate) fn arguments(&self) -> Result<Arguments, Fault> {
+        self.object("arguments")?.to_table()
     }
 
-    /// Reads a nested object as a field table of AMQP 0-9-1.
-    pub(crate) fn table(&self, name: &str) -> Result<Vec<(String, Value)>, Fault> {
-        let fields = self.object(name)?;
-        fields.0.iter().map(|(name, value)| Ok((name.clone(), to_value(name, value, DEPTH)?))).collect()
+    /// Converts this object to an AMQP 0-9-1 field table.
+    pub(crate) fn to_table(&self) -> Result<Arguments, Fault> {
+        self.0.iter().map(|(name, value)| Ok((name.clone(), to_value(name, value, DEPTH)?))).collect()
     }
 }
 
 /// Converts JSON to an AMQP value. Whole numbers become 64 bits wide.
 fn to_value(name: &str, value: &Json, depth: usize) -> Result<Value, Fault> {
     if depth == 0 {
-        return Err(Fault::Body(format!("{name} is nested too deep, expected at most {DEPTH} levels")));
+        return Err(Fault::Body(format!("{name} is nested too deeply, expected at most {DEPTH} levels")));
     }
     match value {
         Json::Null => Ok(Value::Void),
@@ -196,7 +204,7 @@ fn to_value(name: &str, value: &Json, depth: usize) -> Result<Value, Fault> {
         Json::Number(number) => match (number.as_i64(), number.as_f64()) {
             (Some(number), _) => Ok(Value::Int64(number)),
             (None, Some(float)) if !number.is_u64() => Ok(Value::Float64(float)),
-            _ => Err(wrong(name, value, "a whole number of 64 bits with a sign")),
+            _ => Err(wrong(name, value, "a signed 64-bit integer")),
         },
         Json::String(text) => Ok(Value::Text(text.clone())),
         Json::Array(items) => items
@@ -269,8 +277,8 @@ mod tests {
         let faults = [
             (given.flag("a").unwrap_err(), "a is a list, expected true or false"),
             (given.integer("n", 0, 9).unwrap_err(), "n is 10, expected a whole number from 0 to 9"),
-            (given.text("a").unwrap_err(), "a is a list, expected a text"),
-            (given.needed_text("b").unwrap_err(), "b is missing, expected a text"),
+            (given.text("a").unwrap_err(), "a is a list, expected a string"),
+            (given.needed_text("b").unwrap_err(), "b is missing, expected a string"),
             (given.choice("n", &[("x", 1), ("y", 2)]).unwrap_err(), "n is 10, expected one of x, y"),
             (Fields::parse(b"[]").unwrap_err(), "the body is a list, expected an object"),
         ];
@@ -278,7 +286,9 @@ mod tests {
             assert_eq!(fault.to_string(), expected);
         }
         assert!(given.flag("long").unwrap_err().to_string().len() < 300);
-        assert!(Fields::parse(b"{\"a\"").unwrap_err().to_string().starts_with("the body is no JSON: "));
+        assert!(
+            Fields::parse(b"{\"a\"").unwrap_err().to_string().starts_with("the body is not valid JSON: ")
+        );
     }
 
     #[test]
