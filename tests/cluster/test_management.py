@@ -83,7 +83,7 @@ def test_a_queue_whose_node_is_away(members):
     assert "c2" in c1.api.refused(503, "POST", "queues/%2F/far/get", count=1, ackmode="ack_requeue_true", encoding="auto")
     message = {"routing_key": "far", "properties": {}, "payload": "", "payload_encoding": "string"}
     assert "c2" in c1.api.refused(503, "POST", "exchanges/%2F/amq.default/publish", **message)
-    assert "away" in c1.api.post("queues/%2F/near/move", destination="far")["stopped"]
+    assert "its node is unavailable" in c1.api.post("queues/%2F/near/move", destination="far")["stopped"]
     assert get_bodies(c1.channel(), "near", 1) == [b"stays"]
     c1.kill()
     assert "joined" in c1.start().api.refused(503, "POST", "queues/%2F/near/move", destination="far")
@@ -153,5 +153,5 @@ def test_all_nodes_may_have_the_same_definitions_and_topology(members, tmp_path)
 def test_a_single_broker_says_that_it_has_no_cluster(members):
     (single,) = members.planned(1)
     single.section = None
-    assert "no node of a cluster" in single.start().ctl("status", code=1)
+    assert "clustering is not enabled" in single.start().ctl("status", code=1)
     assert not [metric for metric in single.metrics() if metric.startswith("fairlead_cluster")]

@@ -71,9 +71,9 @@ fn ctl_logs_in_where_the_machine_itself_is_not_trusted() {
         (output.status.code(), String::from_utf8(output.stderr).unwrap())
     };
     let (code, told) = run(&[]);
-    assert!(code == Some(1) && told.contains("since management.trust_loopback is false"), "{told}");
+    assert!(code == Some(1) && told.contains("because management.trust_loopback is false"), "{told}");
     let (code, told) = run(&["--user", "guest:wrong"]);
-    assert!(code == Some(1) && told.contains("the name or the password is wrong"), "{told}");
+    assert!(code == Some(1) && told.contains("wrong user name or password"), "{told}");
     assert_eq!(run(&["--user", "guest:guest"]), (Some(0), String::new()));
 }
 

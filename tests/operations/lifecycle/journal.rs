@@ -123,7 +123,7 @@ fn a_snapshot_of_a_running_broker_starts() {
     };
     let (answer, error, code) = snapshot(&copy);
     assert!(code == 0 && answer.starts_with("copied the journal"), "{code}: {answer}{error}");
-    await_line(&broker, &["INFO", "snapshot made", copy.to_str().unwrap()]);
+    await_line(&broker, &["INFO", "snapshot completed", copy.to_str().unwrap()]);
     let (_, error, code) = snapshot(&copy);
     assert!(code == 1 && error.contains("copy is not empty"), "{code}: {error}");
     // A folder there would be in a segment's place at the next start.
