@@ -211,7 +211,7 @@ return (StatusCode::OK, json!({ "owner": crate::context::MANAGER }).to_string())
         (outcome, seen)
     }
 
-    const OTHERWISE: &str = "queue 'q': it exists with x-max-length 7, and x-max-length 9 is declared";
+    const OTHERWISE: &str = "queue 'q': it exists with x-max-length 7, but is declared with x-max-length 9";
 
     #[tokio::test]
     async fn a_different_existing_queue_stays_and_both_values_are_reported() {

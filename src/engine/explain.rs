@@ -9,7 +9,7 @@ pub fn explain(refusal: &Refusal) -> String {
     match refusal {
         Refusal::Inequivalent { difference, .. } => explain_difference(difference),
         Refusal::TooMany { bound, limit } => {
-            format!("there may be {limit} {} at most", describe_bound(*bound))
+            format!("the limit of {limit} {} is reached", describe_bound(*bound))
         }
         Refusal::NotFound(..)
         | Refusal::Locked(_)
@@ -38,20 +38,20 @@ pub fn explain(refusal: &Refusal) -> String {
 fn explain_difference(difference: &Difference) -> String {
     match difference {
         Difference::Kind { received, current } => {
-            format!("it exists with the type {current}, and the type {received} is declared")
+            format!("it exists with type {current}, but is declared with type {received}")
         }
         Difference::Flag { name, received, current } => {
-            format!("it exists with {name} {current}, and {name} {received} is declared")
+            format!("it exists with {name} {current}, but is declared with {name} {received}")
         }
         Difference::Argument { name, received: Some(received), current: Some(current) } => {
             let (received, current) = (describe_value(received), describe_value(current));
-            format!("it exists with {name} {current}, and {name} {received} is declared")
+            format!("it exists with {name} {current}, but is declared with {name} {received}")
         }
         Difference::Argument { name, received: Some(received), current: None } => {
-            format!("it exists without {name}, and {name} {} is declared", describe_value(received))
+            format!("it exists without {name}, but is declared with {name} {}", describe_value(received))
         }
         Difference::Argument { name, received: None, current: Some(current) } => {
-            format!("it exists with {name} {}, and is declared without it", describe_value(current))
+            format!("it exists with {name} {}, but is declared without it", describe_value(current))
         }
         Difference::Argument { name, received: None, current: None } => format!("{name} differs"),
     }
@@ -59,18 +59,18 @@ fn explain_difference(difference: &Difference) -> String {
 
 fn describe_bound(bound: Bound) -> &'static str {
     match bound {
-        Bound::Queues => "queues in a virtual host",
-        Bound::Exchanges => "exchanges in a virtual host",
-        Bound::Bindings => "bindings in a virtual host",
-        Bound::Consumers => "consumers of a session",
+        Bound::Queues => "queues per virtual host",
+        Bound::Exchanges => "exchanges per virtual host",
+        Bound::Bindings => "bindings per virtual host",
+        Bound::Consumers => "consumers per session",
         Bound::Connections => "connections",
-        Bound::UserConnections => "connections of a user",
+        Bound::UserConnections => "connections per user",
         Bound::HostConnections => "connections in this virtual host",
         Bound::HostBytes => "bytes of messages in this virtual host",
-        Bound::RoutingSteps => "steps in routing a message",
-        Bound::Transaction => "bytes in a transaction",
-        Bound::Branches => "branches of distributed transactions in a virtual host",
-        Bound::BranchBytes => "bytes in branches of distributed transactions in a virtual host",
+        Bound::RoutingSteps => "routing steps per message",
+        Bound::Transaction => "bytes per transaction",
+        Bound::Branches => "distributed transaction branches per virtual host",
+        Bound::BranchBytes => "bytes in distributed transaction branches per virtual host",
     }
 }
 

@@ -200,7 +200,9 @@ impl Broker {
             let Plan { mut commands, refused, .. } = self.plan(declared, (**host.topology()).clone()).ok()?;
             commands.retain(|command| !is_policies(command));
             if commands.is_empty() {
-                refused.iter().for_each(|refused| tracing::warn!("{refused}: left as the cluster has it"));
+                refused
+                    .iter()
+                    .for_each(|refused| tracing::warn!("{refused}; keeping the cluster's definition"));
             }
             Some((Arc::clone(host.name()), commands))
         };
@@ -232,7 +234,7 @@ impl Broker {
         let Plan { mut commands, refused, .. } = self.plan(declared, (*before).clone())?;
         for refused in refused {
             // At a start, or when a client was quicker than the settings, it is too late to refuse them.
-            tracing::warn!("{refused}: left as clients have made it");
+            tracing::warn!("{refused}; keeping the definition that clients created");
         }
         if self.cluster().is_some() {
             // The rest is proposed to the cluster.

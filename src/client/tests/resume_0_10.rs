@@ -302,7 +302,7 @@ fn completions_that_a_full_queue_withholds_follow_the_session() {
             }
             let mut other = open(address).await;
             let session = other.attach_anew().await.unwrap();
-            let waits = |log: &str| log.matches("publishers wait").count();
+            let waits = |log: &str| log.matches("flow control started").count();
             broker.await_log(|log| waits(log) > usize::from(!while_detached)).unwrap();
             let mut detached = first.take(held);
             drop(first);

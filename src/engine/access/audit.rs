@@ -26,10 +26,10 @@ pub(crate) fn event(event: &BrokerEvent) {
     use Disposition::Created;
     match event {
         BrokerEvent::QueueDeclared { actor: Some(by), vhost, name, disposition: Created, .. } => {
-            change(by, vhost, name, "queue made")
+            change(by, vhost, name, "queue created")
         }
         BrokerEvent::ExchangeDeclared { actor: Some(by), vhost, name, disposition: Created, .. } => {
-            change(by, vhost, name, "exchange made")
+            change(by, vhost, name, "exchange created")
         }
         BrokerEvent::QueueDeleted { actor: Some(by), vhost, name } => {
             change(by, vhost, name, "queue deleted")
@@ -37,7 +37,9 @@ pub(crate) fn event(event: &BrokerEvent) {
         BrokerEvent::ExchangeDeleted { actor: Some(by), vhost, name } => {
             change(by, vhost, name, "exchange deleted")
         }
-        BrokerEvent::Bound { actor: Some(by), vhost, binding: it } => binding(by, vhost, it, "binding made"),
+        BrokerEvent::Bound { actor: Some(by), vhost, binding: it } => {
+            binding(by, vhost, it, "binding created")
+        }
         BrokerEvent::Unbound { actor: Some(by), vhost, binding: it } => {
             binding(by, vhost, it, "binding deleted")
         }

@@ -33,7 +33,7 @@ pub(super) fn annotate(
             let subject = Subject(Thing::Annotation, &key.name);
             let parts = [&key.topic, &key.vhost, &key.name].into_iter().chain(value);
             subject.check_length(
-                "its longest part",
+                "the longest part",
                 parts.map(|it| it.len()).max().unwrap_or(0),
                 MAX_BYTES,
             )?;

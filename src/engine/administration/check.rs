@@ -60,7 +60,7 @@ impl Subject<'_> {
         if length <= most {
             return Ok(());
         }
-        Err(self.invalid(field, format!("{length} bytes long"), format!("{most} at most")))
+        Err(self.invalid(field, format!("{length} bytes long"), format!("at most {most}")))
     }
 
     /// Check the subject's own name, which has 1 to 255 bytes.
@@ -78,7 +78,7 @@ impl Subject<'_> {
 
     pub(super) fn check_tags(self, tags: &[String]) -> Result<(), Fault> {
         if tags.len() > TAGS_MOST {
-            return Err(self.invalid("tags", format!("{} tags", tags.len()), format!("{TAGS_MOST} at most")));
+            return Err(self.invalid("tags", format!("{} tags", tags.len()), format!("at most {TAGS_MOST}")));
         }
         tags.iter().try_for_each(|tag| self.check_other_name("a tag", tag))
     }
@@ -89,7 +89,7 @@ impl Subject<'_> {
 
     pub(super) fn check_password(self, password: &[u8]) -> Result<(), Fault> {
         if password.is_empty() {
-            return Err(self.invalid("password", "empty".to_owned(), "one that is not".to_owned()));
+            return Err(self.invalid("password", "empty".to_owned(), "at least 1 byte".to_owned()));
         }
         self.check_length("password", password.len(), PASSWORD_MOST)
     }
@@ -108,7 +108,7 @@ impl Subject<'_> {
     pub(super) fn check_settings(self, settings: &impl Serialize) -> Result<(), Fault> {
         // This cannot fail: it is plain data of known types.
         let length = rmp_serde::to_vec(settings).map_or(0, |encoded| encoded.len());
-        self.check_length("what it is declared with", length, SETTINGS_MOST)
+        self.check_length("the declaration", length, SETTINGS_MOST)
     }
 
     /// Check a policy, and compile its pattern.

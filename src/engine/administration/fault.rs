@@ -86,7 +86,7 @@ pub enum Fault {
         expected: String,
     },
     /// There are as many as there may be.
-    #[error("{what} '{name}' cannot be made: there may be {limit} at most")]
+    #[error("{what} '{name}' cannot be created: the limit of {limit} is reached")]
     TooMany {
         /// The kind of thing.
         what: Thing,
@@ -106,7 +106,7 @@ pub enum Fault {
         refusal: Box<Refusal>,
     },
     /// A condition for a deletion is not met.
-    #[error("{what} '{name}' was to be deleted only if {condition}, and has {found}")]
+    #[error("{what} '{name}' cannot be deleted because it is not {condition}: it has {found}")]
     Condition {
         /// The kind of thing.
         what: Thing,
@@ -124,7 +124,7 @@ pub enum Fault {
     #[error("virtual host '{0}' is protected from deletion")]
     Protected(String),
     /// The thing always exists.
-    #[error("{what} '{name}' cannot be deleted: it is always there")]
+    #[error("{what} '{name}' cannot be deleted: it is built in")]
     Permanent {
         /// The kind of thing.
         what: Thing,

@@ -39,7 +39,7 @@ impl Broker {
                 Ok(policy) => Some(policy.of_kind(kind)),
                 Err(error) => {
                     // Another version of the broker has accepted the pattern.
-                    tracing::warn!(vhost = host, "{error}: the policy is not in force");
+                    tracing::warn!(vhost = host, "policy not applied: {error}");
                     None
                 }
             };

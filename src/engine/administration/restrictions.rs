@@ -114,7 +114,7 @@ impl Restrictions<'_> {
             return Err(subject.invalid(
                 limit.name(),
                 low.to_string(),
-                format!("{} at least", limit.least()),
+                format!("at least {}", limit.least()),
             ));
         }
         if self.runtime.settings().access.limits.contains_key(&key) {

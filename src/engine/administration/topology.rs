@@ -114,7 +114,7 @@ impl InHost {
     fn check_new(&self, subject: Subject<'_>, is_there: bool) -> Result<(), Fault> {
         subject.check_name()?;
         if subject.1.starts_with(RESERVED) && !is_there {
-            let expected = format!("one that does not begin with {RESERVED}, which the broker's own do");
+            let expected = format!("a name that does not begin with the reserved prefix {RESERVED}");
             return Err(subject.invalid("name", format!("{:?}", subject.1), expected));
         }
         Ok(())
@@ -157,7 +157,7 @@ impl InHost {
         let is_there = self.topology().map_err(refused(Thing::Queue, name))?.queue(name).is_some();
         self.check_new(subject, is_there)?;
         if settings.exclusive.is_some() {
-            let expected = "a queue that is not: an exclusive one goes with the connection that declares it";
+            let expected = "false: an exclusive queue is deleted when the declaring connection closes";
             return Err(subject.invalid("exclusive", "true".to_owned(), expected.to_owned()));
         }
         subject.check_settings(settings)?;

@@ -83,7 +83,7 @@ impl Broker {
         connection.attach(SESSION, ConsumerId(1), Arc::clone(&cell), ConsumerSettings::default(), now)?;
         match self.internal_queue().set(InternalQueue { cell, addressed, senders: Mutex::default() }) {
             Ok(()) => Ok(connection),
-            Err(_) => Err(Refusal::InExclusiveUse("the broker's own inbox".to_owned())),
+            Err(_) => Err(Refusal::InExclusiveUse("the broker's internal inbox".to_owned())),
         }
     }
 

@@ -120,12 +120,12 @@ impl Connection {
             return Ok(Reply::Done);
         };
         let checked = match self.broker.logins().check_token(secret, &self.entry.transport, now) {
-            Some(Ok(new)) if new.name != name => Err(LoginFault::Token("it is of another user".into())),
+            Some(Ok(new)) if new.name != name => Err(LoginFault::Token("it belongs to another user".into())),
             Some(Ok(new)) if new.token.as_ref().is_some_and(|new| new.issuer != token.issuer) => {
-                Err(LoginFault::Token("it is of another issuer".into()))
+                Err(LoginFault::Token("it comes from another issuer".into()))
             }
             Some(checked) => checked,
-            None => Err(LoginFault::Token("it is no JWT".into())),
+            None => Err(LoginFault::Token("it is not a JWT".into())),
         };
         self.access.principal = Some(checked.map_err(|fault| self.refuse_login(&name, fault, now))?);
         let peer = self.entry.endpoints.peer;
@@ -153,7 +153,7 @@ impl Connection {
                 self.log_in(Principal::named(&user), scram_name(hash))
             }
             Some(Login::Proved { user, .. }) => {
-                let fault = ScramFault::Malformed("more behind the last message");
+                let fault = ScramFault::Malformed("unexpected data after the last message");
                 Err(self.refuse_login(&user, fault.into(), now))
             }
             Some(Login::AwaitingProof(exchange)) => {

@@ -291,7 +291,9 @@ impl Events {
             if told > CAUSED_MOST {
                 // The log has one line a second.
                 if told == CAUSED_MOST + 1 {
-                    tracing::warn!("events that events cause are too many: no more are told in this second");
+                    tracing::warn!(
+                        "too many events caused by other events; dropping the rest for this second"
+                    );
                 }
                 break;
             }

@@ -90,11 +90,11 @@ impl Broker {
         match self.runtime().pressure().disk() {
             Space::Enough => None,
             Space::Low => {
-                Some(format!("{free} bytes of the disk are free; publishers are stopped below {mark}"))
+                Some(format!("{free} bytes of disk space are free; publishers are blocked below {mark}"))
             }
-            Space::Full => {
-                Some(format!("the disk is full: {free} bytes are free, and that is not enough to go on"))
-            }
+            Space::Full => Some(format!(
+                "the disk is full: {free} bytes are free, which is not enough to resume writing"
+            )),
         }
     }
 
@@ -285,12 +285,12 @@ impl Source for Broker {
     fn not_ready(&self) -> Vec<NotReady> {
         let mut reasons = Vec::new();
         if self.is_draining() {
-            let detail = "the broker is stopping".to_owned();
+            let detail = "the broker is shutting down".to_owned();
             reasons.push(NotReady { keep_away: true, reason: "draining", detail });
         }
         if self.runtime().pressure().memory() {
             let (used, mark) = (self.runtime().memory().used(), self.runtime().memory().stop_above());
-            let detail = format!("messages take {used} bytes; publishers are stopped above {mark}");
+            let detail = format!("messages use {used} bytes; publishers are blocked above {mark}");
             reasons.push(NotReady { keep_away: false, reason: "memory_alarm", detail });
         }
         for detail in self.logins().tokens().map(|tokens| tokens.problems()).unwrap_or_default() {

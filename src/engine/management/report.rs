@@ -387,7 +387,7 @@ impl BranchEnded {
 
 /// The broker has ended before something was on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the broker has ended before this was on disk: it may or may not have been done")]
+#[error("the broker stopped before the change was written to disk: the outcome is unknown")]
 pub struct NotOnDisk;
 
 /// What management can read from the broker, and do to it.

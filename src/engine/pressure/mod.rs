@@ -184,9 +184,9 @@ impl Alarms<'_> {
         let Some(withheld) = self.runtime.pressure().lines.pass(now) else { return };
         let (used, mark) = (self.runtime.memory().used(), self.runtime.memory().stop_above());
         if alarm {
-            tracing::warn!(used, mark, withheld, "memory alarm: publishers are stopped");
+            tracing::warn!(used, mark, withheld, "memory alarm: publishers are blocked");
         } else {
-            tracing::info!(used, mark, withheld, "memory alarm is over: publishers go on");
+            tracing::info!(used, mark, withheld, "memory alarm cleared: publishers are unblocked");
         }
     }
 
@@ -196,12 +196,12 @@ impl Alarms<'_> {
             self.runtime.counters().add(Counter::DiskAlarms, 1);
         }
         match space {
-            Space::Enough => tracing::info!(free, mark, "disk alarm is over: publishers go on"),
-            Space::Low => tracing::warn!(free, mark, "disk alarm: publishers are stopped"),
+            Space::Enough => tracing::info!(free, mark, "disk alarm cleared: publishers are unblocked"),
+            Space::Low => tracing::warn!(free, mark, "disk alarm: publishers are blocked"),
             Space::Full => tracing::warn!(
                 free,
                 mark,
-                "the disk is full: publishers are stopped, and what waits for the disk is written when there is room"
+                "the disk is full: publishers are blocked; pending records will be written when space is available"
             ),
         }
     }

@@ -251,8 +251,16 @@ impl QueueCell {
     fn log_flow(&self, flow: Flow) {
         let (queue, vhost) = (&*self.name, &**self.host.name());
         match flow {
-            Flow::Stopped => tracing::debug!(queue, vhost, "publishers wait: the queue is too full"),
-            Flow::Resumed => tracing::debug!(queue, vhost, "publishers go on: the queue has room"),
+            Flow::Stopped => tracing::debug!(
+                queue,
+                vhost,
+                "flow control started: the queue is above its flow stop threshold"
+            ),
+            Flow::Resumed => tracing::debug!(
+                queue,
+                vhost,
+                "flow control ended: the queue is below its flow resume threshold"
+            ),
         }
     }
 

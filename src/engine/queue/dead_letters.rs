@@ -192,7 +192,7 @@ impl Queues {
                 vhost,
                 kept,
                 withheld,
-                "dead letters stay in their source: the target queue is full"
+                "dead letters stay in their source queue: the target queue is full"
             );
         }
     }
@@ -208,8 +208,11 @@ impl Queues {
         let (exchange, key) =
             (letter.alternate.as_deref().unwrap_or(&letter.message.exchange), &*letter.message.routing_key);
         let fate = if letter.taken_by.is_some() { "stays in its queue" } else { "is dropped" };
-        let cause =
-            if is_cycle { "it would circulate for ever" } else { "its exchange routes it to no queue" };
+        let cause = if is_cycle {
+            "it would circulate in a dead-letter cycle"
+        } else {
+            "its exchange routes it to no queue"
+        };
         tracing::warn!(queue, vhost, exchange, key, withheld, "a dead letter {fate}: {cause}");
     }
 
@@ -225,7 +228,7 @@ impl Queues {
                 vhost,
                 lost,
                 withheld,
-                "dead letters are lost: the queue is full and refuses them"
+                "dead letters are lost: the target queue is full and rejects them"
             );
         }
     }

@@ -141,7 +141,7 @@ impl Queues {
                         queue = &*cell.name,
                         vhost = &**cell.host.name(),
                         messages,
-                        "deleted: what it holds goes to its alternate exchange"
+                        "queue deleted: rerouting its messages to its alternate exchange"
                     );
                 } else {
                     self.remove_cell(cell);

@@ -241,6 +241,9 @@ fn next_read_request(q: &mut LockedQueue<'_>) -> Option<ReadRequest> {
 fn warn_of_single_replica(queue: &str) {
     static TOLD: Once = Once::new();
     TOLD.call_once(|| {
-        tracing::warn!(queue, "a quorum queue has one replica, this broker's: queues are not replicated yet");
+        tracing::warn!(
+            queue,
+            "a quorum queue has one replica, on this broker: replication is not supported yet"
+        );
     });
 }

@@ -128,7 +128,7 @@ impl Maintenance<'_> {
                     Ok(true) => {}
                     Ok(false) => break,
                     Err(error) => {
-                        tracing::error!(%error, "the journal cannot be tidied up");
+                        tracing::error!(%error, "journal maintenance failed");
                         break;
                     }
                 }
@@ -190,7 +190,7 @@ impl Maintenance<'_> {
         store.copied.lock().clear();
         let size = end.0 - from.0;
         store.checkpoint_at.store(end.0 + EVERY.max(size * TIMES), Ordering::Relaxed);
-        tracing::debug!(bytes = size, "checkpoint made");
+        tracing::debug!(bytes = size, "checkpoint created");
         Ok(true)
     }
 

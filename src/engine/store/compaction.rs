@@ -121,7 +121,7 @@ impl Compactor<'_> {
         for (cell, page) in pages {
             self.copy_page(store, &cell, page, &mut bodies)?;
         }
-        tracing::debug!(messages, "a segment's messages were copied");
+        tracing::debug!(messages, "compaction copied a segment's messages");
         Ok(())
     }
 

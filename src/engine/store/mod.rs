@@ -445,6 +445,6 @@ impl Events for JournalEvents {
     }
 
     fn trouble(&self, error: &fairlead_journal::Error) {
-        tracing::warn!(%error, "a file of the journal cannot be prepared or removed: it is tried again");
+        tracing::warn!(%error, "cannot prepare or remove a journal file; will retry");
     }
 }

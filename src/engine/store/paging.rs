@@ -151,7 +151,7 @@ impl Pager<'_> {
         if let Err(error) = &read {
             let (queue, vhost) = (&*cell.name, &**cell.host.name());
             // If somebody else was quicker, the queue knows it.
-            tracing::warn!(error, queue, vhost, "a page of entries cannot be read");
+            tracing::warn!(error, queue, vhost, "cannot read a page of queue entries");
         }
         self.give_to_queue(cell, now, |q| {
             let read = read.as_ref().ok();
@@ -185,7 +185,7 @@ impl Pager<'_> {
                 queue,
                 vhost,
                 messages = unreadable,
-                "messages are lost: the disk does not give them back"
+                "messages are lost: they cannot be read from disk"
             );
         }
     }
@@ -250,7 +250,7 @@ impl Pager<'_> {
         let mut lose = |fetch: &Fetch, error: &dyn Display| {
             let (queue, vhost, sequence) = (&*cell.name, &**cell.host.name(), fetch.sequence.0);
             // If the message has moved or gone meanwhile, the queue knows it.
-            tracing::warn!(%error, queue, vhost, sequence, "a message cannot be read where it was");
+            tracing::warn!(%error, queue, vhost, sequence, "cannot read a message at its recorded position");
             lost.push(*fetch);
         };
         let mut remaining = fetches.iter();

@@ -24,18 +24,18 @@ pub struct Snapshot {
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// The broker has no disk storage.
-    #[error("this broker keeps nothing on a disk")]
+    #[error("cannot create a snapshot: this broker has no disk storage")]
     NothingKept,
     /// The broker is a node, whose journal is only a part of what a cluster has.
     #[error(
-        "a node of a cluster makes no snapshots: export the definitions, or copy the folders of stopped nodes"
+        "a cluster node cannot create snapshots: export the definitions, or copy the directories of stopped nodes"
     )]
     Node,
     /// The folder is not empty.
-    #[error("the folder {} is not empty, expected an empty one or none", .0.display())]
+    #[error("the directory {} is not empty, expected an empty or new directory", .0.display())]
     NotEmpty(PathBuf),
     /// The folder is inside a journal, where it would be in the way of segments.
-    #[error("the folder {} is inside the journal {}, expected one elsewhere", folder.display(), journal.display())]
+    #[error("the directory {} is inside the journal {}, expected a path outside it", folder.display(), journal.display())]
     InsideJournal {
         /// The folder that was asked for.
         folder: PathBuf,

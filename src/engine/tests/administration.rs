@@ -161,7 +161,7 @@ fn a_command_declares_what_a_client_would() {
     assert_eq!(administer(&broker, queue()), Ok(Outcome::Made));
     assert_eq!(administer(&broker, queue()), Ok(Outcome::Unchanged));
     let durable = QueueSettings { durable: true, ..QueueSettings::default() };
-    let differs = "queue 'q': it exists with durable false, and durable true is declared";
+    let differs = "queue 'q': it exists with durable false, but is declared with durable true";
     assert_eq!(administer(&broker, declare_queue("/", "q", durable)), Err(differs.to_owned()));
     let settings = exchange(ExchangeKind::Direct);
     let declare = |name: &str| Command::DeclareExchange {
@@ -177,7 +177,7 @@ fn a_command_declares_what_a_client_would() {
     assert_eq!(administer(&broker, bind()), Ok(Outcome::Made));
     assert_eq!(administer(&broker, bind()), Ok(Outcome::Unchanged));
     let delete = |if_unused| Command::DeleteExchange { vhost: "/".into(), name: "x".into(), if_unused };
-    let in_use = "exchange 'x' was to be deleted only if unused, and has 1 binding";
+    let in_use = "exchange 'x' cannot be deleted because it is not unused: it has 1 binding";
     assert_eq!(administer(&broker, delete(true)), Err(in_use.to_owned()));
     assert_eq!(administer(&broker, unbind()), Ok(Outcome::Deleted { messages: 0 }));
     assert_eq!(administer(&broker, unbind()), Err("there is no binding 'x/q/k'".to_owned()));
@@ -192,10 +192,10 @@ fn a_queue_is_deleted_on_the_conditions_that_are_given() {
     administer(&broker, declare_queue("/", "q", QueueSettings::default())).unwrap();
     let mut client = Client::new(&broker);
     client.publish(&[publish("", "q", "x"), publish("", "q", "y")]);
-    let not_empty = "queue 'q' was to be deleted only if empty, and has 2 messages";
+    let not_empty = "queue 'q' cannot be deleted because it is not empty: it has 2 messages";
     assert_eq!(administer(&broker, delete_queue("q", false, true)), Err(not_empty.to_owned()));
     client.consume("q", acknowledging(Some(1)));
-    let used = "queue 'q' was to be deleted only if unused, and has 1 consumer";
+    let used = "queue 'q' cannot be deleted because it is not unused: it has 1 consumer";
     assert_eq!(administer(&broker, delete_queue("q", true, false)), Err(used.to_owned()));
     assert_eq!(administer(&broker, delete_queue("q", false, false)), Ok(Outcome::Deleted { messages: 1 }));
     assert_eq!(administer(&broker, delete_queue("q", false, false)), Err("there is no queue 'q'".to_owned()));
@@ -267,7 +267,7 @@ fn a_deleted_virtual_host_takes_all_with_it_and_frees_its_name() {
     let of_file = "virtual host 'orders' belongs to the configuration file: change it there";
     assert_eq!(administer(&broker, delete()), Err(of_file.to_owned()));
     let fixed = administer(&broker, Command::DeleteVirtualHost { name: "/".into() }).unwrap_err();
-    assert_eq!(fixed, "virtual host '/' cannot be deleted: it is always there");
+    assert_eq!(fixed, "virtual host '/' cannot be deleted: it is built in");
 }
 
 #[test]
@@ -277,14 +277,14 @@ fn every_part_of_a_command_has_a_bound_and_a_fault_in_words() {
     let bad_pattern = Permission { read: "(".to_owned(), ..permission("/", "ann") };
     for (command, expected) in [
         (put_user("", "1", &[]), "name is empty, expected 1 to 255 bytes"),
-        (put_user(&long, "1", &[]), "name is 256 bytes long, expected 255 at most"),
-        (put_user("ann", "", &[]), "password is empty, expected one that is not"),
-        (put_user("ann", "1", &["t"; 33]), "tags is 33 tags, expected 32 at most"),
-        (put_host(&long), "name is 256 bytes long, expected 255 at most"),
+        (put_user(&long, "1", &[]), "name is 256 bytes long, expected at most 255"),
+        (put_user("ann", "", &[]), "password is empty, expected at least 1 byte"),
+        (put_user("ann", "1", &["t"; 33]), "tags is 33 tags, expected at most 32"),
+        (put_host(&long), "name is 256 bytes long, expected at most 255"),
         (Command::PutPermission(bad_pattern), "read is \"(\", expected a regular expression: unclosed group"),
         (Command::PutPermission(permission("/", "ann")), "there is no user 'ann'"),
-        (declare_queue("/", &long, QueueSettings::default()), "name is 256 bytes long, expected 255 at most"),
-        (put_policy(&long, 1), "name is 256 bytes long, expected 255 at most"),
+        (declare_queue("/", &long, QueueSettings::default()), "name is 256 bytes long, expected at most 255"),
+        (put_policy(&long, 1), "name is 256 bytes long, expected at most 255"),
     ] {
         let fault = administer(&broker, command).unwrap_err();
         assert!(fault.contains(expected), "{fault}\nis not\n{expected}");

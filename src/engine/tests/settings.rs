@@ -132,7 +132,7 @@ fn a_reload_that_contradicts_what_lives_changes_nothing_and_names_it() {
     let error = broker.reload(declaring(other)).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "virtual host '/': queue 'a' cannot be declared: it exists with durable false, and durable true is declared"
+        "virtual host '/': queue 'a' cannot be declared: it exists with durable false, but is declared with durable true"
     );
     assert_eq!(names(&broker), ["a"]);
 }
@@ -152,13 +152,13 @@ fn differences_are_explained_in_words() {
         (
             QueueSettings::default(),
             one.clone(),
-            "it exists without x-max-length, and x-max-length 1 is declared",
+            "it exists without x-max-length, but is declared with x-max-length 1",
         ),
-        (one.clone(), QueueSettings::default(), "it exists with x-max-length 1, and is declared without it"),
+        (one.clone(), QueueSettings::default(), "it exists with x-max-length 1, but is declared without it"),
         (
             text.clone(),
             QueueSettings::default(),
-            "it exists with x-overflow \"drop-head\", and is declared without it",
+            "it exists with x-overflow \"drop-head\", but is declared without it",
         ),
     ] {
         let with = |settings| {

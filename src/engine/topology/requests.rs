@@ -189,7 +189,7 @@ impl Connection {
         }
         if !replaced.is_empty() {
             let (exchange, key, count) = (&*binding.source, &*binding.key, replaced.len());
-            tracing::debug!(exchange, key, count, "an exclusive binding has replaced others");
+            tracing::debug!(exchange, key, count, "an exclusive binding replaced other bindings");
         }
         Ok(Reply::Done)
     }

@@ -57,7 +57,7 @@ impl SkippedNames {
                     policy = policy.name,
                     name,
                     names,
-                    "the policy does not apply: its pattern takes too many steps with the name"
+                    "the policy does not apply: matching its pattern against the name takes too many steps"
                 );
             }
         }

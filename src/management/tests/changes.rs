@@ -89,7 +89,12 @@ fn impossible_changes_are_refused_with_the_reason() {
         (queue, "{", 400, "the body is not valid JSON"),
         ("PUT /api/queues/nosuch/q", "", 404, "no virtual host 'nosuch'"),
         ("PUT /api/exchanges/%2F/y", r#"{"type":"ring"}"#, 400, "type is \"ring\", expected one of direct"),
-        ("PUT /api/exchanges/%2F/x", r#"{"type":"topic"}"#, 400, "the type direct, and the type topic"),
+        (
+            "PUT /api/exchanges/%2F/x",
+            r#"{"type":"topic"}"#,
+            400,
+            "type direct, but is declared with type topic",
+        ),
         ("DELETE /api/exchanges/%2F/x?if-unused=true", "", 400, "only if unused"),
         ("DELETE /api/queues/%2F/q?if-empty=1", "", 400, "if-empty is \"1\", expected true or false"),
         ("DELETE /api/exchanges/%2F/amq.default", "", 400, ""),

@@ -17,7 +17,7 @@ fn a_file_that_contradicts_what_lives_is_refused_as_a_whole() {
     for words in [
         "configuration not reloaded, nothing has changed",
         "exchange 'orders'",
-        "exists with the type topic, and the type direct is declared",
+        "exists with type topic, but is declared with type direct",
     ] {
         assert!(line.contains(words), "{line}");
     }

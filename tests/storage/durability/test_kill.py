@@ -47,7 +47,7 @@ COUNTS = [
     "checkpoints",
 ]
 BRANCH_COUNTS = ["branches committed", "branches rolled back", "branches found prepared"]
-CHECKPOINT = "checkpoint made"
+CHECKPOINT = "checkpoint created"
 # Of each kind of fault, so many are told.
 TOLD = 10
 KINDS = [

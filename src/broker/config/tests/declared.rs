@@ -102,7 +102,7 @@ fn what_is_declared_can_be_declared() {
          - {source: amq.topic, destination: q}\n",
         &[
             "broker.yaml:5:14: topology.exchanges[1].name: a second exchange \"e\" in \"/\", expected each name once",
-            "broker.yaml:7:14: topology.exchanges[3].name: there may be 2 exchanges in a virtual host at most",
+            "broker.yaml:7:14: topology.exchanges[3].name: the limit of 2 exchanges per virtual host is reached",
             "broker.yaml:10:16: topology.bindings[0].source: no exchange \"nowhere\" is declared in \"/\", expected one of topology.exchanges, or a predeclared exchange such as amq.direct",
             "broker.yaml:11:32: topology.bindings[1].destination: no queue \"nothing\" is declared in \"/\", expected one of topology.queues",
             "broker.yaml:12:32: topology.bindings[2].destination: no exchange \"q\" is declared in \"/\", expected one of topology.exchanges, or a predeclared exchange such as amq.direct",

@@ -55,7 +55,7 @@ impl Intake {
                         .flat_map(|(_, ranges)| ranges)
                         .any(|range| range.end as usize > publishes.len())
                     {
-                        return Err(unreadable("a queue is to get a message that is not there"));
+                        return Err(unreadable("a queue refers to a missing message"));
                     }
                     self.connection.publish_routed(publishes, targets, now, &mut events);
                 }

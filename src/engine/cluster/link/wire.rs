@@ -218,7 +218,7 @@ impl Read<'_> {
 
 #[cold]
 pub(super) fn unreadable(what: impl std::fmt::Display) -> Unreadable {
-    Unreadable(format!("a record of a link: {what}"))
+    Unreadable(format!("invalid link record: {what}"))
 }
 
 impl<'a> Reader<'a> {
@@ -302,7 +302,7 @@ impl<'a> Reader<'a> {
     fn take(&mut self, length: u64) -> Result<&'a [u8], Unreadable> {
         self.rest
             .split_off(..usize::try_from(length).unwrap_or(usize::MAX))
-            .ok_or_else(|| unreadable("it ends too early"))
+            .ok_or_else(|| unreadable("it is truncated"))
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Unreadable> {

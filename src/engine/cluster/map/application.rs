@@ -58,7 +58,8 @@ impl Node {
             self.cluster.change_nodes(|nodes| nodes.run = None);
             self.cluster.joined.send_replace(false);
             self.cluster.proposals.set_log(None);
-            let reason = CloseReason::Operator("this node was away from its cluster for too long".to_owned());
+            let reason =
+                CloseReason::Operator("this node was disconnected from its cluster for too long".to_owned());
             for entry in self.broker.connections().all() {
                 entry.outbox.send_urgently(Event::Close { reason: reason.clone() });
             }
@@ -89,8 +90,9 @@ impl Application for Node {
             None => "a single broker or another node".to_owned(),
         };
         Err(format!(
-            "the journal belongs to {owner}, and the directory `cluster` beside it to node {:016x}; no message was changed: \
-   restore both directories from one copy, or empty the data directory to join as a new node",
+            "the journal belongs to {owner}, but the `cluster` directory belongs to node {:016x}; \
+             no message was changed: \
+             restore both directories from one copy, or empty the data directory to join as a new node",
             node.0
         ))
     }

@@ -187,7 +187,7 @@ impl Cluster {
                     tracing::warn!(
                         vhost,
                         queue = &**name,
-                        "the cluster has a queue that its node does not: it is deleted"
+                        "deleting a queue from the cluster metadata: its owner node does not have it"
                     );
                     self.propose_deletion(host, queue.id(), Arc::clone(name));
                 }

@@ -179,8 +179,9 @@ impl Map {
                 Vec::new()
             }
             Agreed::Change(run, number, bytes) => {
-                let proposal = rmp_serde::from_slice(bytes)
-                    .map_err(|error| Unreadable(format!("a change of the map: {error}")))?;
+                let proposal = rmp_serde::from_slice(bytes).map_err(|error| {
+                    Unreadable(format!("cannot decode a cluster metadata change: {error}"))
+                })?;
                 let Some(last) = self.head.living.get_mut(&run) else { return Ok(Vec::new()) };
                 *last = number;
                 self.accept(proposal).into_iter().collect()
@@ -304,7 +305,7 @@ impl Map {
 
     fn restore(snapshot: &[u8]) -> Result<Map, Unreadable> {
         let (head, changes): (Head, Vec<Change>) = rmp_serde::from_slice(snapshot)
-            .map_err(|error| Unreadable(format!("a snapshot of the map: {error}")))?;
+            .map_err(|error| Unreadable(format!("cannot decode a cluster metadata snapshot: {error}")))?;
         let mut map = Map { head, ..Map::default() };
         changes.iter().for_each(|change| map.change(change));
         Ok(map)

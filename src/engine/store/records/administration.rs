@@ -36,12 +36,14 @@ pub(crate) fn parts(administered: &AdministeredState) -> Vec<Vec<u8>> {
 
 /// Decode a part of a checkpoint.
 pub(crate) fn read_part(part: &[u8]) -> Result<Vec<AdministeredChange>, Rejected> {
-    rmp_serde::from_slice(part)
-        .map_err(|error| Rejected(format!("a snapshot of users, permissions and policies: {error}")))
+    rmp_serde::from_slice(part).map_err(|error| {
+        Rejected(format!("cannot decode a snapshot of users, permissions and policies: {error}"))
+    })
 }
 
 /// Decode a record's change.
 pub(crate) fn read(payload: &[u8]) -> Result<AdministeredChange, Rejected> {
-    rmp_serde::from_slice(payload)
-        .map_err(|error| Rejected(format!("a change of users, permissions or policies: {error}")))
+    rmp_serde::from_slice(payload).map_err(|error| {
+        Rejected(format!("cannot decode a change to users, permissions or policies: {error}"))
+    })
 }

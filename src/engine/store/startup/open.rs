@@ -192,7 +192,7 @@ impl Broker {
             tracing::info!(
                 vhost = &**cell.host.name(),
                 queue = &*cell.name,
-                "the cluster has deleted this queue"
+                "removing a recovered queue that the cluster has deleted"
             );
             // This cannot be refused: there are no conditions.
             let _ = self.queues().delete_cell(&cell, DeleteIf::ALWAYS, None, now);
@@ -260,7 +260,7 @@ impl Broker {
         for (number, (host, xid, owner)) in prepared {
             let queues = waiting.remove(&number).unwrap_or_default();
             if let Some(host) = self.hosts().host(&host) {
-                tracing::info!(vhost = &**host.name(), %xid, queues = queues.len(), "a branch is prepared and waits");
+                tracing::info!(vhost = &**host.name(), %xid, queues = queues.len(), "recovered a prepared branch; waiting for its commit or rollback");
                 self.coordinator().add_prepared(&host, (xid, owner), number, queues);
             }
         }

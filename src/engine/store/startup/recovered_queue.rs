@@ -236,7 +236,9 @@ impl RecoveredQueue {
         live: &mut LiveCounts,
     ) -> Result<(), Rejected> {
         self.queue.load_touched_pages(ids, removes, |page| {
-            let payload = live.read(Position(page)).map_err(|error| Rejected(format!("a page: {error}")))?;
+            let payload = live
+                .read(Position(page))
+                .map_err(|error| Rejected(format!("cannot read a page of queue entries: {error}")))?;
             let page = entries::decode_page(&payload).ok_or_else(|| unknown("a page of entries"))?;
             self.journaled.parts.extend(page.parts);
             Ok(page.entries)
@@ -451,5 +453,5 @@ pub(crate) fn release_stored_page(live: &mut LiveCounts, stored_page: &StoredPag
 }
 
 pub(crate) fn unknown(what: &str) -> Rejected {
-    Rejected(format!("expected {what}; it was written by a newer version, or by a fault of this one"))
+    Rejected(format!("expected {what}; the record was written by a newer version, or this version has a bug"))
 }

@@ -205,7 +205,7 @@ impl Replay for Recovery {
             return Ok(());
         }
         let (head, host, items): ((u64, u64), Arc<str>, Vec<CatalogueItem>) = rmp_serde::from_slice(&part)
-            .map_err(|error| Rejected(format!("a snapshot of the catalogue: {error}")))?;
+            .map_err(|error| Rejected(format!("cannot decode a catalogue snapshot: {error}")))?;
         self.last_queue = self.last_queue.max(head.0);
         self.last_transaction = self.last_transaction.max(head.1);
         for item in &items {
@@ -275,7 +275,7 @@ impl Recovery {
         match record.kind {
             kind::CHANGES => {
                 let (host, item): (Arc<str>, CatalogueItem) = rmp_serde::from_slice(record.payload)
-                    .map_err(|error| Rejected(format!("a change of the catalogue: {error}")))?;
+                    .map_err(|error| Rejected(format!("cannot decode a catalogue change: {error}")))?;
                 match &item {
                     CatalogueItem::Queue(id, name, settings) => self.add_queue(*id, name, settings)?,
                     // The queue's own log ends it when all messages have left.
@@ -311,7 +311,7 @@ impl Recovery {
                 self.committed.insert(number);
                 self.prepared.remove(&number);
             }
-            _ => return Err(unknown("a kind of the catalogue")),
+            _ => return Err(unknown("a known catalogue record type")),
         }
         Ok(())
     }
@@ -319,7 +319,7 @@ impl Recovery {
     /// Apply a change of what administrators have made.
     fn apply_administered(&mut self, record: Stored<'_>, live: &mut LiveCounts) -> Result<(), Rejected> {
         if record.kind != kind::ADMINISTERED {
-            return Err(unknown("a kind of the administrators' stream"));
+            return Err(unknown("a known administration record type"));
         }
         let change = crate::store::records::administration::read(record.payload)?;
         if let AdministeredChange::NoVirtualHost(name, next_queue) = &change {

@@ -211,7 +211,7 @@ impl Coordinator {
 
     /// Roll a branch back because a queue has refused its work, or an exchange has gone.
     fn branch_refused(&self, cell: &Arc<BranchCell>, work: BranchWork, refusal: &Refusal, now: Time) {
-        tracing::warn!(vhost = &**cell.host.name(), xid = %cell.xid, "a branch is rolled back: {refusal}");
+        tracing::warn!(vhost = &**cell.host.name(), xid = %cell.xid, "branch rolled back: {refusal}");
         self.drop_work(work, FAILED, now);
         let (_, bytes) = cell.take_work();
         self.count_freed(cell, bytes);
@@ -252,7 +252,7 @@ impl Coordinator {
             tracing::info!(
                 vhost = &**cell.host.name(),
                 xid = %cell.xid,
-                "a branch took too long and is rolled back"
+                "branch rolled back: it timed out"
             );
             self.runtime.counters().add(Counter::BranchesTimedOut, 1);
             self.fail_branch(cell, true, FAILED, now);

@@ -102,7 +102,7 @@ impl Connection {
                 part.push((Outcome::Accepted, delivered));
             });
             if let Err(refusal) = &taken {
-                tracing::warn!(xid = %cell.xid, session = session.0, "a branch is rolled back: {refusal}");
+                tracing::warn!(xid = %cell.xid, session = session.0, "branch rolled back: {refusal}");
                 self.broker.coordinator().fail_branch(cell, false, FAILED, now);
             }
             if !taken.unwrap_or(false) {

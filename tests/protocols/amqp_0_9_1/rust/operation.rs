@@ -67,7 +67,7 @@ async fn publishers_are_blocked_by_the_memory_alarm_and_unblocked() {
 async fn publishers_are_blocked_for_the_disk_and_others_go_on() {
     // No disk has as much.
     let broker = Broker::start_with("journal: {stop_publishers_below: 16 TiB}").expect("a broker");
-    broker.await_log(|log| log.contains("WARN disk alarm: publishers are stopped")).expect("an alarm");
+    broker.await_log(|log| log.contains("WARN disk alarm: publishers are blocked")).expect("an alarm");
     let (publisher, publishing) = channel(&broker).await;
     let (_consumer, consuming) = channel(&broker).await;
     let queue = declare_queue(&consuming, FieldTable::default()).await;
