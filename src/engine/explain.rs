@@ -1,4 +1,4 @@
-//! Refusals in words for people who wrote the settings: what exists, and what was declared.
+//! Formats refusals for operators, for example how a declaration differs from the existing object.
 
 use fairlead_kernel::refusal::{Bound, Difference, Refusal};
 use fairlead_kernel::value::Value;

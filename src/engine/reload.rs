@@ -1,10 +1,13 @@
-//! New settings for a running broker: all of them are taken, or none.
+//! Applies new settings to a running broker, either completely or not at all.
 //!
-//! Every virtual host's declarations are first decided on a copy of its topology. Only when all can be done
-//! is anything changed. What is declared and missing is created. What exists with other properties makes a
-//! reload fail, but not a start: there, what clients have made is left as it is, else any client could keep
-//! the broker from starting. What is declared no longer stays, because clients may use it. Policies are
-//! replaced, and the queues that they change are told.
+//! The declarations of every virtual host are first evaluated on a copy of its topology. Nothing changes
+//! unless all of them succeed.
+//!
+//! - A declared object that is missing is created.
+//! - An object that exists with different properties fails a reload. At startup it is left unchanged instead,
+//!   because any client could otherwise prevent the broker from starting.
+//! - An object that is no longer declared is kept, because clients may use it.
+//! - Policies are replaced, and the affected queues are updated.
 
 use crate::Broker;
 use crate::explain::explain;

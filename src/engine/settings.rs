@@ -1,4 +1,4 @@
-//! The broker's settings, given at its start and at each reload, already checked for form.
+//! The broker's settings, passed in at startup and at each reload. Their syntax is already validated.
 
 use crate::access::DeclaredAccess;
 use fairlead_auth::Authentication;

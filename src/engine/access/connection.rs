@@ -1,7 +1,8 @@
-//! Holds a connection to its user's rights.
+//! Enforces a user's permissions on a connection.
 //!
-//! A request is checked when it comes. A publish is checked when its route is looked up, and only allowed routes are
-//! cached, so a message costs nothing. A consumer is checked when it begins, and after each change of permissions.
+//! A request is checked on arrival. A publish is checked when its route is looked up, and only permitted
+//! routes are cached, so there is no per-message cost. A consumer is checked when it starts and after each
+//! permission change.
 
 use super::limits::Account;
 use super::{EVERYTHING, NOTHING, Principal, audit, check};

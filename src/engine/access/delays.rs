@@ -1,5 +1,5 @@
-//! What is put off for a connection: the answer to a login after wrong passwords, and the next read of a publisher
-//! that is above its rate. The janitor ends the delays.
+//! Per-connection delays: the login response after wrong passwords, and the next read from a publisher that
+//! exceeds its rate limit. The timer task ends the delays.
 
 use crate::connection::outbox::Outbox;
 use crate::runtime::Runtime;

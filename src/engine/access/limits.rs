@@ -1,5 +1,5 @@
-//! Limits of users and virtual hosts, and what their connections take together. A batch of publishes is counted
-//! as a whole, so it may overstep a limit.
+//! Limits of users and virtual hosts, and the combined usage of their connections. A batch of publishes is
+//! counted as a whole, so it may exceed a limit.
 
 use super::AccessControl;
 use super::delays::Delayed;

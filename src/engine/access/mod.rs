@@ -1,12 +1,12 @@
-//! Who may do what: the rights of a user in a virtual host, from the configuration, from administrators or from a
-//! token.
+//! Authorisation: a user's permissions in a virtual host, from the configuration, from administrators or from
+//! a token.
 //!
-//! Every change gets a new version. A connection keeps its rights until it sees another version.
+//! Every change creates a new version. A connection caches its permissions until the version changes.
 //!
-//! - `connection`: holds a connection to its rights.
-//! - `limits`: what a user and a virtual host may take.
-//! - `delays`: answers and reads that are put off.
-//! - `audit`: log lines about logins, refusals and changes.
+//! - `connection`: enforces permissions on a connection
+//! - `limits`: resource limits of users and virtual hosts
+//! - `delays`: delayed responses and reads
+//! - `audit`: log lines for logins, refusals and changes
 
 pub(crate) mod audit;
 pub(crate) mod connection;

@@ -1,8 +1,9 @@
-//! The administered state: what administrators have made that no topology holds. These are users,
-//! permissions, policies, global parameters, and descriptions of virtual hosts.
+//! The state that administrators create outside the topology: users, permissions, policies, global
+//! parameters, and descriptions of virtual hosts.
 //!
-//! An [`AdministeredChange`] is one change, as the journal has it. [`AdministeredState::apply`] makes the next
-//! state from it, at once and again at a start. Records may be read twice, in order, without a difference.
+//! An [`AdministeredChange`] is one change as stored in the journal. [`AdministeredState::apply`] computes
+//! the next state from it, both at run time and during recovery. Replaying records twice, in order, gives the
+//! same state.
 
 use super::AnnotationKey;
 use super::TopicPermission;

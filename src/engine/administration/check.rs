@@ -1,4 +1,4 @@
-//! Checks of administrators' commands. Every part that is stored has a bound.
+//! Validates administrative commands. Every stored field has a size limit.
 
 use super::{Fault, Thing};
 use fairlead_kernel::settings::Limits;

@@ -1,4 +1,4 @@
-//! The commands of administrators, and the permissions that let other users give some of them.
+//! Administrative commands, and the permissions that let non-administrators run some of them.
 
 use super::{Permission, TopicPermission};
 use crate::access::{Holder, Limit};

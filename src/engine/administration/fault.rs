@@ -1,4 +1,4 @@
-//! Faults of administrators' commands, in words for whoever gave the command.
+//! Errors of administrative commands, with messages for the user who sent the command.
 
 use crate::explain::explain;
 use fairlead_kernel::Refusal;

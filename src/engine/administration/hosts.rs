@@ -1,8 +1,9 @@
 //! Creation and deletion of virtual hosts.
 //!
-//! A deletion first hides the virtual host, and nothing can be declared in it any more. One record says that
-//! it is gone with everything in it. Then its connections are closed, and its branches and queues end one by
-//! one. If the process ends in between, the next start finds the record and removes the rest.
+//! Deletion first hides the virtual host, which prevents further declarations in it. A single record marks
+//! the virtual host and its contents as deleted. Then its connections are closed, and its branches and queues
+//! are removed one by one. If the process exits before that is complete, recovery finds the record and
+//! removes the rest.
 
 use super::administered::{AdministeredChange, HostMetadata};
 use super::check::{HOSTS_MOST, Subject};

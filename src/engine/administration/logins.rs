@@ -1,9 +1,9 @@
-//! Checks of names and passwords: against the configuration file's users first, and then against those that
-//! administrators have made.
+//! Verifies user names and passwords: first against the users in the configuration file, then against the
+//! users that administrators have created.
 //!
-//! Comparing a password with its stored verifiers takes milliseconds. No lock is held meanwhile, and other
-//! tasks go on. A right password is remembered as a digest, so that a client that sends it with each request
-//! pays only once. A failed login takes the same time whether the name is known or not.
+//! Comparing a password with its stored verifiers takes milliseconds, so it holds no lock and does not block
+//! other tasks. A correct password is cached as a digest, so a client that sends it with each request pays
+//! that cost only once. A failed login takes the same time whether or not the user exists.
 
 use super::Identity;
 use super::administered::{AdministeredChange, User};

@@ -1,4 +1,5 @@
-//! Connections for HTTP requests that publish, read or move messages, and what these ask beyond a session's requests.
+//! Connections for HTTP requests that publish, read or move messages, and the extra operations that those
+//! requests need.
 
 use crate::Broker;
 use crate::access::Principal;

@@ -1,15 +1,16 @@
-//! Administration of a running broker, for the HTTP API and AMQP 0-10's management.
+//! Administration of a running broker, for the HTTP API and AMQP 0-10 management.
 //!
-//! A [`Command`] is checked, carried out on the running broker and recorded in the journal. [`Done`] has the
-//! outcome, and [`Done::on_disk`] waits until a restart would keep it. A [`Fault`] says in words for people
-//! what is wrong. Users and policies that a configuration file names can be changed only there.
+//! A [`Command`] is validated, applied to the running broker and recorded in the journal. [`Done`] holds the
+//! outcome, and [`Done::on_disk`] waits until the change is durable. A [`Fault`] describes why a command
+//! failed. Users and policies from a configuration file can be changed only in that file.
 //!
-//! - `topology`, `policies`, `users`, `hosts`, `restrictions`, `parameters`, `annotations`: carry out a `command`
-//! - `check`, `fault`: what commands may contain, and what can be wrong
-//! - `administered`: the state that commands have made
-//! - `trial`: tries commands without an effect
-//! - `messages`: connections for requests about messages
-//! - `logins`: checks of names and passwords
+//! - `topology`, `policies`, `users`, `hosts`, `restrictions`, `parameters`, `annotations`: execute a
+//!   `command`
+//! - `check`, `fault`: validation and errors
+//! - `administered`: the state that commands have created
+//! - `trial`: dry runs of commands
+//! - `messages`: connections for requests that handle messages
+//! - `logins`: verification of user names and passwords
 
 mod administered;
 mod annotations;

@@ -1,5 +1,5 @@
-//! Policies that administrators make and change. Those of a configuration file can be changed only there, and
-//! are in force before an administrator's policy of the same name.
+//! Commands that create and change policies. A policy from a configuration file can be changed only in that
+//! file, and takes precedence over an administrator's policy with the same name.
 
 use super::administered::AdministeredChange;
 use super::check::{POLICIES_MOST, Subject};

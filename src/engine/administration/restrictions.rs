@@ -1,4 +1,5 @@
-//! Topic permissions and limits that administrators set. Those of a configuration file can be changed only there.
+//! Commands that set topic permissions and limits. Entries from a configuration file can be changed only in
+//! that file.
 
 use super::Logins;
 use super::administered::AdministeredChange;

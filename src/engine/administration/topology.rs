@@ -1,5 +1,5 @@
-//! Commands about exchanges, queues and bindings. Each is carried out like a client's request, over an
-//! internal connection that lives as long as the command.
+//! Commands for exchanges, queues and bindings. Each command runs like a client's request, on a temporary
+//! internal connection.
 
 use super::DeleteIf;
 use super::check::Subject;

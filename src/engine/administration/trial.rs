@@ -1,7 +1,7 @@
-//! Tries commands on a copy of the broker that has no messages and no journal.
+//! Dry-runs commands on a copy of the broker that has no messages and no journal.
 //!
-//! Commands cannot be taken back: a policy may have dropped messages by then. So a list that is to be carried out
-//! whole or not at all is tried first, by the same code.
+//! Commands cannot be undone: for example, a policy may already have dropped messages. A list of commands
+//! that must be applied atomically is therefore run on the copy first, by the same code.
 
 use super::Thing;
 use super::check::Subject;

@@ -1,5 +1,5 @@
-//! Users and permissions that administrators make and change. Users of a configuration file can be changed
-//! only there.
+//! Commands that create and change users and permissions. A user from a configuration file can be changed
+//! only in that file.
 
 use super::Logins;
 use super::administered::{AdministeredChange, AdministeredState, Basis, Grants, User};

@@ -1,8 +1,9 @@
-//! Messages that the broker itself sends to queues of other nodes: dead letters, moved messages and events.
+//! Outbound transfers: dead letters, moved messages and events that the broker itself sends to queues on
+//! other nodes.
 //!
-//! A message that leaves a queue stays in it until all its targets have confirmed it. It waits while a target's
-//! node is away, and is sent again if a link ends before the confirm. So it arrives at least once. Nothing holds
-//! other messages back, so they are dropped if they cannot be sent soon.
+//! A message from a queue stays in that queue until all its targets have confirmed it. It waits while a
+//! target's node is unavailable, and is resent if a link closes before the confirm, so it arrives at least
+//! once. Other messages have no source queue to hold them, so they are dropped if they cannot be sent soon.
 
 use super::Cluster;
 use super::link::wire::{Record, time_left};

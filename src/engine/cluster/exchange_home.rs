@@ -1,8 +1,10 @@
-//! The home of exchanges that number or keep messages: the node with the oldest run routes for all of them.
+//! The sequencer node, which routes for all exchanges that number or retain messages. It is the node with the
+//! oldest incarnation.
 //!
-//! Their histories end with a process anyway, so the map needs no place for them. Other nodes relay their publishes
-//! to the home, which confirms them when all queues have. It gives credit back only while the queues' nodes give it
-//! credit. With one home, two nodes never wait for each other in this way.
+//! Exchange histories are not persistent, so the cluster metadata does not include them. Other nodes relay
+//! their publishes to the sequencer, which confirms them when all queues have confirmed. The sequencer
+//! returns credit only while it receives credit from the queues' owner nodes. With a single sequencer, two
+//! nodes never wait for each other's credit in this way.
 
 use super::Nodes;
 use crate::Broker;

@@ -1,5 +1,5 @@
-//! What needs cluster format 2. A node of format 1 stops on an unknown variant and drops an unknown field, so these changes
-//! are refused until every member is upgraded.
+//! Features that need cluster format 2. A node with format 1 stops on an unknown variant and drops an unknown
+//! field, so these changes are refused until every member is upgraded.
 
 use super::Cluster;
 use crate::administration::{AdministeredChange, Command};

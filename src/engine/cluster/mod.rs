@@ -1,16 +1,16 @@
-//! The broker as one node of a cluster; docs/decisions/0015-clusters.md says why it is built this way.
+//! The broker as one node of a cluster. docs/decisions/0015-clusters.md explains the design.
 //!
-//! Every node has the whole map, and routes by it. A queue lives on one node, its home. On all other nodes its cell
-//! is a proxy, which has figures and no messages.
+//! Every node has the complete cluster metadata and uses it for routing. A queue is stored on one node, its
+//! owner. On all other nodes its cell is a proxy, which has statistics but no messages.
 //!
-//! - `map`: what all nodes agree on, how changes are proposed, and how the broker follows them
-//! - `link`: what two nodes tell each other, and the guests that work for another node's clients
+//! - `map`: the cluster metadata, and how changes are proposed and applied
+//! - `link`: traffic between two nodes, and forwarded connections
 //! - `client`: requests, publishes and transactions of this node's clients
 //! - `departures`: messages that the broker itself sends to other nodes, such as dead letters
-//! - `format`: what has to wait until all nodes are upgraded
-//! - `exchange_home`: the node that routes for exchanges that number or keep messages
+//! - `format`: features that are unavailable until all nodes are upgraded
+//! - `exchange_home`: the sequencer node for exchanges that number or retain messages
 //!
-//! Nothing here has a task or a socket: the cluster layer drives it through [`fairlead_cluster_api`].
+//! This module has no tasks or sockets: the cluster layer drives it through [`fairlead_cluster_api`].
 
 pub(crate) mod client;
 pub(crate) mod departures;

@@ -1,4 +1,4 @@
-//! The cluster as the queues of this node see it.
+//! The cluster's implementation of the interface that this node's queues use to reach other nodes.
 
 use super::Cluster;
 use super::departures::{Source, as_publish};

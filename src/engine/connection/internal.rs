@@ -1,9 +1,9 @@
 //! The broker's internal connection, which has no client, and messages that the broker itself publishes.
 //!
-//! Messages are addressed to the internal connection by exchange and key. Routing adds its queue, which no
-//! topology has, to the queues of such a message. The queue is bounded and refuses what is beyond; the
-//! internal connection is its only consumer. [`Broker::publish_own`] publishes the broker's own messages,
-//! routed as any client's.
+//! Messages are addressed to the internal connection by exchange and key. Routing adds the connection's
+//! queue, which is outside the topology, to the targets of such a message. The queue rejects messages above
+//! its limit, and the internal connection is its only consumer. [`Broker::publish_own`] publishes the
+//! broker's own messages, which are routed like a client's.
 
 use super::Role;
 use crate::Broker;

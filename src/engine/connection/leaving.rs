@@ -1,8 +1,8 @@
-//! How sessions and connections leave their queues.
+//! Detaches closing sessions and connections from their queues.
 //!
-//! First none of the leaving consumers gets anything more. Then each queue removes them and takes back what
-//! they held, in one step. So no message passes from one leaving consumer to the next, and those that are
-//! served afterwards get all messages in order.
+//! First, deliveries to all closing consumers stop. Then each queue removes those consumers and requeues
+//! their unsettled messages in one step. As a result, no message passes from one closing consumer to another,
+//! and the remaining consumers receive all messages in order.
 
 use crate::connection::{Connection, Consumer};
 use crate::consume::settle::sort_by_queue;

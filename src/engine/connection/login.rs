@@ -1,7 +1,8 @@
-//! Logins: one step with a password, a token or a certificate, or the steps of SCRAM.
+//! Logins: a single step with a password, a token or a certificate, or a multi-step SCRAM exchange.
 //!
-//! After some wrong passwords for a name from an address, each answer waits for its turn, be it yes or no. So
-//! guessing is slow, and a client with the right password at the same address still gets in.
+//! After several wrong passwords for a user from one address, all responses for that user and address are
+//! throttled, including successful ones. This slows down guessing, but a client at that address can still log
+//! in with the correct password.
 
 use crate::access::delays::Delayed;
 use crate::access::{Holder, Limit, Principal, audit};

@@ -1,10 +1,10 @@
-//! A client's connection: its sessions, its consumers, and what waits to be sent to it.
+//! A client connection: its sessions, its consumers and its pending output.
 //!
-//! A connection belongs to one task. That task hands in publishes and requests, and takes what is to be sent:
-//! [`Connection::next_urgent`], then [`Connection::next_event`] and [`Connection::walk_deliveries`] until
-//! neither gives more, then [`Connection::delivered`], which returns the consumers' credit.
-//! [`Connection::end`] (or dropping the connection) gives everything back, whether the connection ended in
-//! order or not.
+//! A connection belongs to one task, which submits publishes and requests and collects the output. The task
+//! calls [`Connection::next_urgent`], then [`Connection::next_event`] and [`Connection::walk_deliveries`]
+//! until both are exhausted, then [`Connection::delivered`], which returns the consumers' credit. Calling
+//! [`Connection::end`] or dropping the connection releases all its resources, whether or not it closed
+//! cleanly.
 
 pub(crate) mod internal;
 pub(crate) mod leaving;

@@ -1,9 +1,9 @@
-//! The outbox of a connection: deliveries and events that wait for it, in the order in which they were put
-//! in.
+//! The outbox of a connection: its pending deliveries and events, in insertion order.
 //!
-//! Queues put in whole batches while they are locked. The outbox's lock is a leaf: it is held for a swap. The
-//! connection's task takes everything at once by swapping with an empty [`TakenEvents`], and walks that. Whoever
-//! fills an empty outbox gets a waker back, to be called when no lock is held.
+//! Queues add whole batches while they are locked. The outbox's lock is a leaf lock that is held only for a
+//! swap. The connection's task takes all entries at once by swapping with an empty [`TakenEvents`], and
+//! iterates over them. A caller that adds to an empty outbox receives a waker, which it must call with no
+//! lock held.
 
 use fairlead_kernel::ConsumerId;
 use fairlead_kernel::effect::{DeliveryBatch, DeliveryCursor, Run};

@@ -1,6 +1,7 @@
-//! The open connections as others see them: their outboxes, and their last descriptions.
+//! The registry of open connections, with their outboxes and their latest descriptions.
 //!
-//! A connection's own task publishes a [`Description`]. Management reads the last one and never waits.
+//! Each connection's task publishes a [`Description`]. Management reads the latest description without
+//! waiting.
 
 use crate::connection::outbox::Outbox;
 use crate::queue::cell::QueueCell;

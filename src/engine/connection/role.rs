@@ -1,4 +1,4 @@
-//! What an engine connection stands for.
+//! The roles that an engine connection can have.
 
 use crate::management::events::Actor;
 

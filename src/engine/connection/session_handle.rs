@@ -1,7 +1,7 @@
-//! A session's own handle on the engine, for a session that may outlive its connection.
+//! An engine handle for a session that may outlive its connection.
 //!
-//! The engine serves the handle like a connection, but does not count, list or close it. Whoever keeps the
-//! session holds the handle and ends it.
+//! The engine serves the handle like a connection, but does not count, list or close it. The session's owner
+//! holds the handle and ends it.
 
 use crate::connection::Connection;
 use crate::connection::Role;

@@ -1,8 +1,7 @@
-//! Acknowledgement timeouts that queues set for themselves.
+//! Per-queue acknowledgement timeouts.
 //!
-//! They are updated whenever a queue is made, changed or removed. Adapters ask for them when they look for
-//! deliveries that have waited too long. Where no queue has one, this costs an adapter the reading of one
-//! number a turn.
+//! They are updated whenever a queue is created, changed or deleted. Adapters read them when they check for
+//! overdue deliveries. If no queue has a timeout, the check costs an adapter one load per iteration.
 
 use crate::Broker;
 use fairlead_kernel::QueueId;

@@ -1,4 +1,4 @@
-//! Consumers: subscriptions, credit, settlement, and how long settlement may take.
+//! Consumers: subscriptions, credit, settlement and acknowledgement timeouts.
 
 pub(crate) mod acknowledgement_timeouts;
 pub(crate) mod credit;

@@ -1,7 +1,8 @@
-//! Direct reply-to: addresses that live as long as their consumer. Each is a queue that no topology knows.
+//! Direct reply-to: addresses that live as long as their consumer. Each address is a queue outside the
+//! topology.
 //!
-//! The queue makes replies wait for their consumer like any message, within a bound. So a client that does
-//! not read its replies cannot fill the memory.
+//! The queue buffers replies for its consumer up to a limit, so a client that does not read its replies
+//! cannot exhaust memory.
 
 use crate::queue::cell::QueueCell;
 use arc_swap::ArcSwap;

@@ -1,4 +1,5 @@
-//! Settlements: they are grouped by queue, each queue is entered once, and session windows open afterwards.
+//! Applies settlements. They are grouped by queue, each queue is locked once, and session windows are
+//! reopened afterwards.
 
 use crate::connection::{Connection, Session};
 use crate::management::counters::Counter;

@@ -1,4 +1,4 @@
-//! Subscriptions: consumers that come and go, addresses for direct replies, and the window that a session's
+//! Subscriptions: adding and cancelling consumers, direct reply-to addresses, and the window that a session's
 //! consumers share.
 
 use crate::connection::requests::Answer;

@@ -1,4 +1,4 @@
-//! Counters of what has happened. Each thread counts in cache lines of its own, and readers sum them.
+//! Broker-wide counters. Each thread increments its own cache lines, and readers sum them.
 
 use fairlead_kernel::session::Outcome;
 use std::cell::Cell;

@@ -1,12 +1,12 @@
-//! Events: what happens in the broker, told as it happens to the sink that management has set.
+//! Broker events, delivered as they happen to the sink that management has installed.
 //!
-//! The thread that has done something calls [`Broker::emit`](crate::Broker), when no lock is held and before
-//! the client is told that it is done. Without an [`EventSink`], that costs one look at a pointer, and the
-//! event is not built.
+//! The thread that performed an operation calls [`Broker::emit`](crate::Broker) with no lock held, before the
+//! client receives its response. Without an [`EventSink`], the call costs one pointer check, and the event is
+//! not built.
 //!
-//! A sink may publish, and what it publishes may raise events in turn, such as a threshold of the queue that
-//! takes them. These wait until the sink has returned. Only some of them are told in a second; otherwise
-//! queues could keep the broker busy for ever by alarming each other.
+//! A sink may publish messages, which may raise further events, such as a threshold event of the receiving
+//! queue. These nested events wait until the sink has returned. They are rate-limited, because queues could
+//! otherwise trigger each other's events indefinitely.
 
 use crate::Clock;
 use crate::runtime::blocking::run_blocking;

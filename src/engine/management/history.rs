@@ -1,8 +1,8 @@
-//! The values that some figures had over time, in a limited number of bytes.
+//! A time series of statistics, stored in a limited number of bytes.
 //!
-//! Time is counted in ticks of 5 s since 1970. A point is kept only for a tick at which a figure has changed,
-//! and says what the figures were from then on. Points are stored newest first, each as its difference to the
-//! one before, in as few bytes as the numbers need.
+//! Time is counted in ticks of 5 s since 1970. A point is stored only for a tick at which a value changed,
+//! and holds the values from that tick onwards. Points are stored newest first, as differences in a
+//! variable-length encoding.
 
 use fairlead_kernel::Time;
 

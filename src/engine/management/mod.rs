@@ -1,11 +1,12 @@
-//! What operators see and do.
+//! Monitoring and operations for operators.
 //!
-//! - `report`: the figures that the HTTP API, the metrics and the command line read; `published` gathers them
-//! - `counters`, `traffic`: what is counted
-//! - `samples`, `history`: figures over time, and their rates
-//! - `details`: more about one virtual host, for AMQP 0-10's management
+//! - `report`, `published`: the statistics for the HTTP API, the metrics and the command line, and their
+//!   collection
+//! - `counters`, `traffic`: counters
+//! - `samples`, `history`: statistics over time, and their rates
+//! - `details`: details of one virtual host, for AMQP 0-10 management
 //! - `events`, `emit`: events, and where they are raised
-//! - `operations`: purging and moving chosen messages
+//! - `operations`: purging and moving selected messages
 
 pub mod counters;
 pub mod details;

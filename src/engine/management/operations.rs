@@ -1,10 +1,10 @@
-//! Operations on chosen messages of a queue: purge them, or move them to another queue or through an
+//! Operations on selected messages of a queue: purge them, or move them to another queue or through an
 //! exchange.
 //!
-//! A move picks some messages in one step of the source, which holds them back. They are published, and each
-//! target is entered on its own. Then the source drops the messages that were taken, and those that were
-//! refused are ready again. After a crash in between, a message is in both queues. Messages that came after
-//! the move began stay, even if the move leads back to its source.
+//! A move selects and reserves messages in one step of the source queue. It then publishes them, locking each
+//! target separately. Finally, the source drops the accepted messages and makes the rejected messages ready
+//! again. A crash during a move can leave a message in both queues. Messages that arrive after the move began
+//! are not moved, even if the move routes back to its source.
 
 use crate::Broker;
 use crate::cluster::link::calls::Call;

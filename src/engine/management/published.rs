@@ -1,5 +1,4 @@
-//! The broker's reports for management, gathered from snapshots and published figures without locking a
-//! queue.
+//! Builds the management reports from snapshots and published statistics, without locking a queue.
 
 use crate::Broker;
 use crate::connection::registry::{Description, Entry};

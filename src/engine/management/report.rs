@@ -1,7 +1,7 @@
-//! Reports for operators: plain values, gathered from published state and never under a queue's lock.
+//! Reports for operators: plain values, collected from published state without locking a queue.
 //!
-//! The HTTP API, the metrics and the command line read them through [`Source`], which also has the few things
-//! that an operator may do. The broker is its only implementation.
+//! The HTTP API, the metrics and the command line read them through [`Source`], which also provides a few
+//! operator actions. The broker is its only implementation.
 
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::settings::{Binding, ConsumerSettings, ExchangeSettings, QueueSettings};

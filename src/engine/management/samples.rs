@@ -1,8 +1,8 @@
-//! Samples of the broker's figures over time.
+//! Samples the broker's statistics over time.
 //!
-//! Every 5 s one round reads what queues, exchanges and connections publish anyway, so a message costs nothing
-//! more. Objects of one kind share a fixed amount of memory: the more of them are busy, the shorter are their
-//! histories.
+//! Every 5 s the sampler reads the statistics that queues, exchanges and connections already publish, so
+//! sampling adds no cost per message. Objects of one kind share a fixed memory budget: the more of them are
+//! busy, the shorter their histories are.
 
 use crate::Broker;
 use crate::management::counters::Counter;

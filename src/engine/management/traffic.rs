@@ -1,5 +1,5 @@
-//! The traffic of queues, as AMQP 0-10's management counts it. It comes from published figures, and for
-//! deleted queues from what they had counted.
+//! Queue traffic as AMQP 0-10 management counts it: the published statistics plus the final counters of
+//! deleted queues.
 
 use crate::queue::cell::QueueCell;
 use crate::queue::figures::Figures;

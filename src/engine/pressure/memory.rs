@@ -1,7 +1,8 @@
-//! The memory that messages take, and the marks above which queues write to disk and publishers are stopped.
+//! Tracks the memory used by messages, and the watermarks above which queues page to disk and publishers are
+//! blocked.
 //!
-//! Queues report once a batch how their memory has changed. If that crosses a mark, the janitor announces it,
-//! so that announcements come in order.
+//! Queues report the change in their memory usage once per batch. If usage crosses a watermark, the timer
+//! task announces it, so that notifications are ordered.
 
 use crate::settings::Settings;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};

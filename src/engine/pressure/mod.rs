@@ -1,9 +1,9 @@
-//! Back-pressure on publishers: by messages in memory, by room on the disk, and by records that wait for the
-//! disk.
+//! Back-pressure on publishers. Its causes are message memory, low disk space, and a backlog of unwritten
+//! records.
 //!
-//! The first two raise alarms. The janitor announces them, so that announcements come in order and every
-//! client is told the reason. The third lasts only for a few syncs: meanwhile, connections whose own records
-//! wait are not read, and are told nothing.
+//! The first two causes raise alarms. The timer task announces alarms, so that notifications are ordered and
+//! every client receives the reason. A write backlog lasts only for a few syncs. During it, the broker stops
+//! reading from connections that have unwritten records, and does not notify them.
 
 pub(crate) mod memory;
 

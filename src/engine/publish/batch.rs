@@ -1,4 +1,4 @@
-//! A batch of publishes on its way into queues, and the returns of those that no queue took.
+//! A batch of publishes that is being enqueued, and the returns for messages that no queue accepted.
 
 use crate::connection::Connection;
 use crate::management::counters::Counter;

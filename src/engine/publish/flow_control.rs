@@ -1,12 +1,12 @@
-//! Confirms that wait until queues have room again.
+//! Producer flow control: confirms are delayed until the target queues have capacity again.
 //!
-//! A queue with flow thresholds marks publishes that come while it is too full. Their confirms wait at that
-//! queue, and at every other queue that has marked them. A queue that has room again, or is deleted, releases
-//! what waits at it. The last release tells the connection, or has the journal tell it. The messages are in
-//! their queues all the time.
+//! A queue with flow thresholds marks the publishes that arrive while it is too full. A confirm waits at
+//! every queue that marked its publish. A queue releases its waiting confirms when it has capacity again or
+//! is deleted. The last release notifies the connection, directly or through the journal. Only the confirms
+//! are delayed; the messages are already enqueued.
 //!
-//! Only AMQP 0-10 sessions wait. There, completing a transfer late is how a broker slows a publisher down. A
-//! publisher of 0-9-1 takes a late confirm for a lost message, and publishes it again.
+//! This applies only to AMQP 0-10 sessions, where a broker slows a publisher down by completing transfers
+//! late. An AMQP 0-9-1 publisher would treat a late confirm as a lost message and publish it again.
 
 use crate::connection::Connection;
 use crate::connection::registry::Entry;

@@ -1,8 +1,9 @@
-//! Confirms of recorded messages, until everything that was read with their publishes is done.
+//! Holds the confirms of recorded messages until all input from the same socket read is processed.
 //!
-//! An adapter hands in the publishes of a read as one batch, and then the settlements that lay among them. A
-//! client that acknowledges, then publishes, and gets the confirm may take the acknowledgement to be on disk
-//! as well. So the confirms of a batch also wait for the records of the settlements that follow it.
+//! An adapter submits the publishes of one read as a batch, followed by the settlements that were interleaved
+//! with them. A client that acknowledges, publishes and then receives the confirm may assume that the
+//! acknowledgement is also on disk. The confirms of a batch therefore also wait for the records of the
+//! settlements that follow the batch.
 
 use crate::connection::Connection;
 use fairlead_journal::Position;

@@ -1,10 +1,10 @@
-//! Publishing: a batch of one connection's messages is routed, grouped by queue, and each queue is entered
-//! once.
+//! Publishing: a batch of messages from one connection is routed and grouped by queue, and each queue is
+//! locked once.
 //!
-//! [`Connection::publish_batch`] places each publish in the groups of its queues, by a cached route or by the
-//! topology. Each queue takes its group in one step. Publishes whose queue was deleted meanwhile are routed
-//! once again. Returned messages are told first, then confirms. A message costs no lock, no allocation and no
-//! atomic operation of its own.
+//! [`Connection::publish_batch`] adds each publish to the groups of its queues, using a cached route or the
+//! topology. Each queue enqueues its group in one step. A publish whose queue was deleted in the meantime is
+//! routed once more. Returns are reported before confirms. There is no per-message lock, allocation or atomic
+//! operation.
 
 pub(crate) mod batch;
 pub(crate) mod flow_control;

@@ -1,7 +1,7 @@
-//! The routes that a connection has used last: `(exchange, key)` to queues.
+//! A per-connection cache of recent routes, from `(exchange, key)` to queues.
 //!
-//! The route of the last message is tried first, then one place of a hash table. A route is good while the
-//! topology says that it still holds. The table grows only for connections that use many keys.
+//! A lookup tries the route of the previous message, then one slot of a hash table. The topology determines
+//! whether a cached route is still valid. The table grows only for connections that use many keys.
 
 use crate::queue::cell::QueueCell;
 use crate::topology::exchange_traffic::ExchangeCounters;

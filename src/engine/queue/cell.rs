@@ -1,10 +1,10 @@
-//! A queue as tasks share it: the kernel's queue behind one short lock, its consumers' outboxes, and figures
-//! that are read without the lock.
+//! A queue as shared between tasks: the kernel's queue behind a briefly held lock, its consumers' outboxes,
+//! and statistics that are read without the lock.
 //!
-//! [`QueueCell::enter`] locks the queue and takes one step on it. It puts deliveries into outboxes; if a
-//! consumer's connection has gone, the consumer is detached and its deliveries go to the next. Dead letters
-//! are lined up and figures published. Then it unlocks the queue, wakes the connections, and notes in the
-//! [`Scratch`] what is left to do.
+//! [`QueueCell::enter`] locks the queue, runs one step, and puts the deliveries into outboxes. If a
+//! consumer's connection has closed, the consumer is detached and its deliveries go to the next consumer. The
+//! call also collects dead letters and publishes statistics. It then unlocks the queue, wakes the
+//! connections, and records the remaining work in the [`Scratch`].
 
 use super::Queues;
 use crate::cluster::Home;

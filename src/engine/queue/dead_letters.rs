@@ -1,12 +1,13 @@
-//! Dead letters: how they leave their queue and reach others.
+//! Moves dead letters from their source queue to their target queues.
 //!
-//! Dead letters line up in their queue while it is locked. The task that made the first one wait sends them
-//! all, so that those of one queue arrive in the order in which they died, whatever other tasks do to the
-//! queue meanwhile. They are published like any message, grouped by target queue. When the targets have them,
-//! the source drops its entries. With the at-least-once strategy it keeps those that a target has not taken.
+//! Dead letters are added to a pending list while their queue is locked. The task that added the first one
+//! sends them all, so the dead letters of a queue arrive in order even if other tasks use the queue
+//! concurrently. They are published like other messages, grouped by target queue. When the targets have
+//! accepted them, the source drops its entries. With the at-least-once strategy, the source keeps the
+//! messages that a target did not accept.
 //!
-//! Dead letters that are recorded faster than the disk takes them wait for it: a million messages that expire
-//! at once must neither fill the memory nor delay everybody else's records.
+//! Dead-lettering pauses if it appends records faster than the disk writes them. A million messages that
+//! expire at once must neither exhaust memory nor delay other records.
 
 use super::Queues;
 use crate::management::counters::Counter;

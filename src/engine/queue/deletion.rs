@@ -1,9 +1,9 @@
-//! Deletion of queues: at once, or bit by bit where an alternate exchange is to get the messages.
+//! Deletes queues: immediately, or incrementally if the messages are rerouted to an alternate exchange.
 //!
-//! A queue that has an alternate exchange first takes no more messages and serves nobody. It is listed here
-//! and in the catalogue as an emptying queue, and its name and bindings are free. Its messages leave like
-//! dead letters, some at a time. When the last one has left, the queue's log ends and the queue is removed
-//! from the list. After a restart, the broker finds emptying queues in the catalogue and goes on with them.
+//! A queue with an alternate exchange first stops accepting and delivering messages. It is listed here and in
+//! the catalogue as an emptying queue, and its name and bindings are released. Its messages are rerouted in
+//! batches, like dead letters. After the last message, the queue's log is closed and the queue is removed
+//! from the list. After a restart, the broker resumes the emptying queues that it finds in the catalogue.
 
 use super::Queues;
 use crate::management::counters::Counter;

@@ -1,7 +1,7 @@
-//! The figures of a queue as of its last step, for readers that take no lock.
+//! The statistics of a queue as of its last step, readable without a lock.
 //!
-//! Whoever has the queue locked publishes them. Each figure is an atomic of its own, so two that are read
-//! together may come from two steps.
+//! The holder of the queue's lock publishes them. Each value is a separate atomic, so two values that are
+//! read together may come from different steps.
 
 use crate::queue::rates::Samples;
 use fairlead_kernel::effect::Slot;

@@ -1,7 +1,7 @@
-//! What steps on queues leave to be done when no queue is locked: dead letters, deletions and events.
+//! Work that is deferred until no queue is locked: dead letters, deletions and events.
 //!
-//! Dead letters can displace messages in their target queues, which makes more dead letters. That takes another
-//! round, not a recursion, and after a few rounds the janitor goes on.
+//! Dead letters can displace messages in their target queues, which creates more dead letters. These are
+//! handled in another round instead of recursively. After a few rounds, the timer task takes over.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a source queue does with a dead letter or a moved message, once all its targets have answered.
+//! Decides what a source queue does with a dead letter or a moved message after all targets have responded.
 
 use super::Queues;
 use crate::management::counters::Counter;

@@ -1,8 +1,8 @@
-//! Queues that a session owns. Until the session ends, nobody else consumes from them, declares or deletes
+//! Queues that a session owns. Until the session ends, no other session can consume from, declare or delete
 //! them.
 //!
-//! A queue that is exclusive to its connection may not be used by anybody else at all, and goes with the
-//! connection. An owned queue outlives its session unless it deletes itself.
+//! In contrast, a queue that is exclusive to a connection cannot be used by other connections at all, and is
+//! deleted with its connection. An owned queue outlives its session unless it is auto-deleted.
 
 use crate::connection::Connection;
 use crate::connection::requests::Answer;

@@ -1,4 +1,5 @@
-//! The history of a queue's figures. It is kept with the queue, so that it needs no index and ends with it.
+//! The history of a queue's statistics. It is stored with the queue, so it needs no index and is dropped with
+//! the queue.
 
 use crate::management::samples::QueueHistory;
 use parking_lot::Mutex;

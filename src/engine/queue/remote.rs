@@ -1,4 +1,4 @@
-//! What the queues of this node need from the rest of a cluster.
+//! The interface through which this node's queues reach the rest of the cluster.
 
 use super::cell::QueueCell;
 use super::leaving::Leaving;

@@ -1,7 +1,6 @@
-//! Long work on a thread that has other tasks.
+//! Runs long operations without stalling the other tasks of a thread.
 //!
-//! A thread serves many connections in turn. During long work, another thread takes over the tasks that wait
-//! for this one.
+//! A thread serves many connections. During a long operation, another thread takes over its pending tasks.
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 

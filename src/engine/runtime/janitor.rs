@@ -1,9 +1,9 @@
-//! The janitor's list of queues with something due: messages that expire, queues that nobody uses, and work
-//! too long for one turn.
+//! The timer task's list of queue deadlines: message expiry, unused queues, and work that is too long for one
+//! iteration.
 //!
 //! Each queue has at most one deadline in the list, the earliest that it has reported. If the deadline has
-//! moved to later, the queue's tick does nothing and reports the next one. One task sleeps until the first
-//! deadline.
+//! been postponed, the queue's tick does nothing and reports the next deadline. One task sleeps until the
+//! first deadline.
 
 use fairlead_kernel::{QueueId, Time};
 use parking_lot::Mutex;

@@ -1,5 +1,5 @@
-//! A limit for log lines that anybody on the network can cause. Some lines a second are written, and the
-//! others are counted.
+//! A rate limit for log lines that any network peer can trigger. Lines above the limit are counted instead of
+//! written.
 
 use fairlead_kernel::Time;
 use parking_lot::Mutex;

@@ -1,5 +1,5 @@
-//! Buffers that each thread uses again for every batch, so that connections and queues need none of their
-//! own.
+//! Per-thread buffers that are reused for every batch, so that connections and queues need no buffers of
+//! their own.
 
 use crate::publish::flow_control::OverThreshold;
 use crate::queue::cell::QueueCell;

@@ -1,10 +1,9 @@
-//! Checkpoints of all streams, which keep a start short. Freeing space on the disk is the work of
-//! `compaction`.
+//! Checkpoints of all streams, which keep recovery short. Disk space is reclaimed by `compaction`.
 //!
 //! A checkpoint saves the catalogue first and then the queues, one by one. Each queue is saved under its own
-//! lock, with the position from which its records go on. A change of the catalogue is in what a checkpoint
-//! saves before it is recorded. So a start may read it twice, which is the same as once, but never misses it.
-//! A queue that has not changed keeps its snapshot.
+//! lock, with the position at which its replay starts. A catalogue change becomes visible to checkpoints
+//! before it is recorded. Recovery may therefore apply a change twice, which is harmless, but never misses
+//! one. An unchanged queue keeps its previous snapshot.
 
 use super::compaction::Compactor;
 use super::queue_log::Log;

@@ -1,9 +1,9 @@
-//! Compaction: live records are copied out of segments that are mostly dead, so that these can be deleted.
-//! Among messages of about one size, an old one keeps no more than about twice its size on the disk.
+//! Compaction: copies live records out of mostly dead segments, so that the segments can be deleted. If
+//! messages have similar sizes, an old message retains at most about twice its size on disk.
 //!
-//! A message whose entry is in memory is copied under its queue's lock, with a record that says from where.
-//! Messages in pages are copied with their page. A start still reads the old ones, so these are released when
-//! a checkpoint has named the new ones.
+//! A message whose entry is in memory is copied under its queue's lock, with a record of its previous
+//! position. Messages in pages are copied with their page. Recovery still reads the old copies, so they are
+//! released only after a checkpoint refers to the new copies.
 
 use super::queue_log::QueueLog;
 use super::shared_bodies::SHARE_FROM;

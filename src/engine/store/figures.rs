@@ -1,4 +1,4 @@
-//! The journal's figures for operators.
+//! Journal statistics for operators.
 
 use super::Store;
 use crate::management::report::{Distribution, JournalReport};

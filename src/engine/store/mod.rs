@@ -1,17 +1,17 @@
 //! The store: durable exchanges, queues and bindings, and persistent messages, in one journal.
 //!
-//! A step on a queue or a change of a topology appends its records while it holds the lock that orders them.
-//! What clients are to be told of it waits in [`waiting_for_disk`] until the journal's writer has the records
-//! on disk. A start makes the same queues and topologies from the records.
+//! A queue step or a topology change appends its records while it holds the lock that orders them. Responses
+//! to clients wait in [`waiting_for_disk`] until the records are on disk. Recovery rebuilds the same queues
+//! and topologies from the records.
 //!
-//! - `queue_log`, `shared_bodies`, `recorded_position`: how records are appended
-//! - `waiting_for_disk`: what clients are told once it is on disk
-//! - `paging`, `scan`: how messages are read back that are only on disk
-//! - `checkpoints`, `compaction`: what keeps starts short and the disk free
-//! - `records`: the bytes of records
-//! - `startup`, `stop`: how the store begins and ends
+//! - `queue_log`, `shared_bodies`, `recorded_position`: appending records
+//! - `waiting_for_disk`: responses that wait for a disk write
+//! - `paging`, `scan`: reading messages that are only on disk
+//! - `checkpoints`, `compaction`: limiting recovery time and disk usage
+//! - `records`: the encoding of records
+//! - `startup`, `stop`: startup and shutdown
 //! - `snapshot`: copies of a running broker's data
-//! - `figures`: the journal's figures for operators
+//! - `figures`: journal statistics for operators
 
 mod checkpoints;
 mod compaction;

@@ -1,8 +1,8 @@
-//! Messages that are only in the journal, and how queues get them back.
+//! Loads messages that are only in the journal back into their queues.
 //!
-//! A step on a queue asks for its next messages. Requests line up here. A thread that may block reads the
-//! messages and gives them to the queue, which serves its consumers. Messages that cannot be read are lost,
-//! and the log says so.
+//! A queue step requests its next messages, and the requests are queued here. A blocking thread reads the
+//! messages and passes them to the queue, which delivers them. Unreadable messages are lost, and the loss is
+//! logged.
 
 use super::Store;
 use crate::management::counters::Counter;

@@ -1,8 +1,8 @@
-//! The position of the last record that an operation has appended: what it did may be told when that is on
-//! disk.
+//! Tracks the position of the last record that an operation appended. The result can be reported once that
+//! position is on disk.
 //!
-//! Records of a request or a batch are appended by the thread that carries it out, while it holds the locks
-//! that order them. So everything that this thread appends during a call of [`with_recorded_position`] belongs
+//! The thread that executes a request or a batch appends its records, while holding the locks that order
+//! them. Every record that the thread appends during a call of [`with_recorded_position`] therefore belongs
 //! to the operation.
 
 use super::shared_bodies::with_shared_bodies;

@@ -1,4 +1,4 @@
-//! Copies of a running broker's data folder. Another broker can start on one.
+//! Snapshots of a running broker's data directory. Another broker can start from a snapshot.
 
 use super::{JOURNAL_FOLDER, Store};
 use crate::Broker;

@@ -1,9 +1,9 @@
-//! A planned stop, after which the next start knows exactly which messages were delivered.
+//! Clean shutdown, after which recovery knows exactly which messages were delivered.
 //!
-//! [`Broker::drain`] closes all consumers and connections, and these return what they held.
-//! [`Broker::close_storage`] rolls back branches that are not prepared, and sends dead letters that wait. If
-//! nobody holds a delivery then, and no message is on its way out, the flags of all messages are exact, and
-//! the journal says so. Otherwise the next start flags all messages as possibly delivered.
+//! [`Broker::drain`] closes all consumers and connections, which requeue their unsettled messages.
+//! [`Broker::close_storage`] rolls back unprepared branches and sends pending dead letters. If no delivery is
+//! then unsettled and no message is in transit, all redelivery flags are exact, and the journal records that
+//! fact. Otherwise recovery flags all messages as possibly delivered.
 
 use crate::Broker;
 use fairlead_kernel::Time;

@@ -1,9 +1,9 @@
-//! Connections that wait for the disk.
+//! Connections that wait for disk writes.
 //!
-//! Confirms, and answers to declarations, are told when their records are on disk. Each connection has its own
-//! list of waiting events, which keeps their order. After each sync, the journal's writer sends the events that
-//! may be told and wakes their connections. While too much waits for the disk, connections whose own records
-//! are among it are not read.
+//! Confirms and responses to declarations are sent when their records are on disk. Each connection has its
+//! own ordered list of pending events. After each sync, the journal's writer releases the events that are now
+//! durable and wakes their connections. While the write backlog is too large, the broker does not read from
+//! connections that have records in it.
 
 use crate::connection::Connection;
 use crate::connection::registry::Entry;

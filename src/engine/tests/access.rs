@@ -1,4 +1,5 @@
-//! Tests of access that need a chosen time or order. tests/operations/security has the table of permissions.
+//! Access control tests that depend on timing or order. tests/operations/security has the table of
+//! permissions.
 
 use super::administration::permission;
 use super::*;

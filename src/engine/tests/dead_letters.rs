@@ -1,4 +1,4 @@
-//! Tests of dead letters: their targets, their rounds, and circles that end.
+//! Tests of dead letters: targets, rounds and cycle detection.
 
 use super::*;
 use crate::management::counters::Counter;

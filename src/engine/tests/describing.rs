@@ -1,4 +1,4 @@
-//! Tests of records' descriptions, and of folders that cannot take a copy.
+//! Tests of record descriptions, and of invalid snapshot directories.
 
 use super::*;
 use crate::{Described, Describer, Detail, Opened, SnapshotError, Storage};

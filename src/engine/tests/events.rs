@@ -1,4 +1,4 @@
-//! Tests of events: the sink is told before the client hears that something is done.
+//! Tests of events: the sink is notified before the client receives its response.
 
 use super::*;
 use crate::management::events::{BrokerEvent, Crossing, EventSink};

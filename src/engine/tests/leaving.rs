@@ -1,5 +1,5 @@
-//! Tests of ends of sessions, connections and the broker: what they held returns in order, and to nobody who
-//! is about to end too.
+//! Tests of closing sessions, connections and the broker: unsettled messages are requeued in order, and are
+//! not delivered to consumers that are also closing.
 
 use super::*;
 use fairlead_kernel::session::CloseReason;

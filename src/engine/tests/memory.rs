@@ -1,4 +1,4 @@
-//! Tests of the memory marks, and of what an idle broker holds.
+//! Tests of the memory watermarks, and of an idle broker's memory usage.
 
 use super::*;
 use crate::management::counters::Counter;

@@ -1,4 +1,4 @@
-//! Tests of the engine without sockets: tests drive connections and look at what comes out of them.
+//! Tests of the engine without sockets. They drive connections directly and check their output.
 
 mod access;
 mod administration;

@@ -1,4 +1,4 @@
-//! Tests of settings: logins, bounds, and reloads that succeed or fail.
+//! Tests of settings: logins, limits, and reloads that succeed or fail.
 
 use super::*;
 use crate::management::report::Source;

@@ -1,13 +1,13 @@
-//! What exchanges remember of published messages: how many there were, and the last one.
+//! Exchange histories: the number of messages published to an exchange, and the last message.
 //!
-//! When a batch is placed, publishes to such exchanges are put off. Then the virtual host's histories are
-//! locked, and each of these publishes is routed by the newest topology, numbered and remembered. The lock is
-//! held until all are in their queues, so that queues get them in the order of their numbers. A new binding
-//! also takes the lock, and gives its queues the last message, unless that was routed with the binding in
-//! place. Batches without such publishes pay for one look at an empty list.
+//! Publishes to such exchanges are deferred while a batch is routed. The virtual host's histories are then
+//! locked, and each deferred publish is routed with the newest topology, numbered and stored. The lock is
+//! held until all of them are enqueued, so that queues receive them in sequence order. A new binding also
+//! takes the lock, and sends the last message to its queues unless the binding already existed when that
+//! message was routed. Other batches pay only for checking an empty list.
 //!
-//! A history ends with its exchange and with the process. After a restart, numbers begin at 1 again. In a cluster,
-//! one node has all histories (`cluster::exchange_home`).
+//! A history is dropped with its exchange and is not persistent: after a restart, numbering starts at 1. In a
+//! cluster, the sequencer node holds all histories (`cluster::exchange_home`).
 
 use crate::Broker;
 use crate::connection::Connection;

@@ -1,6 +1,7 @@
-//! Traffic of exchanges. It is counted once a batch for each route, so that a message costs two additions.
+//! Traffic counters of exchanges. They are updated once per batch and route, so a message costs two
+//! additions.
 //!
-//! A cached route counts its messages of the current batch, and adds the sum to its exchange's counters when
+//! A cached route counts its messages in the current batch, and adds the sum to its exchange's counters when
 //! the batch ends. The counters are dropped with their exchange.
 
 use crate::topology::virtual_host::VirtualHost;

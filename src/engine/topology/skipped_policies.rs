@@ -1,9 +1,8 @@
-//! Names that a policy's pattern gives up on because it takes too many steps. The policy does not apply to
-//! them, and the log says so.
+//! Logs names for which a policy's pattern exceeds its step limit. The policy does not apply to such names.
 //!
-//! Each change of a topology is checked: new names against the patterns that may give up, and new policies
-//! against all names. The log has a line for the 1st, 2nd, 4th, 8th such name and so on, since anybody can
-//! declare some.
+//! Each topology change is checked: new names against the patterns that can exceed the limit, and new
+//! policies against all names. Any client can declare such names, so only the 1st, 2nd, 4th, 8th and so on
+//! are logged.
 
 use fairlead_kernel::topology::{AppliesTo, Policy, Topology, TopologyCommand};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,9 +1,9 @@
-//! Transactions of sessions. Publishes wait here until the commit, and settlements wait in the session's
-//! adapter.
+//! Session transactions. Publishes are buffered here until the commit, and settlements are buffered in the
+//! session's adapter.
 //!
-//! A commit first gives each queue its part. Only when all queues have taken theirs does each of them commit,
-//! so a reader of the log finds all parts in force or ignores them all. A branch of a distributed transaction
-//! (`distributed`) may leave its parts with the queues until its transaction manager says how it ends.
+//! A commit first passes each queue its part. The queues commit only after all of them have accepted their
+//! parts, so recovery applies either all parts or none. A branch of a distributed transaction (`distributed`)
+//! may leave its parts with the queues until its transaction manager decides the outcome.
 
 pub(crate) mod distributed;
 

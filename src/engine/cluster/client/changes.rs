@@ -1,8 +1,8 @@
-//! Requests that change the map.
+//! Requests that change the cluster metadata.
 //!
-//! Such a request runs through the same code as on a single broker, twice. The first time it ends where it would
-//! change the topology, and its commands are proposed. When every node knows them it runs again, is told at that
-//! place that the change is made, and does the rest: events, ownership and its answer.
+//! Such a request runs twice through the same code as on a single broker. The first pass stops where it would
+//! change the topology, and its commands are proposed. When every node has applied them, the second pass
+//! treats the change as done and completes the request: events, ownership and the response.
 
 use super::mailbox::Outcome;
 use super::requests::declares_exclusive;

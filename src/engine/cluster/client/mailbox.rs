@@ -1,4 +1,4 @@
-//! Where a connection hears what has become of the one thing that it waits for.
+//! The mailbox in which a connection receives the outcome of its pending operation.
 
 use crate::connection::outbox::Outbox;
 use crate::connection::requests::Answer;

@@ -1,13 +1,14 @@
-//! A connection on a node. Its requests may have to wait: for the cluster to agree, or for another node to answer.
+//! A client connection on a cluster node. Its requests may have to wait for a Raft commit or for another
+//! node's response.
 //!
-//! A connection waits for one thing at a time, and later requests line up behind that. The outcome comes into its
-//! mailbox, and its task goes on when it looks at its outbox next.
+//! A connection has at most one pending operation, and later requests are queued after it. The outcome
+//! arrives in the connection's mailbox, and its task continues the next time it polls its outbox.
 //!
-//! - `requests`: which node carries a request out
-//! - `changes`: requests that change the map
-//! - `visits`: the connection's guests on other nodes
-//! - `publish`: publishes for queues of other nodes
-//! - `transactions`: transactions on queues of another node
+//! - `requests`: decides which node executes a request
+//! - `changes`: requests that change the cluster metadata
+//! - `visits`: the connection's forwarding state
+//! - `publish`: publishes to queues on other nodes
+//! - `transactions`: transactions on the queues of another node
 
 pub(crate) mod changes;
 pub(crate) mod mailbox;

@@ -1,6 +1,7 @@
-//! Publishes for queues of other nodes. Each node gets a message once, with the list of its queues there.
+//! Publishes to queues on other nodes. Each node receives a message once, with the list of its target queues.
 //!
-//! A publish is confirmed when all its nodes have confirmed it, and this node's queues have it on disk.
+//! A publish is confirmed when all target nodes have confirmed it and the local queues have written it to
+//! disk.
 
 use super::Client;
 use crate::Broker;

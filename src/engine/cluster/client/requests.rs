@@ -1,7 +1,7 @@
-//! Which node carries a request out.
+//! Decides which node executes a request.
 //!
-//! A request that names a queue or a consumer goes to the queue's home. Settlements are divided by node. What
-//! concerns a whole session is done here, and then on each node that the session has used.
+//! A request that names a queue or a consumer goes to the queue's owner node. Settlements are split by node.
+//! A request for a whole session is executed locally, and then on each node that the session has used.
 
 use super::mailbox::Outcome;
 use super::{Asked, Client, Wait};

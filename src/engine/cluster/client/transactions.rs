@@ -1,8 +1,8 @@
-//! Transactions on queues of another node. All queues of one transaction have to be on one node.
+//! Transactions on the queues of another node. All queues of a transaction must be on one node.
 //!
-//! A session's transaction waits here, and goes to that node as a whole with its commit. A branch of a distributed
-//! transaction begins here, and moves to the node of its first message. Steps of a branch that is not here are
-//! offered to all other nodes, so a transaction manager may use any node.
+//! A session's transaction is buffered here, and is sent to that node as a whole on commit. A branch of a
+//! distributed transaction starts here, and moves to the node of its first message. Requests for a branch
+//! that is not on this node are offered to all other nodes, so a transaction manager may use any node.
 
 use super::{Asked, Client};
 use crate::cluster::link::wire::{Record, ToGuest};

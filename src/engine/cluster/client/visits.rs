@@ -1,4 +1,5 @@
-//! A connection's guests on other nodes. Each is opened with the first request for its node.
+//! The forwarding state of a connection. A forwarded connection is opened on another node with the first
+//! request for that node.
 
 use super::requests::declares_exclusive;
 use super::{Asked, Client};

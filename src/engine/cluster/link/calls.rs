@@ -1,4 +1,4 @@
-//! Operators' requests for queues of another node, and the figures of those queues.
+//! Operator requests for queues on another node, and the statistics of those queues.
 
 use super::Peer;
 use super::wire::Record;

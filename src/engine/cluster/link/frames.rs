@@ -1,4 +1,4 @@
-//! Records that wait to be sent, cut into frames.
+//! Splits pending outbound records into frames.
 
 use super::wire::{Record, Writer, write_record};
 use bytes::{Bytes, BytesMut};

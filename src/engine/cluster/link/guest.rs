@@ -1,8 +1,8 @@
-//! A guest: a connection that works on this node's queues for a client of another node.
+//! A forwarded connection (`Guest`), which uses this node's queues on behalf of a client of another node.
 //!
-//! It has the client's id, sessions and consumers. The client's node has checked the permissions. Like an adapter, a
-//! guest remembers what it has delivered, so it can return that when the other node is lost. Its consumers get
-//! credit when the client has taken their deliveries, so both nodes together hold one window.
+//! It has the client's id, sessions and consumers. The client's node has already checked the permissions.
+//! Like an adapter, it tracks its deliveries, so it can requeue them if the other node is lost. Its consumers
+//! regain credit when the client has taken their deliveries, so the two nodes share one window.
 
 use super::Peer;
 use super::wire::{FromGuest, Reader, Record, ToGuest};

@@ -1,7 +1,9 @@
-//! Publishes that another node has routed to queues of this one, or relays to it as the home of their exchanges.
+//! Receives publishes that another node has routed to this node's queues, or has relayed to this node as the
+//! sequencer.
 //!
-//! One internal connection takes them all, so their confirms wait for the disk and for flow thresholds as a client's
-//! do. The other node gets credit back only while this one would read its own publishers.
+//! One internal connection handles them all, so their confirms wait for the disk and for flow thresholds like
+//! a client's confirms. Credit is returned to the other node only while this node would accept input from its
+//! own publishers.
 
 use super::Peer;
 use super::peer::CREDIT;

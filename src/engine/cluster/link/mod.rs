@@ -1,12 +1,12 @@
-//! The link to another node. All that one connection does with that node goes through it, in order.
+//! The link to another node. It carries all traffic of a connection with that node, in order.
 //!
 //! - `wire`, `frames`: records, and the frames that carry them
 //! - `peer`: the sending end, which all tasks use
-//! - `guest`: connections that work here for the other node's clients
-//! - `intake`: publishes that the other node has routed, or relays
-//! - `calls`: operators' requests, and the figures of queues
+//! - `guest`: forwarded connections of the other node's clients
+//! - `intake`: publishes that the other node has routed or relayed
+//! - `calls`: operator requests and queue statistics
 //!
-//! This file has the receiving end, which the cluster layer drives.
+//! This file implements the receiving end, which the cluster layer drives.
 
 pub(crate) mod calls;
 mod frames;

@@ -1,4 +1,5 @@
-//! Another node, as this one's tasks see it: where they write to, and what waits for its answers.
+//! The sending end of a link: the outbound buffer for another node, and the requests that await its
+//! responses.
 
 use super::calls::{Call, Returned, SentFigures};
 use super::frames::Frames;

@@ -1,8 +1,8 @@
-//! The frames of a link. A frame is a row of records.
+//! The wire format of a link. A frame is a sequence of records.
 //!
-//! A record has the lengths of its two parts (64 and 32 bits, little-endian), its messages, and a [`Record`] in
-//! MessagePack. Messages have a form of their own, in which they are read without a copy. Times are sent as what is
-//! left of them, because the clocks of nodes differ.
+//! A record consists of the lengths of its two parts (64 and 32 bits, little-endian), its messages, and a
+//! [`Record`] in MessagePack. Messages have their own encoding, which is read without copying. Times are sent
+//! as remaining durations, because the clocks of nodes differ.
 
 use super::calls::{Call, Returned};
 use crate::cluster::format::SECOND_FORMAT;

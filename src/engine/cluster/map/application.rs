@@ -1,4 +1,4 @@
-//! What the cluster layer calls: entries of the log, snapshots, the beginning of a run, and new links.
+//! Callbacks from the cluster layer: Raft log entries, snapshots, the start of an incarnation, and new links.
 
 use super::Map;
 use crate::Broker;

@@ -1,7 +1,8 @@
-//! How the running broker follows the map: change by change, or all at once after a start or a snapshot.
+//! Applies the cluster metadata to the running broker: incrementally, or in full after startup or a snapshot.
 //!
-//! The broker's topologies are the map's, with policies. Its journal has only the queues that live here. Such a
-//! queue is created when the map has it. It is deleted here first, and the map hears of that afterwards.
+//! The broker's topologies are those of the metadata, with policies applied. Its journal contains only the
+//! queues that this node owns. Such a queue is created when it appears in the metadata. It is deleted locally
+//! first, and removed from the metadata afterwards.
 
 use super::{Change, Map, Proposal};
 use crate::administration::AdministeredChange;

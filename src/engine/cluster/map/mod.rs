@@ -1,13 +1,14 @@
-//! The map: what exists in a cluster, and where. The same log gives the same map on every node.
+//! The cluster metadata: which objects exist, and on which nodes. Every node derives the same metadata from
+//! the Raft log.
 //!
-//! The node that is asked decides on a change. Its proposal says which version of the map it has seen, and which
-//! parts the decision has read. If one of them has changed since, every node skips the proposal, and its node
-//! decides again.
+//! The node that receives a request decides on the change. Its proposal names the metadata version that it
+//! saw and the parts that the decision read. If any of those parts has changed since, every node skips the
+//! proposal, and the proposing node decides again.
 //!
-//! - `proposals`: this node's proposals, and who waits for them
-//! - `application`: what the cluster layer calls
-//! - `follow`: how the running broker takes over changes of the map
-//! - `declared`: proposals of the configuration and of administrators
+//! - `proposals`: this node's pending proposals and their waiters
+//! - `application`: callbacks from the cluster layer
+//! - `follow`: applies metadata changes to the running broker
+//! - `declared`: proposals from the configuration and from administrators
 
 mod application;
 mod declared;

@@ -1,4 +1,4 @@
-//! This node's proposals, and who waits until every node knows a change.
+//! This node's pending proposals, and the waiters that are notified when every node has applied a change.
 
 use super::Proposal;
 use crate::cluster::client::mailbox::{Mailbox, Outcome};

@@ -1,4 +1,4 @@
-//! The map by itself: stale proposals, ends of runs, snapshots, and the stored form.
+//! Unit tests of the cluster metadata: stale proposals, ended incarnations, snapshots and the stored format.
 
 use super::*;
 use crate::tests::formats::{check, samples};

@@ -1,8 +1,8 @@
-//! Records of what administrators have made that no topology holds: users, permissions, policies and
+//! Records of the state that administrators create outside the topology: users, permissions, policies and
 //! descriptions of virtual hosts.
 //!
-//! They have a stream of their own, with one record a change, in MessagePack. A checkpoint saves the records
-//! that lead from nothing to the present state, many in a part.
+//! They have their own stream, with one MessagePack record per change. A checkpoint saves the records that
+//! rebuild the current state from scratch, with many records per part.
 
 use crate::administration::{AdministeredChange, AdministeredState};
 use crate::store::{ADMINISTERED, Store, kind};

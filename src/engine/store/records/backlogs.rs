@@ -1,7 +1,7 @@
-//! Records of queues' backlogs: what was in a queue before its time to live was set.
+//! Records of queue backlogs: the messages that were in a queue before its time to live was set.
 //!
-//! They are in the catalogue's stream, so that time goes on from one start to the next. A backlog is recorded
-//! while its queue is locked, so messages that come later are recorded after it.
+//! They are in the catalogue stream, so that the time to live keeps running across restarts. A backlog is
+//! recorded while its queue is locked, so later messages are recorded after it.
 
 use super::catalogue::{CatalogueItem, outlives_restart};
 use crate::queue::Queues;

@@ -1,7 +1,7 @@
-//! The catalogue's stream: the durable exchanges, queues and bindings of all virtual hosts.
+//! The catalogue stream: the durable exchanges, queues and bindings of all virtual hosts.
 //!
-//! A change of a topology is recorded by its effects on durable things, side effects included. So reading it
-//! back needs no rules, which would depend on transient things that are gone by then.
+//! A topology change is recorded as its effects on durable objects, including side effects. Replay therefore
+//! needs no topology rules, which could depend on transient objects that no longer exist.
 
 use fairlead_kernel::QueueId;
 use fairlead_kernel::branch::Xid;

@@ -1,5 +1,5 @@
-//! Descriptions of the store's records, for people who look at a stopped journal. Contents of messages are
-//! not shown.
+//! Human-readable descriptions of records, for inspecting the journal of a stopped broker. They omit message
+//! contents.
 
 use super::catalogue::CatalogueItem;
 use super::entries;

@@ -1,15 +1,15 @@
-//! The entries of a queue in its checkpoint: what the queue has to know of messages whose records are older.
+//! The entries of a queue in its checkpoint: the metadata of messages that were recorded before it.
 //!
 //! A part begins with the queue's next sequence (8 bytes). The number of stored pages follows, and for each
 //! page these numbers: first and last sequence, messages, bytes, hash, whether they may have been delivered,
 //! the page's position, the number of segments, and for each segment a position and a number of messages.
-//! Then come the entries. Numbers have seven bits a byte, lowest first, with the highest bit set where more
+//! The entries follow. Numbers have seven bits per byte, lowest first, with the highest bit set where more
 //! bytes follow:
 //!
 //! ```text
-//! sequence, less the one before | position, less the one before, zigzag | length of the body
-//! flags: 1 redelivered, 2 expires, 4 delivery count, 8 priority, 16 parts; what they announce:
-//! expires | delivery count | priority | number of parts, and each part's position, less the entry's, zigzag
+//! sequence delta | position delta, zigzag | body length
+//! flags: 1 redelivered, 2 expires, 4 delivery count, 8 priority, 16 parts; the optional fields follow:
+//! expires | delivery count | priority | number of parts, and each part's position minus the entry's, zigzag
 //! ```
 
 use super::fields::Fields;

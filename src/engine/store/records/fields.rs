@@ -1,4 +1,4 @@
-//! Numbers, texts and byte strings of the store's records, little-endian, each read with its bounds checked.
+//! Bounds-checked decoding of the little-endian numbers, strings and byte strings in records.
 
 /// Reads one field after another. Each method returns `None` where the bytes end too early.
 #[derive(Clone, Copy, Debug)]

@@ -1,11 +1,11 @@
-//! The bytes of what is stored: records, and parts of checkpoints.
+//! The encoding of journal records and checkpoint parts.
 //!
-//! - `catalogue`: changes of durable exchanges, queues and bindings
-//! - `administration`, `backlogs`, `prepared_branches`: other changes of the broker's state
+//! - `catalogue`: changes to durable exchanges, queues and bindings
+//! - `administration`, `backlogs`, `prepared_branches`: other changes to the broker's state
 //! - `message`: a message
 //! - `entries`, `transaction_parts`: queues in checkpoints
-//! - `fields`: how numbers and texts are read
-//! - `describe`: records in words
+//! - `fields`: decoding of numbers and strings
+//! - `describe`: human-readable descriptions of records
 
 pub(crate) mod administration;
 pub(crate) mod backlogs;

@@ -1,10 +1,10 @@
-//! Prepared branches in the journal. They are in the catalogue's stream, by transaction number. Their work is
-//! in their queues' streams, like that of any open transaction.
+//! Prepared branches in the journal. They are stored in the catalogue stream by transaction number. Their
+//! work is in the streams of their queues, as for any open transaction.
 //!
-//! A checkpoint saves queues one by one, each with those open transactions that are listed here. A
-//! transaction that is not listed is just being prepared or ended, and the checkpoint waits for it. Otherwise
-//! the checkpoint might have one queue as it was before the end, and no record of the end. So a number is
-//! added or removed together with its record, under one lock.
+//! A checkpoint saves the queues one by one, each with its open transactions that are listed here. An
+//! unlisted transaction is being prepared or completed, and the checkpoint waits for it. Otherwise the
+//! checkpoint could contain a queue's state from before the completion without the completion record. A
+//! number is therefore added or removed under the same lock as its record is appended.
 
 use super::catalogue::CatalogueItem;
 use crate::store::Store;

@@ -1,8 +1,8 @@
-//! The start of a broker from its journal.
+//! Starts a broker from its journal.
 //!
-//! - `recovery`: the journal's records become topologies and queues
+//! - `recovery`: rebuilds topologies and queues from the journal's records
 //! - `recovered_queue`: one queue, while its records are replayed
-//! - `open`: the broker that goes on with them
+//! - `open`: builds the broker from the recovered state
 //! - `gate`: keeps the queues paused until all their settings are applied
 
 pub(super) mod gate;

@@ -1,8 +1,8 @@
-//! A broker that starts on its journal.
+//! Starts a broker from its journal.
 //!
-//! [`Broker::open`] reads everything, and then sets up virtual hosts, policies and what the settings declare.
-//! Queues follow, with the limits in force and the messages that they cannot work without. Then transactions
-//! end. The queues stay paused until `gate` resumes them.
+//! [`Broker::open`] reads the journal, and then sets up virtual hosts, policies and the configured objects.
+//! Next it restores the queues, with their effective limits and the messages that they need in memory.
+//! Finally it resolves open transactions. The queues stay paused until `gate` resumes them.
 
 use super::recovered_queue::RecoveredQueue;
 use crate::Broker;

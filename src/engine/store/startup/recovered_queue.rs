@@ -1,6 +1,6 @@
-//! A queue during a start. Its checkpoint is restored, and then each of its records is applied.
+//! A queue during recovery. Its checkpoint is restored, and then each of its records is applied.
 //!
-//! Messages stay on disk. Records that are not needed any more are taken from the live counts at once.
+//! Messages stay on disk. Obsolete records are subtracted from the live counts immediately.
 
 use crate::store::queue_log::{JournaledRecords, QueueLog};
 use crate::store::records::entries::{self, SavedItem};

@@ -1,8 +1,8 @@
-//! Recovery: the journal's records become topologies and queues again.
+//! Recovery: rebuilds topologies and queues from the journal's records.
 //!
-//! Records come in the order in which they were appended, so a queue's declaration comes before its messages.
-//! What belongs to nothing that is left, such as a deleted queue's messages or a part of a message that never
-//! came, is released. `recovered_queue` applies queues' records.
+//! Records are replayed in append order, so a queue's declaration precedes its messages. Orphaned records,
+//! such as the messages of a deleted queue or the parts of an incomplete message, are released.
+//! `recovered_queue` applies the records of queues.
 
 use super::recovered_queue::{RecoveredQueue, release, release_stored_page, unknown};
 use crate::administration::{AdministeredChange, AdministeredState};

@@ -1,4 +1,4 @@
-//! Tests of queues that a session owns, and of their fate when it ends.
+//! Tests of queues that a session owns, including what happens when the session ends.
 
 use crate::tests::*;
 use fairlead_kernel::extensions::Extensions;

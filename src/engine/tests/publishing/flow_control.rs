@@ -1,4 +1,4 @@
-//! Tests of flow control: publishers to a queue that is too full get their confirms when it has room again.
+//! Tests of flow control: confirms are delayed until a full queue has capacity again.
 
 use crate::tests::*;
 use fairlead_kernel::extensions::{Extensions, Hysteresis, Marks};

@@ -1,5 +1,5 @@
-//! Tests of publishing in batches: groups, confirms, returned and refused messages, and queues that vanish on
-//! the way.
+//! Tests of batched publishing: groups, confirms, returned and rejected messages, and concurrently deleted
+//! queues.
 
 pub(crate) mod exchange_history;
 pub(crate) mod flow_control;

@@ -1,5 +1,4 @@
-//! Tests of what administrators have made, after restarts and crashes, and of data folders of earlier
-//! formats.
+//! Tests of administered state after restarts and crashes, and of data directories in older formats.
 
 use super::super::administration::{permission, put_host, put_policy, put_user};
 use super::*;

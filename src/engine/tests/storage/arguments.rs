@@ -1,4 +1,4 @@
-//! Tests of queue arguments of Qpid's clients on a disk: flow control, and the auto-delete delay.
+//! Tests of Qpid's queue arguments with disk storage: flow control and the auto-delete delay.
 
 use super::super::acknowledging;
 use super::*;

@@ -1,4 +1,5 @@
-//! Tests of backlogs: messages from before a policy gave their queue a time to live, over several starts.
+//! Tests of backlogs (messages enqueued before a policy set their queue's time to live) across several
+//! restarts.
 
 use super::starts::declaring;
 use super::*;

@@ -1,4 +1,5 @@
-//! Tests of prepared branches on disk: they survive whatever happens, and keep what they have accepted.
+//! Tests of prepared branches on disk: they survive restarts and crashes, and keep the deliveries that they
+//! accepted.
 
 use super::*;
 use crate::administration::Permission;

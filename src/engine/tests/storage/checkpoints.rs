@@ -1,4 +1,4 @@
-//! Tests of checkpoints in the middle of a change: what was recorded by then is in the checkpoint, or is read
+//! Tests of checkpoints taken during a change: each record is either included in the checkpoint or replayed
 //! after it.
 
 use super::*;

@@ -1,4 +1,4 @@
-//! Tests of a simulated disk: little room, no room, and too many records that wait.
+//! Tests on a simulated disk: low space, a full disk, and a write backlog.
 
 use crate::management::counters::Counter;
 use crate::management::report::Source;

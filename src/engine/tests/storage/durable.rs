@@ -1,5 +1,4 @@
-//! Tests of what clients are told, and of how much is on disk by then. The journal's writer is stepped by
-//! hand.
+//! Tests that data is on disk before clients are notified. The tests step the journal's writer explicitly.
 
 use crate::management::report::{NotOnDisk, Source};
 use crate::tests::*;

@@ -1,4 +1,4 @@
-//! Tests of a broker on a simulated disk: what clients are told, and what is left after a crash.
+//! Tests of a broker on a simulated disk: the responses to clients, and the state after a crash.
 
 mod administration;
 mod arguments;

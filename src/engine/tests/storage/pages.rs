@@ -1,4 +1,4 @@
-//! Tests of queues that are longer than their memory: messages are on disk, and most entries are in pages.
+//! Tests of queues that exceed their memory: messages are on disk, and most entries are in pages.
 
 use super::*;
 use crate::management::counters::Counter;

@@ -1,4 +1,4 @@
-//! Tests of what is due at a start, and of settings that clients have contradicted meanwhile.
+//! Tests of work that is due at startup, and of configured objects that conflict with clients' declarations.
 
 use super::*;
 use crate::{Clock, ClockHand, DeclaredHost};

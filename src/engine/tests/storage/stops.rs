@@ -1,4 +1,4 @@
-//! Tests of planned stops: the next start knows exactly which messages were delivered before.
+//! Tests of clean shutdown: recovery knows exactly which messages were already delivered.
 
 use super::*;
 use crate::tests::transactions::distributed::{END, START};

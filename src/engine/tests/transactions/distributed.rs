@@ -1,4 +1,4 @@
-//! Tests of branches of distributed transactions in memory: who may do what, and what happens to their work.
+//! Tests of in-memory distributed transaction branches: permitted operations, and the outcome of their work.
 
 use crate::management::counters::Counter;
 use crate::tests::*;

@@ -1,5 +1,5 @@
-//! The end of branches: by their transaction manager, by timeout, or because a session fails. Also, how a
-//! start adds prepared branches.
+//! Completes branches: on the transaction manager's request, on timeout, or when a session fails. Also
+//! restores prepared branches during recovery.
 
 use super::{BranchCell, BranchWork, Branches, TIMEOUT_MOST};
 use crate::connection::Connection;

@@ -1,11 +1,11 @@
-//! Branches of distributed transactions: the work of sessions waits here until the transaction manager says
-//! how it ends.
+//! Branches of distributed transactions, which hold the work of sessions until the transaction manager
+//! decides the outcome.
 //!
-//! A session starts or joins a branch ([`requests`]). Its publishes, and the deliveries that it accepts,
-//! leave the session and wait in the branch ([`work`]). Prepare gives all queues their parts and records it;
-//! commit brings them into force; rollback returns the deliveries ([`ending`]). The janitor rolls back a
-//! branch that is not prepared in time. A prepared branch waits for ever, and a start finds it again.
-//! [`fairlead_kernel::branch`] defines who may do what, and when.
+//! A session starts or joins a branch ([`requests`]). Its publishes and accepted deliveries move from the
+//! session to the branch ([`work`]). Prepare passes all queues their parts and records the branch, commit
+//! applies the parts, and rollback returns the deliveries ([`ending`]). The timer task rolls back a branch
+//! that is not prepared in time. A prepared branch never times out and survives restarts.
+//! [`fairlead_kernel::branch`] defines the permitted operations in each state.
 
 mod ending;
 mod operator;

@@ -1,4 +1,4 @@
-//! Branches for operators: reports of them, and how to end one whose transaction manager is gone.
+//! Operator access to branches: reports, and manual completion of a branch whose transaction manager is lost.
 
 use super::BranchCell;
 use crate::management::report::{BranchEnded, BranchReport};

@@ -1,4 +1,4 @@
-//! Work for a branch: it waits in the branch until that ends, and does not belong to the session any more.
+//! The work of a branch. The branch, not the session, owns the work until the branch completes.
 
 use super::ending::FAILED;
 use super::{BranchCell, BranchWork};
