@@ -201,7 +201,7 @@ impl Alarms<'_> {
             Space::Full => tracing::warn!(
                 free,
                 mark,
-                "the disk is full: publishers are blocked; pending records will be written when space is available"
+                "the disk is full: publishers are blocked; writes resume when space is available"
             ),
         }
     }

@@ -28,14 +28,19 @@ pub enum SnapshotError {
     NothingKept,
     /// The broker is a node, whose journal is only a part of what a cluster has.
     #[error(
-        "a cluster node cannot create snapshots: export the definitions, or copy the directories of stopped nodes"
+        "a cluster node cannot create snapshots: export the definitions, or copy the directories of \
+         stopped nodes"
     )]
     Node,
     /// The folder is not empty.
     #[error("the directory {} is not empty, expected an empty or new directory", .0.display())]
     NotEmpty(PathBuf),
     /// The folder is inside a journal, where it would be in the way of segments.
-    #[error("the directory {} is inside the journal {}, expected a path outside it", folder.display(), journal.display())]
+    #[error(
+        "the directory {} is inside the journal {}, expected a path outside it",
+        folder.display(),
+        journal.display()
+    )]
     InsideJournal {
         /// The folder that was asked for.
         folder: PathBuf,

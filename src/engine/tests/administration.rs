@@ -171,7 +171,7 @@ fn a_command_declares_what_a_client_would() {
     };
     assert_eq!(administer(&broker, declare("x")), Ok(Outcome::Made));
     let reserved = administer(&broker, declare("amq.mine")).unwrap_err();
-    assert!(reserved.contains("does not begin with amq."), "{reserved}");
+    assert!(reserved.contains("does not begin with the reserved prefix amq."), "{reserved}");
     let bind = || Command::Bind { vhost: "/".to_owned(), binding: binding("x", "q", "k") };
     let unbind = || Command::Unbind { vhost: "/".to_owned(), binding: binding("x", "q", "k") };
     assert_eq!(administer(&broker, bind()), Ok(Outcome::Made));

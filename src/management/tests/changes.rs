@@ -82,7 +82,12 @@ fn impossible_changes_are_refused_with_the_reason() {
     assert_eq!(port.ask_as_guest("PUT /api/exchanges/%2F/x", "").status, 201);
     assert_eq!(port.ask_as_guest("POST /api/bindings/%2F/e/x/q/q", "").status, 201);
     for (request, body, status, expected) in [
-        (queue, r#"{"arguments":{"x-max-length":6}}"#, 400, "x-max-length 5, and x-max-length 6"),
+        (
+            queue,
+            r#"{"arguments":{"x-max-length":6}}"#,
+            400,
+            "x-max-length 5, but is declared with x-max-length 6",
+        ),
         (queue, r#"{"arguments":{"x-max-length":-6}}"#, 400, "x-max-length"),
         (queue, r#"{"durable":7}"#, 400, "durable is 7, expected true or false"),
         (queue, r#"{"exclusive":true}"#, 400, "exclusive is true, expected false"),
@@ -95,7 +100,7 @@ fn impossible_changes_are_refused_with_the_reason() {
             400,
             "type direct, but is declared with type topic",
         ),
-        ("DELETE /api/exchanges/%2F/x?if-unused=true", "", 400, "only if unused"),
+        ("DELETE /api/exchanges/%2F/x?if-unused=true", "", 400, "because it is not unused"),
         ("DELETE /api/queues/%2F/q?if-empty=1", "", 400, "if-empty is \"1\", expected true or false"),
         ("DELETE /api/exchanges/%2F/amq.default", "", 400, ""),
         ("POST /api/bindings/%2F/e/nosuch/q/q", "", 404, "nosuch"),

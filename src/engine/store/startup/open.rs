@@ -260,7 +260,7 @@ impl Broker {
         for (number, (host, xid, owner)) in prepared {
             let queues = waiting.remove(&number).unwrap_or_default();
             if let Some(host) = self.hosts().host(&host) {
-                tracing::info!(vhost = &**host.name(), %xid, queues = queues.len(), "recovered a prepared branch; waiting for its commit or rollback");
+                tracing::info!(vhost = &**host.name(), %xid, queues = queues.len(), "prepared branch recovered");
                 self.coordinator().add_prepared(&host, (xid, owner), number, queues);
             }
         }
