@@ -35,7 +35,7 @@ pub enum Command {
         files: Vec<PathBuf>,
     },
     #[command(flatten)]
-    Tool(Tool),
+    Tool(Box<Tool>),
     /// Print a shell completion script
     ///
     /// For bash: fairlead completion bash > /etc/bash_completion.d/fairlead
