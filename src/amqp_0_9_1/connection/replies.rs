@@ -87,9 +87,16 @@ impl Connection {
         self.pending_replies.push_back(PendingReply { session, id, on_reply });
     }
 
-    /// Removes and returns the oldest request of `session` that waits for an answer.
-    pub(super) fn take_pending_reply(&mut self, session: SessionId) -> Option<PendingReply> {
-        let index = self.pending_replies.iter().position(|pending| pending.session == session)?;
+    /// Removes and returns the oldest request of `session` that waits for an answer and that `fits`.
+    pub(super) fn take_pending_reply(
+        &mut self,
+        session: SessionId,
+        fits: impl Fn(&OnReply) -> bool,
+    ) -> Option<PendingReply> {
+        let index = self
+            .pending_replies
+            .iter()
+            .position(|pending| pending.session == session && fits(&pending.on_reply))?;
         let answered = self.pending_replies.remove(index);
         if self.pending_replies.is_empty() {
             self.pending_replies.shrink_to(0);
@@ -98,7 +105,9 @@ impl Connection {
     }
 
     pub(super) fn handle_reply(&mut self, session: SessionId, result: Result<Reply, Refusal>, now: Time) {
-        let Some(PendingReply { session, id, on_reply }) = self.take_pending_reply(session) else {
+        // If the broker closes a channel, the reply to that can overtake the delivery that answers a basic.get.
+        let fits = |on_reply: &OnReply| !matches!((on_reply, &result), (OnReply::Got, Ok(Reply::Done)));
+        let Some(PendingReply { session, id, on_reply }) = self.take_pending_reply(session, fits) else {
             debug_assert!(false, "unexpected reply: no request is pending");
             return;
         };

@@ -133,8 +133,8 @@ impl Connection {
 
     /// Removes the pending basic.get that a delivery without a consumer answers.
     fn take_get_reply(&mut self, session: SessionId) {
-        let answered = self.take_pending_reply(session);
-        debug_assert!(answered.is_some_and(|pending| matches!(pending.on_reply, OnReply::Got)));
+        let answered = self.take_pending_reply(session, |on_reply| matches!(on_reply, OnReply::Got));
+        debug_assert!(answered.is_some(), "unexpected delivery: no basic.get is pending");
     }
 
     fn put_get_ok(&mut self, number: u16, tag: u64, delivery: &Delivery<'_>, output: &mut Output) {

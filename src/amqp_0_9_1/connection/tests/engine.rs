@@ -12,11 +12,13 @@ pub(super) struct Engine {
     pub(super) script: VecDeque<Result<Reply, Refusal>>,
     /// The requests so far, in order.
     pub(super) requests: Vec<(u16, Request)>,
+    /// Whether a get finds a message. It then has no reply, and the test sends the delivery.
+    pub(super) has_messages: bool,
 }
 
 impl Engine {
     pub(super) fn execute(&mut self, session: SessionId, request: Request) -> Option<Event> {
-        let usual = usual_answer(&request);
+        let usual = usual_answer(&request).filter(|reply| !(self.has_messages && *reply == Reply::Empty));
         self.requests.push((session.0, request));
         let usual = usual?;
         let result = self.script.pop_front().unwrap_or(Ok(usual));

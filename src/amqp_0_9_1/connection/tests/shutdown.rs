@@ -134,3 +134,24 @@ fn a_publisher_gets_its_confirms_and_is_not_read_any_more() {
     );
     assert!(client.connection.wants_input());
 }
+
+#[test]
+fn a_close_by_the_broker_may_overtake_the_answer_to_a_get() {
+    let timeout = Event::SettlementTimeout { session: SessionId(1), milliseconds: 5 };
+    for (close, frame) in
+        [(Event::Close { reason: CloseReason::Shutdown }, CLOSE), (timeout, "1 channel.close 406")]
+    {
+        let mut client = TestClient::open();
+        client.engine.has_messages = true;
+        client.send(1, &basic::Get { queue: "q", no_ack: false });
+        client.requests();
+        client.event(close);
+        client.deliver(&TestDelivery { consumer: None, ..Default::default() });
+        let (requests, received) = (client.requests(), client.received());
+        assert!(
+            matches!(requests[..], [Request::CloseSession { .. }, Request::Settle { .. }]),
+            "{requests:?}"
+        );
+        assert!(matches!(&received[..], [only] if only.starts_with(frame)), "{received:?}");
+    }
+}
