@@ -58,16 +58,19 @@ class Mover(Client):
 
     def work(self, port, goes_on):
         ledger, connection = self.ledger, self.connect(port)
-        self.acknowledged = []
+        # For each acknowledged message, the number of messages that had been published by then.
+        self.acknowledged = {}
         connection.channel().basic_consume(self.QUEUE, self.delivered)
         channel = connection.channel()
         self.select(channel)
         while goes_on():
             ledger.owed.update(self.send(channel, port))
-            # That was synced, and so is what was acknowledged before it.
-            kills = self.shared.kills.value
-            ledger.gone.update(number for number in self.acknowledged if ledger.kills_before[number] == kills)
-            self.acknowledged = []
+            # That was synced, and so is what was acknowledged before it. But a message can be consumed before its source
+            # has dropped it. The source has done so when a message arrives that was published after that consumption.
+            kills, newest = self.shared.kills.value, max(self.acknowledged, default=0)
+            dropped = [number for number, published in self.acknowledged.items() if published <= newest]
+            ledger.gone.update(number for number in dropped if ledger.kills_before[number] == kills)
+            self.acknowledged = {number: self.acknowledged[number] for number in self.acknowledged.keys() - dropped}
             connection.process_data_events()
         connection.close()
 
@@ -80,7 +83,7 @@ class Mover(Client):
     def delivered(self, channel, method, _properties, body):
         self.ledger.arrived(self.QUEUE, int(body), method.redelivered, self.shared.kills.value)
         channel.basic_ack(method.delivery_tag)
-        self.acknowledged.append(int(body))
+        self.acknowledged[int(body)] = len(self.ledger.kills_before)
         self.has_worked.value = True
 
 
