@@ -27,17 +27,13 @@ pub mod access;
 pub mod administration;
 mod broker;
 pub mod cluster;
-mod connection;
-mod consume;
-mod explain;
+mod connections;
 mod management;
 mod metadata;
-mod pressure;
-mod publish;
+mod model;
 mod queue;
-mod reload;
 mod runtime;
-mod settings;
+mod session;
 mod store;
 mod topology;
 mod transaction;
@@ -46,23 +42,22 @@ mod transaction;
 mod tests;
 
 pub use broker::Broker;
-pub use connection::outbox;
 pub use fairlead_auth as auth;
-pub use management::{counters, details, events, operations, report, samples};
+pub use management::{details, operations, report, samples};
+pub use runtime::outbox;
+pub use runtime::{counters, events};
 // Other crates use these without the names of their folders.
-pub use connection::Connection;
-pub use connection::internal::Addressed;
-pub use connection::registry::{
-    ConsumerDescription, Description, Endpoints, Entry, SessionDescription, Transactions,
-};
-pub use consume::reply_to::REPLY_PREFIX;
-pub use explain::explain;
-pub use pressure::LOW_ON_DISK;
-pub use pressure::memory::LOW_ON_MEMORY;
-pub use reload::SettingsError;
+pub use administration::reload::SettingsError;
+pub use connections::{ConsumerDescription, Description, Endpoints, Entry, SessionDescription, Transactions};
+pub use model::explain::explain;
+pub use model::settings::{DeclaredHost, Settings};
+pub use queue::consumers::reply_to::REPLY_PREFIX;
 pub use runtime::clock::{Clock, ClockHand};
 pub use runtime::log_limit::LogLimit;
-pub use settings::{DeclaredHost, Settings};
+pub use runtime::memory::LOW_ON_MEMORY;
+pub use runtime::pressure::LOW_ON_DISK;
+pub use session::Connection;
+pub use session::internal::Addressed;
 pub use store::{Described, Describer, Detail, holds_data, missing};
 pub use store::{
     Fatal, Interrupt, JOURNAL_FOLDER, OpenError, Opened, Scan, Snapshot, SnapshotError, Storage,

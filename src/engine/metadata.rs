@@ -4,9 +4,8 @@
 //! Readers load an immutable snapshot. A change is decided on the newest snapshot, recorded in the journal and then
 //! published.
 
-use crate::access::limits::NO_LIMIT;
-use crate::access::{Holder, Limit};
-use crate::administration::{AdministeredChange, AdministeredState};
+use crate::access::limits::{Holder, Limit, NO_LIMIT};
+use crate::model::administered::{AdministeredChange, AdministeredState};
 use crate::runtime::Runtime;
 use crate::store::Store;
 use crate::topology::virtual_host::VirtualHost;

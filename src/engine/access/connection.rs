@@ -4,15 +4,18 @@
 //! routes are cached, so there is no per-message cost. A consumer is checked when it starts and after each
 //! permission change.
 
+use super::check;
 use super::limits::Account;
-use super::{EVERYTHING, NOTHING, Principal, audit, check};
-use crate::administration::ADMINISTRATOR;
-use crate::connection::Connection;
-use crate::explain::explain;
-use crate::publish::route_cache::RouteCache;
+use super::{EVERYTHING, NOTHING, Principal};
+use crate::access::logins::ADMINISTRATOR;
+use crate::model::explain::explain;
+use crate::runtime::audit;
 use crate::runtime::janitor::NEVER;
+use crate::session::Connection;
+use crate::session::publish::route_cache::RouteCache;
 use crate::topology::virtual_host::VirtualHost;
-use fairlead_auth::needs::{self, Need, Right};
+use fairlead_auth::needs;
+use fairlead_auth::needs::{Need, Right};
 use fairlead_auth::rights::Rights;
 use fairlead_kernel::session::{CloseReason, Event, Publish, Request};
 use fairlead_kernel::{Refusal, Time};

@@ -2,9 +2,9 @@
 //! counted as a whole, so it may exceed a limit.
 
 use super::AccessControl;
-use super::delays::Delayed;
-use crate::connection::Connection;
 use crate::queue::Queues;
+use crate::runtime::delays::Delayed;
+use crate::session::Connection;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::{Refusal, Time};

@@ -8,19 +8,19 @@
 //! - `delays`: delayed responses and reads
 //! - `audit`: log lines for logins, refusals and changes
 
-pub(crate) mod audit;
+use crate::runtime::audit;
 pub(crate) mod connection;
-pub(crate) mod delays;
 pub(crate) mod limits;
+pub(crate) mod logins;
 
 pub use limits::{Holder, Limit};
 
-use crate::administration::Logins;
+use crate::access::logins::Logins;
 use crate::administration::{Permission, TopicPermission};
-use crate::connection::registry::Connections;
-use crate::management::events::Actor;
+use crate::connections::Connections;
 use crate::metadata::Metadata;
 use crate::runtime::Runtime;
+use crate::runtime::events::Actor;
 use crate::topology::virtual_host::VirtualHost;
 use crate::topology::virtual_hosts::VirtualHosts;
 use fairlead_auth::GUEST;

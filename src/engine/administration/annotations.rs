@@ -1,9 +1,10 @@
 //! Annotations: short values that tools keep about objects, such as who owns a queue. The broker only stores them.
 
-use super::administered::AdministeredChange;
+use super::Outcome;
 use super::check::Subject;
-use super::{Fault, Outcome, Thing};
+use crate::administration::fault::{Fault, Thing};
 use crate::metadata::Metadata;
+use crate::model::administered::AdministeredChange;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;

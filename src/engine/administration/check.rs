@@ -1,6 +1,6 @@
 //! Validates administrative commands. Every stored field has a size limit.
 
-use super::{Fault, Thing};
+use crate::administration::fault::{Fault, Thing};
 use fairlead_kernel::settings::Limits;
 use fairlead_kernel::topology::{Policy, PolicyDefinition, check_pattern};
 use serde::Serialize;

@@ -1,9 +1,9 @@
 //! Administrative commands, and the permissions that let non-administrators run some of them.
 
 use super::{Permission, TopicPermission};
-use crate::access::{Holder, Limit};
-use fairlead_auth::Secret;
-use fairlead_auth::needs::{self, Need, Right};
+use crate::access::limits::{Holder, Limit};
+use fairlead_auth::needs::{Need, Right};
+use fairlead_auth::{Secret, needs};
 use fairlead_kernel::settings::{Binding, ExchangeSettings, QueueSettings};
 use fairlead_kernel::topology::PolicyDefinition;
 

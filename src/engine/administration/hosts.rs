@@ -5,13 +5,14 @@
 //! are removed one by one. If the process exits before that is complete, recovery finds the record and
 //! removes the rest.
 
-use super::administered::{AdministeredChange, HostMetadata};
 use super::check::{HOSTS_MOST, Subject};
-use super::{Fault, Outcome, Thing, VirtualHostReport};
-use crate::Broker;
-use crate::management::events::Actor;
-use crate::reload::DEFAULT_HOST;
+use super::{Outcome, VirtualHostReport};
+use crate::administration::fault::{Fault, Thing};
+use crate::administration::reload::DEFAULT_HOST;
+use crate::broker::Broker;
+use crate::model::administered::{AdministeredChange, HostMetadata};
 use crate::runtime::blocking::run_blocking;
+use crate::runtime::events::Actor;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::Time;
 use fairlead_kernel::session::{CloseReason, Event};

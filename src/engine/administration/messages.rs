@@ -1,12 +1,12 @@
 //! Connections for HTTP requests that publish, read or move messages, and the extra operations that those
 //! requests need.
 
-use crate::Broker;
 use crate::access::Principal;
-use crate::connection::Connection;
-use crate::connection::Role;
-use crate::connection::registry::Endpoints;
-use crate::management::events::Actor;
+use crate::broker::Broker;
+use crate::connections::Endpoints;
+use crate::runtime::events::Actor;
+use crate::session::Connection;
+use crate::session::role::Role;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::queue::Volume;
 use fairlead_kernel::refusal::{Resource, Unavailable};

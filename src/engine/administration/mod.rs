@@ -12,40 +12,36 @@
 //! - `messages`: connections for requests that handle messages
 //! - `logins`: verification of user names and passwords
 
-mod administered;
-mod annotations;
-mod check;
-mod command;
-mod fault;
-mod hosts;
-mod logins;
-mod messages;
-mod parameters;
-mod policies;
-mod restrictions;
-mod topology;
-mod trial;
-mod users;
+pub(crate) mod annotations;
+pub(crate) mod check;
+pub(crate) mod command;
+pub(crate) mod fault;
+pub(crate) mod hosts;
+pub(crate) mod messages;
+pub(crate) mod parameters;
+pub(crate) mod policies;
+pub(crate) mod reload;
+pub(crate) mod restrictions;
+pub(crate) mod topology;
+pub(crate) mod trial;
+pub(crate) mod users;
 
 pub use crate::queue::deletion::DeleteIf;
-pub(crate) use administered::{AdministeredChange, AdministeredState};
 pub use annotations::AnnotationKey;
 pub use command::Command;
 pub use fault::{Fault, Thing};
-pub(crate) use logins::{ADMINISTRATOR, Logins};
-pub(crate) use restrictions::Restrictions;
 pub use trial::Trial;
-pub(crate) use users::Users;
 
-use crate::access::{DeclaredAccess, Holder, Limit, Principal};
-use crate::management::counters::Counter;
-use crate::management::events::Actor;
+use crate::access::limits::{Holder, Limit};
+use crate::access::{DeclaredAccess, Principal};
+use crate::broker::Broker;
 use crate::management::report::NotOnDisk;
-use crate::store::with_recorded_position;
-use crate::{Broker, Connection};
-use fairlead_auth::Secret;
+use crate::runtime::counters::Counter;
+use crate::runtime::events::Actor;
+use crate::session::Connection;
+use crate::store::recorded_position::with_recorded_position;
 use fairlead_auth::needs::Need;
-use fairlead_auth::{LoginFault, PasswordHash};
+use fairlead_auth::{LoginFault, PasswordHash, Secret};
 use fairlead_kernel::Refusal;
 use fairlead_kernel::session::Transport;
 use fairlead_kernel::topology::{PolicyDefinition, PolicyKind};

@@ -1,10 +1,11 @@
 //! Global parameters: named values that administrators and their tools keep in the broker.
 
-use super::administered::AdministeredChange;
+use super::Outcome;
 use super::check::Subject;
 use super::restrictions::outcome;
-use super::{Fault, Outcome, Thing};
+use crate::administration::fault::{Fault, Thing};
 use crate::metadata::Metadata;
+use crate::model::administered::AdministeredChange;
 
 const PARAMETERS_MOST: usize = 256;
 /// Most bytes of a value.

@@ -1,10 +1,11 @@
 //! Commands that create and change policies. A policy from a configuration file can be changed only in that
 //! file, and takes precedence over an administrator's policy with the same name.
 
-use super::administered::AdministeredChange;
 use super::check::{POLICIES_MOST, Subject};
-use super::{Fault, Outcome, PolicyReport, Thing};
-use crate::Broker;
+use super::{Outcome, PolicyReport};
+use crate::administration::fault::{Fault, Thing};
+use crate::broker::Broker;
+use crate::model::administered::AdministeredChange;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::Time;
 use fairlead_kernel::topology::{Policy, PolicyDefinition, PolicyKind, TopologyCommand};

@@ -1,12 +1,13 @@
 //! Commands that set topic permissions and limits. Entries from a configuration file can be changed only in
 //! that file.
 
-use super::Logins;
-use super::administered::AdministeredChange;
 use super::check::{PERMISSIONS_MOST, Subject};
-use super::{Fault, Outcome, Thing, TopicPermission};
-use crate::access::{Holder, Limit};
+use super::{Outcome, TopicPermission};
+use crate::access::limits::{Holder, Limit};
+use crate::access::logins::Logins;
+use crate::administration::fault::{Fault, Thing};
 use crate::metadata::Metadata;
+use crate::model::administered::AdministeredChange;
 use crate::runtime::Runtime;
 use crate::topology::virtual_hosts::VirtualHosts;
 use fairlead_auth::rights::expand;

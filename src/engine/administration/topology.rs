@@ -1,15 +1,16 @@
 //! Commands for exchanges, queues and bindings. Each command runs like a client's request, on a temporary
 //! internal connection.
 
-use super::DeleteIf;
+use super::Outcome;
 use super::check::Subject;
-use super::{Fault, Outcome, Thing};
-use crate::Broker;
-use crate::connection::Connection;
-use crate::connection::requests::Answer;
-use crate::management::events::{Actor, Disposition};
+use crate::administration::fault::{Fault, Thing};
+use crate::broker::Broker;
+use crate::queue::deletion::DeleteIf;
 use crate::queue::requests::QueueRequest;
 use crate::runtime::blocking::block_on;
+use crate::runtime::events::{Actor, Disposition};
+use crate::session::Connection;
+use crate::session::requests::Answer;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::session::{Event, Reply, Request};
 use fairlead_kernel::settings::{Binding, Destination, ExchangeSettings, QueueSettings};

@@ -3,11 +3,14 @@
 //! Commands cannot be undone: for example, a policy may already have dropped messages. A list of commands
 //! that must be applied atomically is therefore run on the copy first, by the same code.
 
-use super::Thing;
+use super::Outcome;
 use super::check::Subject;
-use super::{AdministeredChange, Command, Fault, Outcome};
+use crate::administration::command::Command;
+use crate::administration::fault::{Fault, Thing};
+use crate::broker::Broker;
+use crate::model::administered::AdministeredChange;
+use crate::runtime::clock::Clock;
 use crate::topology::virtual_host::VirtualHost;
-use crate::{Broker, Clock};
 use fairlead_auth::Secret;
 use fairlead_kernel::topology::Topology;
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! Commands that create and change users and permissions. A user from a configuration file can be changed
 //! only in that file.
 
-use super::Logins;
-use super::administered::{AdministeredChange, AdministeredState, Basis, Grants, User};
 use super::check::{PERMISSIONS_MOST, Subject, USERS_MOST};
-use super::logins::{ADMINISTRATOR, is_password};
-use super::{Fault, Outcome, Permission, Thing, UserReport};
+use super::{Outcome, Permission, UserReport};
+use crate::access::logins::{ADMINISTRATOR, Logins, is_password};
+use crate::administration::fault::{Fault, Thing};
 use crate::metadata::Metadata;
+use crate::model::administered::{AdministeredChange, AdministeredState, Basis, Grants, User};
 use crate::runtime::Runtime;
 use crate::runtime::blocking::run_blocking;
 use crate::topology::virtual_hosts::VirtualHosts;

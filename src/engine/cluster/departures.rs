@@ -6,19 +6,19 @@
 //! once. Other messages have no source queue to hold them, so they are dropped if they cannot be sent soon.
 
 use super::Cluster;
+use super::link::Fate;
 use super::link::wire::{Record, time_left};
-use super::link::{Fate, Peer, Unconfirmed};
-use crate::Broker;
+use crate::broker::Broker;
+use crate::cluster::link::peer::{Peer, Unconfirmed};
 use crate::queue::cell::QueueCell;
 use crate::queue::leaving::{Leaving, conclude};
+use crate::queue::scratch::Scratch;
 use crate::runtime::Runtime;
-use crate::runtime::scratch::Scratch;
 use fairlead_cluster_api::NodeId;
-use fairlead_kernel::QueueId;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::session::Publish;
-use fairlead_kernel::{SessionId, Time};
+use fairlead_kernel::{QueueId, SessionId, Time};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -7,11 +7,11 @@
 //! nodes never wait for each other's credit in this way.
 
 use super::Nodes;
-use crate::Broker;
-use crate::connection::Connection;
-use crate::publish::FoundQueues;
-use crate::publish::batch::Batch;
-use crate::runtime::scratch::Scratch;
+use crate::broker::Broker;
+use crate::queue::scratch::Scratch;
+use crate::session::Connection;
+use crate::session::publish::FoundQueues;
+use crate::session::publish::batch::Batch;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::session::Publish;

@@ -2,7 +2,8 @@
 //! field, so these changes are refused until every member is upgraded.
 
 use super::Cluster;
-use crate::administration::{AdministeredChange, Command};
+use crate::administration::command::Command;
+use crate::model::administered::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::settings::{Destination, ExchangeKind, Limits};

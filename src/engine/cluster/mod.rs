@@ -23,16 +23,16 @@ mod remote_queues;
 #[cfg(feature = "fuzzing")]
 pub use link::fuzzing::decode_frame;
 
-use crate::Broker;
+use crate::broker::Broker;
+use crate::cluster::link::peer::Peer;
 use crate::queue::cell::QueueCell;
-use crate::store::RecoveredQueues;
+use crate::store::startup::recovery::RecoveredQueues;
 use arc_swap::ArcSwap;
 use client::Ending;
 use departures::Departures;
 use fairlead_cluster_api::{AgreedLog, NodeId, RunId};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{ConnectionId, QueueId, Refusal, Time};
-use link::Peer;
 use map::Map;
 use map::proposals::Proposals;
 use parking_lot::Mutex;

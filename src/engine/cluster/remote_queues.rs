@@ -4,7 +4,7 @@ use super::Cluster;
 use super::departures::{Source, as_publish};
 use super::link::wire::Record;
 use crate::queue::cell::QueueCell;
-use crate::queue::remote::RemoteQueues;
+use crate::queue::placement::RemoteQueues;
 use crate::runtime::Runtime;
 use crate::topology::virtual_host::Change;
 use fairlead_kernel::Time;

@@ -1,9 +1,9 @@
 //! Details of one virtual host's queues, exchanges and bindings, for AMQP 0-10's management.
 
-use crate::Broker;
+use crate::broker::Broker;
 use crate::cluster::link::calls::Call;
 use crate::management::report::QueueReport;
-use crate::runtime::scratch::Scratch;
+use crate::queue::scratch::Scratch;
 pub use crate::topology::exchange_traffic::ExchangeTraffic;
 use fairlead_kernel::Sequence;
 use fairlead_kernel::queue::GroupState;

@@ -8,13 +8,8 @@
 //! - `events`, `emit`: events, and where they are raised
 //! - `operations`: purging and moving selected messages
 
-pub mod counters;
 pub mod details;
-pub(crate) mod emit;
-pub mod events;
-mod history;
 pub mod operations;
 pub(crate) mod published;
 pub mod report;
 pub mod samples;
-pub(crate) mod traffic;

@@ -6,13 +6,14 @@
 //! again. A crash during a move can leave a message in both queues. Messages that arrive after the move began
 //! are not moved, even if the move routes back to its source.
 
-use crate::Broker;
+use crate::broker::Broker;
 use crate::cluster::link::calls::Call;
 use crate::queue::cell::QueueCell;
 use crate::queue::leaving::{Cause, Leaving, Progress};
+use crate::queue::scratch::Scratch;
 use crate::runtime::blocking::run_blocking;
-use crate::runtime::scratch::Scratch;
-use crate::store::{ReadRequest, with_recorded_position};
+use crate::store::paging::ReadRequest;
+use crate::store::recorded_position::with_recorded_position;
 use fairlead_journal::Position;
 use fairlead_kernel::command::{DropReason, NewEntry};
 use fairlead_kernel::message::Message;

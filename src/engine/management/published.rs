@@ -1,8 +1,7 @@
 //! Builds the management reports from snapshots and published statistics, without locking a queue.
 
-use crate::Broker;
-use crate::connection::registry::{Description, Entry};
-use crate::management::counters::Counter;
+use crate::broker::Broker;
+use crate::connections::{Description, Entry};
 use crate::management::operations::{Operated, Operation};
 use crate::management::report::{
     BindingReport, BranchEnded, BranchReport, ChannelReport, ConnectionReport, ConsumerReport,
@@ -10,7 +9,8 @@ use crate::management::report::{
 };
 use crate::management::samples::Samples;
 use crate::queue::cell::QueueCell;
-use crate::store::{Snapshot, SnapshotError};
+use crate::runtime::counters::Counter;
+use crate::store::snapshot::{Snapshot, SnapshotError};
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_journal::Space;
 use fairlead_kernel::branch::Xid;

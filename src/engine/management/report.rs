@@ -3,6 +3,11 @@
 //! The HTTP API, the metrics and the command line read them through [`Source`], which also provides a few
 //! operator actions. The broker is its only implementation.
 
+use crate::connections::Transactions;
+use crate::management::samples::{QueueHistory, Samples};
+use crate::runtime::counters::Counter;
+use crate::store::snapshot::{Snapshot, SnapshotError};
+use crate::topology::exchange_traffic::ExchangeTraffic;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::settings::{Binding, ConsumerSettings, ExchangeSettings, QueueSettings};
 use fairlead_kernel::{ConnectionId, Refusal};
@@ -10,14 +15,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-
-use crate::connection::registry::Transactions;
-use crate::management::counters::Counter;
-use crate::management::samples::{QueueHistory, Samples};
-pub use crate::management::traffic::{TotalTraffic, Traffic};
-use crate::store::{Snapshot, SnapshotError};
-use crate::topology::exchange_traffic::ExchangeTraffic;
 use tokio::sync::oneshot;
+
+pub use crate::queue::figures::traffic::{TotalTraffic, Traffic};
 
 /// Sums over the whole broker.
 #[derive(Clone, Debug, Default)]

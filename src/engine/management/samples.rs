@@ -4,10 +4,10 @@
 //! sampling adds no cost per message. Objects of one kind share a fixed memory budget: the more of them are
 //! busy, the shorter their histories are.
 
-use crate::Broker;
-use crate::management::counters::Counter;
-pub use crate::management::history::{History, RETENTION};
-use crate::management::history::{Round, TICK_SECONDS, tick_of};
+use crate::broker::Broker;
+use crate::runtime::counters::Counter;
+pub use crate::runtime::history::{History, RETENTION};
+use crate::runtime::history::{Round, TICK_SECONDS, tick_of};
 use fairlead_kernel::{ConnectionId, Time};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

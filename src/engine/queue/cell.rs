@@ -8,14 +8,15 @@
 
 use super::Queues;
 use crate::cluster::Home;
-use crate::connection::outbox::Outbox;
-use crate::consume::session_window::SessionWindows;
-use crate::management::counters::Counter;
-use crate::publish::flow_control::{DelayedConfirms, WAITING_MOST};
+use crate::queue::consumers::session_window::SessionWindows;
+use crate::queue::delayed_confirms::{DelayedConfirms, WAITING_MOST};
 use crate::queue::figures::Figures;
+use crate::queue::scratch::{KEEP, Scratch};
+use crate::runtime::counters::Counter;
 use crate::runtime::janitor::Deadline;
-use crate::runtime::scratch::{KEEP, Scratch};
-use crate::store::{Log, ReadRequest};
+use crate::runtime::outbox::Outbox;
+use crate::store::paging::ReadRequest;
+use crate::store::queue_log::Log;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::effect::{Attached, DeadLetter, DeliveryBatch, DeliveryCursor, Effects, Flow, Slot};
 use fairlead_kernel::queue::{Queue, Turn};
@@ -183,7 +184,7 @@ impl QueueCell {
         scratch.wake();
         self.note_effects(queues, scratch);
         if !waiting.is_empty() {
-            crate::publish::flow_control::release_confirms(queues, waiting);
+            crate::queue::delayed_confirms::release_confirms(queues, waiting);
         }
         result
     }

@@ -10,11 +10,11 @@
 //! expire at once must neither exhaust memory nor delay other records.
 
 use super::Queues;
-use crate::management::counters::Counter;
 use crate::queue::cell::QueueCell;
 use crate::queue::leaving::{Cause, Leaving, Progress, conclude};
-use crate::runtime::scratch::Scratch;
-use crate::store::with_shared_bodies;
+use crate::queue::scratch::Scratch;
+use crate::runtime::counters::Counter;
+use crate::store::shared_bodies::with_shared_bodies;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::effect::DeadLetter;
 use fairlead_kernel::message::Message;

@@ -6,10 +6,10 @@
 //! from the list. After a restart, the broker resumes the emptying queues that it finds in the catalogue.
 
 use super::Queues;
-use crate::management::counters::Counter;
-use crate::management::events::{Actor, BrokerEvent};
 use crate::queue::cell::QueueCell;
-use crate::runtime::scratch::Scratch;
+use crate::queue::scratch::Scratch;
+use crate::runtime::counters::Counter;
+use crate::runtime::events::{Actor, BrokerEvent};
 use fairlead_kernel::queue::QueueError;
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::topology::TopologyCommand;

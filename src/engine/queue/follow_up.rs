@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use super::Queues;
-use crate::management::events::{BrokerEvent, Crossing};
 use crate::queue::dead_letters::{ROUND, take_dead_letters};
-use crate::runtime::scratch::Scratch;
+use crate::queue::scratch::Scratch;
+use crate::runtime::events::{BrokerEvent, Crossing};
 use fairlead_kernel::Time;
 use fairlead_kernel::queue::Volume;
 

@@ -1,9 +1,9 @@
 //! Decides what a source queue does with a dead letter or a moved message after all targets have responded.
 
 use super::Queues;
-use crate::management::counters::Counter;
 use crate::queue::cell::QueueCell;
-use crate::runtime::scratch::Scratch;
+use crate::queue::scratch::Scratch;
+use crate::runtime::counters::Counter;
 use fairlead_kernel::command::DropReason;
 use fairlead_kernel::message::DeathReason;
 use fairlead_kernel::queue::KeptLetter;

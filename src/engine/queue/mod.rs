@@ -10,26 +10,32 @@
 //! - `requests`, `owned`: the queue requests of sessions
 
 pub(crate) mod cell;
+pub(crate) mod consumers;
 pub(crate) mod dead_letters;
+pub(crate) mod delayed_confirms;
 pub(crate) mod deletion;
 pub(crate) mod figures;
 pub(crate) mod follow_up;
 pub(crate) mod leaving;
 pub(crate) mod owned;
+pub(crate) mod placement;
 pub(crate) mod rates;
 pub(crate) mod registry;
-pub(crate) mod remote;
 pub(crate) mod requests;
+pub(crate) mod scratch;
 
-use crate::connection::outbox::Outbox;
-use crate::connection::registry::Entry;
-use crate::consume::acknowledgement_timeouts::AcknowledgementTimeouts;
-use crate::management::counters::Counter;
-use crate::management::traffic::DeletedQueueTraffic;
+use crate::connections::Entry;
+use crate::queue::consumers::acknowledgement_timeouts::AcknowledgementTimeouts;
+use crate::queue::figures::traffic::DeletedQueueTraffic;
+use crate::queue::placement::RemoteQueues;
+use crate::queue::scratch::Scratch;
 use crate::runtime::Runtime;
+use crate::runtime::counters::Counter;
 use crate::runtime::log_limit::LogLimit;
-use crate::runtime::scratch::Scratch;
-use crate::store::{Log, Store, outlives_restart};
+use crate::runtime::outbox::Outbox;
+use crate::store::Store;
+use crate::store::queue_log::Log;
+use crate::store::records::catalogue::outlives_restart;
 use crate::topology::virtual_host::VirtualHost;
 use crate::topology::virtual_hosts::VirtualHosts;
 use arc_swap::Guard;
@@ -45,7 +51,6 @@ use fairlead_kernel::{QueueId, Time};
 use leaving::Leaving;
 use parking_lot::Mutex;
 use registry::{QueueMap, QueueRegistry};
-use remote::RemoteQueues;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

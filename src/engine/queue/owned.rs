@@ -4,10 +4,10 @@
 //! In contrast, a queue that is exclusive to a connection cannot be used by other connections at all, and is
 //! deleted with its connection. An owned queue outlives its session unless it is auto-deleted.
 
-use crate::connection::Connection;
-use crate::connection::requests::Answer;
 use crate::queue::cell::QueueCell;
 use crate::queue::requests::QueueRequest;
+use crate::session::Connection;
+use crate::session::requests::Answer;
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::{Refusal, SessionId, Time};
 use std::sync::Arc;

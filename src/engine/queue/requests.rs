@@ -1,12 +1,12 @@
 //! Requests about queues: declare, delete, and get one message.
 
-use crate::connection::Connection;
-use crate::connection::requests::Answer;
-use crate::management::counters::Counter;
-use crate::management::events::Disposition;
 use crate::queue::cell::LockedQueue;
 use crate::queue::deletion::DeleteIf;
-use crate::store::ReadRequest;
+use crate::runtime::counters::Counter;
+use crate::runtime::events::Disposition;
+use crate::session::Connection;
+use crate::session::requests::Answer;
+use crate::store::paging::ReadRequest;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::queue::Got;
 use fairlead_kernel::refusal::Resource;

@@ -1,17 +1,23 @@
 //! The services that all components use: the clock, the timer task, reusable buffers and log rate limits.
 
+pub(crate) mod audit;
 pub(crate) mod blocking;
 pub(crate) mod clock;
+pub mod counters;
+pub(crate) mod delays;
+pub mod events;
+pub(crate) mod history;
 pub(crate) mod janitor;
 pub(crate) mod log_limit;
-pub(crate) mod scratch;
+pub(crate) mod memory;
+pub mod outbox;
+pub(crate) mod pressure;
 
-use crate::access::audit;
-use crate::management::counters::Counters;
-use crate::management::events::{BrokerEvent, Events};
-use crate::pressure::Pressure;
-use crate::pressure::memory::Memory;
-use crate::settings::Settings;
+use crate::model::settings::Settings;
+use crate::runtime::counters::Counters;
+use crate::runtime::events::{BrokerEvent, Events};
+use crate::runtime::memory::Memory;
+use crate::runtime::pressure::Pressure;
 use arc_swap::{ArcSwap, Guard};
 use clock::Clock;
 use fairlead_kernel::message::HeadReaders;

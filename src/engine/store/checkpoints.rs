@@ -11,11 +11,10 @@ use super::{ADMINISTERED, CATALOGUE, Interrupt, Store, message_records};
 use crate::metadata::Metadata;
 use crate::queue::Queues;
 use crate::runtime::Runtime;
-use crate::store::records::catalogue::CatalogueItem;
+use crate::store::records::catalogue::{CatalogueItem, outlives_restart};
 use crate::store::records::entries;
 use crate::topology::virtual_hosts::VirtualHosts;
-use fairlead_journal::{Checkpoint, CheckpointError, LiveCounts, Position, ReadError};
-use fairlead_journal::{Space, StreamId};
+use fairlead_journal::{Checkpoint, CheckpointError, LiveCounts, Position, ReadError, Space, StreamId};
 use fairlead_kernel::Time;
 use fairlead_kernel::queue::{Queue, ReleasedPages};
 use std::sync::Arc;
@@ -256,12 +255,15 @@ impl Maintenance<'_> {
             }
             items.extend(super::records::backlogs::backlogs_of(self.queues, &topology));
             let emptying_queues = self.queues.emptying_queues().in_host(name).into_iter();
-            items.extend(emptying_queues.filter(|it| super::outlives_restart(&it.settings)).map(|it| {
+            items.extend(emptying_queues.filter(|it| outlives_restart(&it.settings)).map(|it| {
                 CatalogueItem::EmptyingQueue(it.cell.id(), Arc::clone(&it.cell.name), it.settings)
             }));
             items.extend(store.prepared.items_in(name));
             items.extend(
-                store.node().filter(|_| **name == *crate::reload::DEFAULT_HOST).map(CatalogueItem::Node),
+                store
+                    .node()
+                    .filter(|_| **name == *crate::administration::reload::DEFAULT_HOST)
+                    .map(CatalogueItem::Node),
             );
             for some in items.chunks(ITEMS_A_PART) {
                 // This cannot fail: it is plain data of known types.

@@ -10,7 +10,7 @@ use super::shared_bodies::SHARE_FROM;
 use super::{Store, if_present, kind, message_records};
 use crate::queue::Queues;
 use crate::queue::cell::QueueCell;
-use crate::runtime::scratch::Scratch;
+use crate::queue::scratch::Scratch;
 use crate::store::records::entries::{self, Page};
 use crate::store::records::message::{BodyAt, StoredMessage, WHOLE_BODY};
 use bytes::Bytes;

@@ -13,36 +13,28 @@
 //! - `snapshot`: copies of a running broker's data
 //! - `figures`: journal statistics for operators
 
-mod checkpoints;
-mod compaction;
-mod figures;
-mod paging;
-mod queue_log;
-mod recorded_position;
-mod records;
-mod scan;
-mod shared_bodies;
-mod snapshot;
-mod startup;
-mod stop;
-mod waiting_for_disk;
+pub(crate) mod checkpoints;
+pub(crate) mod compaction;
+pub(crate) mod figures;
+pub(crate) mod paging;
+pub(crate) mod queue_log;
+pub(crate) mod recorded_position;
+pub(crate) mod records;
+pub(crate) mod scan;
+pub(crate) mod shared_bodies;
+pub(crate) mod snapshot;
+pub(crate) mod startup;
+pub(crate) mod stop;
+pub(crate) mod waiting_for_disk;
 
-pub(crate) use checkpoints::Maintenance;
-pub(crate) use paging::{Pager, ReadRequest};
-pub(crate) use queue_log::Log;
-pub(crate) use recorded_position::{recorded_so_far, with_recorded_position};
-pub(crate) use records::catalogue::outlives_restart;
 pub use records::describe::{Described, Describer, Detail};
 pub use scan::Scan;
-pub(crate) use shared_bodies::with_shared_bodies;
 pub use snapshot::{Snapshot, SnapshotError};
-pub(crate) use startup::gate::StartupGate;
 pub use startup::open::{OpenError, Opened, Storage};
-pub(crate) use startup::recovery::{Recovered, RecoveredQueues, TransactionOutcome, recover};
 pub use startup::recovery::{holds_data, missing};
-pub(crate) use waiting_for_disk::ConnectionWaits;
 
-use crate::connection::registry::Entry;
+use crate::connections::Entry;
+use crate::store::records::catalogue::outlives_restart;
 use compaction::EmptyingSegments;
 use fairlead_cluster_api::NodeId;
 use fairlead_journal::{Events, Journal, Need, Part, Position, ReadError, Record, Space, StreamId};
@@ -326,7 +318,7 @@ impl Store {
     pub(crate) fn record_node(&self, node: NodeId) {
         if self.node.lock().replace(node) != Some(node) {
             self.record_item(
-                &crate::reload::DEFAULT_HOST.into(),
+                &crate::administration::reload::DEFAULT_HOST.into(),
                 &records::catalogue::CatalogueItem::Node(node),
             );
         }

@@ -5,11 +5,11 @@
 //! logged.
 
 use super::Store;
-use crate::management::counters::Counter;
 use crate::queue::Queues;
 use crate::queue::cell::{LockedQueue, QueueCell};
+use crate::queue::scratch::Scratch;
 use crate::runtime::Runtime;
-use crate::runtime::scratch::Scratch;
+use crate::runtime::counters::Counter;
 use crate::store::records::entries;
 use crate::store::records::message::StoredMessage;
 use bytes::Bytes;

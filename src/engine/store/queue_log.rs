@@ -3,10 +3,11 @@
 //! A classic queue records persistent messages, and a quorum queue records all. A message's record is live until the queue
 //! releases it. Commands that concern no recorded message are not recorded, nor are limits, which come from the topology.
 
-use super::shared_bodies::{self, SHARE_FROM};
-use super::{Store, kind};
-use crate::pressure::memory::Memory;
-use crate::store::records::message::{self, BodyAt, WHOLE_BODY};
+use super::shared_bodies::SHARE_FROM;
+use super::{Store, kind, shared_bodies};
+use crate::runtime::memory::Memory;
+use crate::store::records::message;
+use crate::store::records::message::{BodyAt, WHOLE_BODY};
 use bytes::Bytes;
 use fairlead_journal::{Kind, Part, Position, StreamId};
 use fairlead_kernel::command::{Apply, Attempt, Command, CommandLog, NewEntry, SequenceRange};

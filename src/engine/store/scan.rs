@@ -2,8 +2,9 @@
 //! memory stays as it is.
 
 use super::records::entries::decode_page;
+use crate::broker::Broker;
 use crate::queue::cell::QueueCell;
-use crate::{Broker, Connection};
+use crate::session::Connection;
 use fairlead_journal::Position;
 use fairlead_kernel::effect::Fetch;
 use fairlead_kernel::message::Message;

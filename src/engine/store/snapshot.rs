@@ -1,12 +1,11 @@
 //! Snapshots of a running broker's data directory. Another broker can start from a snapshot.
 
 use super::{JOURNAL_FOLDER, Store};
-use crate::Broker;
-use crate::management::counters::Counter;
+use crate::broker::Broker;
+use crate::runtime::counters::Counter;
 use fairlead_journal::Folder;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// The name of an unfinished copy, on which nothing starts.
 const UNFINISHED: &str = "journal.unfinished";

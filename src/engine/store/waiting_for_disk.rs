@@ -5,8 +5,8 @@
 //! durable and wakes their connections. While the write backlog is too large, the broker does not read from
 //! connections that have records in it.
 
-use crate::connection::Connection;
-use crate::connection::registry::Entry;
+use crate::connections::Entry;
+use crate::session::Connection;
 use fairlead_journal::Position;
 use fairlead_kernel::ConnectionId;
 use fairlead_kernel::session::Event;

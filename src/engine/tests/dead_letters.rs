@@ -1,8 +1,8 @@
 //! Tests of dead letters: targets, rounds and cycle detection.
 
 use super::*;
-use crate::management::counters::Counter;
-use crate::runtime::scratch::Scratch;
+use crate::queue::scratch::Scratch;
+use crate::runtime::counters::Counter;
 use fairlead_kernel::settings::{Limits, Overflow};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Tests of the memory watermarks, and of an idle broker's memory usage.
 
 use super::*;
-use crate::management::counters::Counter;
+use crate::runtime::counters::Counter;
 
 fn small() -> Arc<Broker> {
     let authentication = Authentication { disabled: true, ..Authentication::default() };

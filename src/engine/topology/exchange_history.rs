@@ -9,11 +9,11 @@
 //! A history is dropped with its exchange and is not persistent: after a restart, numbering starts at 1. In a
 //! cluster, the sequencer node holds all histories (`cluster::exchange_home`).
 
-use crate::Broker;
-use crate::connection::Connection;
-use crate::publish::batch::Batch;
+use crate::broker::Broker;
 use crate::queue::cell::QueueCell;
-use crate::runtime::scratch::Scratch;
+use crate::queue::scratch::Scratch;
+use crate::session::Connection;
+use crate::session::publish::batch::Batch;
 use crate::topology::virtual_host::VirtualHost;
 use crate::transaction::OVERHEAD;
 use fairlead_kernel::command::NewEntry;

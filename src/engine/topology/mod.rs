@@ -8,8 +8,6 @@
 
 pub(crate) mod exchange_history;
 pub(crate) mod exchange_traffic;
-pub(crate) mod queries;
-pub(crate) mod requests;
 pub(crate) mod setting_warnings;
 pub(crate) mod skipped_policies;
 pub(crate) mod virtual_host;

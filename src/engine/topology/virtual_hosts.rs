@@ -1,8 +1,8 @@
 //! The set of virtual hosts.
 
 use super::virtual_host::VirtualHost;
-use crate::management::events::BrokerEvent;
 use crate::runtime::Runtime;
+use crate::runtime::events::BrokerEvent;
 use crate::store::Store;
 use arc_swap::{ArcSwap, Guard};
 use fairlead_kernel::topology::Topology;

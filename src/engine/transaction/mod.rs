@@ -8,16 +8,16 @@
 pub(crate) mod distributed;
 
 use self::distributed::Branches;
-use crate::connection::{Connection, Session};
-use crate::consume::settle::sort_by_queue;
-use crate::management::counters::Counter;
-use crate::publish::batch::Batch;
 use crate::queue::Queues;
 use crate::queue::cell::QueueCell;
+use crate::queue::scratch::{Scratch, recycle};
 use crate::runtime::Runtime;
-use crate::runtime::scratch::{Scratch, recycle};
+use crate::runtime::counters::Counter;
+use crate::session::consume::settle::sort_by_queue;
+use crate::session::publish::batch::Batch;
+use crate::session::{Connection, Session};
 use crate::store::Store;
-use crate::store::with_recorded_position;
+use crate::store::recorded_position::with_recorded_position;
 use crate::topology::virtual_hosts::VirtualHosts;
 use crate::transaction::distributed::BranchCell;
 use fairlead_kernel::command::NewEntry;

@@ -1,7 +1,7 @@
 //! The mailbox in which a connection receives the outcome of its pending operation.
 
-use crate::connection::outbox::Outbox;
-use crate::connection::requests::Answer;
+use crate::runtime::outbox::Outbox;
+use crate::session::requests::Answer;
 use crate::topology::virtual_host::TopologyPair;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::effect::{DeliveryBatch, Slot};

@@ -17,11 +17,11 @@ mod requests;
 mod transactions;
 mod visits;
 
-use super::link::Peer;
 use super::{Cluster, PATIENCE};
-use crate::connection::Connection;
-use crate::connection::outbox::Outbox;
-use crate::connection::requests::Answer;
+use crate::cluster::link::peer::Peer;
+use crate::runtime::outbox::Outbox;
+use crate::session::Connection;
+use crate::session::requests::Answer;
 use changes::Decision;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::branch::Xid;

@@ -4,16 +4,17 @@
 //! disk.
 
 use super::Client;
-use crate::Broker;
+use crate::broker::Broker;
 use crate::cluster::Nodes;
+use crate::cluster::link::Fate;
+use crate::cluster::link::peer::Unconfirmed;
 use crate::cluster::link::wire::{Record, Targets};
-use crate::cluster::link::{Fate, Unconfirmed};
-use crate::connection::Connection;
-use crate::connection::registry::Entry;
-use crate::management::counters::Counter;
-use crate::publish::batch::Batch;
-use crate::runtime::scratch::{BatchScratch, Scratch};
-use crate::store::recorded_so_far;
+use crate::connections::Entry;
+use crate::queue::scratch::{BatchScratch, Scratch};
+use crate::runtime::counters::Counter;
+use crate::session::Connection;
+use crate::session::publish::batch::Batch;
+use crate::store::recorded_position::recorded_so_far;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_cluster_api::{LinkEnd, NodeId};
 use fairlead_journal::Position;

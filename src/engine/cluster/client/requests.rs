@@ -6,14 +6,15 @@
 use super::mailbox::Outcome;
 use super::{Asked, Client, Wait};
 use crate::cluster::PATIENCE;
-use crate::connection::Connection;
-use crate::connection::requests::Answer;
+use crate::session::Connection;
+use crate::session::requests::Answer;
+use crate::store::records::catalogue::outlives_restart;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::effect::Slot;
 use fairlead_kernel::refusal::Unavailable;
-use fairlead_kernel::session::{self, Event, Reply, Request, Unsettled};
+use fairlead_kernel::session::{Event, Reply, Request, Unsettled};
 use fairlead_kernel::settings::Destination;
-use fairlead_kernel::{SessionId, Time};
+use fairlead_kernel::{SessionId, Time, session};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -127,7 +128,7 @@ impl Client {
         match (queue, home, &self.cluster.settings.place) {
             (Some(queue), Some(node), _) => {
                 if !nodes.peers.contains_key(&node)
-                    && !crate::store::outlives_restart(queue.settings())
+                    && !outlives_restart(queue.settings())
                     && nodes.has_majority()
                 {
                     // The queue is about to go with its run.
@@ -206,9 +207,8 @@ impl Client {
         // A declaration can be repeated, and its name is free soon if the queue goes with the node's run.
         let is_freed = || {
             let queue = connection.host.as_ref()?.topology().queue(queue_of(&asked.request)?).cloned();
-            let goes = queue.map_or(self.cluster.settings.place.is_none(), |it| {
-                !crate::store::outlives_restart(it.settings())
-            });
+            let goes =
+                queue.map_or(self.cluster.settings.place.is_none(), |it| !outlives_restart(it.settings()));
             declares_exclusive(&asked.request)
                 .filter(|_| goes && nodes.has_majority() && !self.mailbox.is_broken())
         };

@@ -6,10 +6,10 @@
 
 use super::{Asked, Client};
 use crate::cluster::link::wire::{Record, ToGuest};
-use crate::connection::Connection;
-use crate::connection::requests::Answer;
-use crate::publish::batch::Batch;
-use crate::runtime::scratch::Scratch;
+use crate::queue::scratch::Scratch;
+use crate::session::Connection;
+use crate::session::publish::batch::Batch;
+use crate::session::requests::Answer;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::branch::{BranchFault, BranchStep, Standing};
 use fairlead_kernel::refusal::Unavailable;

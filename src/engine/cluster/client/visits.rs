@@ -4,9 +4,9 @@
 use super::requests::declares_exclusive;
 use super::{Asked, Client};
 use crate::cluster::Home;
-use crate::cluster::link::Peer;
+use crate::cluster::link::peer::Peer;
 use crate::cluster::link::wire::{Record, ToGuest};
-use crate::connection::Connection;
+use crate::session::Connection;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::branch::BranchStep;
 use fairlead_kernel::session::{Request, SessionEnd};

@@ -1,8 +1,8 @@
 //! Operator requests for queues on another node, and the statistics of those queues.
 
-use super::Peer;
 use super::wire::Record;
-use crate::Broker;
+use crate::broker::Broker;
+use crate::cluster::link::peer::Peer;
 use crate::management::details::GroupDetails;
 use crate::management::operations::Operation;
 use crate::queue::cell::QueueCell;

@@ -4,11 +4,11 @@
 //! Like an adapter, it tracks its deliveries, so it can requeue them if the other node is lost. Its consumers
 //! regain credit when the client has taken their deliveries, so the two nodes share one window.
 
-use super::Peer;
 use super::wire::{FromGuest, Reader, Record, ToGuest};
-use crate::Broker;
-use crate::connection::Connection;
-use crate::management::events::Actor;
+use crate::broker::Broker;
+use crate::cluster::link::peer::Peer;
+use crate::runtime::events::Actor;
+use crate::session::Connection;
 use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::branch::{BranchFault, BranchStep};
 use fairlead_kernel::session::{Event, Reply, Request, SessionEnd, Unsettled};

@@ -5,12 +5,12 @@
 //! a client's confirms. Credit is returned to the other node only while this node would accept input from its
 //! own publishers.
 
-use super::Peer;
 use super::peer::CREDIT;
 use super::wire::{Reader, Record, Targets, unreadable};
-use crate::Broker;
-use crate::connection::Connection;
-use crate::reload::DEFAULT_HOST;
+use crate::administration::reload::DEFAULT_HOST;
+use crate::broker::Broker;
+use crate::cluster::link::peer::Peer;
+use crate::session::Connection;
 use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::session::{Event, Publish};
 use fairlead_kernel::{SessionId, Time};

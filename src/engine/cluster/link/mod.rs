@@ -9,23 +9,22 @@
 //! This file implements the receiving end, which the cluster layer drives.
 
 pub(crate) mod calls;
-mod frames;
+pub(crate) mod frames;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 #[cfg(test)]
 mod golden;
-mod guest;
-mod intake;
-mod peer;
+pub(crate) mod guest;
+pub(crate) mod intake;
+pub(crate) mod peer;
 pub(crate) mod wire;
 
-pub(crate) use peer::{Peer, Unconfirmed};
-
-use crate::Broker;
+use crate::broker::Broker;
 use crate::cluster::Cluster;
 use crate::cluster::client::mailbox::{Mailbox, Outcome};
 use crate::cluster::client::publish::tell_confirms;
-use crate::runtime::scratch::KEEP;
+use crate::cluster::link::peer::{Peer, Unconfirmed};
+use crate::queue::scratch::KEEP;
 use bytes::Bytes;
 use calls::PendingReturns;
 use fairlead_cluster_api::{Link, LinkEnd, NodeId, RunId, Unreadable};

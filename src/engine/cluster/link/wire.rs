@@ -6,10 +6,10 @@
 
 use super::calls::{Call, Returned};
 use crate::cluster::format::SECOND_FORMAT;
-use crate::connection::requests::Answer;
-use crate::management::events::Actor;
-use crate::management::traffic::TotalTraffic;
 use crate::queue::cell::QueueCell;
+use crate::queue::figures::traffic::TotalTraffic;
+use crate::runtime::events::Actor;
+use crate::session::requests::Answer;
 use bytes::{BufMut, BytesMut};
 use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::branch::Xid;

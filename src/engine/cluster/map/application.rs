@@ -1,11 +1,10 @@
 //! Callbacks from the cluster layer: Raft log entries, snapshots, the start of an incarnation, and new links.
 
 use super::Map;
-use crate::Broker;
+use crate::broker::Broker;
 use crate::cluster::Cluster;
 use crate::cluster::link::OpenLink;
-use fairlead_cluster_api::NodeId;
-use fairlead_cluster_api::{Agreed, AgreedLog, Application, Link, RunId, Unreadable};
+use fairlead_cluster_api::{Agreed, AgreedLog, Application, Link, NodeId, RunId, Unreadable};
 use fairlead_kernel::session::{CloseReason, Event};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

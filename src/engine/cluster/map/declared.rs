@@ -1,9 +1,12 @@
 //! Proposals that come from the configuration and from administrators.
 
 use super::{Change, Proposal};
-use crate::Broker;
-use crate::administration::{Command, Fault, Outcome};
-use crate::cluster::client::mailbox::{self, Mailbox};
+use crate::administration::Outcome;
+use crate::administration::command::Command;
+use crate::administration::fault::Fault;
+use crate::broker::Broker;
+use crate::cluster::client::mailbox;
+use crate::cluster::client::mailbox::Mailbox;
 use crate::cluster::{Cluster, PATIENCE};
 use crate::runtime::blocking::block_on;
 use fairlead_kernel::refusal::Unavailable;

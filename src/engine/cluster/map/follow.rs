@@ -5,14 +5,15 @@
 //! first, and removed from the metadata afterwards.
 
 use super::{Change, Map, Proposal};
-use crate::administration::AdministeredChange;
+use crate::administration::reload::DEFAULT_HOST;
+use crate::broker::Broker;
 use crate::cluster::{Cluster, Home};
+use crate::model::administered::AdministeredChange;
 use crate::queue::cell::QueueCell;
+use crate::queue::consumers::reply_to::REPLY_PREFIX;
 use crate::queue::deletion::DeleteIf;
-use crate::reload::DEFAULT_HOST;
-use crate::store::outlives_restart;
+use crate::store::records::catalogue::outlives_restart;
 use crate::topology::virtual_host::{TopologyPair, VirtualHost};
-use crate::{Broker, REPLY_PREFIX};
 use fairlead_kernel::QueueId;
 use fairlead_kernel::topology::{QueueRecord, Topology, TopologyCommand, TopologySnapshot};
 use std::sync::Arc;

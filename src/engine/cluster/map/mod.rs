@@ -17,11 +17,10 @@ pub(crate) mod proposals;
 #[cfg(test)]
 mod tests;
 
-use crate::administration::{AdministeredChange, AdministeredState};
 use crate::cluster::format::SECOND_FORMAT;
-use crate::store::outlives_restart;
-use fairlead_cluster_api::FIRST_FORMAT;
-use fairlead_cluster_api::{Agreed, NodeId, RunId, Unreadable};
+use crate::model::administered::{AdministeredChange, AdministeredState};
+use crate::store::records::catalogue::outlives_restart;
+use fairlead_cluster_api::{Agreed, FIRST_FORMAT, NodeId, RunId, Unreadable};
 use fairlead_kernel::QueueId;
 use fairlead_kernel::settings::Destination;
 use fairlead_kernel::topology::{Topology, TopologyBounds, TopologyCommand};

@@ -5,7 +5,7 @@ use super::catalogue::CatalogueItem;
 use super::entries;
 use super::fields::Fields;
 use super::message::StoredMessage;
-use crate::administration;
+use crate::model::administered::AdministeredChange;
 use crate::store::{ADMINISTERED, CATALOGUE, kind};
 use fairlead_journal::{Stored, StreamId};
 use fairlead_kernel::settings::{Binding, Destination};
@@ -144,46 +144,32 @@ fn describe_administered(record: &Stored<'_>) -> Option<Described> {
     let change = crate::store::records::administration::read(record.payload).ok()?;
     let of = |host: &str, name: &'static str, what: &str| vec![("vhost", text(host)), (name, text(what))];
     let (kind, details) = match &change {
-        administration::AdministeredChange::Annotation(key, _) => (
+        AdministeredChange::Annotation(key, _) => (
             "annotation",
             vec![("topic", text(&key.topic)), ("vhost", text(&key.vhost)), ("name", text(&key.name))],
         ),
-        administration::AdministeredChange::Basis(_) => ("beginning of users", Vec::new()),
-        administration::AdministeredChange::VirtualHost(name, _) => {
-            ("virtual host made", vec![("name", text(name))])
-        }
-        administration::AdministeredChange::NoVirtualHost(name, _) => {
-            ("virtual host deleted", vec![("name", text(name))])
-        }
-        administration::AdministeredChange::User(name, user) => {
+        AdministeredChange::Basis(_) => ("beginning of users", Vec::new()),
+        AdministeredChange::VirtualHost(name, _) => ("virtual host made", vec![("name", text(name))]),
+        AdministeredChange::NoVirtualHost(name, _) => ("virtual host deleted", vec![("name", text(name))]),
+        AdministeredChange::User(name, user) => {
             ("user", vec![("name", text(name)), ("tags", Detail::Text(user.tags.join(",")))])
         }
-        administration::AdministeredChange::NoUser(name) => ("user deleted", vec![("name", text(name))]),
-        administration::AdministeredChange::Permission(host, user, _) => {
-            ("permission", of(host, "user", user))
-        }
-        administration::AdministeredChange::NoPermission(host, user) => {
-            ("permission deleted", of(host, "user", user))
-        }
-        administration::AdministeredChange::Topics(host, user, _) => {
-            ("topic permissions", of(host, "user", user))
-        }
-        administration::AdministeredChange::Limit(holder, limit, _) => {
+        AdministeredChange::NoUser(name) => ("user deleted", vec![("name", text(name))]),
+        AdministeredChange::Permission(host, user, _) => ("permission", of(host, "user", user)),
+        AdministeredChange::NoPermission(host, user) => ("permission deleted", of(host, "user", user)),
+        AdministeredChange::Topics(host, user, _) => ("topic permissions", of(host, "user", user)),
+        AdministeredChange::Limit(holder, limit, _) => {
             ("limit", vec![("of", text(holder.name())), ("name", text(limit.name()))])
         }
-        administration::AdministeredChange::Policy(host, policy) => {
-            ("policy", of(host, "name", &policy.name))
-        }
-        administration::AdministeredChange::OperatorPolicy(host, name, policy) => (
+        AdministeredChange::Policy(host, policy) => ("policy", of(host, "name", &policy.name)),
+        AdministeredChange::OperatorPolicy(host, name, policy) => (
             if policy.is_some() { "operator policy" } else { "operator policy deleted" },
             of(host, "name", name),
         ),
-        administration::AdministeredChange::GlobalParameter(name, value) => {
+        AdministeredChange::GlobalParameter(name, value) => {
             (if value.is_some() { "parameter" } else { "parameter deleted" }, vec![("name", text(name))])
         }
-        administration::AdministeredChange::NoPolicy(host, name) => {
-            ("policy deleted", of(host, "name", name))
-        }
+        AdministeredChange::NoPolicy(host, name) => ("policy deleted", of(host, "name", name)),
     };
     Some(Described { kind, queue: None, details })
 }

@@ -2,9 +2,9 @@
 //!
 //! A message that expired during a stop would otherwise leave before its dead-letter exchange or its policy exists.
 
-use crate::Broker;
+use crate::broker::Broker;
 use crate::queue::cell::QueueCell;
-use crate::runtime::scratch::Scratch;
+use crate::queue::scratch::Scratch;
 use fairlead_kernel::Time;
 use parking_lot::Mutex;
 use std::sync::Arc;

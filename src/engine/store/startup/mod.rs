@@ -5,7 +5,7 @@
 //! - `open`: builds the broker from the recovered state
 //! - `gate`: keeps the queues paused until all their settings are applied
 
-pub(super) mod gate;
+pub(crate) mod gate;
 pub(crate) mod open;
 pub(crate) mod recovered_queue;
 pub(crate) mod recovery;

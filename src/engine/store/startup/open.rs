@@ -5,17 +5,17 @@
 //! Finally it resolves open transactions. The queues stay paused until `gate` resumes them.
 
 use super::recovered_queue::RecoveredQueue;
-use crate::Broker;
-use crate::SettingsError;
-use crate::administration::AdministeredState;
+use crate::administration::reload::SettingsError;
+use crate::broker::Broker;
 use crate::cluster::{Cluster, NodeSettings};
+use crate::model::administered::AdministeredState;
+use crate::model::settings::Settings;
 use crate::queue::cell::QueueCell;
-use crate::queue::deletion::DeleteIf;
-use crate::queue::deletion::EmptyingQueue;
-use crate::runtime::scratch::Scratch;
-use crate::settings::Settings;
+use crate::queue::deletion::{DeleteIf, EmptyingQueue};
+use crate::queue::scratch::Scratch;
 use crate::store::records::prepared_branches::BranchesByNumber;
-use crate::store::{Fatal, Recovered, RecoveredQueues, Store, TransactionOutcome, recover};
+use crate::store::startup::recovery::{Recovered, RecoveredQueues, TransactionOutcome, recover};
+use crate::store::{Fatal, Store};
 use crate::topology::virtual_host::VirtualHost;
 use crate::topology::virtual_hosts::Hosts;
 use crate::transaction::OVERHEAD;

@@ -2,12 +2,13 @@
 //!
 //! Messages stay on disk. Obsolete records are subtracted from the live counts immediately.
 
-use crate::store::queue_log::{JournaledRecords, QueueLog};
-use crate::store::records::entries::{self, SavedItem};
+use crate::store::queue_log::{JournaledRecords, Log, QueueLog};
+use crate::store::records::entries::SavedItem;
 use crate::store::records::fields::Fields;
 use crate::store::records::message::StoredMessage;
-use crate::store::records::transaction_parts::{self, SavedPart};
-use crate::store::{Log, Store, kind};
+use crate::store::records::transaction_parts::SavedPart;
+use crate::store::records::{entries, transaction_parts};
+use crate::store::{Store, kind};
 use bytes::Bytes;
 use fairlead_journal::{Error, Journal, LiveCounts, Position, ReadError, Rejected, Stored};
 use fairlead_kernel::Sequence;

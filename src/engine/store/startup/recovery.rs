@@ -5,17 +5,19 @@
 //! `recovered_queue` applies the records of queues.
 
 use super::recovered_queue::{RecoveredQueue, release, release_stored_page, unknown};
-use crate::administration::{AdministeredChange, AdministeredState};
+use crate::model::administered::{AdministeredChange, AdministeredState};
 use crate::store::checkpoints::EVERY;
 use crate::store::records::catalogue::{CatalogueItem, HostCatalogue};
 use crate::store::records::entries::SavedItem;
 use crate::store::records::fields::Fields;
 use crate::store::records::prepared_branches::{BranchesByNumber, PreparedBranches};
 use crate::store::records::{entries, transaction_parts};
-use crate::store::{ADMINISTERED, CATALOGUE, DurabilityWaits, Fatal, JournalEvents, Store, kind};
+use crate::store::waiting_for_disk::DurabilityWaits;
+use crate::store::{ADMINISTERED, CATALOGUE, Fatal, JournalEvents, Store, kind};
 use bytes::Bytes;
-use fairlead_journal::{Backend, Journal, LiveCounts, Options, Rejected, Replay};
-use fairlead_journal::{Keeper, Stopped, Stored, StreamId, Writer};
+use fairlead_journal::{
+    Backend, Journal, Keeper, LiveCounts, Options, Rejected, Replay, Stopped, Stored, StreamId, Writer,
+};
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::Queue;
 use fairlead_kernel::settings::QueueSettings;

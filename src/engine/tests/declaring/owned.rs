@@ -84,13 +84,13 @@ fn a_no_local_queue_drops_messages_of_its_owner() {
     let mut other = Client::new(&broker);
     ensure(&mut client, ONE, true, auto_delete(Extensions { no_local: true, ..Extensions::default() }))
         .unwrap();
-    let before = broker.counters().get(crate::management::counters::Counter::Enqueued);
+    let before = broker.counters().get(crate::runtime::counters::Counter::Enqueued);
     let confirm = |body| Publish { confirm: Some(1), ..publish("", "q", body) };
     assert_eq!(client.publish(&[confirm("own")]).len(), 1, "it is taken, and dropped");
     other.publish(&[publish("", "q", "other")]);
     assert_eq!(client.get("q").unwrap().body, "other");
     assert_eq!(client.get("q"), None);
-    assert_eq!(broker.counters().get(crate::management::counters::Counter::Enqueued), before + 1);
+    assert_eq!(broker.counters().get(crate::runtime::counters::Counter::Enqueued), before + 1);
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn publishes_over_the_threshold_are_confirmed_when_there_is_room() {
     }
     assert_eq!(confirmed(&client.receive().1), [(3, 4), (5, 5)]);
     assert_eq!(confirmed(&client.publish(&[numbered("", "q", 7)])), [(7, 7)]);
-    assert_eq!(broker.counters().get(crate::management::counters::Counter::ConfirmsDelayed), 3);
+    assert_eq!(broker.counters().get(crate::runtime::counters::Counter::ConfirmsDelayed), 3);
 }
 
 #[test]

@@ -5,7 +5,7 @@ pub(crate) mod exchange_history;
 pub(crate) mod flow_control;
 
 use super::*;
-use crate::management::counters::Counter;
+use crate::runtime::counters::Counter;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::settings::{Limits, Overflow};
 

@@ -1,7 +1,7 @@
 //! Tests on a simulated disk: low space, a full disk, and a write backlog.
 
-use crate::management::counters::Counter;
 use crate::management::report::Source;
+use crate::runtime::counters::Counter;
 use crate::tests::*;
 use crate::{LOW_ON_DISK, Opened, Storage};
 use fairlead_journal::backend::simulated::Disk;

@@ -1,7 +1,7 @@
 //! Tests of queues that exceed their memory: messages are on disk, and most entries are in pages.
 
 use super::*;
-use crate::management::counters::Counter;
+use crate::runtime::counters::Counter;
 use fairlead_journal::format::{RECORD_HEADER, decode_record, space};
 use std::io::IoSlice;
 

@@ -1,6 +1,6 @@
 //! Tests of in-memory distributed transaction branches: permitted operations, and the outcome of their work.
 
-use crate::management::counters::Counter;
+use crate::runtime::counters::Counter;
 use crate::tests::*;
 use fairlead_kernel::branch::{BranchFault, BranchStep, Standing, Xid};
 use fairlead_kernel::refusal::Bound;

@@ -4,7 +4,7 @@
 pub(crate) mod distributed;
 
 use super::*;
-use crate::management::counters::Counter;
+use crate::runtime::counters::Counter;
 use fairlead_kernel::refusal::{Bound, Resource};
 use fairlead_kernel::settings::{ExchangeKind, Limits, Overflow};
 

@@ -2,14 +2,13 @@
 //! restores prepared branches during recovery.
 
 use super::{BranchCell, BranchWork, Branches, TIMEOUT_MOST};
-use crate::connection::Connection;
-use crate::management::counters::Counter;
 use crate::queue::TURN;
 use crate::queue::cell::QueueCell;
-use crate::runtime::scratch::Scratch;
+use crate::queue::scratch::Scratch;
+use crate::runtime::counters::Counter;
+use crate::session::Connection;
 use crate::topology::virtual_host::VirtualHost;
-use crate::transaction::Coordinator;
-use crate::transaction::{EndingTransaction, PreparedParts};
+use crate::transaction::{Coordinator, EndingTransaction, PreparedParts};
 use fairlead_kernel::branch::{Branch, BranchFault, Next, Standing, Xid};
 use fairlead_kernel::refusal::Refusal;
 use fairlead_kernel::session::Outcome;

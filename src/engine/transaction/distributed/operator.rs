@@ -2,7 +2,7 @@
 
 use super::BranchCell;
 use crate::management::report::{BranchEnded, BranchReport};
-use crate::store::with_recorded_position;
+use crate::store::recorded_position::with_recorded_position;
 use crate::transaction::Coordinator;
 use fairlead_kernel::branch::{BranchFault, Xid};
 use fairlead_kernel::{Refusal, Time};

@@ -2,8 +2,8 @@
 
 use super::ending::FAILED;
 use super::{BranchCell, TIMEOUT, TIMEOUT_MOST};
-use crate::connection::requests::Answer;
-use crate::connection::{Connection, Session};
+use crate::session::requests::Answer;
+use crate::session::{Connection, Session};
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::branch::{BranchFault, BranchStep, Member, Standing, Xid};
 use fairlead_kernel::session::{Outcome, Reply};

@@ -2,12 +2,11 @@
 
 use super::ending::FAILED;
 use super::{BranchCell, BranchWork};
-use crate::connection::Connection;
-use crate::consume::settle::sort_by_queue;
-use crate::management::counters::Counter;
-use crate::runtime::scratch::Scratch;
-use crate::transaction::Coordinator;
-use crate::transaction::{OVERHEAD, QueueSettlements, WaitingPublish};
+use crate::queue::scratch::Scratch;
+use crate::runtime::counters::Counter;
+use crate::session::Connection;
+use crate::session::consume::settle::sort_by_queue;
+use crate::transaction::{Coordinator, OVERHEAD, QueueSettlements, WaitingPublish};
 use fairlead_kernel::refusal::{Bound, Refusal};
 use fairlead_kernel::session::{Outcome, Unsettled};
 use fairlead_kernel::{SessionId, Time};

@@ -1,0 +1,283 @@
+//! Verifies user names and passwords: first against the users in the configuration file, then against the
+//! users that administrators have created.
+//!
+//! Comparing a password with its stored verifiers takes milliseconds, so it holds no lock and does not block
+//! other tasks. A correct password is cached as a digest, so a client that sends it with each request pays
+//! that cost only once. A failed login takes the same time whether or not the user exists.
+
+use crate::access::Principal;
+use crate::administration::Identity;
+use crate::metadata::Metadata;
+use crate::model::administered::{AdministeredChange, User};
+use crate::runtime::Runtime;
+use crate::runtime::blocking::run_blocking;
+use fairlead_auth::scram::{KeyCache, Keys, Salt, Verifiers, mac};
+use fairlead_auth::token::TokenVerifier;
+use fairlead_auth::{LoginFault, Secret};
+use fairlead_kernel::Time;
+use fairlead_kernel::session::{Mechanism, ScramHash, Transport};
+use hmac::Mac;
+use parking_lot::Mutex;
+use sha2::Sha256;
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+
+/// The tag of users who may do everything.
+pub(crate) const ADMINISTRATOR: &str = "administrator";
+
+/// Digests of passwords that were right, by user.
+#[derive(Debug, Default)]
+pub(crate) struct VerifiedPasswords(Mutex<HashMap<Arc<str>, VerifiedPassword>>);
+
+/// A user at the time of a login, and the digest of the right password.
+type VerifiedPassword = (Arc<User>, Digest);
+
+/// The digest of a password, under a key that only this process has.
+type Digest = [u8; 32];
+
+impl VerifiedPasswords {
+    fn has(&self, name: &str, user: &Arc<User>, digest: &Digest) -> bool {
+        // After a change of the user, the password has to be checked again.
+        self.0.lock().get(name).is_some_and(|(of, known)| Arc::ptr_eq(of, user) && known == digest)
+    }
+
+    fn add(&self, name: &Arc<str>, user: &Arc<User>, digest: Digest, users: usize) {
+        let mut known = self.0.lock();
+        if known.len() > users {
+            known.clear();
+        }
+        known.insert(Arc::clone(name), (Arc::clone(user), digest));
+    }
+}
+
+/// Checks passwords, certificates and tokens, and knows which users exist.
+pub(crate) struct Logins {
+    runtime: Arc<Runtime>,
+    metadata: Arc<Metadata>,
+    /// Keys derived from passwords, for SCRAM.
+    login_keys: KeyCache,
+    verified_passwords: VerifiedPasswords,
+    tokens: OnceLock<Arc<dyn TokenVerifier>>,
+}
+
+impl Logins {
+    /// The user of that name that an administrator has made, or the built-in guest if no configuration file
+    /// names users.
+    pub(crate) fn administered_user(&self, name: &str) -> Option<Arc<User>> {
+        let with_guest = self.runtime.settings().authentication.built_in_guest;
+        self.metadata.load().users.get(name).filter(|user| with_guest || !user.built_in).cloned()
+    }
+
+    /// Check a login that has no password. `None` if it has one.
+    pub(crate) fn check_without_password(
+        &self,
+        mechanism: Mechanism,
+        (name, secret): (&str, &[u8]),
+        transport: &Transport,
+        now: Time,
+    ) -> Option<Result<Principal, LoginFault>> {
+        if mechanism == Mechanism::External {
+            let user = transport.certificate_user.as_deref().ok_or(LoginFault::NoCertificate);
+            return Some(user.and_then(|user| self.known_user(user, transport)));
+        }
+        match self.runtime.settings().authentication.let_in(mechanism, name).transpose() {
+            Some(let_in) => Some(let_in.map(|name| Principal::named(&name))),
+            None => self.check_token(secret, transport, now),
+        }
+    }
+
+    /// Check a token. `None` if the secret is no token.
+    pub(crate) fn check_token(
+        &self,
+        secret: &[u8],
+        transport: &Transport,
+        now: Time,
+    ) -> Option<Result<Principal, LoginFault>> {
+        let verified = self.tokens.get()?.verify(secret, now)?;
+        Some(verified.map_err(LoginFault::Token).and_then(|token| {
+            self.runtime.settings().authentication.check_transport(transport)?;
+            if token.scopes.is_none() {
+                self.known_user(&token.user, transport)?;
+            }
+            Ok(Principal { name: token.user.as_str().into(), token: Some(Arc::new(token)) })
+        }))
+    }
+
+    /// Whether the configuration file or an administrator has made this user.
+    pub(crate) fn has_user(&self, name: &str) -> bool {
+        self.runtime.settings().authentication.users.contains_key(name)
+            || self.administered_user(name).is_some()
+    }
+
+    /// The user whose name a certificate or a token has proved.
+    fn known_user(&self, name: &str, transport: &Transport) -> Result<Principal, LoginFault> {
+        self.runtime.settings().authentication.check_origin(name, transport.loopback)?;
+        if self.has_user(name) { Ok(Principal::named(name)) } else { Err(LoginFault::UnknownUser) }
+    }
+
+    /// Check that a user has this password and may come from there. This applies even where clients may log
+    /// in without a password.
+    pub(crate) fn check_password(
+        &self,
+        name: &str,
+        password: &[u8],
+        transport: &Transport,
+    ) -> Result<Principal, LoginFault> {
+        let settings = self.runtime.settings();
+        let authentication = &settings.authentication;
+        let mut has_taken_time = false;
+        let checked = match authentication.check_secret_over(name, password, transport) {
+            Err(LoginFault::UnknownUser) => match self.administered_user(name) {
+                Some(user) => {
+                    has_taken_time = takes_time(&user);
+                    self.check_administered(name, &user, password)
+                }
+                None => Err(LoginFault::UnknownUser),
+            },
+            checked => checked,
+        };
+        match (&checked, authentication.users.get(name)) {
+            (Ok(()), Some(user)) => self.learn(name, &user.secret, password, authentication.users.len()),
+            (Err(LoginFault::UnknownUser | LoginFault::WrongSecret), _) if !has_taken_time => {
+                run_blocking(|| std::hint::black_box(self.keys_of_unknown_user(name, password)));
+            }
+            _ => {}
+        }
+        checked.map(|()| Principal::named(name))
+    }
+
+    fn keys_of_unknown_user(&self, name: &str, password: &[u8]) -> Keys {
+        Keys::derive(ScramHash::Sha256, password, &self.login_keys.salt_of(name))
+    }
+
+    /// Remember the SCRAM keys of a user of whom the configuration file has only a hash, now that the
+    /// password is known. SCRAM then works until this process ends.
+    fn learn(&self, name: &str, secret: &Secret, password: &[u8], users: usize) {
+        let Secret::Hash(_) = secret else { return };
+        for hash in [ScramHash::Sha1, ScramHash::Sha256, ScramHash::Sha512] {
+            if self.login_keys.keys_of(hash, name, secret, users).is_none() {
+                run_blocking(|| self.login_keys.learn(hash, name, (secret, password), users));
+            }
+        }
+    }
+
+    fn check_administered(&self, name: &str, user: &Arc<User>, password: &[u8]) -> Result<(), LoginFault> {
+        let digest = mac::<Sha256>(&self.login_keys.seed().to_be_bytes(), password).finalize().into_bytes();
+        if self.verified_passwords.has(name, user, &digest.into()) {
+            return Ok(());
+        }
+        if !is_password(user, password) {
+            return Err(LoginFault::WrongSecret);
+        }
+        let name: Arc<str> = name.into();
+        let is_complete = user.verifiers.as_ref().is_some_and(|verifiers| verifiers.has(ScramHash::Sha512));
+        let user = if !is_complete { self.verify(&name, user, password) } else { Arc::clone(user) };
+        self.verified_passwords.add(&name, &user, digest.into(), self.metadata.load().users.size());
+        Ok(())
+    }
+
+    /// Record SCRAM data for a user of whom only a hash was known, now that the password is known. SCRAM
+    /// works from here on.
+    fn verify(&self, name: &Arc<str>, user: &Arc<User>, password: &[u8]) -> Arc<User> {
+        let verifiers = run_blocking(|| Verifiers::derive(password, self.login_keys.salt_of(name)));
+        let verified = Arc::new(User { verifiers: Some(Arc::new(verifiers)), ..(**user).clone() });
+        self.metadata.change_administered(|administered, records| {
+            // If the user was changed or deleted meanwhile, that stands.
+            if administered.users.get(name).is_some_and(|now| Arc::ptr_eq(now, user)) {
+                records.push(AdministeredChange::User(Arc::clone(name), Arc::clone(&verified)));
+            }
+        });
+        verified
+    }
+
+    /// The SCRAM keys against which a user's proof is checked.
+    pub(crate) fn keys_for(
+        &self,
+        hash: ScramHash,
+        name: &str,
+        loopback: bool,
+    ) -> Result<Arc<Keys>, LoginFault> {
+        let settings = self.runtime.settings();
+        let authentication = &settings.authentication;
+        authentication.check_origin(name, loopback)?;
+        if let Some(user) = authentication.users.get(name) {
+            let users = authentication.users.len();
+            return self.login_keys.keys_of(hash, name, &user.secret, users).ok_or(LoginFault::HashOnly);
+        }
+        let user = self.administered_user(name).ok_or(LoginFault::UnknownUser)?;
+        match (&user.verifiers, &user.hash) {
+            (Some(verifiers), _) if verifiers.has(hash) => Ok(Arc::new(verifiers.keys(hash).clone())),
+            (Some(_), _) | (None, Some(_)) => Err(LoginFault::HashOnly),
+            (None, None) => Err(LoginFault::WrongSecret),
+        }
+    }
+
+    /// The salt of a name. An unknown name has one as well.
+    pub(crate) fn salt_for(&self, name: &str) -> Salt {
+        let of_file = self.runtime.settings().authentication.users.contains_key(name);
+        let user = if of_file { None } else { self.administered_user(name) };
+        let verifiers = user.and_then(|user| user.verifiers.clone());
+        verifiers.map_or_else(|| self.login_keys.salt_of(name), |verifiers| verifiers.salt.clone())
+    }
+
+    /// The tags of a user who has logged in.
+    pub(crate) fn identity(&self, name: &str) -> Identity {
+        let settings = self.runtime.settings();
+        let authentication = &settings.authentication;
+        let tags = match authentication.users.get(name) {
+            Some(user) => user.tags.clone().into(),
+            None => {
+                self.administered_user(name).map(|user| Arc::clone(&user.tags)).unwrap_or_else(|| [].into())
+            }
+        };
+        Identity { name: name.into(), tags }
+    }
+
+    pub(crate) fn new(runtime: &Arc<Runtime>, metadata: &Arc<Metadata>) -> Logins {
+        let seed = metadata.load().basis.map_or_else(|| runtime.clock().seed(), |basis| basis.seed);
+        Logins {
+            runtime: Arc::clone(runtime),
+            metadata: Arc::clone(metadata),
+            login_keys: KeyCache::new(seed),
+            verified_passwords: VerifiedPasswords::default(),
+            tokens: OnceLock::new(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn login_keys(&self) -> &KeyCache {
+        &self.login_keys
+    }
+
+    /// The token verifier, if tokens are configured.
+    pub(crate) fn tokens(&self) -> Option<&Arc<dyn TokenVerifier>> {
+        self.tokens.get()
+    }
+
+    /// Sets the token verifier. Only the first call has an effect.
+    pub(crate) fn set_token_verifier(&self, verifier: Arc<dyn TokenVerifier>) {
+        self.tokens.get_or_init(|| verifier);
+    }
+
+    /// A user's name with the tags of now.
+    pub(crate) fn identity_of(&self, principal: &Principal) -> Identity {
+        match principal.token.as_ref().and_then(|token| token.tags()) {
+            Some(tags) => Identity { name: Arc::clone(&principal.name), tags: tags.into() },
+            None => self.identity(&principal.name),
+        }
+    }
+}
+
+/// Whether checking a password of this user takes milliseconds.
+fn takes_time(user: &User) -> bool {
+    user.hash.is_none() && user.verifiers.is_some()
+}
+
+/// Whether this is the user's password. The check takes milliseconds for most users.
+pub(crate) fn is_password(user: &User, password: &[u8]) -> bool {
+    match (&user.hash, &user.verifiers) {
+        (Some(hash), _) => hash.is_of(password),
+        (None, Some(verifiers)) => run_blocking(|| verifiers.match_password(password)),
+        (None, None) => false,
+    }
+}

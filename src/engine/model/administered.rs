@@ -1,0 +1,282 @@
+//! The state that administrators create outside the topology: users, permissions, policies, global
+//! parameters, and descriptions of virtual hosts.
+//!
+//! An [`AdministeredChange`] is one change as stored in the journal. [`AdministeredState::apply`] computes
+//! the next state from it, both at run time and during recovery. Replaying records twice, in order, gives the
+//! same state.
+
+use crate::access::limits::{Holder, Limit};
+use crate::administration::TopicPermission;
+use crate::administration::annotations::AnnotationKey;
+use fairlead_auth::scram::Verifiers;
+use fairlead_auth::{GUEST, PasswordHash};
+use fairlead_kernel::QueueId;
+use fairlead_kernel::topology::{PolicyDefinition, PolicyKind};
+use rpds::RedBlackTreeMapSync;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// One change of the administered state. Variants and fields may only be added, because they are part of the
+/// journal's format.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum AdministeredChange {
+    /// The data for all users changed.
+    Basis(Basis),
+    /// A virtual host was created or described.
+    VirtualHost(Arc<str>, HostMetadata),
+    /// A virtual host was deleted with everything in it. Its queues have numbers below this one.
+    NoVirtualHost(Arc<str>, QueueId),
+    /// A user was created or changed.
+    User(Arc<str>, Arc<User>),
+    /// A user was deleted, with their permissions.
+    NoUser(Arc<str>),
+    /// A user got permissions in a virtual host, which comes first.
+    Permission(Arc<str>, Arc<str>, Arc<Grants>),
+    /// A user lost their permissions in a virtual host, which comes first.
+    NoPermission(Arc<str>, Arc<str>),
+    /// A policy of a virtual host was created or changed.
+    Policy(Arc<str>, Arc<PolicyDefinition>),
+    /// A policy was deleted: the virtual host, and the policy's name.
+    NoPolicy(Arc<str>, Arc<str>),
+    /// These are now all topic permissions of a user in a virtual host, which comes first.
+    Topics(Arc<str>, Arc<str>, Vec<TopicPermission>),
+    /// A limit was set or removed.
+    Limit(Holder, Limit, Option<u64>),
+    /// An operator policy was set or deleted: the virtual host, and the policy's name.
+    OperatorPolicy(Arc<str>, Arc<str>, Option<Arc<PolicyDefinition>>),
+    /// A global parameter was set or deleted: its name, and its value as JSON.
+    GlobalParameter(Arc<str>, Option<Arc<str>>),
+    /// An annotation was set or deleted. Cluster format 2.
+    Annotation(AnnotationKey, Option<Arc<str>>),
+}
+
+/// Data for all users.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Basis {
+    /// The seed of all names' salts. With it, an unknown name's salt stays the same, as a known one's does.
+    pub(crate) seed: u64,
+    /// Whether the built-in guest was created once. It is not created again.
+    pub(crate) guest_made: bool,
+}
+
+/// What administrators have set for a virtual host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HostMetadata {
+    pub(crate) description: String,
+    pub(crate) tags: Vec<String>,
+    /// Whether durable queues that name no type become quorum queues. Cluster format 2.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) quorum_by_default: bool,
+    /// Whether a deletion is refused. Cluster format 2.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) protected: bool,
+}
+
+/// A user. Nothing here reveals the password.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct User {
+    pub(crate) tags: Arc<[String]>,
+    /// RabbitMQ's hash of the password, for users who were created with one.
+    pub(crate) hash: Option<PasswordHash>,
+    /// Data for SCRAM. Users who were created with a hash have none before their first login.
+    pub(crate) verifiers: Option<Arc<Verifiers>>,
+    /// Whether this is the built-in guest. It does not exist where a configuration file names users.
+    pub(crate) built_in: bool,
+    /// Whether the user may do only what permissions allow. That is false for the built-in guest, and for users of
+    /// releases that did not enforce permissions, as long as they never had any.
+    #[serde(default)]
+    pub(crate) restricted: bool,
+}
+
+/// A user's permissions in a virtual host, as patterns of names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Grants {
+    pub(crate) configure: String,
+    pub(crate) write: String,
+    pub(crate) read: String,
+}
+
+/// A virtual host's name, and the name of a user or policy.
+type HostAndName = (Arc<str>, Arc<str>);
+
+/// The administered state at one moment. Cloning is cheap.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AdministeredState {
+    /// Data for all users; `None` before the first start.
+    pub(crate) basis: Option<Basis>,
+    pub(crate) hosts: RedBlackTreeMapSync<Arc<str>, HostMetadata>,
+    pub(crate) users: RedBlackTreeMapSync<Arc<str>, Arc<User>>,
+    pub(crate) permissions: RedBlackTreeMapSync<HostAndName, Arc<Grants>>,
+    pub(crate) policies: RedBlackTreeMapSync<HostAndName, Arc<PolicyDefinition>>,
+    pub(crate) topics: RedBlackTreeMapSync<HostAndName, Vec<TopicPermission>>,
+    pub(crate) limits: RedBlackTreeMapSync<(Holder, Limit), u64>,
+    operator_policies: RedBlackTreeMapSync<HostAndName, Arc<PolicyDefinition>>,
+    pub(crate) global_parameters: RedBlackTreeMapSync<Arc<str>, Arc<str>>,
+    pub(crate) annotations: RedBlackTreeMapSync<AnnotationKey, Arc<str>>,
+}
+
+impl AdministeredState {
+    /// Apply a change.
+    pub(crate) fn apply(&mut self, record: &AdministeredChange) {
+        match record {
+            AdministeredChange::Basis(basis) => self.basis = Some(*basis),
+            AdministeredChange::VirtualHost(name, note) => {
+                self.hosts.insert_mut(Arc::clone(name), note.clone())
+            }
+            AdministeredChange::NoVirtualHost(name, _) => self.remove_host(name),
+            AdministeredChange::User(name, user) => {
+                if user.built_in {
+                    self.basis = Some(Basis { guest_made: true, ..self.basis.unwrap_or_default() });
+                }
+                // Records of earlier releases do not say it.
+                let was_restricted = self.users.get(name).is_some_and(|before| before.restricted);
+                self.users.insert_mut(Arc::clone(name), Arc::clone(user));
+                if was_restricted {
+                    self.restrict(name);
+                }
+            }
+            AdministeredChange::NoUser(name) => {
+                self.users.remove_mut(name);
+                remove_where(&mut self.permissions, |(_, user)| user == name);
+                remove_where(&mut self.topics, |(_, user)| user == name);
+                remove_where(
+                    &mut self.limits,
+                    |(holder, _)| matches!(holder, Holder::User(user) if user == name),
+                );
+            }
+            AdministeredChange::Permission(host, user, grants) => {
+                self.permissions.insert_mut((Arc::clone(host), Arc::clone(user)), Arc::clone(grants));
+                // Scripts give guest permissions in each new virtual host, and count on it to keep the others.
+                if **user != *GUEST {
+                    self.restrict(user);
+                }
+            }
+            AdministeredChange::NoPermission(host, user) => {
+                self.permissions.remove_mut(&(Arc::clone(host), Arc::clone(user)));
+            }
+            AdministeredChange::Policy(host, policy) => {
+                let key = (Arc::clone(host), policy.name.as_str().into());
+                self.policies.insert_mut(key, Arc::clone(policy));
+            }
+            AdministeredChange::NoPolicy(host, name) => {
+                self.policies.remove_mut(&(Arc::clone(host), Arc::clone(name)));
+            }
+            AdministeredChange::Topics(host, user, topics) => {
+                let topics = Some(topics.clone()).filter(|topics| !topics.is_empty());
+                set(&mut self.topics, (Arc::clone(host), Arc::clone(user)), topics);
+            }
+            AdministeredChange::OperatorPolicy(host, name, policy) => {
+                set(&mut self.operator_policies, (Arc::clone(host), Arc::clone(name)), policy.clone())
+            }
+            AdministeredChange::GlobalParameter(name, value) => {
+                set(&mut self.global_parameters, Arc::clone(name), value.clone())
+            }
+            AdministeredChange::Annotation(key, value) => {
+                set(&mut self.annotations, key.clone(), value.clone())
+            }
+            AdministeredChange::Limit(holder, limit, value) => {
+                set(&mut self.limits, (holder.clone(), *limit), *value)
+            }
+        }
+    }
+
+    fn remove_host(&mut self, name: &Arc<str>) {
+        self.hosts.remove_mut(name);
+        remove_where(&mut self.permissions, |(host, _)| host == name);
+        remove_where(&mut self.policies, |(host, _)| host == name);
+        remove_where(&mut self.operator_policies, |(host, _)| host == name);
+        remove_where(&mut self.topics, |(host, _)| host == name);
+        remove_where(&mut self.annotations, |key| key.vhost == *name);
+        remove_where(
+            &mut self.limits,
+            |(holder, _)| matches!(holder, Holder::VirtualHost(host) if host == name),
+        );
+    }
+
+    fn restrict(&mut self, name: &Arc<str>) {
+        if let Some(user) = self.users.get(name).filter(|user| !user.restricted) {
+            let user = User { restricted: true, ..(**user).clone() };
+            self.users.insert_mut(Arc::clone(name), Arc::new(user));
+        }
+    }
+
+    /// The records that make this state from an empty one, for a checkpoint.
+    pub(crate) fn records(&self) -> impl Iterator<Item = AdministeredChange> + '_ {
+        let basis = self.basis.into_iter().map(AdministeredChange::Basis);
+        let hosts = self
+            .hosts
+            .iter()
+            .map(|(name, note)| AdministeredChange::VirtualHost(Arc::clone(name), note.clone()));
+        let users = self
+            .users
+            .iter()
+            .map(|(name, user)| AdministeredChange::User(Arc::clone(name), Arc::clone(user)));
+        let permissions = self.permissions.iter().map(|((host, user), grants)| {
+            AdministeredChange::Permission(Arc::clone(host), Arc::clone(user), Arc::clone(grants))
+        });
+        let policies = self.policies.iter();
+        let policies = policies
+            .map(|((host, _), policy)| AdministeredChange::Policy(Arc::clone(host), Arc::clone(policy)));
+        let topics = self.topics.iter().map(|((host, user), topics)| {
+            AdministeredChange::Topics(Arc::clone(host), Arc::clone(user), topics.clone())
+        });
+        let limits = self
+            .limits
+            .iter()
+            .map(|((holder, limit), value)| AdministeredChange::Limit(holder.clone(), *limit, Some(*value)));
+        let of_operators = self.operator_policies.iter().map(|((host, name), policy)| {
+            AdministeredChange::OperatorPolicy(Arc::clone(host), Arc::clone(name), Some(Arc::clone(policy)))
+        });
+        let parameters = self.global_parameters.iter().map(|(name, value)| {
+            AdministeredChange::GlobalParameter(Arc::clone(name), Some(Arc::clone(value)))
+        });
+        let annotations = self
+            .annotations
+            .iter()
+            .map(|(key, value)| AdministeredChange::Annotation(key.clone(), Some(Arc::clone(value))));
+        let access = basis.chain(hosts).chain(users).chain(permissions);
+        access
+            .chain(policies)
+            .chain(topics)
+            .chain(limits)
+            .chain(of_operators)
+            .chain(parameters)
+            .chain(annotations)
+    }
+
+    pub(crate) fn policies_by_name(
+        &self,
+        kind: PolicyKind,
+    ) -> &RedBlackTreeMapSync<HostAndName, Arc<PolicyDefinition>> {
+        match kind {
+            PolicyKind::Regular => &self.policies,
+            PolicyKind::Operator => &self.operator_policies,
+        }
+    }
+
+    /// The policies of a virtual host, of both kinds.
+    pub(crate) fn policies_of<'a>(
+        &'a self,
+        host: &'a str,
+    ) -> impl Iterator<Item = (PolicyKind, &'a Arc<PolicyDefinition>)> + 'a {
+        [PolicyKind::Regular, PolicyKind::Operator].into_iter().flat_map(move |kind| {
+            let first: HostAndName = (host.into(), Arc::default());
+            let from = self.policies_by_name(kind).range(first..);
+            from.take_while(move |((of, _), _)| **of == *host).map(move |(_, policy)| (kind, policy))
+        })
+    }
+}
+
+fn set<K: Ord, V>(map: &mut RedBlackTreeMapSync<K, V>, key: K, value: Option<V>) {
+    match value {
+        Some(value) => map.insert_mut(key, value),
+        None => drop(map.remove_mut(&key)),
+    }
+}
+
+fn remove_where<K: Ord + Clone, V>(map: &mut RedBlackTreeMapSync<K, V>, gone: impl Fn(&K) -> bool) {
+    let keys: Vec<K> = map.keys().filter(|key| gone(key)).cloned().collect();
+    for key in &keys {
+        map.remove_mut(key);
+    }
+}

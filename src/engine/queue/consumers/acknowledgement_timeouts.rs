@@ -1,0 +1,93 @@
+//! Per-queue acknowledgement timeouts.
+//!
+//! They are updated whenever a queue is created, changed or deleted. Adapters read them when they check for
+//! overdue deliveries. If no queue has a timeout, the check costs an adapter one load per iteration.
+
+use crate::broker::Broker;
+use fairlead_kernel::QueueId;
+use fairlead_kernel::session::SettlementBounds;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Stored when no queue has a timeout.
+const NONE: u64 = u64::MAX;
+
+/// The queues' own acknowledgement timeouts, and the shortest of them.
+#[derive(Debug)]
+pub(crate) struct AcknowledgementTimeouts {
+    /// Rank: leaf.
+    queues: Mutex<QueueTimeouts>,
+    /// The shortest timeout in milliseconds, or [`NONE`].
+    shortest: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct QueueTimeouts {
+    by_queue: BTreeMap<QueueId, u64>,
+    /// The finite timeouts, the shortest first.
+    in_order: BTreeSet<(u64, QueueId)>,
+}
+
+impl Default for AcknowledgementTimeouts {
+    fn default() -> Self {
+        AcknowledgementTimeouts { queues: Mutex::default(), shortest: AtomicU64::new(NONE) }
+    }
+}
+
+impl AcknowledgementTimeouts {
+    /// Set or remove a queue's timeout, in milliseconds. Returns whether that changes anything.
+    pub(crate) fn set(&self, queue: QueueId, bound: Option<u64>) -> bool {
+        let mut queues = self.queues.lock();
+        let QueueTimeouts { by_queue, in_order } = &mut *queues;
+        let before = match bound {
+            Some(bound) => by_queue.insert(queue, bound),
+            None => by_queue.remove(&queue),
+        };
+        if before == bound {
+            return false;
+        }
+        if let Some(before) = before {
+            in_order.remove(&(before, queue));
+        }
+        if let Some(bound) = bound.filter(|bound| *bound > 0) {
+            in_order.insert((bound, queue));
+        }
+        let shortest = in_order.first().map_or(NONE, |(bound, _)| *bound);
+        self.shortest.store(shortest, Ordering::Relaxed);
+        true
+    }
+}
+
+impl SettlementBounds for Broker {
+    #[inline]
+    fn shortest(&self) -> Option<u64> {
+        Some(self.queues().acknowledgement_timeouts().shortest.load(Ordering::Relaxed))
+            .filter(|shortest| *shortest != NONE)
+    }
+
+    fn of_queue(&self, queue: QueueId) -> Option<u64> {
+        self.queues().acknowledgement_timeouts().queues.lock().by_queue.get(&queue).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shortest_timeout_is_that_of_existing_queues() {
+        let bounds = AcknowledgementTimeouts::default();
+        let shortest = || bounds.shortest.load(Ordering::Relaxed);
+        assert!(!bounds.set(QueueId(1), None));
+        assert_eq!(shortest(), NONE);
+        assert!(bounds.set(QueueId(1), Some(50)) && bounds.set(QueueId(2), Some(20)));
+        assert!(bounds.set(QueueId(3), Some(0)), "one without end is not the shortest");
+        assert_eq!(shortest(), 20);
+        assert!(!bounds.set(QueueId(2), Some(20)));
+        assert!(bounds.set(QueueId(2), Some(70)));
+        assert_eq!(shortest(), 50);
+        assert!(bounds.set(QueueId(1), None) && bounds.set(QueueId(2), None));
+        assert_eq!(shortest(), NONE);
+    }
+}

@@ -1,0 +1,234 @@
+//! The statistics of a queue as of its last step, readable without a lock.
+//!
+//! The holder of the queue's lock publishes them. Each value is a separate atomic, so two values that are
+//! read together may come from different steps.
+
+pub(crate) mod traffic;
+
+use crate::queue::rates::Samples;
+use fairlead_kernel::effect::Slot;
+use fairlead_kernel::queue::{Counters, Queue, SeldomCounters, Volume};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+const ALL_SERVED: u64 = u64::MAX;
+const NONE_SERVED: u64 = u64::MAX - 1;
+
+/// A queue's counts and sizes as of its last step.
+#[derive(Debug, Default)]
+pub(crate) struct Figures {
+    pub(crate) ready: AtomicU64,
+    pub(crate) ready_bytes: AtomicU64,
+    pub(crate) unstored_bytes: AtomicU64,
+    pub(crate) unsettled: AtomicU64,
+    pub(crate) unsettled_bytes: AtomicU64,
+    pub(crate) consumers: AtomicU64,
+    pub(crate) memory: AtomicU64,
+    pub(crate) published: AtomicU64,
+    pub(crate) delivered: AtomicU64,
+    /// Of them those to consumers that acknowledge.
+    pub(crate) to_acknowledge: AtomicU64,
+    pub(crate) accepted: AtomicU64,
+    pub(crate) redelivered: AtomicU64,
+    pub(crate) returned: AtomicU64,
+    /// Everything in the queue, including messages on their way out.
+    pub(crate) depth: Depth,
+    /// What a start has found, less what it has counted as published since. Added to what entered, it gives
+    /// all messages that ever were in the queue.
+    recovered: Depth,
+    pub(crate) entered_bytes: AtomicU64,
+    pub(crate) unconsumed: UnconsumedCounters,
+    pub(crate) rare: RareCounters,
+    /// Which consumers are served: [`ALL_SERVED`], [`NONE_SERVED`], or the slot index of the only one.
+    served: AtomicU64,
+    /// How often the figures were published.
+    version: AtomicU64,
+    pub(crate) samples: Samples,
+}
+
+/// A number of messages, and their bytes.
+#[derive(Debug, Default)]
+pub(crate) struct Depth {
+    pub(crate) messages: AtomicU64,
+    pub(crate) bytes: AtomicU64,
+}
+
+impl Depth {
+    fn set(&self, volume: Volume) {
+        self.messages.store(volume.messages, Ordering::Relaxed);
+        self.bytes.store(volume.bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn get(&self) -> Volume {
+        let (messages, bytes) = (self.messages.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed));
+        Volume { messages, bytes }
+    }
+}
+
+/// Counters of what few queues do. They are published only where it has happened.
+#[derive(Debug, Default)]
+pub(crate) struct RareCounters {
+    pub(crate) replaced: AtomicU64,
+    pub(crate) moved: AtomicU64,
+    pub(crate) browsed: AtomicU64,
+    pub(crate) acquired: AtomicU64,
+    pub(crate) transacted_in: Depth,
+    pub(crate) transacted_out: Depth,
+}
+
+impl RareCounters {
+    #[cold]
+    fn publish(&self, counters: &SeldomCounters) {
+        self.replaced.store(counters.replaced, Ordering::Relaxed);
+        self.moved.store(counters.moved, Ordering::Relaxed);
+        self.browsed.store(counters.browsed, Ordering::Relaxed);
+        self.acquired.store(counters.acquired, Ordering::Relaxed);
+        self.transacted_in.set(counters.transacted_in);
+        self.transacted_out.set(counters.transacted_out);
+    }
+}
+
+/// Counters of messages that left the queue, or were kept out, without being consumed.
+#[derive(Debug, Default)]
+pub(crate) struct UnconsumedCounters {
+    pub(crate) rejected: AtomicU64,
+    pub(crate) purged: AtomicU64,
+    pub(crate) refused: AtomicU64,
+    pub(crate) expired: AtomicU64,
+    pub(crate) displaced: AtomicU64,
+    pub(crate) exhausted: AtomicU64,
+    pub(crate) dead_lettered: AtomicU64,
+}
+
+impl UnconsumedCounters {
+    fn publish(&self, counters: &Counters) {
+        let set = |figure: &AtomicU64, value: u64| figure.store(value, Ordering::Relaxed);
+        set(&self.rejected, counters.rejected);
+        set(&self.purged, counters.purged);
+        set(&self.refused, counters.refused);
+        set(&self.expired, counters.expired);
+        set(&self.displaced, counters.displaced);
+        set(&self.exhausted, counters.exhausted);
+        set(&self.dead_lettered, counters.dead_lettered);
+    }
+}
+
+impl Figures {
+    /// Publish the queue's figures. Returns how many redeliveries are new.
+    pub(crate) fn publish(&self, queue: &Queue, memory: i64) -> u64 {
+        let (ready, unsettled, counters) = (queue.ready(), queue.unsettled(), queue.counters());
+        let set = |figure: &AtomicU64, value: u64| figure.store(value, Ordering::Relaxed);
+        set(&self.ready, ready.messages);
+        set(&self.ready_bytes, ready.bytes);
+        set(&self.unstored_bytes, queue.unstored_bytes());
+        set(&self.unsettled, unsettled.messages);
+        set(&self.unsettled_bytes, unsettled.bytes);
+        set(&self.consumers, queue.consumers() as u64);
+        set(&self.memory, memory.unsigned_abs());
+        set(&self.published, counters.published);
+        let got = counters.got + counters.got_no_ack;
+        set(&self.delivered, counters.delivered + counters.delivered_no_ack + got);
+        set(&self.to_acknowledge, counters.delivered);
+        set(&self.accepted, counters.accepted);
+        set(&self.returned, counters.returned);
+        self.depth.set(queue.depth());
+        set(&self.entered_bytes, queue.entered_bytes());
+        self.unconsumed.publish(counters);
+        if let Some(rare) = queue.seldom_counters() {
+            self.rare.publish(rare);
+        }
+        let redelivered_before = self.redelivered.load(Ordering::Relaxed);
+        set(&self.redelivered, counters.redelivered);
+        let served = queue.single_active();
+        set(
+            &self.served,
+            served.map_or(ALL_SERVED, |one| one.map_or(NONE_SERVED, |slot| slot.index() as u64)),
+        );
+        self.version.store(self.version.load(Ordering::Relaxed) + 1, Ordering::Release);
+        counters.redelivered - redelivered_before
+    }
+
+    /// A number that changes with the figures.
+    pub(crate) fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    /// The figures that other nodes get. New ones go to the end.
+    fn shared(&self) -> impl Iterator<Item = &AtomicU64> {
+        let Figures { unconsumed: left, rare, .. } = self;
+        let held = [&self.ready, &self.ready_bytes, &self.unsettled, &self.unsettled_bytes, &self.consumers];
+        let sent =
+            [&self.published, &self.delivered, &self.to_acknowledge, &self.accepted, &self.redelivered];
+        let more = [&self.memory, &self.returned, &self.entered_bytes, &left.exhausted, &left.dead_lettered];
+        let dropped = [&left.rejected, &left.purged, &left.refused, &left.expired, &left.displaced];
+        let volumes = [&self.depth, &self.recovered, &rare.transacted_in, &rare.transacted_out];
+        let volumes = volumes.into_iter().flat_map(|volume| [&volume.messages, &volume.bytes]);
+        let rare = [&rare.replaced, &rare.moved, &rare.browsed, &rare.acquired, &self.served];
+        [held, sent, more, dropped]
+            .into_iter()
+            .flatten()
+            .chain(volumes)
+            .chain(rare)
+            .chain([&self.unstored_bytes])
+    }
+
+    /// The figures for the queue's proxies.
+    pub(crate) fn values(&self) -> Vec<u64> {
+        self.shared().map(|figure| figure.load(Ordering::Relaxed)).collect()
+    }
+
+    /// Take the figures of the queue whose proxy this is.
+    pub(crate) fn set_values(&self, values: &[u64]) {
+        self.shared().zip(values).for_each(|(figure, value)| figure.store(*value, Ordering::Relaxed));
+    }
+
+    /// Note that a start has found the queue's present contents.
+    pub(crate) fn note_recovered(&self, queue: &Queue) {
+        let (depth, published) = (queue.depth(), queue.counters().published);
+        self.recovered.set(Volume {
+            messages: depth.messages.wrapping_sub(published),
+            bytes: depth.bytes.wrapping_sub(queue.entered_bytes()),
+        });
+    }
+
+    /// All messages that ever were in the queue, as far as this process knows.
+    pub(crate) fn total_entered(&self) -> Volume {
+        let recovered = self.recovered.get();
+        Volume {
+            messages: recovered.messages.wrapping_add(self.published.load(Ordering::Relaxed)),
+            bytes: recovered.bytes.wrapping_add(self.entered_bytes.load(Ordering::Relaxed)),
+        }
+    }
+
+    /// Whether the consumer in that slot is served.
+    pub(crate) fn serves(&self, slot: Slot) -> bool {
+        let served = self.served.load(Ordering::Relaxed);
+        served == ALL_SERVED || served == slot.index() as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `Record::Figures` sends the statistics as a bare list, so their order is part of the cluster format.
+    #[test]
+    fn statistics_keep_their_positions_on_a_link() {
+        let all = Figures::default();
+        all.set_values(&Vec::from_iter(1..100));
+        let (left, rare) = (&all.unconsumed, &all.rare);
+        let format_1 = [
+            &[&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers][..],
+            &[&all.published, &all.delivered, &all.to_acknowledge, &all.accepted, &all.redelivered],
+            &[&all.memory, &all.returned, &all.entered_bytes, &left.exhausted, &left.dead_lettered],
+            &[&left.rejected, &left.purged, &left.refused, &left.expired, &left.displaced],
+            &[&all.depth.messages, &all.depth.bytes, &all.recovered.messages, &all.recovered.bytes],
+            &[&rare.transacted_in.messages, &rare.transacted_in.bytes],
+            &[&rare.transacted_out.messages, &rare.transacted_out.bytes],
+            &[&rare.replaced, &rare.moved, &rare.browsed, &rare.acquired, &all.served],
+        ];
+        let found: Vec<u64> = format_1.concat().iter().map(|value| value.load(Ordering::Relaxed)).collect();
+        assert_eq!(found, Vec::from_iter(1..=33));
+        assert_eq!(all.values()[..33], found);
+        assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34, "added by format 2");
+    }
+}

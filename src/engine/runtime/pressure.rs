@@ -1,0 +1,265 @@
+//! Back-pressure on publishers. Its causes are message memory, low disk space, and a backlog of unwritten
+//! records.
+//!
+//! The first two causes raise alarms. The timer task announces alarms, so that notifications are ordered and
+//! every client receives the reason. A write backlog lasts only for a few syncs. During it, the broker stops
+//! reading from connections that have unwritten records, and does not notify them.
+
+use crate::connections::Connections;
+use crate::runtime::Runtime;
+use crate::runtime::counters::Counter;
+use crate::runtime::log_limit::LogLimit;
+use crate::runtime::memory::LOW_ON_MEMORY;
+use crate::session::Connection;
+use crate::store::Store;
+use fairlead_journal::Space;
+use fairlead_kernel::Time;
+use fairlead_kernel::session::Event;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::task::{Context, Poll};
+
+/// The reason given to clients when the disk is low, as RabbitMQ words it.
+pub const LOW_ON_DISK: &str = "low on disk";
+/// The reason given to clients when memory and disk are low.
+const LOW_ON_BOTH: &str = "low on memory & disk";
+
+/// Bits of the flags: the present alarms.
+const MEMORY: u8 = 1;
+const LOW: u8 = 2;
+const FULL: u8 = 4;
+/// Milliseconds after a memory alarm in which it does not end for a little room.
+const SETTLING: u64 = 1000;
+/// Milliseconds between two checks in that time of whether consumers still free memory.
+const CHECK_INTERVAL: u64 = 50;
+
+/// The present alarms, and the bound for records that wait for the disk.
+#[derive(Debug)]
+pub(crate) struct Pressure {
+    flags: AtomicU8,
+    /// Most bytes that may wait for the disk.
+    pending_most: AtomicU64,
+    /// The end of a new memory alarm's settling time, in nanoseconds.
+    settled_at: AtomicU64,
+    /// The time of the next check while a memory alarm settles, in nanoseconds.
+    check_at: AtomicU64,
+    /// Bytes that were used at the last check.
+    used_before: AtomicU64,
+    /// Limits log lines about memory, because any publisher can cause them.
+    lines: LogLimit,
+}
+
+impl Pressure {
+    pub(crate) fn new(pending_most: u64) -> Pressure {
+        Pressure {
+            flags: AtomicU8::new(0),
+            pending_most: AtomicU64::new(pending_most),
+            settled_at: AtomicU64::new(0),
+            check_at: AtomicU64::new(0),
+            used_before: AtomicU64::new(0),
+            lines: LogLimit::default(),
+        }
+    }
+
+    fn has(&self, flags: u8) -> bool {
+        self.flags.load(Ordering::Relaxed) & flags != 0
+    }
+
+    /// Whether there is a memory alarm.
+    pub(crate) fn memory(&self) -> bool {
+        self.has(MEMORY)
+    }
+
+    /// The room on the disk, as last announced.
+    pub(crate) fn disk(&self) -> Space {
+        match self.flags.load(Ordering::Relaxed) & (LOW | FULL) {
+            0 => Space::Enough,
+            LOW => Space::Low,
+            _ => Space::Full,
+        }
+    }
+
+    /// Why publishers are stopped, if they are.
+    pub(crate) fn reason(&self) -> Option<&'static str> {
+        match (self.memory(), self.disk()) {
+            (false, Space::Enough) => None,
+            (true, Space::Enough) => Some(LOW_ON_MEMORY),
+            (false, Space::Low | Space::Full) => Some(LOW_ON_DISK),
+            (true, Space::Low | Space::Full) => Some(LOW_ON_BOTH),
+        }
+    }
+
+    fn set(&self, memory: bool, disk: Space) {
+        let disk = match disk {
+            Space::Enough => 0,
+            Space::Low => LOW,
+            Space::Full => FULL,
+        };
+        self.flags.store((u8::from(memory) * MEMORY) | disk, Ordering::Relaxed);
+    }
+
+    /// Bytes that may wait for the disk before publishers are not read.
+    pub(crate) fn pending_most(&self) -> u64 {
+        self.pending_most.load(Ordering::Relaxed)
+    }
+
+    /// Set how many bytes may wait for the disk.
+    pub(crate) fn set_pending_most(&self, bytes: u64) {
+        self.pending_most.store(bytes, Ordering::Relaxed);
+    }
+}
+
+/// Raises and clears the memory and disk alarms, and notifies connections.
+pub(crate) struct Alarms<'a> {
+    runtime: &'a Runtime,
+    store: Option<&'a Arc<Store>>,
+    connections: &'a Connections,
+}
+
+impl<'a> Alarms<'a> {
+    pub(crate) fn new(
+        runtime: &'a Runtime,
+        store: Option<&'a Arc<Store>>,
+        connections: &'a Connections,
+    ) -> Self {
+        Alarms { runtime, store, connections }
+    }
+}
+
+impl Alarms<'_> {
+    /// Stop publishers or let them go on, as memory and disk require. Returns when to check again in any
+    /// case.
+    pub(crate) fn announce_pressure(&self, now: Time) -> Option<Time> {
+        let (before, stopped) = (self.runtime.pressure().reason(), self.runtime.pressure().memory());
+        let mut settled_at = Time(self.runtime.pressure().settled_at.load(Ordering::Relaxed));
+        let settling = now < settled_at;
+        self.runtime.memory().set_settling(settling);
+        let memory =
+            self.runtime.memory().alarm(stopped) && !(stopped && settling && self.consumers_wait(now));
+        let (disk_before, disk) = (self.runtime.pressure().disk(), self.disk_space());
+        self.runtime.pressure().set(memory, disk);
+        if memory != stopped {
+            self.log_memory(memory, now);
+        }
+        if disk != disk_before {
+            self.log_disk(disk_before, disk);
+        }
+        match self.runtime.pressure().reason() {
+            reason if reason == before => {}
+            Some(reason) => self.connections.send_to_all(&Event::Blocked { reason }),
+            None => self.connections.send_to_all(&Event::Unblocked),
+        }
+        if memory && !stopped {
+            settled_at = now.after_milliseconds(SETTLING);
+            self.runtime.pressure().settled_at.store(settled_at.0, Ordering::Relaxed);
+            self.runtime.memory().set_settling(true);
+            self.note_use(now);
+        }
+        let check_at = Time(self.runtime.pressure().check_at.load(Ordering::Relaxed));
+        (memory && (settling || !stopped)).then_some(check_at.min(settled_at))
+    }
+
+    /// Note how much memory is used, for the next check. Returns what was noted before.
+    fn note_use(&self, now: Time) -> u64 {
+        self.runtime.pressure().check_at.store(now.after_milliseconds(CHECK_INTERVAL).0, Ordering::Relaxed);
+        self.runtime.pressure().used_before.swap(self.runtime.memory().used(), Ordering::Relaxed)
+    }
+
+    /// Whether half of the memory is free, and consumers have freed nothing since the last check. What is left may be in
+    /// queues without consumers, and the consumers of other queues wait for messages.
+    fn consumers_wait(&self, now: Time) -> bool {
+        now.0 >= self.runtime.pressure().check_at.load(Ordering::Relaxed)
+            && self.note_use(now) <= self.runtime.memory().used()
+            && self.runtime.memory().has_much_room()
+    }
+
+    fn disk_space(&self) -> Space {
+        self.store.map_or(Space::Enough, |store| store.space())
+    }
+
+    fn log_memory(&self, alarm: bool, now: Time) {
+        self.runtime.counters().add(Counter::MemoryAlarms, alarm.into());
+        let Some(withheld) = self.runtime.pressure().lines.pass(now) else { return };
+        let (used, mark) = (self.runtime.memory().used(), self.runtime.memory().stop_above());
+        if alarm {
+            tracing::warn!(used, mark, withheld, "memory alarm: publishers are blocked");
+        } else {
+            tracing::info!(used, mark, withheld, "memory alarm cleared: publishers are unblocked");
+        }
+    }
+
+    fn log_disk(&self, before: Space, space: Space) {
+        let (free, mark) = self.store.map_or((0, 0), |store| store.free_bytes_and_mark());
+        if before == Space::Enough {
+            self.runtime.counters().add(Counter::DiskAlarms, 1);
+        }
+        match space {
+            Space::Enough => tracing::info!(free, mark, "disk alarm cleared: publishers are unblocked"),
+            Space::Low => tracing::warn!(free, mark, "disk alarm: publishers are blocked"),
+            Space::Full => tracing::warn!(
+                free,
+                mark,
+                "the disk is full: publishers are blocked; writes resume when space is available"
+            ),
+        }
+    }
+}
+
+impl Connection {
+    /// Whether the connection has records that were not on disk when [`Connection::poll_caught_up`] last
+    /// checked.
+    #[must_use]
+    pub fn has_recorded(&self) -> bool {
+        self.recorded.is_some() || self.client.as_ref().is_some_and(|client| client.has_published())
+    }
+
+    /// Ready when the peer may be read. It may not while too much waits for the disk and records of this
+    /// connection are among that, while it is above a rate, or while another node takes no more.
+    /// The task is woken when that is over.
+    pub fn poll_caught_up(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        std::task::ready!(self.poll_rate(context));
+        if let Some(client) = &self.client {
+            std::task::ready!(client.poll_room(self, context));
+        }
+        let Some(recorded) = self.recorded else { return Poll::Ready(()) };
+        let Some(store) = self.broker.store() else { return Poll::Ready(()) };
+        let most = self.broker.runtime().pressure().pending_most();
+        let ready = || store.is_durable(recorded) || !store.is_behind(most);
+        if !ready() {
+            store.wake_on_progress(self.id, context.waker());
+            // More may have come to disk between the first check and the registration.
+            if !ready() {
+                if !std::mem::replace(&mut self.waits_for_disk, true) {
+                    self.broker.counters().add(Counter::JournalWaits, 1);
+                    tracing::debug!(connection = self.entry.name(), "a publisher waits for the disk");
+                }
+                return Poll::Pending;
+            }
+            store.forget_waker(self.id);
+        }
+        self.waits_for_disk = false;
+        self.recorded = self.recorded.filter(|recorded| !store.is_durable(*recorded));
+        Poll::Ready(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_alarm_has_its_reason() {
+        let pressure = Pressure::new(1);
+        for (memory, disk, reason) in [
+            (false, Space::Enough, None),
+            (true, Space::Enough, Some("low on memory")),
+            (false, Space::Low, Some("low on disk")),
+            (false, Space::Full, Some("low on disk")),
+            (true, Space::Full, Some("low on memory & disk")),
+        ] {
+            pressure.set(memory, disk);
+            assert_eq!(pressure.reason(), reason);
+            assert_eq!((pressure.memory(), pressure.disk()), (memory, disk));
+        }
+    }
+}

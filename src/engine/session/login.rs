@@ -1,0 +1,219 @@
+//! Logins: a single step with a password, a token or a certificate, or a multi-step SCRAM exchange.
+//!
+//! After several wrong passwords for a user from one address, all responses for that user and address are
+//! throttled, including successful ones. This slows down guessing, but a client at that address can still log
+//! in with the correct password.
+
+use crate::access::Principal;
+use crate::access::limits::{Holder, Limit};
+use crate::model::explain::explain;
+use crate::runtime::audit;
+use crate::runtime::counters::Counter;
+use crate::runtime::delays::Delayed;
+use crate::runtime::events::Actor;
+use crate::session::Connection;
+use crate::session::requests::Answer;
+use fairlead_auth::scram::{Exchange, ScramFault};
+use fairlead_auth::{LoginFault, for_log};
+use fairlead_kernel::session::{Event, Mechanism, Reply, ScramHash};
+use fairlead_kernel::{Refusal, SessionId, Time};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A login whose turn is further away than this is refused unchecked.
+const LONGEST_DELAY: Duration = Duration::from_secs(5);
+
+/// A SCRAM login that has not ended.
+#[derive(Debug)]
+pub(crate) enum Login {
+    /// The client has still to prove that it knows the password.
+    AwaitingProof(Exchange),
+    /// The client has proved it, and has still to say that it has seen the server's proof.
+    Proved {
+        /// The user's name.
+        user: String,
+        /// The hash of the SCRAM mechanism.
+        hash: ScramHash,
+    },
+}
+
+fn mechanism_name(mechanism: Mechanism) -> &'static str {
+    match mechanism {
+        Mechanism::Plain => "PLAIN",
+        Mechanism::Anonymous => "ANONYMOUS",
+        Mechanism::External => "EXTERNAL",
+    }
+}
+
+fn scram_name(hash: ScramHash) -> &'static str {
+    match hash {
+        ScramHash::Sha1 => "SCRAM-SHA-1",
+        ScramHash::Sha256 => "SCRAM-SHA-256",
+        ScramHash::Sha512 => "SCRAM-SHA-512",
+    }
+}
+
+impl Connection {
+    pub(crate) fn authenticate(
+        &mut self,
+        session: SessionId,
+        mechanism: Mechanism,
+        (user, secret): (&str, &[u8]),
+        now: Time,
+    ) -> Option<Event> {
+        let entry = Arc::clone(&self.entry);
+        let certified =
+            entry.transport.certificate_user.as_deref().filter(|_| mechanism == Mechanism::External);
+        let user = certified.unwrap_or(user);
+        let (checked, delay) = match self.broker.logins().check_without_password(
+            mechanism,
+            (user, secret),
+            &entry.transport,
+            now,
+        ) {
+            Some(checked) => (checked, Duration::ZERO),
+            None => self
+                .in_turn(user, now, || self.broker.logins().check_password(user, secret, &entry.transport)),
+        };
+        let result = match checked {
+            Ok(principal) => self.log_in(principal, mechanism_name(mechanism)),
+            Err(fault) => Err(self.refuse_login(user, fault, now)),
+        };
+        self.answer_after(delay, Event::Reply { session, result }, now)
+    }
+
+    /// Check a password or a proof, and say how long the answer has to wait.
+    fn in_turn<T>(
+        &self,
+        user: &str,
+        now: Time,
+        check: impl FnOnce() -> Result<T, LoginFault>,
+    ) -> (Result<T, LoginFault>, Duration) {
+        let (failed_logins, from) = (&self.broker.access().failed_logins(), self.entry.endpoints.peer.ip());
+        let may_try = failed_logins.lock().delay(user, from, now) <= LONGEST_DELAY;
+        let checked = may_try.then(check);
+        // Other connections may have guessed during the check.
+        let mut failed_logins = failed_logins.lock();
+        let delay = failed_logins.delay(user, from, now);
+        let Some(checked) = checked.filter(|_| delay <= LONGEST_DELAY) else {
+            return (Err(LoginFault::TooManyFailures), Duration::ZERO);
+        };
+        if checked.is_err() {
+            failed_logins.record_failure(user, from, now);
+        }
+        (checked, delay)
+    }
+
+    fn answer_after(&self, delay: Duration, reply: Event, now: Time) -> Option<Event> {
+        if delay.is_zero() {
+            return Some(reply);
+        }
+        self.broker.delays().delay(
+            self.id,
+            now.after(delay),
+            Delayed::Event(Arc::clone(self.outbox()), reply),
+        );
+        None
+    }
+
+    /// Replace the connection's token by another one of the same user. Other logins last as long as their
+    /// connections, so their new secrets are not looked at.
+    pub(crate) fn update_secret(&mut self, secret: &[u8], now: Time) -> Answer {
+        let Some(Principal { name, token: Some(token) }) = self.access.principal.clone() else {
+            return Ok(Reply::Done);
+        };
+        let checked = match self.broker.logins().check_token(secret, &self.entry.transport, now) {
+            Some(Ok(new)) if new.name != name => Err(LoginFault::Token("it belongs to another user".into())),
+            Some(Ok(new)) if new.token.as_ref().is_some_and(|new| new.issuer != token.issuer) => {
+                Err(LoginFault::Token("it comes from another issuer".into()))
+            }
+            Some(checked) => checked,
+            None => Err(LoginFault::Token("it is not a JWT".into())),
+        };
+        self.access.principal = Some(checked.map_err(|fault| self.refuse_login(&name, fault, now))?);
+        let peer = self.entry.endpoints.peer;
+        tracing::info!(target: "audit", audit = "login", %peer, user = &*name, "token renewed");
+        self.renew_access(now);
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn begin_scram(&mut self, hash: ScramHash, nonce: u128, response: &[u8], now: Time) -> Answer {
+        let begun = Exchange::begin(hash, response, nonce, |user| self.broker.logins().salt_for(user));
+        match begun {
+            Ok((exchange, message)) => {
+                self.login = Some(Box::new(Login::AwaitingProof(exchange)));
+                Ok(Reply::Challenge { message })
+            }
+            Err(fault) => Err(self.refuse_login("", fault.into(), now)),
+        }
+    }
+
+    pub(crate) fn continue_scram(&mut self, session: SessionId, response: &[u8], now: Time) -> Option<Event> {
+        let mut delay = Duration::ZERO;
+        let result = match self.login.take().map(|login| *login) {
+            None => Err(self.refuse_login("", LoginFault::NotBegun, now)),
+            Some(Login::Proved { user, hash }) if response.is_empty() => {
+                self.log_in(Principal::named(&user), scram_name(hash))
+            }
+            Some(Login::Proved { user, .. }) => {
+                let fault = ScramFault::Malformed("unexpected data after the last message");
+                Err(self.refuse_login(&user, fault.into(), now))
+            }
+            Some(Login::AwaitingProof(exchange)) => {
+                let proved;
+                (proved, delay) = self.in_turn(&exchange.user, now, || self.prove(&exchange, response));
+                match proved {
+                    Ok(message) => {
+                        self.login =
+                            Some(Box::new(Login::Proved { user: exchange.user, hash: exchange.hash }));
+                        Ok(Reply::Challenge { message })
+                    }
+                    Err(fault) => Err(self.refuse_login(&exchange.user, fault, now)),
+                }
+            }
+        };
+        self.answer_after(delay, Event::Reply { session, result }, now)
+    }
+
+    /// Check the client's proof, and return the server's.
+    fn prove(&self, exchange: &Exchange, response: &[u8]) -> Result<Vec<u8>, LoginFault> {
+        let loopback = self.entry.transport.loopback;
+        let keys = self.broker.logins().keys_for(exchange.hash, &exchange.user, loopback)?;
+        Ok(exchange.finish(response, &keys)?)
+    }
+
+    fn log_in(&mut self, principal: Principal, mechanism: &'static str) -> Answer {
+        let user = Arc::clone(&principal.name);
+        if self.user.is_none() {
+            let settings = self.broker.settings();
+            let own_limit =
+                self.broker.metadata().limit(&Holder::User(Arc::clone(&user)), Limit::Connections);
+            let let_in =
+                self.broker.connections().log_in(&user, settings.connections_per_user.min(own_limit));
+            self.user_incomplete = let_in.inspect_err(|refusal| {
+                audit::refusal(&Actor { user: Arc::clone(&user), ..self.own_actor() }, "", &explain(refusal));
+                self.emit_refused(&user, refusal);
+            })?;
+            let (peer, tls, token) =
+                (self.entry.endpoints.peer, self.entry.transport.encrypted, principal.token.is_some());
+            let issuer = principal.token.as_ref().map(|token| token.issuer.as_str());
+            tracing::info!(target: "audit", audit = "login", %peer, user = &*user, mechanism, tls, token, issuer, "logged in");
+            self.user = Some(Arc::clone(&user));
+            self.access.principal = Some(principal).filter(|_| !settings.authentication.disabled);
+            self.entry.mechanism.get_or_init(|| mechanism);
+        }
+        Ok(Reply::Authenticated { user: user.to_string() })
+    }
+
+    /// Refuse a login. The log says why; the client is not told.
+    fn refuse_login(&self, user: &str, fault: LoginFault, now: Time) -> Refusal {
+        let user = for_log(user);
+        self.broker.counters().add(Counter::LoginsRefused, 1);
+        if let Some(withheld) = self.broker.refused_logins().pass(now) {
+            let peer = self.entry.endpoints.peer;
+            tracing::warn!(target: "audit", audit = "refusal", %peer, user, withheld, "login refused: {fault}");
+        }
+        self.emit_refused(user, &fault);
+        Refusal::LoginRefused
+    }
+}

@@ -1,0 +1,163 @@
+//! A batch of publishes that is being enqueued, and the returns for messages that no queue accepted.
+
+use crate::queue::cell::QueueCell;
+use crate::queue::registry::QueueMap;
+use crate::queue::scratch::{BatchScratch, Group, recycle};
+use crate::runtime::counters::Counter;
+use crate::session::Connection;
+use fairlead_kernel::command::NewEntry;
+use fairlead_kernel::message::Message;
+use fairlead_kernel::session::{Event, Publish};
+use fairlead_kernel::topology::Topology;
+use fairlead_kernel::{Refusal, SessionId, Time};
+use std::sync::Arc;
+
+/// Bodies above this many bytes that go to several queues are shared by them. Of a smaller one each queue has
+/// a copy.
+const SHARE_ABOVE: usize = 1024;
+
+/// A batch of one connection's publishes on its way into queues.
+pub(crate) struct Batch<'b, 'p> {
+    pub(crate) publishes: &'b [Publish<'p>],
+    pub(crate) now: Time,
+    pub(crate) events: &'b mut Vec<Event>,
+    pub(crate) topology: Arc<Topology>,
+    pub(crate) queues: Arc<QueueMap>,
+    /// Steps that routing the batch has taken so far.
+    pub(crate) steps: u64,
+    /// Messages that queues take instead of the publish's own, by the publish's index: large ones for several
+    /// queues, and those that their exchange has changed.
+    shares: Vec<(u32, Arc<Message>)>,
+    /// Publishes to exchanges that remember messages, until they are placed.
+    pub(crate) postponed: Vec<u32>,
+    /// Sessions that a refused publish has ended, with its index.
+    ended: Vec<(SessionId, usize)>,
+}
+
+impl<'b, 'p> Batch<'b, 'p> {
+    pub(crate) fn new(
+        connection: &Connection,
+        publishes: &'b [Publish<'p>],
+        now: Time,
+        events: &'b mut Vec<Event>,
+    ) -> Option<Self> {
+        let topology = arc_swap::Guard::into_inner(connection.host.as_ref()?.topology());
+        let queues = arc_swap::Guard::into_inner(connection.broker.queues().load());
+        let (shares, postponed, ended) = (Vec::new(), Vec::new(), Vec::new());
+        Some(Batch { publishes, now, events, topology, queues, steps: 0, shares, postponed, ended })
+    }
+
+    pub(crate) fn refuse(&mut self, index: usize, refusal: Refusal) {
+        let session = self.publishes[index].session;
+        self.ended.push((session, index));
+        self.events.push(Event::PublishRefused { session, refusal });
+    }
+
+    /// How many publishes were not refused, and come behind no refused one.
+    #[inline]
+    pub(crate) fn not_refused(&self) -> usize {
+        if self.ended.is_empty() {
+            return self.publishes.len();
+        }
+        self.publishes
+            .iter()
+            .enumerate()
+            .filter(|(index, it)| !self.comes_after_refusal(*index, it.session))
+            .count()
+    }
+
+    /// Refuse the first publish of each session.
+    #[cold]
+    pub(crate) fn refuse_all(&mut self, refusal: &Refusal) {
+        for (index, publish) in self.publishes.iter().enumerate() {
+            if !self.comes_after_refusal(index, publish.session) {
+                self.refuse(index, refusal.clone());
+            }
+        }
+    }
+
+    /// Fail with the first refusal, which decides for a whole transaction.
+    pub(crate) fn first_refusal(&self) -> Result<(), Refusal> {
+        let refused = self.events.iter().find_map(|event| match event {
+            Event::PublishRefused { refusal, .. } => Some(refusal.clone()),
+            _ => None,
+        });
+        refused.map_or(Ok(()), Err)
+    }
+
+    /// Whether a refused publish had ended the session before this one. Then this publish counts as never
+    /// sent.
+    pub(crate) fn comes_after_refusal(&self, index: usize, session: SessionId) -> bool {
+        !self.ended.is_empty() && self.ended.iter().any(|(ended, at)| *ended == session && *at <= index)
+    }
+
+    /// The publish in the form in which a queue takes it.
+    #[inline]
+    pub(crate) fn entry<'e>(&'e self, index: u32) -> NewEntry<'e>
+    where
+        'p: 'e,
+    {
+        let publish = &self.publishes[index as usize];
+        let expires = publish.time_to_live.map_or(Time(0), |ttl| self.now.after_milliseconds(ttl));
+        let message = match self.shared_message(index) {
+            Some(shared) => Message::view(shared),
+            None => publish.message,
+        };
+        NewEntry { message, expires, priority: publish.priority }
+    }
+
+    /// The queue of a group, the end of its publishes in the list of ordered ones, where they begin at
+    /// `from`, and the publishes themselves. [`recycle`] takes back their memory.
+    #[inline]
+    pub(crate) fn group_entries<'e>(
+        &'e self,
+        lists: &mut BatchScratch,
+        group: usize,
+        from: usize,
+    ) -> (Arc<QueueCell>, usize, Vec<NewEntry<'e>>)
+    where
+        'p: 'e,
+    {
+        let Group { cell, count } = &lists.groups[group];
+        let (cell, to) = (Arc::clone(cell), from + *count as usize);
+        let mut entries = recycle(std::mem::take(&mut lists.entries));
+        entries.extend(lists.ordered[from..to].iter().map(|index| self.entry(*index)));
+        (cell, to, entries)
+    }
+
+    #[inline]
+    fn shared_message(&self, index: u32) -> Option<&Arc<Message>> {
+        if self.shares.is_empty() {
+            return None;
+        }
+        let at = self.shares.binary_search_by_key(&index, |(index, _)| *index).ok()?;
+        Some(&self.shares[at].1)
+    }
+
+    /// Share a large body that goes to several queues, so that it is in memory once.
+    pub(crate) fn share_if_large(&mut self, index: usize) {
+        let message = &self.publishes[index].message;
+        if message.shared.is_none() && message.body.len() > SHARE_ABOVE {
+            self.shares.push((index as u32, message.to_shared()));
+        }
+    }
+
+    /// Have queues take `message` instead of the publish's own.
+    pub(crate) fn replace_message(&mut self, index: u32, message: Arc<Message>) {
+        match self.shares.binary_search_by_key(&index, |(index, _)| *index) {
+            Ok(at) => self.shares[at].1 = message,
+            Err(at) => self.shares.insert(at, (index, message)),
+        }
+    }
+
+    pub(crate) fn unroutable(&mut self, index: usize, connection: &Connection) {
+        let publish = &self.publishes[index];
+        if publish.mandatory {
+            connection.broker.counters().add(Counter::UnroutableReturned, 1);
+            let message = publish.message.to_shared();
+            self.events.push(Event::Returned { session: publish.session, message });
+        } else {
+            connection.broker.counters().add(Counter::UnroutableDropped, 1);
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! The roles that an engine connection can have.
+
+use crate::runtime::events::Actor;
+
+/// The purpose of a [`Connection`](super::Connection). It decides who counts the connection and whose rights apply.
+#[derive(Debug)]
+pub(crate) enum Role {
+    /// A client's socket. The broker counts and lists it.
+    Client,
+    /// A resumable session, or an HTTP request about messages. It has a user's rights, and is not counted or listed.
+    Unlisted,
+    /// The broker works for this client, or for itself, with rights that were checked beforehand.
+    Internal(Option<Actor>),
+    /// Another node forwards the requests of a client, and counts its sessions, deliveries and confirms.
+    Forwarded {
+        actor: Option<Actor>,
+        /// Whether the client lacks some rights.
+        is_restricted: bool,
+    },
+}
+
+impl Role {
+    pub(crate) fn is_unlisted(&self) -> bool {
+        matches!(self, Role::Unlisted)
+    }
+
+    #[inline]
+    pub(crate) fn is_forwarded(&self) -> bool {
+        matches!(self, Role::Forwarded { .. })
+    }
+
+    /// Whether the connection has a logged-in user of its own, whose rights can change.
+    pub(crate) fn has_login(&self) -> bool {
+        matches!(self, Role::Client | Role::Unlisted)
+    }
+}
