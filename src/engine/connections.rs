@@ -5,7 +5,6 @@
 
 use crate::queue::cell::QueueCell;
 use crate::runtime::outbox::Outbox;
-use crate::store::waiting_for_disk::ConnectionWaits;
 use crate::topology::virtual_host::VirtualHost;
 use arc_swap::ArcSwapOption;
 use fairlead_kernel::effect::Slot;
@@ -16,7 +15,7 @@ use fairlead_kernel::{ConnectionId, Refusal, Time};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -41,8 +40,7 @@ pub struct Entry {
     pub(crate) connected_at: Time,
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) description: ArcSwapOption<Description>,
-    /// Events that the connection is to get when the journal has reached certain positions. Rank: leaf.
-    pub(crate) waits: Mutex<ConnectionWaits>,
+
     /// Bytes of messages that have not arrived completely.
     arriving: AtomicU64,
     bytes_in: AtomicU64,
@@ -191,6 +189,8 @@ pub(crate) struct Connections {
     arriving: AtomicU64,
     /// The connection that was last told to close because of these bytes. Rank: above `open`.
     closing_for_memory: Mutex<Option<Arc<Entry>>>,
+    /// Whether the broker is shutting down.
+    draining: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -219,7 +219,7 @@ impl OpenConnections {
             connected_at: now,
             outbox: Arc::default(),
             description: ArcSwapOption::empty(),
-            waits: Mutex::default(),
+
             arriving: AtomicU64::new(0),
             bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
@@ -364,9 +364,7 @@ impl Connections {
     /// Send an event to all connections.
     pub(crate) fn send_to_all(&self, event: &Event) {
         for entry in self.all() {
-            if let Ok(Some(waker)) = entry.outbox.send(event.clone()) {
-                waker.wake();
-            }
+            entry.outbox.send_and_wake(event.clone());
         }
     }
 
@@ -376,5 +374,31 @@ impl Connections {
         for entry in self.all() {
             entry.outbox.send_urgently(Event::Close { reason: reason.clone() });
         }
+    }
+
+    /// Wakes all connections, so that idle ones also notice a change.
+    pub(crate) fn wake_all(&self) {
+        self.all().iter().for_each(|entry| entry.outbox.wake_reader());
+    }
+
+    /// Closes the connections that have opened a deleted virtual host.
+    pub(crate) fn close_in(&self, host: &Arc<VirtualHost>) {
+        // A connection registers its virtual host and then checks whether that is deleted. With a fence on
+        // both sides, at least one side sees the other's write.
+        fence(Ordering::SeqCst);
+        for entry in
+            self.all().iter().filter(|entry| entry.vhost.get().is_some_and(|it| Arc::ptr_eq(it, host)))
+        {
+            let reason = CloseReason::Operator(format!("virtual host '{}' was deleted", host.name()));
+            entry.outbox.send_urgently(Event::Close { reason });
+        }
+    }
+
+    pub(crate) fn begin_draining(&self) {
+        self.draining.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        self.draining.load(Ordering::Acquire)
     }
 }

@@ -1,6 +1,6 @@
 //! The HTTP port: metrics, health probes and the management API.
 //!
-//! Handlers read reports from a [`fairlead_engine::report::Source`]. Reports come from published state, so reading them
+//! Handlers read reports from a [`fairlead_engine::report::Reports`]. Reports come from published state, so reading them
 //! never takes a queue's lock. `metrics` converts them to Prometheus text, `health` to probe results, and `api` to the
 //! JSON of RabbitMQ's management API.
 //!
@@ -51,8 +51,9 @@ pub use port::startup::{Recovery, StartupServer};
 use access::{Logins, check_virtual_host, identify};
 use axum::Router;
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
+use fairlead_engine::Broker;
 use fairlead_engine::administration::Administration;
-use fairlead_engine::report::Source;
+use fairlead_engine::report::Reports;
 use port::request_body::RequestMemory;
 use port::unread::UnreadBytes;
 use std::net::SocketAddr;
@@ -95,8 +96,9 @@ pub struct Trust {
 /// Everything a request handler needs.
 #[derive(Clone)]
 struct AppState {
-    source: Arc<dyn Source>,
-    administration: Arc<dyn Administration>,
+    broker: Arc<Broker>,
+    source: Arc<Reports>,
+    administration: Arc<Administration>,
     logins: Arc<Logins>,
     options: Options,
     snapshots: snapshot::Snapshots,
@@ -121,12 +123,13 @@ pub async fn serve_tls(listener: TcpListener, startup: Arc<StartupServer>, tls: 
 }
 
 /// All routes of the port.
-fn router<B: Source + Administration>(broker: Arc<B>, options: Options) -> Router {
+fn router(broker: Arc<Broker>, options: Options) -> Router {
     let memory = RequestMemory::new(options.request_memory);
     let state = AppState {
-        samples: lists::rates::start_sampling(&broker),
-        source: Arc::clone(&broker) as Arc<dyn Source>,
-        administration: broker,
+        samples: lists::rates::start_sampling(broker.reports()),
+        source: Arc::clone(broker.reports()),
+        administration: Arc::clone(broker.administration()),
+        broker,
         logins: Arc::default(),
         options,
         snapshots: snapshot::Snapshots::default(),

@@ -133,7 +133,7 @@ pub(crate) async fn begin(
 fn make(state: &AppState, folder: PathBuf) {
     let began = Instant::now();
     let name = folder.to_string_lossy().into_owned();
-    let progress = match state.source.snapshot(&folder) {
+    let progress = match state.broker.operations().snapshot(&folder) {
         Ok(snapshot) => {
             let seconds = began.elapsed().as_secs_f64();
             tracing::info!(folder = name, position = snapshot.position, seconds, "snapshot completed");

@@ -275,7 +275,8 @@ impl AgentTask {
         // Otherwise a client could have the agent publish where the client may not.
         if let Some(to) =
             request.reply_to.as_ref().filter(|to| ![DIRECT_EXCHANGE, TOPIC_EXCHANGE].contains(&&*to.exchange))
-            && let Err(refusal) = self.connection.permit(&[Right::Write.topic(&to.exchange, &to.key)])
+            && let Err(refusal) =
+                self.connection.caller().permit(&[Right::Write.topic(&to.exchange, &to.key)])
         {
             return self.agent.refuse(None, &refusal.into());
         }

@@ -5,7 +5,7 @@ use super::encode::{MapWriter, object_name};
 use super::schema::{Class, SCHEMA};
 use super::values;
 use fairlead_engine::details::{ExchangeDetails, QueueDetails};
-use fairlead_engine::report::{ChannelReport, ConnectionReport, ConsumerReport, Source};
+use fairlead_engine::report::{ChannelReport, ConnectionReport, ConsumerReport};
 use fairlead_kernel::settings::{Binding, Destination};
 use std::sync::Arc;
 
@@ -95,7 +95,7 @@ impl Agent {
     pub async fn objects(&self, class: &str, key: Option<&str>) -> Vec<Object> {
         let Some(class) = SCHEMA.class(class) else { return Vec::new() };
         if matches!(class.name, "connection" | "session" | "subscription") {
-            self.broker.connections_caught_up().await;
+            self.broker.reports().connections_caught_up().await;
         }
         let since_start = |key: String, data: ObjectData| Object { class, key, created: self.started, data };
         let mut objects: Vec<Object> = match class.name {
@@ -104,17 +104,17 @@ impl Agent {
             "broker" => vec![since_start(BROKER.to_owned(), ObjectData::Broker)],
             "vhost" => vec![since_start(vhost_key(&self.vhost), ObjectData::Vhost)],
             "queue" => {
-                let looks = self.broker.queue_details(&self.vhost, key).into_iter();
+                let looks = self.broker.reports().queue_details(&self.vhost, key).into_iter();
                 looks
                     .map(|it| since_start(it.report.name.to_string(), ObjectData::Queue(Box::new(it))))
                     .collect()
             }
             "exchange" => {
-                let looks = self.broker.exchange_details(&self.vhost, key).into_iter();
+                let looks = self.broker.reports().exchange_details(&self.vhost, key).into_iter();
                 looks.map(|it| since_start(it.name.to_string(), ObjectData::Exchange(it))).collect()
             }
             "binding" => {
-                let bindings = self.broker.queue_bindings(&self.vhost).into_iter();
+                let bindings = self.broker.reports().queue_bindings(&self.vhost).into_iter();
                 let key = |it: &Binding| match &it.destination {
                     Destination::Queue(queue) => binding_key(&it.source, queue, &it.key),
                     Destination::Exchange(exchange) => binding_key(&it.source, exchange, &it.key),
@@ -141,7 +141,7 @@ impl Agent {
     }
 
     fn connections_here(&self) -> Vec<ConnectionReport> {
-        let all = Source::connections(&*self.broker).into_iter();
+        let all = self.broker.reports().connections().into_iter();
         all.filter(|connection| *connection.vhost == *self.vhost).collect()
     }
 
@@ -162,7 +162,7 @@ impl Agent {
             let connection = connections.iter().find(|it| it.name == session.connection)?;
             Some((connection.clone(), session))
         };
-        Source::channels(&*self.broker).into_iter().filter_map(of).collect()
+        self.broker.reports().channels().into_iter().filter_map(of).collect()
     }
 
     fn sessions(&self, class: &'static Class) -> Vec<Object> {
@@ -191,6 +191,6 @@ impl Agent {
                 data: ObjectData::Subscription(Box::new((connection.clone(), session.clone(), consumer))),
             })
         };
-        Source::consumers(&*self.broker).into_iter().filter_map(of).collect()
+        self.broker.reports().consumers().into_iter().filter_map(of).collect()
     }
 }

@@ -7,7 +7,6 @@ use crate::model::{Exchange, Model};
 use crate::oracle::{Checked, Found, FoundEntry, kept, phantom, violated};
 use crate::teller::is_its_queue;
 use fairlead_engine::Broker;
-use fairlead_engine::report::Source;
 use fairlead_kernel::session::Request;
 use fairlead_kernel::settings::{ConsumerSettings, Destination, ExchangeKind};
 use fairlead_kernel::{ConsumerId, Sequence, Time};
@@ -26,19 +25,19 @@ pub fn look(broker: &Arc<Broker>, model: &Model, now: Time) -> Checked<Found> {
     while broker.run_due(now).is_some_and(|next| next <= now) || broker.fetch_next(now) {}
     let mut found = Found::default();
     let ours = |name: &str| name.starts_with('x');
-    for exchange in broker.exchanges().into_iter().filter(|exchange| ours(&exchange.name)) {
+    for exchange in broker.reports().exchanges().into_iter().filter(|exchange| ours(&exchange.name)) {
         let settings = &exchange.settings;
         let (durable, auto_delete) = (settings.durable, settings.auto_delete);
         let is_fanout = settings.kind == ExchangeKind::Fanout;
         found.exchanges.insert(exchange.name.to_string(), Exchange { is_fanout, durable, auto_delete });
     }
-    for binding in broker.bindings().into_iter().map(|report| report.binding) {
+    for binding in broker.reports().bindings().into_iter().map(|report| report.binding) {
         if let (true, Destination::Queue(queue)) = (ours(&binding.source), binding.destination) {
             found.bindings.insert((binding.source, queue, binding.key));
         }
     }
     let mut client = Client::connect(broker, 0, Mode::Plain, now)?;
-    let queues = || Source::queues(&**broker).into_iter().filter(|queue| !is_its_queue(&queue.name));
+    let queues = || broker.reports().queues().into_iter().filter(|queue| !is_its_queue(&queue.name));
     for (queue, number) in queues().zip(1..) {
         let entries = browse(broker, &mut client, (&queue.name, ConsumerId(number)), model, now)?;
         found.queues.insert(queue.name.to_string(), entries);

@@ -29,7 +29,7 @@ pub(super) fn check(file: &Path) -> Result<Vec<String>, StartError> {
 /// Imports the file before clients come, and then lets the recovered queues act. `node` is empty for a single broker.
 pub(super) fn import(file: &Path, broker: &Broker, node: &str) -> Result<(), StartError> {
     with_file(file, || {
-        let imported = import_at_start(broker, file, node)?;
+        let imported = import_at_start(broker.administration(), file, node)?;
         broker.definitions_applied();
         let (file, made, unchanged) = (file.display(), imported.made.len(), imported.unchanged);
         tracing::info!(target: "audit", audit = "change", %file, made, unchanged, "definitions imported");

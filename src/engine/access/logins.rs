@@ -5,15 +5,15 @@
 //! other tasks. A correct password is cached as a digest, so a client that sends it with each request pays
 //! that cost only once. A failed login takes the same time whether or not the user exists.
 
-use crate::access::Principal;
-use crate::administration::Identity;
 use crate::metadata::Metadata;
-use crate::model::administered::{AdministeredChange, User};
+use crate::model::access::{ADMINISTRATOR, Identity, Principal};
+use crate::model::administered::{AdministeredChange, AdministeredState, Basis, User};
 use crate::runtime::Runtime;
 use crate::runtime::blocking::run_blocking;
+use crate::runtime::log_limit::LogLimit;
 use fairlead_auth::scram::{KeyCache, Keys, Salt, Verifiers, mac};
 use fairlead_auth::token::TokenVerifier;
-use fairlead_auth::{LoginFault, Secret};
+use fairlead_auth::{GUEST, LoginFault, Secret};
 use fairlead_kernel::Time;
 use fairlead_kernel::session::{Mechanism, ScramHash, Transport};
 use hmac::Mac;
@@ -21,9 +21,6 @@ use parking_lot::Mutex;
 use sha2::Sha256;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
-
-/// The tag of users who may do everything.
-pub(crate) const ADMINISTRATOR: &str = "administrator";
 
 /// Digests of passwords that were right, by user.
 #[derive(Debug, Default)]
@@ -58,14 +55,14 @@ pub(crate) struct Logins {
     login_keys: KeyCache,
     verified_passwords: VerifiedPasswords,
     tokens: OnceLock<Arc<dyn TokenVerifier>>,
+    /// Limits the log lines about refused logins.
+    refusals: LogLimit,
 }
 
 impl Logins {
-    /// The user of that name that an administrator has made, or the built-in guest if no configuration file
-    /// names users.
+    /// See [`AdministeredState::user`].
     pub(crate) fn administered_user(&self, name: &str) -> Option<Arc<User>> {
-        let with_guest = self.runtime.settings().authentication.built_in_guest;
-        self.metadata.load().users.get(name).filter(|user| with_guest || !user.built_in).cloned()
+        self.metadata.load().user(&self.runtime.settings(), name).cloned()
     }
 
     /// Check a login that has no password. `None` if it has one.
@@ -179,14 +176,13 @@ impl Logins {
     /// Record SCRAM data for a user of whom only a hash was known, now that the password is known. SCRAM
     /// works from here on.
     fn verify(&self, name: &Arc<str>, user: &Arc<User>, password: &[u8]) -> Arc<User> {
-        let verifiers = run_blocking(|| Verifiers::derive(password, self.login_keys.salt_of(name)));
-        let verified = Arc::new(User { verifiers: Some(Arc::new(verifiers)), ..(**user).clone() });
-        self.metadata.change_administered(|administered, records| {
-            // If the user was changed or deleted meanwhile, that stands.
-            if administered.users.get(name).is_some_and(|now| Arc::ptr_eq(now, user)) {
-                records.push(AdministeredChange::User(Arc::clone(name), Arc::clone(&verified)));
-            }
-        });
+        let verified =
+            Arc::new(User { verifiers: Some(self.derive_verifiers(name, password)), ..(**user).clone() });
+        // A concurrent change or deletion of the user takes precedence.
+        let is_unchanged =
+            |state: &AdministeredState| state.users.get(name).is_some_and(|now| Arc::ptr_eq(now, user));
+        self.metadata
+            .record_if(is_unchanged, &[AdministeredChange::User(Arc::clone(name), Arc::clone(&verified))]);
         verified
     }
 
@@ -241,12 +237,8 @@ impl Logins {
             login_keys: KeyCache::new(seed),
             verified_passwords: VerifiedPasswords::default(),
             tokens: OnceLock::new(),
+            refusals: LogLimit::default(),
         }
-    }
-
-    #[inline]
-    pub(crate) fn login_keys(&self) -> &KeyCache {
-        &self.login_keys
     }
 
     /// The token verifier, if tokens are configured.
@@ -265,6 +257,35 @@ impl Logins {
             Some(tags) => Identity { name: Arc::clone(&principal.name), tags: tags.into() },
             None => self.identity(&principal.name),
         }
+    }
+
+    pub(crate) fn refusals(&self) -> &LogLimit {
+        &self.refusals
+    }
+
+    /// Derives the SCRAM data of a password. This takes milliseconds.
+    pub(crate) fn derive_verifiers(&self, name: &str, password: &[u8]) -> Arc<Verifiers> {
+        Arc::new(run_blocking(|| Verifiers::derive(password, self.login_keys.salt_of(name))))
+    }
+
+    /// Creates the built-in guest, if the configuration file defines no users and there has never been one.
+    pub(crate) fn make_guest(&self) {
+        let is_due = |state: &AdministeredState| {
+            let was_made = state.basis.is_some_and(|basis| basis.guest_made);
+            self.runtime.settings().authentication.built_in_guest && !was_made && state.users.is_empty()
+        };
+        if is_due(&self.metadata.load()) {
+            let (tags, verifiers) =
+                ([ADMINISTRATOR.to_owned()].into(), Some(self.derive_verifiers(GUEST, GUEST.as_bytes())));
+            let guest = User { tags, hash: None, verifiers, built_in: true, restricted: false };
+            self.metadata.record_if(is_due, &[AdministeredChange::User(GUEST.into(), Arc::new(guest))]);
+        }
+    }
+
+    /// Records the seed of the salts, if the data directory has none yet.
+    pub(crate) fn record_basis(&self) {
+        let basis = Basis { seed: self.login_keys.seed(), guest_made: false };
+        self.metadata.record_if(|state| state.basis.is_none(), &[AdministeredChange::Basis(basis)]);
     }
 }
 

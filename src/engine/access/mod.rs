@@ -1,39 +1,37 @@
-//! Authorisation: a user's permissions in a virtual host, from the configuration, from administrators or from
-//! a token.
+//! Authentication and authorisation. Permissions come from the configuration, from administrators or from a
+//! token.
 //!
-//! Every change creates a new version. A connection caches its permissions until the version changes.
+//! Every change creates a new metadata version. A connection caches its permissions until the version
+//! changes.
 //!
-//! - `connection`: enforces permissions on a connection
-//! - `limits`: resource limits of users and virtual hosts
-//! - `delays`: delayed responses and reads
-//! - `audit`: log lines for logins, refusals and changes
+//! - `logins`: verifies passwords, certificates and tokens
+//! - `authorization`: the permissions of a connection
+//! - `quota`: the resource limits of a connection
 
-use crate::runtime::audit;
-pub(crate) mod connection;
-pub(crate) mod limits;
+pub(crate) mod authorization;
 pub(crate) mod logins;
-
-pub use limits::{Holder, Limit};
+pub(crate) mod quota;
 
 use crate::access::logins::Logins;
-use crate::administration::{Permission, TopicPermission};
-use crate::connections::Connections;
 use crate::metadata::Metadata;
-use crate::runtime::Runtime;
+use crate::model::access::TopicPermission;
 use crate::runtime::events::Actor;
+use crate::runtime::{Runtime, audit};
 use crate::topology::virtual_host::VirtualHost;
 use crate::topology::virtual_hosts::VirtualHosts;
 use fairlead_auth::GUEST;
 use fairlead_auth::failed_logins::FailedLogins;
 use fairlead_auth::needs::Need;
 use fairlead_auth::rights::{Rights, Topic};
-use fairlead_auth::token::Token;
 use fairlead_kernel::Refusal;
+use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::settings::ExchangeKind;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
+
+pub use crate::model::access::{DeclaredAccess, Holder, Limit, Principal};
 
 /// The most compiled rights that are kept for the next connection.
 const COMPILED_MOST: usize = 4096;
@@ -41,36 +39,6 @@ const COMPILED_MOST: usize = 4096;
 static EVERYTHING: LazyLock<Arc<Rights>> =
     LazyLock::new(|| Arc::new(Rights::of_patterns(Rights::EVERYTHING, Vec::new())));
 static NOTHING: LazyLock<Arc<Rights>> = LazyLock::new(|| Arc::new(Rights::of_patterns([""; 3], Vec::new())));
-
-/// Permissions and limits that a configuration file has.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DeclaredAccess {
-    /// All permissions of a user, by the user's name. A user of the file who is not here may do everything.
-    pub permissions: BTreeMap<String, Vec<Permission>>,
-    /// Topic permissions of all users.
-    pub topics: Vec<TopicPermission>,
-    /// Limits of users and virtual hosts.
-    pub limits: BTreeMap<(Holder, Limit), u64>,
-}
-
-/// A user who has logged in, with the token if it was by one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Principal {
-    /// The user's name.
-    pub name: Arc<str>,
-    /// The token of the login.
-    pub token: Option<Arc<Token>>,
-}
-
-impl Principal {
-    pub(crate) fn named(name: &str) -> Principal {
-        Principal { name: name.into(), token: None }
-    }
-
-    fn scopes(&self) -> Option<&[String]> {
-        self.token.as_ref()?.scopes.as_deref()
-    }
-}
 
 /// The texts that rights are compiled from.
 type RightsText = ([String; 3], Vec<TopicPermission>);
@@ -88,7 +56,7 @@ pub(crate) struct AccessControl {
     /// Rank: leaf.
     failed_logins: Mutex<FailedLogins>,
     /// Rank: leaf.
-    user_usage: Mutex<limits::UserUsage>,
+    user_usage: Mutex<quota::UserUsage>,
 }
 
 impl AccessControl {
@@ -130,11 +98,23 @@ impl AccessControl {
         rights
     }
 
-    /// Wake all connections after a change, so that idle ones notice it too.
-    pub(crate) fn announce_access(&self, connections: &Connections) {
+    /// Whether permissions may have changed since the last call. Idle connections must then be woken.
+    pub(crate) fn take_change(&self) -> bool {
         let version = self.metadata.version();
-        if self.announced.swap(version, Ordering::Relaxed) != version {
-            connections.all().iter().for_each(|entry| entry.outbox.wake_reader());
+        self.announced.swap(version, Ordering::Relaxed) != version
+    }
+
+    fn has_tag(&self, principal: &Principal, tag: &str) -> bool {
+        self.logins.identity_of(principal).tags.iter().any(|it| it == tag)
+    }
+
+    /// Counts a connection in a virtual host, unless that has reached its `max-connections`.
+    pub(crate) fn count_connection(&self, host: &VirtualHost) -> Result<(), Refusal> {
+        let limit = self.metadata.limit(&host.holder(), Limit::Connections);
+        if host.usage().add_connection(limit) {
+            Ok(())
+        } else {
+            Err(Refusal::TooMany { bound: Bound::HostConnections, limit })
         }
     }
 

@@ -1,6 +1,7 @@
 //! Validates administrative commands. Every stored field has a size limit.
 
 use crate::administration::fault::{Fault, Thing};
+use crate::model::encoding::encode_compact;
 use fairlead_kernel::settings::Limits;
 use fairlead_kernel::topology::{Policy, PolicyDefinition, check_pattern};
 use serde::Serialize;
@@ -106,8 +107,7 @@ impl Subject<'_> {
 
     /// Check the size of declared settings.
     pub(super) fn check_settings(self, settings: &impl Serialize) -> Result<(), Fault> {
-        // This cannot fail: it is plain data of known types.
-        let length = rmp_serde::to_vec(settings).map_or(0, |encoded| encoded.len());
+        let length = encode_compact(settings).len();
         self.check_length("the declaration", length, SETTINGS_MOST)
     }
 

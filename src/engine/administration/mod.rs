@@ -1,54 +1,57 @@
 //! Administration of a running broker, for the HTTP API and AMQP 0-10 management.
 //!
-//! A [`Command`] is validated, applied to the running broker and recorded in the journal. [`Done`] holds the
-//! outcome, and [`Done::on_disk`] waits until the change is durable. A [`Fault`] describes why a command
-//! failed. Users and policies from a configuration file can be changed only in that file.
+//! Every [`Command`] takes the same path: it is decided on a snapshot, its changes are committed, and then
+//! they are applied. A [`Trial`] takes only the first step. [`Done`] holds the outcome and can wait until it
+//! is on disk. A [`Fault`] describes why a command failed.
 //!
-//! - `topology`, `policies`, `users`, `hosts`, `restrictions`, `parameters`, `annotations`: execute a
-//!   `command`
+//! - `decide`, `commit`, `apply`: the three steps for users, permissions, policies and virtual hosts
+//! - `topology_request`: commands for exchanges, queues and bindings, which are executed like a client's
+//!   requests
+//! - `reload`: the declarations of the configuration file
 //! - `check`, `fault`: validation and errors
-//! - `administered`: the state that commands have created
-//! - `trial`: dry runs of commands
-//! - `messages`: connections for requests that handle messages
-//! - `logins`: verification of user names and passwords
+//! - `listings`: what exists
 
-pub(crate) mod annotations;
+pub(crate) mod apply;
 pub(crate) mod check;
 pub(crate) mod command;
+pub(crate) mod commit;
+pub(crate) mod decide;
 pub(crate) mod fault;
-pub(crate) mod hosts;
-pub(crate) mod messages;
-pub(crate) mod parameters;
-pub(crate) mod policies;
+pub(crate) mod listings;
 pub(crate) mod reload;
-pub(crate) mod restrictions;
-pub(crate) mod topology;
+pub(crate) mod topology_request;
 pub(crate) mod trial;
-pub(crate) mod users;
 
+pub use crate::model::access::{Identity, Permission, TopicPermission};
+pub use crate::model::administered::AnnotationKey;
 pub use crate::queue::deletion::DeleteIf;
-pub use annotations::AnnotationKey;
 pub use command::Command;
 pub use fault::{Fault, Thing};
+pub use listings::{PolicyReport, UserReport, VirtualHostReport};
 pub use trial::Trial;
 
-use crate::access::limits::{Holder, Limit};
-use crate::access::{DeclaredAccess, Principal};
-use crate::broker::Broker;
-use crate::management::report::NotOnDisk;
+use crate::administration::commit::MetadataLog;
+use crate::administration::decide::View;
+use crate::administration::decide::users::{Credentials, has_secret};
+use crate::administration::reload::{Configuration, SettingsError};
+use crate::administration::topology_request::TopologyRequest;
+use crate::model::access::{DeclaredAccess, Holder, Limit, Principal};
+use crate::model::settings::Settings;
 use crate::runtime::counters::Counter;
 use crate::runtime::events::Actor;
-use crate::session::Connection;
-use crate::store::recorded_position::with_recorded_position;
+use crate::services::Services;
+use crate::session::Sessions;
+use crate::session::connection::Connection;
+use crate::store::waiting_for_disk::PendingWrite;
+use crate::topology::setting_warnings::MAX_NAMES;
+use fairlead_arguments::compatibility::Place;
 use fairlead_auth::needs::Need;
-use fairlead_auth::{LoginFault, PasswordHash, Secret};
+use fairlead_auth::{LoginFault, Secret};
 use fairlead_kernel::Refusal;
 use fairlead_kernel::session::Transport;
-use fairlead_kernel::topology::{PolicyDefinition, PolicyKind};
-use serde::{Deserialize, Serialize};
+use fairlead_kernel::topology::PolicyKind;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::oneshot;
 
 /// The outcome of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,368 +69,189 @@ pub enum Outcome {
     },
 }
 
-/// The result of a command that was carried out.
-#[derive(Debug)]
-pub struct Done {
-    pub(crate) outcome: Outcome,
-    /// Gets a message when the outcome is on disk; `None` if there is nothing to wait for.
-    pub(crate) on_disk: Option<oneshot::Receiver<()>>,
+/// The outcome of a successful command, which may not be on disk yet.
+pub type Done = PendingWrite<Outcome>;
+
+/// Executes administrative commands, and lists what they have created. [`Reports`](crate::report::Reports)
+/// lists exchanges, queues and bindings.
+pub struct Administration {
+    sessions: Sessions,
+    log: Box<dyn MetadataLog>,
 }
 
-impl Done {
-    /// The outcome. It may not be on disk yet.
-    #[must_use]
-    pub fn outcome(&self) -> Outcome {
-        self.outcome
+impl Administration {
+    pub(crate) fn new(sessions: Sessions, log: Box<dyn MetadataLog>) -> Administration {
+        Administration { sessions, log }
     }
 
-    /// Wait until a restart would keep the outcome, and return it.
-    ///
-    /// # Errors
-    /// The broker has ended before that was on disk.
-    pub async fn on_disk(self) -> Result<Outcome, NotOnDisk> {
-        match self.on_disk {
-            Some(told) => told.await.map(|()| self.outcome).map_err(|_| NotOnDisk),
-            None => Ok(self.outcome),
+    fn services(&self) -> &Services {
+        self.sessions.services()
+    }
+
+    /// See [`Broker::reload`](crate::Broker::reload). `is_first` is true at startup.
+    pub(crate) fn take_settings(&self, settings: Settings, is_first: bool) -> Result<(), SettingsError> {
+        Configuration(self.services()).take_settings(settings, &*self.log, is_first)
+    }
+
+    async fn change_metadata(&self, command: Command, by: Option<&Actor>) -> Result<Outcome, Fault> {
+        let services = self.services();
+        let (warnings, credentials) =
+            (warnings_of(&command), Credentials::for_command(&command, services.logins()));
+        let decide = |command: &Command| {
+            let (settings, state, hosts) =
+                (services.settings(), services.metadata().load(), services.hosts().load());
+            View { settings: &settings, state: &state, hosts: &**hosts }.decide(command, credentials.as_ref())
+        };
+        let outcome = self.log.commit(command, &decide, by).await?;
+        for (vhost, name, text) in warnings.iter().filter(|_| outcome != Outcome::Unchanged) {
+            services.hosts().setting_warnings().log((vhost, name), text, services.clock().now());
         }
+        Ok(outcome)
     }
-}
 
-/// A user who has logged in.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity {
-    /// The user's name.
-    pub name: Arc<str>,
-    /// Tags that say what the user may do: `administrator`, `policymaker` and others.
-    pub tags: Arc<[String]>,
-}
-
-/// A virtual host with its description.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VirtualHostReport {
-    /// The virtual host's name.
-    pub name: Arc<str>,
-    /// A text for people.
-    pub description: String,
-    /// Tags for people.
-    pub tags: Vec<String>,
-    /// The type of durable queues that name none.
-    pub default_queue_type: fairlead_kernel::settings::QueueKind,
-    /// Whether a deletion is refused.
-    pub protected: bool,
-}
-
-/// A user, as administrators see them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UserReport {
-    /// The user's name.
-    pub name: Arc<str>,
-    /// Tags that say what the user may do.
-    pub tags: Arc<[String]>,
-    /// RabbitMQ's hash of the password, for users who were created with one. [`PasswordHash::OF_NOTHING`] if the user has no
-    /// password.
-    pub password_hash: Option<PasswordHash>,
-    /// Whether a configuration file names the user, who can be changed only there.
-    pub of_configuration: bool,
-}
-
-/// A user's permissions in a virtual host, as patterns of names.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Permission {
-    /// The virtual host.
-    pub vhost: String,
-    /// The user's name.
-    pub user: String,
-    /// Names that the user may declare and delete.
-    pub configure: String,
-    /// Names that the user may publish to.
-    pub write: String,
-    /// Names that the user may consume from.
-    pub read: String,
-}
-
-/// The keys that a user may use at a topic exchange, as patterns. This is part of the journal's format.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct TopicPermission {
-    /// The virtual host.
-    pub vhost: String,
-    /// The user's name.
-    pub user: String,
-    /// The exchange.
-    pub exchange: String,
-    /// Routing keys that the user may publish with.
-    pub write: String,
-    /// Keys that the user may bind with.
-    pub read: String,
-}
-
-/// A policy with its virtual host.
-#[derive(Clone, Debug, PartialEq)]
-pub struct PolicyReport {
-    /// The virtual host.
-    pub vhost: Arc<str>,
-    /// The policy.
-    pub definition: PolicyDefinition,
-    /// Whether a configuration file names the policy, which can be changed only there.
-    pub of_configuration: bool,
-}
-
-/// What administrators can do. Exchanges, queues and bindings are read through
-/// [`crate::management::report::Source`].
-pub trait Administration: Send + Sync + 'static {
     /// Check a name and a password, by the rules of the SASL mechanism PLAIN without TLS. This applies even
     /// where AMQP's clients may log in without a password. `loopback` says that the client is on this
     /// machine. The first check takes milliseconds, and other tasks go on meanwhile.
     ///
     /// # Errors
     /// Why the user may not log in. That is for the log, and not for the client.
-    fn log_in(&self, name: &str, password: &[u8], loopback: bool) -> Result<Identity, LoginFault> {
+    pub fn log_in(&self, name: &str, password: &[u8], loopback: bool) -> Result<Identity, LoginFault> {
         self.log_in_over(name, password, &Transport::plain(loopback)).map(|(identity, _)| identity)
     }
+
     /// Check a password or a token that came with or without TLS.
     ///
     /// # Errors
     /// Why the user may not log in. That is for the log, and not for the client.
-    fn log_in_over(
-        &self,
-        name: &str,
-        secret: &[u8],
-        transport: &Transport,
-    ) -> Result<(Identity, Principal), LoginFault>;
-    /// Whether a user may use a virtual host at all.
-    fn may_use(&self, principal: &Principal, vhost: &Arc<str>) -> bool;
-    /// Check that a user may use a virtual host, and has these permissions in it.
-    ///
-    /// # Errors
-    /// One is missing. The audit trail has a line about it.
-    fn permit(
-        &self,
-        principal: &Principal,
-        by: &Actor,
-        vhost: &str,
-        needs: &[Need<'_>],
-    ) -> Result<(), Refusal>;
-    /// Carry out a command for the client `by`, or for the broker itself.
-    ///
-    /// # Errors
-    /// The command cannot be carried out, and nothing has changed.
-    fn administer(&self, command: Command, by: Option<Actor>) -> Result<Done, Fault>;
-    /// Begin to try commands without an effect.
-    fn trial(&self) -> Trial;
-
-    /// Whether a permission entry or a token's scope names this virtual host for the user.
-    fn has_explicit_permission(&self, principal: &Principal, vhost: &Arc<str>) -> bool;
-
-    /// Whether this is the password or the hash that the user has. The check takes milliseconds.
-    fn has_secret(&self, user: &str, secret: &Secret) -> bool;
-
-    /// A digest of data that may contain a password. It is salted and slow, so that it can be stored.
-    fn fingerprint(&self, data: &[u8]) -> String;
-
-    /// The value of one annotation.
-    fn annotation(&self, key: &AnnotationKey) -> Option<Arc<str>>;
-
-    /// The annotations whose topics begin with `prefix`.
-    fn annotations(&self, prefix: &str) -> BTreeMap<AnnotationKey, Arc<str>>;
-
-    /// All virtual hosts, by name.
-    fn virtual_hosts(&self) -> Vec<VirtualHostReport>;
-    /// All users, by name.
-    fn users(&self) -> Vec<UserReport>;
-    /// All permissions, by virtual host and user.
-    fn permissions(&self) -> Vec<Permission>;
-    /// All topic permissions.
-    fn topic_permissions(&self) -> Vec<TopicPermission>;
-    /// The permissions and limits that a configuration file has, which can be changed only there.
-    fn configured_access(&self) -> DeclaredAccess;
-    /// All limits that are set.
-    fn limits(&self) -> BTreeMap<(Holder, Limit), u64>;
-    /// All policies, by virtual host and name.
-    fn policies(&self) -> Vec<PolicyReport>;
-    /// All operator policies, by virtual host and name.
-    fn operator_policies(&self) -> Vec<PolicyReport>;
-    /// All global parameters, with their values as JSON.
-    fn global_parameters(&self) -> BTreeMap<Arc<str>, Arc<str>>;
-    /// Open a connection that no list shows, for one request. It has the user's limits, and the rights of `principal`
-    /// or else all.
-    ///
-    /// # Errors
-    /// `NoVirtualHost`, `ShuttingDown`.
-    fn connect_for(
-        &self,
-        by: &Actor,
-        principal: Option<Principal>,
-        vhost: &str,
-    ) -> Result<(Arc<Broker>, Connection), Refusal>;
-}
-
-impl Broker {
-    fn carry_out(&self, command: Command, by: Option<Actor>) -> Result<Outcome, Fault> {
-        if let Some(outcome) = self.cluster().and_then(|cluster| cluster.carry_out(self, &command)) {
-            return outcome;
-        }
-        match command {
-            Command::PutVirtualHost { name, description, tags, default_queue_type, protected } => {
-                self.put_virtual_host(&name, (description, tags), default_queue_type, protected)
-            }
-            Command::Annotate(changes) => annotations::annotate(self.metadata(), changes),
-            Command::DeleteVirtualHost { name } => self.delete_virtual_host(&name, by.as_ref()),
-            Command::PutUser { name, secret, tags } => {
-                self.user_administration().put_user(&name, secret.as_ref(), tags)
-            }
-            Command::DeleteUser { name } => self.user_administration().delete_user(&name),
-            Command::PutPermission(permission) => self.user_administration().put_permission(permission),
-            Command::DeletePermission { vhost, user } => {
-                self.user_administration().delete_permission(&vhost, &user)
-            }
-            Command::PutTopicPermission(topic) => self.restrictions().put_topic_permission(&topic),
-            Command::DeleteTopicPermission { vhost, user, exchange } => {
-                self.restrictions().replace_topics((&vhost, &user), exchange.as_deref(), None)
-            }
-            Command::SetLimit { holder, limit, value } => {
-                self.restrictions().set_limit(&holder, limit, value)
-            }
-            Command::PutPolicy { vhost, policy } => self.put_policy(PolicyKind::Regular, &vhost, policy),
-            Command::DeletePolicy { vhost, name } => self.delete_policy(PolicyKind::Regular, &vhost, &name),
-            Command::PutOperatorPolicy { vhost, policy } => {
-                self.put_policy(PolicyKind::Operator, &vhost, policy)
-            }
-            Command::DeleteOperatorPolicy { vhost, name } => {
-                self.delete_policy(PolicyKind::Operator, &vhost, &name)
-            }
-            Command::SetGlobalParameter { name, value } => {
-                parameters::set_global_parameter(self.metadata(), &name, value.as_deref())
-            }
-            Command::DeclareExchange { vhost, name, settings } => {
-                self.in_host(&vhost, by)?.declare_exchange(&name, &settings)
-            }
-            Command::DeleteExchange { vhost, name, if_unused } => {
-                self.in_host(&vhost, by)?.delete_exchange(&name, if_unused)
-            }
-            Command::DeclareQueue { vhost, name, settings } => {
-                self.in_host(&vhost, by)?.declare_queue(&name, &settings)
-            }
-            Command::DeleteQueue { vhost, name, conditions } => {
-                self.in_host(&vhost, by)?.delete_queue(&name, conditions)
-            }
-            Command::Bind { vhost, binding } => self.in_host(&vhost, by)?.bind(&binding),
-            Command::Unbind { vhost, binding } => self.in_host(&vhost, by)?.unbind(&binding),
-        }
-    }
-}
-
-impl Administration for Broker {
-    fn log_in_over(
+    pub fn log_in_over(
         &self,
         name: &str,
         secret: &[u8],
         transport: &Transport,
     ) -> Result<(Identity, Principal), LoginFault> {
-        let by_token = self.logins().check_token(secret, transport, self.clock().now());
-        let checked = by_token.unwrap_or_else(|| self.logins().check_password(name, secret, transport));
-        let principal = checked.inspect_err(|_| self.counters().add(Counter::LoginsRefused, 1))?;
-        Ok((self.logins().identity_of(&principal), principal))
+        let by_token = self.services().logins().check_token(secret, transport, self.services().clock().now());
+        let checked =
+            by_token.unwrap_or_else(|| self.services().logins().check_password(name, secret, transport));
+        let principal = checked.inspect_err(|_| self.services().counters().add(Counter::LoginsRefused, 1))?;
+        Ok((self.services().logins().identity_of(&principal), principal))
     }
 
-    fn may_use(&self, principal: &Principal, vhost: &Arc<str>) -> bool {
-        self.access().rights(principal, vhost).is_some()
+    /// Whether a user may use a virtual host at all.
+    pub fn may_use(&self, principal: &Principal, vhost: &Arc<str>) -> bool {
+        self.services().access().rights(principal, vhost).is_some()
     }
 
-    fn permit(
+    /// Check that a user may use a virtual host, and has these permissions in it.
+    ///
+    /// # Errors
+    /// One is missing. The audit trail has a line about it.
+    pub fn permit(
         &self,
         principal: &Principal,
         by: &Actor,
         vhost: &str,
         needs: &[Need<'_>],
     ) -> Result<(), Refusal> {
-        self.access().permit_in(principal, by, vhost, needs)
+        self.services().access().permit_in(principal, by, vhost, needs)
     }
 
-    fn trial(&self) -> Trial {
-        Trial::of(self)
+    /// Begin to try commands without an effect.
+    pub fn trial(&self) -> Trial {
+        Trial::of(self.services())
     }
 
-    fn has_explicit_permission(&self, principal: &Principal, vhost: &Arc<str>) -> bool {
-        self.access().has_explicit_rights(principal, vhost)
+    /// Whether a permission entry or a token's scope names this virtual host for the user.
+    pub fn has_explicit_permission(&self, principal: &Principal, vhost: &Arc<str>) -> bool {
+        self.services().access().has_explicit_rights(principal, vhost)
     }
 
-    fn has_secret(&self, user: &str, secret: &Secret) -> bool {
-        match self.settings().authentication.users.get(user) {
+    /// Whether this is the password or the hash that the user has. The check takes milliseconds.
+    pub fn has_secret(&self, user: &str, secret: &Secret) -> bool {
+        match self.services().settings().authentication.users.get(user) {
             Some(of_file) => {
                 of_file.secret == *secret || matches!(secret, Secret::Password(it) if of_file.secret.is(it))
             }
             None => {
-                self.logins().administered_user(user).is_some_and(|user| users::has_secret(&user, secret))
+                self.services().logins().administered_user(user).is_some_and(|user| has_secret(&user, secret))
             }
         }
     }
 
-    fn fingerprint(&self, data: &[u8]) -> String {
+    /// A digest of data that may contain a password. It is salted and slow, so that it can be stored.
+    pub fn fingerprint(&self, data: &[u8]) -> String {
         // The salt must be the same after a restart, also on a node, which takes it from its cluster.
-        let seed = self.metadata().load().basis.map_or(0, |basis| basis.seed);
+        let seed = self.services().metadata().load().basis.map_or(0, |basis| basis.seed);
         fairlead_auth::scram::fingerprint(data, seed)
     }
 
-    fn annotation(&self, key: &AnnotationKey) -> Option<Arc<str>> {
-        self.metadata().load().annotations.get(key).cloned()
+    /// The value of one annotation.
+    pub fn annotation(&self, key: &AnnotationKey) -> Option<Arc<str>> {
+        self.services().metadata().load().annotations.get(key).cloned()
     }
 
-    fn annotations(&self, prefix: &str) -> BTreeMap<AnnotationKey, Arc<str>> {
-        annotations::annotations_under(self.metadata(), prefix)
+    /// The annotations whose topics begin with `prefix`.
+    pub fn annotations(&self, prefix: &str) -> BTreeMap<AnnotationKey, Arc<str>> {
+        listings::annotations_under(self.services().metadata(), prefix)
     }
 
-    fn configured_access(&self) -> DeclaredAccess {
-        self.settings().access.clone()
+    /// The permissions and limits that a configuration file has, which can be changed only there.
+    pub fn configured_access(&self) -> DeclaredAccess {
+        self.services().settings().access.clone()
     }
 
-    fn topic_permissions(&self) -> Vec<TopicPermission> {
-        self.restrictions().topic_reports()
+    /// All topic permissions.
+    pub fn topic_permissions(&self) -> Vec<TopicPermission> {
+        listings::topic_permissions(self.services())
     }
 
-    fn limits(&self) -> BTreeMap<(Holder, Limit), u64> {
-        self.restrictions().limit_reports()
+    /// All limits that are set.
+    pub fn limits(&self) -> BTreeMap<(Holder, Limit), u64> {
+        listings::limits(self.services())
     }
 
-    fn administer(&self, command: Command, by: Option<Actor>) -> Result<Done, Fault> {
-        let warnings = crate::topology::setting_warnings::of_command(&command);
-        let (outcome, recorded) = with_recorded_position(|| self.carry_out(command, by));
-        let outcome = outcome?;
-        if outcome != Outcome::Unchanged {
-            warnings.iter().for_each(|(vhost, name, text)| {
-                self.setting_warnings().log((vhost, name), text, self.clock().now())
-            });
-        }
-        let on_disk = self.store().and_then(|store| {
-            // Another command may have brought this about a moment ago, and its record may not be on disk
-            // yet.
-            let position = recorded.unwrap_or_else(|| store.last_change());
-            (!store.is_durable(position)).then(|| store.when_durable(position))
-        });
-        Ok(Done { outcome, on_disk })
+    /// Carry out a command for the client `by`, or for the broker itself.
+    ///
+    /// # Errors
+    /// The command cannot be carried out, and nothing has changed.
+    pub async fn administer(&self, command: Command, by: Option<Actor>) -> Result<Done, Fault> {
+        let services = self.services();
+        self.log.check_available().map_err(Fault::Unavailable)?;
+        let outcome = match TopologyRequest::of(&command) {
+            Some(request) => request.execute(&self.sessions, by).await?,
+            None => self.change_metadata(command, by.as_ref()).await?,
+        };
+        // Even if nothing has changed, another command may have made the same change and not be on disk yet.
+        Ok(Done::new(outcome, services.store(), services.store().map(|store| store.last_change())))
     }
 
-    fn virtual_hosts(&self) -> Vec<VirtualHostReport> {
-        self.host_reports()
+    /// All virtual hosts, by name.
+    pub fn virtual_hosts(&self) -> Vec<VirtualHostReport> {
+        listings::virtual_hosts(self.services())
     }
 
-    fn users(&self) -> Vec<UserReport> {
-        self.user_administration().user_reports()
+    /// All users, by name.
+    pub fn users(&self) -> Vec<UserReport> {
+        listings::users(self.services())
     }
 
-    fn permissions(&self) -> Vec<Permission> {
-        self.user_administration().permission_reports()
+    /// All permissions, by virtual host and user.
+    pub fn permissions(&self) -> Vec<Permission> {
+        listings::permissions(self.services())
     }
 
-    fn policies(&self) -> Vec<PolicyReport> {
-        self.policy_reports(PolicyKind::Regular)
+    /// All policies, by virtual host and name.
+    pub fn policies(&self) -> Vec<PolicyReport> {
+        listings::policies(self.services(), PolicyKind::Regular)
     }
 
-    fn operator_policies(&self) -> Vec<PolicyReport> {
-        self.policy_reports(PolicyKind::Operator)
+    /// All operator policies, by virtual host and name.
+    pub fn operator_policies(&self) -> Vec<PolicyReport> {
+        listings::policies(self.services(), PolicyKind::Operator)
     }
 
-    fn global_parameters(&self) -> BTreeMap<Arc<str>, Arc<str>> {
-        let administered = self.metadata().load();
+    /// All global parameters, with their values as JSON.
+    pub fn global_parameters(&self) -> BTreeMap<Arc<str>, Arc<str>> {
+        let administered = self.services().metadata().load();
         administered
             .global_parameters
             .iter()
@@ -435,12 +259,40 @@ impl Administration for Broker {
             .collect()
     }
 
-    fn connect_for(
+    /// Open a connection that no list shows, for one request. It has the user's limits, and the rights of
+    /// `principal`
+    /// or else all.
+    ///
+    /// # Errors
+    /// `NoVirtualHost`, `ShuttingDown`.
+    pub fn connect_for(
         &self,
         by: &Actor,
         principal: Option<Principal>,
         vhost: &str,
-    ) -> Result<(Arc<Broker>, Connection), Refusal> {
-        self.connect_unlisted(by, principal, vhost)
+    ) -> Result<Connection, Refusal> {
+        if self.services().connections().is_draining() {
+            return Err(Refusal::ShuttingDown);
+        }
+        self.log.check_available()?;
+        let host =
+            self.services().hosts().host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
+        Ok(self.sessions.connect_unlisted(by, principal, host))
     }
+}
+
+/// The warnings about a user or a policy: virtual host, name and text.
+fn warnings_of(command: &Command) -> Vec<(String, String, String)> {
+    let (vhost, name, texts): (&str, &str, Vec<String>) = match command {
+        Command::PutUser { name, tags: Some(tags), .. } => {
+            ("", name, tags.iter().take(MAX_NAMES).filter_map(|tag| Place::UserTag.warning(tag)).collect())
+        }
+        Command::PutPolicy { vhost, policy } | Command::PutOperatorPolicy { vhost, policy } => (
+            vhost,
+            &policy.name,
+            policy.other_keys.iter().filter_map(|(key, _)| Place::PolicyKey.warning(key)).collect(),
+        ),
+        _ => return Vec::new(),
+    };
+    texts.into_iter().map(|text| (vhost.to_owned(), name.to_owned(), text)).collect()
 }

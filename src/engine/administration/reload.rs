@@ -9,17 +9,18 @@
 //! - An object that is no longer declared is kept, because clients may use it.
 //! - Policies are replaced, and the affected queues are updated.
 
-use crate::broker::Broker;
+use crate::administration::apply::all_policies;
+use crate::administration::commit::MetadataLog;
 use crate::model::explain::explain;
-use crate::model::settings::{DeclaredHost, Settings};
+use crate::model::settings::{DEFAULT_HOST, DeclaredHost, Settings};
+use crate::queue::apply::apply_commands;
+use crate::services::Services;
+use crate::topology::decide::Decider;
 use crate::topology::virtual_host::VirtualHost;
 use crate::topology::virtual_hosts::Hosts;
-use fairlead_kernel::topology::{BadPattern, Policy, QueueDecision, Topology, TopologyCommand};
+use fairlead_kernel::topology::{BadPattern, QueueDecision, Topology, TopologyCommand};
 use fairlead_kernel::{ConnectionId, Refusal, Time};
 use std::sync::Arc;
-
-/// The virtual host that always exists.
-pub(crate) const DEFAULT_HOST: &str = "/";
 
 /// The owner of what the settings declare: no connection has this id.
 const SETTINGS_OWNER: ConnectionId = ConnectionId(0);
@@ -85,38 +86,30 @@ fn is_policies(command: &TopologyCommand) -> bool {
     matches!(command, TopologyCommand::SetPolicies(_))
 }
 
-impl Broker {
-    /// Take new settings, except the bounds of virtual hosts that exist. Open connections stay, even if their
-    /// user is gone.
-    ///
-    /// # Errors
-    /// Some declaration cannot be done. Nothing has changed then.
-    pub fn reload(&self, settings: Settings) -> Result<(), SettingsError> {
-        self.take_settings(settings, false)
-    }
+/// Applies the declarations of the configuration file.
+pub(crate) struct Configuration<'a>(pub(crate) &'a Services);
 
-    /// Take settings at a start, when virtual hosts are as clients have left them.
-    ///
-    /// # Errors
-    /// The settings contradict themselves, whatever clients have left.
-    pub(crate) fn take_first_settings(&self, settings: Settings) -> Result<(), SettingsError> {
-        self.take_settings(settings, true)
-    }
-
-    fn take_settings(&self, settings: Settings, first: bool) -> Result<(), SettingsError> {
-        let _reloading = self.hosts().lock_changes();
-        let now = self.clock().now();
+impl Configuration<'_> {
+    /// Applies new settings. With `first`, declarations that conflict with recovered objects are only logged.
+    pub(super) fn take_settings(
+        &self,
+        settings: Settings,
+        log: &dyn MetadataLog,
+        first: bool,
+    ) -> Result<(), SettingsError> {
+        let _reloading = self.0.hosts().lock_changes();
+        let now = self.0.clock().now();
         let default = DeclaredHost { name: DEFAULT_HOST.to_owned(), ..DeclaredHost::default() };
         let implied =
             (!settings.virtual_hosts.iter().any(|host| host.name == DEFAULT_HOST)).then_some(default);
-        let mut hosts = (**self.hosts().load()).clone();
+        let mut hosts = (**self.0.hosts().load()).clone();
         let others = self.other_hosts_with_policies(&hosts, &settings);
         let declared = implied.iter().chain(&settings.virtual_hosts).chain(&others);
         let declared: Vec<&DeclaredHost> = declared.collect();
         for host in &declared {
             hosts.entry(host.name.as_str().into()).or_insert_with_key(|name| {
                 let topology = Topology::new(settings.topology);
-                Arc::new(VirtualHost::new(Arc::clone(name), topology, self.store().cloned()))
+                Arc::new(VirtualHost::new(Arc::clone(name), topology, self.0.store().cloned()))
             });
         }
         for host in &declared {
@@ -127,21 +120,21 @@ impl Broker {
             }
             plan.check_refusals()?;
         }
-        self.hosts().publish(Arc::new(hosts.clone()));
+        self.0.hosts().publish(Arc::new(hosts.clone()));
         for host in &declared {
-            self.apply_declarations(&hosts[host.name.as_str()], host, now)?;
+            self.apply_declarations(&hosts[host.name.as_str()], host, log.declares_directly(), now)?;
         }
-        self.runtime().set_settings(settings);
-        self.user_administration().make_guest();
-        self.access_changed();
-        self.cluster().into_iter().for_each(|cluster| cluster.declare_soon(self));
+        self.0.runtime().set_settings(settings);
+        self.0.logins().make_guest();
+        self.0.metadata().access_changed();
+        log.settings_changed();
         Ok(())
     }
 
     /// Virtual hosts that the settings do not declare, and that have policies or are to have some.
     /// Administrators have made them all.
     fn other_hosts_with_policies(&self, hosts: &Hosts, settings: &Settings) -> Vec<DeclaredHost> {
-        let administered = self.metadata().load();
+        let administered = self.0.metadata().load();
         let is_declared = |name: &str| settings.virtual_hosts.iter().any(|host| host.name == name);
         let others = hosts.iter().filter(|(name, host)| {
             ***name != *DEFAULT_HOST
@@ -153,12 +146,11 @@ impl Broker {
 
     /// Plan the commands that bring `topology` to what the settings declare.
     fn plan(&self, declared: &DeclaredHost, topology: Topology) -> Result<Plan, SettingsError> {
-        let policies = declared.policies.iter().cloned().map(Policy::new).collect::<Result<_, _>>();
-        let of_file: Vec<Policy> =
+        let (vhost, settings, administered) =
+            (declared.name.as_str().into(), self.0.settings(), self.0.metadata().load());
+        let policies = all_policies(&administered, &declared.name, &declared.policies);
+        let policies =
             policies.map_err(|error| SettingsError::Pattern { host: declared.name.clone(), error })?;
-        // The last of several policies with one name is in force.
-        let mut policies = self.administered_policies(&declared.name);
-        policies.extend(of_file);
         let mut plan = Plan { commands: Vec::new(), topology, refused: Vec::new() };
         plan.add(TopologyCommand::SetPolicies(policies));
         let refused = |what, name: &str| {
@@ -174,15 +166,16 @@ impl Broker {
             let decided = plan.topology.decide_declare_exchange(name, Some(settings));
             plan.take(decided, refused("exchange", name));
         }
-        for (name, settings) in &declared.queues {
-            let id = self.queues().registry().next_id();
-            let typed = self.metadata().with_default_type(&declared.name, &plan.topology, name, settings);
-            let decided = plan.topology.decide_declare_queue(
-                name,
-                typed.as_ref().or(Some(settings)),
-                SETTINGS_OWNER,
-                id,
-            );
+        for (name, queue) in &declared.queues {
+            let decider = Decider {
+                vhost: &vhost,
+                topology: &plan.topology,
+                settings: &settings,
+                administered: &administered,
+                connection: SETTINGS_OWNER,
+            };
+            let (queue, id) = (decider.with_default_type(name, queue), self.0.queues().registry().next_id());
+            let decided = plan.topology.decide_declare_queue(name, Some(&queue), SETTINGS_OWNER, id);
             let decided = decided.map(|decision| match decision {
                 QueueDecision::Create(command) => Some(command),
                 QueueDecision::Existing(_) => None,
@@ -199,7 +192,7 @@ impl Broker {
     /// What the settings declare and each virtual host lacks, besides policies.
     pub(crate) fn missing_declarations(&self) -> Vec<(Arc<str>, Vec<TopologyCommand>)> {
         let missing = |declared: &DeclaredHost| {
-            let host = self.hosts().host(&declared.name)?;
+            let host = self.0.hosts().host(&declared.name)?;
             let Plan { mut commands, refused, .. } = self.plan(declared, (**host.topology()).clone()).ok()?;
             commands.retain(|command| !is_policies(command));
             if commands.is_empty() {
@@ -209,50 +202,24 @@ impl Broker {
             }
             Some((Arc::clone(host.name()), commands))
         };
-        self.settings().virtual_hosts.iter().filter_map(missing).collect()
-    }
-
-    /// Put the policies of administrators and of the settings in force in a virtual host.
-    pub(crate) fn renew_policies(&self, name: &str) {
-        let _reloading = self.hosts().lock_changes();
-        let policies =
-            self.settings().virtual_hosts.iter().find(|it| it.name == name).map(|it| it.policies.clone());
-        let declared = DeclaredHost {
-            name: name.to_owned(),
-            policies: policies.unwrap_or_default(),
-            ..DeclaredHost::default()
-        };
-        // This cannot fail: the patterns of the settings in force have been checked.
-        self.hosts().host(name).map(|host| self.apply_declarations(&host, &declared, self.clock().now()));
+        self.0.settings().virtual_hosts.iter().filter_map(missing).collect()
     }
 
     fn apply_declarations(
         &self,
         host: &Arc<VirtualHost>,
         declared: &DeclaredHost,
+        declares_directly: bool,
         now: Time,
     ) -> Result<(), SettingsError> {
-        let mut change = host.change();
-        let before = Arc::clone(&change.current);
-        let Plan { mut commands, refused, .. } = self.plan(declared, (*before).clone())?;
+        let change = host.change();
+        let Plan { mut commands, refused, .. } = self.plan(declared, (*change.current).clone())?;
         for refused in refused {
             // At a start, or when a client was quicker than the settings, it is too late to refuse them.
             tracing::warn!("{refused}; keeping the definition that clients created");
         }
-        if self.cluster().is_some() {
-            // The rest is proposed to the cluster.
-            commands.retain(is_policies);
-        }
-        change.prepare(commands.clone());
-        for command in &commands {
-            if let TopologyCommand::DeclareQueue { name, .. } = command {
-                self.queues().create_cell(host, &change.current, name, now);
-            }
-        }
-        change.publish();
-        let after = Arc::clone(&change.current);
-        drop(change);
-        self.queues().reconfigure_changed(&before, &after, now);
+        commands.retain(|command| declares_directly || is_policies(command));
+        apply_commands(self.0.queues(), host, change, commands, now);
         Ok(())
     }
 }

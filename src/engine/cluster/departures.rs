@@ -8,12 +8,13 @@
 use super::Cluster;
 use super::link::Fate;
 use super::link::wire::{Record, time_left};
-use crate::broker::Broker;
 use crate::cluster::link::peer::{Peer, Unconfirmed};
+use crate::cluster::owner_of;
 use crate::queue::cell::QueueCell;
 use crate::queue::leaving::{Leaving, conclude};
 use crate::queue::scratch::Scratch;
 use crate::runtime::Runtime;
+use crate::services::Services;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
@@ -103,7 +104,7 @@ impl Cluster {
         let is_retried = source.as_ref().is_some_and(|(_, leaving)| leaving.progress.taken_by.is_some());
         // A confirm covers all queues of its record. A message that may be sent again needs one for each target.
         let mut groups: BTreeMap<(NodeId, Option<QueueId>), Vec<Arc<QueueCell>>> = BTreeMap::new();
-        for (cell, home) in targets.iter().filter_map(|cell| Some((cell, cell.home?))) {
+        for (cell, home) in targets.iter().filter_map(|cell| Some((cell, owner_of(cell)?))) {
             groups.entry((home.node, is_retried.then(|| cell.id()))).or_default().push(Arc::clone(cell));
         }
         let (count, nodes) = (groups.len(), self.nodes.load());
@@ -131,10 +132,10 @@ impl Cluster {
     }
 
     /// Send what waits. Messages whose queues have gone need not wait for their node.
-    pub(crate) fn send_departures(&self, broker: &Broker, now: Time) {
+    pub(crate) fn send_departures(&self, services: &Services, now: Time) {
         let nodes = self.nodes.load();
         let is_gone =
-            |cell: &Arc<QueueCell>| nodes.has_gone(cell) || broker.queues().get(cell.id()).is_none();
+            |cell: &Arc<QueueCell>| nodes.has_gone(cell) || services.queues().get(cell.id()).is_none();
         let mut done = Vec::new();
         self.departures.0.lock().retain(|node, waiting| {
             match nodes.peers.get(node) {
@@ -145,13 +146,13 @@ impl Cluster {
             !waiting.is_empty()
         });
         let (staying, others) = done.into_iter().partition(|departure| departure.must_arrive);
-        self.conclude_departures(broker, staying, Fate::Refused, now);
-        self.conclude_departures(broker, others, Fate::Taken, now);
+        self.conclude_departures(services, staying, Fate::Refused, now);
+        self.conclude_departures(services, others, Fate::Taken, now);
     }
 
     pub(super) fn conclude_departures(
         &self,
-        broker: &Broker,
+        services: &Services,
         departures: Vec<Departure>,
         fate: Fate,
         now: Time,
@@ -164,7 +165,7 @@ impl Cluster {
                 .for_each(|it| all.entry(it.node).or_default().push_front(it));
         }
         for departure in departures {
-            broker.runtime().memory_changed(-departure.bytes());
+            services.runtime().memory_changed(-departure.bytes());
             let Some(source) = departure.source else { continue };
             for target in &departure.targets {
                 source.lock().1.progress.note(target.id(), fate == Fate::Taken);
@@ -172,12 +173,12 @@ impl Cluster {
             if let (Fate::Refused, false, Some(target)) =
                 (fate, departure.must_arrive, departure.targets.first())
             {
-                broker.queues().report_lost(target, 1, now);
+                services.queues().report_lost(target, 1, now);
             }
             let Some((cell, leaving)) = Arc::into_inner(source).map(Mutex::into_inner) else { continue };
             Scratch::with(|scratch| {
-                conclude(broker.queues(), &cell, vec![leaving], scratch, now);
-                broker.queues().follow_up(scratch, now);
+                conclude(services.queues(), &cell, vec![leaving], scratch, now);
+                services.queues().follow_up(scratch, now);
             });
         }
     }

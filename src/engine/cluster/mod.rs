@@ -8,25 +8,26 @@
 //! - `client`: requests, publishes and transactions of this node's clients
 //! - `departures`: messages that the broker itself sends to other nodes, such as dead letters
 //! - `format`: features that are unavailable until all nodes are upgraded
-//! - `exchange_home`: the sequencer node for exchanges that number or retain messages
+//! - `clustering`, `remote_queues`: the cluster's implementations of the other components' interfaces
 //!
 //! This module has no tasks or sockets: the cluster layer drives it through [`fairlead_cluster_api`].
 
 pub(crate) mod client;
+pub(crate) mod clustering;
 pub(crate) mod departures;
-mod exchange_home;
-mod format;
+pub(crate) mod format;
 pub(crate) mod link;
 pub(crate) mod map;
-mod remote_queues;
+pub(crate) mod remote_queues;
 
 #[cfg(feature = "fuzzing")]
 pub use link::fuzzing::decode_frame;
 
-use crate::broker::Broker;
 use crate::cluster::link::peer::Peer;
 use crate::queue::cell::QueueCell;
-use crate::store::startup::recovery::RecoveredQueues;
+use crate::queue::placement::{OwnerNode, Placement};
+use crate::services::Services;
+use crate::store::recovery::RecoveredQueues;
 use arc_swap::ArcSwap;
 use client::Ending;
 use departures::Departures;
@@ -62,7 +63,7 @@ pub struct NodeSettings {
 /// The state of a broker that is a node.
 pub(crate) struct Cluster {
     settings: NodeSettings,
-    /// Held while an entry is applied. Rank: above `Broker::reloading`.
+    /// Held while an entry is applied. Rank: above `VirtualHosts::lock_changes`.
     map: Mutex<Map>,
     pub(crate) nodes: ArcSwap<Nodes>,
     pub(crate) proposals: Proposals,
@@ -103,18 +104,21 @@ pub(crate) struct Nodes {
     ended: BTreeMap<NodeId, RunId>,
 }
 
-/// The home of a queue that lives on another node.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Home {
-    node: NodeId,
-    /// Whether the queue outlives the run that has declared it.
-    durable: bool,
-}
-
 impl Nodes {
     /// The other node on which a queue lives or has lived. That is the one that has numbered it.
     pub(crate) fn home_of(&self, queue: QueueId) -> Option<NodeId> {
         self.other_node_of(RunId::of_number(queue.0))
+    }
+
+    /// The sequencer, if that is another node. It is the node with the oldest incarnation, and routes for all exchanges
+    /// that number or retain messages.
+    ///
+    /// Exchange histories are not persistent, so the cluster metadata does not include them. Other nodes relay their
+    /// publishes to the sequencer, which confirms them when all queues have confirmed. The sequencer returns credit only
+    /// while it receives credit from the queues' owner nodes. With a single sequencer, two nodes never wait for each
+    /// other's credit in this way.
+    fn exchange_home(&self) -> Option<NodeId> {
+        self.other_node_of(self.oldest_run?)
     }
 
     fn other_node_of(&self, run: RunId) -> Option<NodeId> {
@@ -131,7 +135,8 @@ impl Nodes {
 
     /// Whether a proxy's queue has gone with its run.
     fn has_gone(&self, cell: &QueueCell) -> bool {
-        let ended = cell.home.filter(|home| !home.durable).and_then(|home| self.ended.get(&home.node));
+        let Placement::Node(OwnerNode { node, durable: false }) = cell.placement() else { return false };
+        let ended = self.ended.get(&node);
         ended.is_some_and(|ended| RunId::of_number(cell.id().0) <= *ended)
     }
 
@@ -171,12 +176,16 @@ impl Cluster {
         });
     }
 
+    pub(crate) fn has_joined(&self) -> bool {
+        *self.joined.borrow()
+    }
+
     pub(crate) fn is_following(&self) -> bool {
         self.following.load(Ordering::Acquire)
     }
 
     /// Why the cluster stops this node's publishers, if it does.
-    pub(crate) fn blocked(&self) -> Option<&'static str> {
+    pub(crate) fn blocking_reason(&self) -> Option<&'static str> {
         let nodes = self.nodes.load();
         let reason = if nodes.is_cut_off() {
             CUT_OFF
@@ -190,53 +199,28 @@ impl Cluster {
     /// Check that a connection has come in the present run, and may be served.
     pub(crate) fn admit(&self, connection: ConnectionId) -> Result<(), Refusal> {
         let run = self.nodes.load().run.as_ref().map(|(run, _)| *run);
-        let admitted = *self.joined.borrow() && run == Some(RunId::of_number(connection.0));
+        let admitted = self.has_joined() && run == Some(RunId::of_number(connection.0));
         if admitted { Ok(()) } else { Err(Unavailable::NotJoined.into()) }
     }
 
     /// Do what is due. Returns when to call again.
-    pub(crate) fn run_due(&self, broker: &Broker, now: Time) -> Time {
-        if self.has_blocked.swap(false, Ordering::SeqCst) && self.blocked().is_none() {
-            broker.connections().all().iter().for_each(|entry| entry.outbox.wake_reader());
+    pub(crate) fn run_due(&self, services: &Services, now: Time) -> Time {
+        if self.has_blocked.swap(false, Ordering::SeqCst) && self.blocking_reason().is_none() {
+            services.connections().wake_all();
         }
         let nodes = self.nodes.load();
         self.proposals.release(nodes.is_cut_off(), now);
-        self.propose_declarations(broker);
-        nodes.peers.values().for_each(|peer| peer.run_due(broker, now));
-        self.send_departures(broker, now);
+        self.propose_declarations(services);
+        nodes.peers.values().for_each(|peer| peer.run_due(services, now));
+        self.send_departures(services, now);
         now.after_milliseconds(if self.end_connections(now) { TICK } else { 2 })
     }
 }
 
-impl Broker {
-    /// Whether clients can be served. A node has to hear from its cluster first.
-    #[must_use]
-    pub fn has_joined(&self) -> bool {
-        self.cluster().is_none_or(|cluster| *cluster.joined.borrow())
-    }
-
-    /// Whether the broker is a node of a cluster.
-    #[must_use]
-    pub fn is_node(&self) -> bool {
-        self.cluster().is_some()
-    }
-
-    /// Wait until clients can be served.
-    pub async fn joined(&self) {
-        if let Some(cluster) = self.cluster() {
-            // This cannot fail: the sender lives as long as the broker.
-            let _ = cluster.joined.subscribe().wait_for(|joined| *joined).await;
-        }
-    }
-
-    /// Whether a queue lives, or has lived, in this broker.
-    pub(crate) fn is_home_of(&self, queue: QueueId) -> bool {
-        self.cluster().is_none_or(|cluster| cluster.nodes.load().home_of(queue).is_none())
-    }
-
-    /// The name of the other node on which a queue lives.
-    pub(crate) fn home_name(&self, cell: &QueueCell) -> Option<Arc<str>> {
-        let node = cell.home?.node;
-        self.cluster()?.nodes.load().names.get(&node).cloned()
+/// The other node that stores a queue, if it is not local.
+fn owner_of(cell: &QueueCell) -> Option<OwnerNode> {
+    match cell.placement() {
+        Placement::Local => None,
+        Placement::Node(owner) => Some(owner),
     }
 }

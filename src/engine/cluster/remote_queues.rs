@@ -3,18 +3,42 @@
 use super::Cluster;
 use super::departures::{Source, as_publish};
 use super::link::wire::Record;
+use crate::cluster::owner_of;
 use crate::queue::cell::QueueCell;
-use crate::queue::placement::RemoteQueues;
+use crate::queue::placement::{Placement, RemoteQueues};
 use crate::runtime::Runtime;
 use crate::topology::virtual_host::Change;
-use fairlead_kernel::Time;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::topology::TopologyCommand;
+use fairlead_kernel::{QueueId, Time};
 use std::sync::Arc;
 
 impl RemoteQueues for Cluster {
-    fn has_other_nodes(&self) -> bool {
+    fn is_local(&self, queue: QueueId) -> bool {
+        self.nodes.load().home_of(queue).is_none()
+    }
+
+    fn owner_name(&self, placement: Placement) -> Option<Arc<str>> {
+        match placement {
+            Placement::Local => None,
+            Placement::Node(owner) => self.nodes.load().names.get(&owner.node).cloned(),
+        }
+    }
+
+    fn confirms_later(&self) -> bool {
         true
+    }
+
+    fn journal_is_complete(&self) -> bool {
+        false
+    }
+
+    fn blocked(&self) -> Option<&'static str> {
+        self.blocking_reason()
+    }
+
+    fn announce_reply_address(&self, token: &str, queue: Option<QueueId>) {
+        self.propose_reply_address(token, queue);
     }
 
     fn is_cut_off(&self) -> bool {
@@ -39,7 +63,7 @@ impl RemoteQueues for Cluster {
     fn forward_last_message(&self, targets: &[Arc<QueueCell>], entry: &NewEntry<'_>, now: Time) {
         for peer in self.nodes.load().peers.values().filter(|peer| !peer.is_far_behind()) {
             let mut there = targets.to_vec();
-            there.retain(|cell| cell.home.is_some_and(|home| home.node == peer.node));
+            there.retain(|cell| owner_of(cell).is_some_and(|home| home.node == peer.node));
             if !there.is_empty() {
                 peer.publish([(as_publish(entry, now), None)].into_iter(), Record::publish_one(&there));
             }

@@ -1,11 +1,8 @@
 //! Details of one virtual host's queues, exchanges and bindings, for AMQP 0-10's management.
 
-use crate::broker::Broker;
-use crate::cluster::link::calls::Call;
+use crate::management::published::Reports;
 use crate::management::report::QueueReport;
-use crate::queue::scratch::Scratch;
 pub use crate::topology::exchange_traffic::ExchangeTraffic;
-use fairlead_kernel::Sequence;
 use fairlead_kernel::queue::GroupState;
 use fairlead_kernel::settings::{Binding, Destination, ExchangeSettings, MatchMode};
 use fairlead_kernel::topology::{ExchangeRecord, QueueRecord};
@@ -48,52 +45,18 @@ pub struct GroupDetails {
     pub groups: BTreeMap<Vec<u8>, GroupState>,
 }
 
-impl Broker {
-    /// The message groups of a queue. `None` if there is no such queue, or if its messages do not come in
-    /// groups.
-    #[must_use]
-    pub fn group_details(&self, vhost: &str, queue: &str) -> Option<GroupDetails> {
-        match self.call_home(&*self.find_queue(vhost, queue).ok()?, Call::Groups) {
-            Some(returned) => returned.ok()?.groups,
-            None => self.groups_here(vhost, queue),
-        }
-    }
-
-    pub(crate) fn groups_here(&self, vhost: &str, queue: &str) -> Option<GroupDetails> {
-        let id = self.hosts().host(vhost)?.topology().queue(queue)?.id();
-        let cell = self.queues().get(id)?;
-        let now = self.clock().now();
-        let mut look: Option<GroupDetails> = None;
-        let mut from = Some(Sequence(0));
-        while let Some(next) = from {
-            // Other tasks can use the queue between two steps.
-            from = Scratch::with(|scratch| {
-                let from = cell.enter(self.queues(), scratch, now, |q| {
-                    let header = q.queue.group_header()?;
-                    let look = look.get_or_insert_with(|| GroupDetails {
-                        header: header.to_owned(),
-                        ..GroupDetails::default()
-                    });
-                    q.queue.count_groups(next, &mut look.groups)
-                });
-                self.queues().follow_up(scratch, now);
-                from
-            });
-        }
-        look
-    }
-
+impl Reports {
     /// Wait briefly until every connection has described its present state.
     pub async fn connections_caught_up(&self) {
-        self.connections().wait_for_descriptions(PATIENCE).await;
+        self.services.connections().wait_for_descriptions(PATIENCE).await;
     }
 
     /// The queues of a virtual host, or only the one with that name.
     #[must_use]
     pub fn queue_details(&self, vhost: &str, name: Option<&str>) -> Vec<QueueDetails> {
-        let Some(host) = self.hosts().host(vhost) else { return Vec::new() };
+        let Some(host) = self.services.hosts().host(vhost) else { return Vec::new() };
         let topology = host.topology();
-        let queues = self.queues().load();
+        let queues = self.services.queues().load();
         let look = |record: &Arc<QueueRecord>| {
             let cell = queues.get(&record.id())?;
             let bindings = 1 + topology.bindings_of(record.name()).count() as u64;
@@ -108,7 +71,7 @@ impl Broker {
     /// The exchanges of a virtual host, or only the one with that name.
     #[must_use]
     pub fn exchange_details(&self, vhost: &str, name: Option<&str>) -> Vec<ExchangeDetails> {
-        let Some(host) = self.hosts().host(vhost) else { return Vec::new() };
+        let Some(host) = self.services.hosts().host(vhost) else { return Vec::new() };
         let topology = host.topology();
         let look = |record: &Arc<ExchangeRecord>| ExchangeDetails {
             name: Arc::clone(record.name()),
@@ -128,7 +91,7 @@ impl Broker {
     /// The bindings of a virtual host that lead to queues, including the default exchange's.
     #[must_use]
     pub fn queue_bindings(&self, vhost: &str) -> Vec<Binding> {
-        let Some(host) = self.hosts().host(vhost) else { return Vec::new() };
+        let Some(host) = self.services.hosts().host(vhost) else { return Vec::new() };
         let topology = host.topology();
         let implicit = topology.queues().map(|queue| Binding {
             source: String::new(),

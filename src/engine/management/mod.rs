@@ -2,14 +2,15 @@
 //!
 //! - `report`, `published`: the statistics for the HTTP API, the metrics and the command line, and their
 //!   collection
-//! - `counters`, `traffic`: counters
-//! - `samples`, `history`: statistics over time, and their rates
+//! - `samples`: statistics over time, and their rates
 //! - `details`: details of one virtual host, for AMQP 0-10 management
-//! - `events`, `emit`: events, and where they are raised
-//! - `operations`: purging and moving selected messages
+//! - `operations`, `selection`: operators' actions, such as purging and moving selected messages
+//! - `scan`: browsing a queue without changing it
 
 pub mod details;
 pub mod operations;
 pub(crate) mod published;
 pub mod report;
 pub mod samples;
+pub(crate) mod scan;
+pub(crate) mod selection;

@@ -1,23 +1,22 @@
 //! Builds the management reports from snapshots and published statistics, without locking a queue.
 
-use crate::broker::Broker;
 use crate::connections::{Description, Entry};
-use crate::management::operations::{Operated, Operation};
 use crate::management::report::{
-    BindingReport, BranchEnded, BranchReport, ChannelReport, ConnectionReport, ConsumerReport,
-    ExchangeReport, JournalReport, NotReady, Overview, Purged, QueueReport, Rates, Source,
+    BindingReport, ChannelReport, ConnectionReport, ConsumerReport, ExchangeReport, NotReady, Overview,
+    QueueReport, Rates,
 };
 use crate::management::samples::Samples;
 use crate::queue::cell::QueueCell;
+use crate::queue::figures::traffic::TotalTraffic;
 use crate::runtime::counters::Counter;
-use crate::store::snapshot::{Snapshot, SnapshotError};
+use crate::services::Services;
+use crate::store::figures::JournalReport;
 use crate::topology::virtual_host::VirtualHost;
+use crate::transaction::distributed::operator::BranchReport;
 use fairlead_journal::Space;
-use fairlead_kernel::branch::Xid;
-use fairlead_kernel::session::{CloseReason, Event, SettlementBounds};
+use fairlead_kernel::Time;
+use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::topology::QueueRecord;
-use fairlead_kernel::{Refusal, Time};
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -30,13 +29,22 @@ fn milliseconds(time: Time) -> u64 {
     time.0 / 1_000_000
 }
 
-impl Broker {
+/// Collects the reports for the HTTP API, the metrics and the command line.
+pub struct Reports {
+    pub(super) services: Arc<Services>,
+}
+
+impl Reports {
+    pub(crate) fn new(services: Arc<Services>) -> Reports {
+        Reports { services }
+    }
+
     fn all_hosts(&self) -> Vec<Arc<VirtualHost>> {
-        self.hosts().load().values().cloned().collect()
+        self.services.hosts().load().values().cloned().collect()
     }
 
     fn cells(&self) -> Vec<Arc<QueueCell>> {
-        self.queues().load().values().cloned().collect()
+        self.services.queues().load().values().cloned().collect()
     }
 
     pub(crate) fn queue_report(
@@ -48,9 +56,9 @@ impl Broker {
         let figures = &cell.figures;
         let history = figures.samples.lock().clone();
         let [_, _, published, delivered, _, acknowledged, _] = history.rates();
-        let owner = record.settings().exclusive.and_then(|id| self.connections().get(id));
+        let owner = record.settings().exclusive.and_then(|id| self.services.connections().get(id));
         QueueReport {
-            node: self.home_name(cell),
+            node: self.services.queues().remote().owner_name(cell.placement()),
             vhost: Arc::clone(host.name()),
             name: Arc::clone(record.name()),
             settings: Arc::clone(record.settings()),
@@ -85,8 +93,8 @@ impl Broker {
 
     /// Why publishers are stopped for the disk, if they are.
     fn disk_trouble(&self) -> Option<String> {
-        let (free, mark) = self.store()?.free_bytes_and_mark();
-        match self.runtime().pressure().disk() {
+        let (free, mark) = self.services.store()?.free_bytes_and_mark();
+        match self.services.runtime().pressure().disk() {
             Space::Enough => None,
             Space::Low => {
                 Some(format!("{free} bytes of disk space are free; publishers are blocked below {mark}"))
@@ -99,7 +107,7 @@ impl Broker {
 
     /// The open connections that have described themselves.
     fn described(&self) -> Vec<(Arc<Entry>, Arc<Description>)> {
-        let all = self.connections().all().into_iter();
+        let all = self.services.connections().all().into_iter();
         all.filter_map(|entry| entry.description.load_full().map(|description| (entry, description)))
             .collect()
     }
@@ -107,52 +115,59 @@ impl Broker {
     fn overview_of(&self, cells: &[Arc<QueueCell>]) -> Overview {
         let described = self.described();
         let sum = |figure: fn(&QueueCell) -> u64| cells.iter().map(|cell| figure(cell)).sum();
-        let (branches, branches_prepared) = self.coordinator().branches().counts();
+        let (branches, branches_prepared) = self.services.coordinator().branches().counts();
         let exchanges = self.all_hosts().iter().map(|host| host.topology().exchange_count() as u64).sum();
         Overview {
-            uptime_seconds: self.clock().now().since(self.clock().started()).as_secs(),
-            counters: Counter::ALL.iter().map(|counter| (*counter, self.counters().get(*counter))).collect(),
-            connections: self.connections().len() as u64,
-            connections_limit: self.settings().connections,
+            uptime_seconds: self.services.clock().now().since(self.services.clock().started()).as_secs(),
+            counters: Counter::ALL
+                .iter()
+                .map(|counter| (*counter, self.services.counters().get(*counter)))
+                .collect(),
+            connections: self.services.connections().len() as u64,
+            connections_limit: self.services.settings().connections,
             publishers: described.iter().filter(|(entry, _)| entry.messages().0 > 0).count() as u64,
             channels: described.iter().map(|(_, it)| it.sessions.len() as u64).sum(),
             consumers: sum(|cell| read(&cell.figures.consumers)),
-            queues: (cells.len() - self.queues().emptying_queues().len().min(cells.len())) as u64,
-            emptying_queues: self.queues().emptying_queues().len() as u64,
+            queues: (cells.len() - self.services.queues().emptying_queues().len().min(cells.len())) as u64,
+            emptying_queues: self.services.queues().emptying_queues().len() as u64,
             exchanges,
             messages_ready: sum(|cell| read(&cell.figures.ready)),
             messages_unacknowledged: sum(|cell| read(&cell.figures.unsettled)),
             branches,
             branches_prepared,
-            memory_used: self.runtime().memory().used(),
-            memory_limit: self.runtime().memory().stop_above(),
-            memory_alarm: self.runtime().pressure().memory(),
-            disk_alarm: self.runtime().pressure().disk() != Space::Enough,
+            memory_used: self.services.runtime().memory().used(),
+            memory_limit: self.services.runtime().memory().stop_above(),
+            memory_alarm: self.services.runtime().pressure().memory(),
+            disk_alarm: self.services.runtime().pressure().disk() != Space::Enough,
         }
     }
-}
 
-impl Source for Broker {
-    fn overview(&self) -> Overview {
+    /// Sums over the whole broker.
+    pub fn overview(&self) -> Overview {
         self.overview_of(&self.cells())
     }
 
-    fn own_overview(&self) -> Overview {
+    /// Like [`Reports::overview`], without the queues of other nodes, so that the sums of all nodes can be
+    /// added.
+    pub fn own_overview(&self) -> Overview {
         let mut cells = self.cells();
-        cells.retain(|cell| cell.home.is_none());
+        cells.retain(|cell| cell.is_local());
         self.overview_of(&cells)
     }
 
-    fn journal(&self) -> Option<JournalReport> {
-        self.store().map(|store| store.report())
+    /// The journal's figures; `None` for a broker in memory.
+    pub fn journal(&self) -> Option<JournalReport> {
+        self.services.store().map(|store| store.report())
     }
 
-    fn vhosts(&self) -> Vec<Arc<str>> {
-        self.hosts().load().keys().cloned().collect()
+    /// The names of all virtual hosts, in order.
+    pub fn vhosts(&self) -> Vec<Arc<str>> {
+        self.services.hosts().load().keys().cloned().collect()
     }
 
-    fn queues(&self) -> Vec<QueueReport> {
-        let queues = self.queues().load();
+    /// All queues, by virtual host and name.
+    pub fn queues(&self) -> Vec<QueueReport> {
+        let queues = self.services.queues().load();
         let mut reports = Vec::with_capacity(queues.size());
         for host in self.all_hosts() {
             for record in host.topology().queues() {
@@ -164,17 +179,20 @@ impl Source for Broker {
         reports
     }
 
-    fn queue(&self, vhost: &str, name: &str) -> Option<QueueReport> {
-        let host = self.hosts().host(vhost)?;
+    /// One queue.
+    pub fn queue(&self, vhost: &str, name: &str) -> Option<QueueReport> {
+        let host = self.services.hosts().host(vhost)?;
         let record = Arc::clone(host.topology().queue(name)?);
-        self.queues().get(record.id()).map(|cell| self.queue_report(&host, &record, &cell))
+        self.services.queues().get(record.id()).map(|cell| self.queue_report(&host, &record, &cell))
     }
 
-    fn sample(&self, samples: &Samples) -> Duration {
-        samples.take(self, self.clock().now()).since(self.clock().now())
+    /// Take a round of samples if one is due. Returns the time until the next.
+    pub fn sample(&self, samples: &Samples) -> Duration {
+        samples.take(&self.services, self.services.clock().now()).since(self.services.clock().now())
     }
 
-    fn exchanges(&self) -> Vec<ExchangeReport> {
+    /// All exchanges, by virtual host and name.
+    pub fn exchanges(&self) -> Vec<ExchangeReport> {
         let mut reports = Vec::new();
         for host in self.all_hosts() {
             reports.extend(host.topology().exchanges().map(|record| ExchangeReport {
@@ -188,7 +206,8 @@ impl Source for Broker {
         reports
     }
 
-    fn bindings(&self) -> Vec<BindingReport> {
+    /// All bindings, without the default exchange's implicit ones.
+    pub fn bindings(&self) -> Vec<BindingReport> {
         let mut reports = Vec::new();
         for host in self.all_hosts() {
             reports.extend(host.topology().bindings().map(|record| BindingReport {
@@ -199,7 +218,8 @@ impl Source for Broker {
         reports
     }
 
-    fn connections(&self) -> Vec<ConnectionReport> {
+    /// All connections, oldest first.
+    pub fn connections(&self) -> Vec<ConnectionReport> {
         let report = |(entry, it): (Arc<Entry>, Arc<Description>)| {
             let (bytes_in, bytes_out) = entry.bytes();
             let (messages_in, messages_out) = entry.messages();
@@ -228,7 +248,8 @@ impl Source for Broker {
         self.described().into_iter().map(report).collect()
     }
 
-    fn channels(&self) -> Vec<ChannelReport> {
+    /// All sessions.
+    pub fn channels(&self) -> Vec<ChannelReport> {
         let mut reports = Vec::new();
         for (entry, it) in self.described() {
             let name = entry.name();
@@ -253,7 +274,8 @@ impl Source for Broker {
         reports
     }
 
-    fn consumers(&self) -> Vec<ConsumerReport> {
+    /// All consumers.
+    pub fn consumers(&self) -> Vec<ConsumerReport> {
         let mut reports = Vec::new();
         for (entry, it) in self.described() {
             let name = entry.name();
@@ -263,7 +285,7 @@ impl Source for Broker {
                 connection: name.clone(),
                 peer: entry.endpoints.peer,
                 user: it.user.clone(),
-                timeout: self.of_queue(consumer.cell.id()),
+                timeout: self.services.queues().acknowledgement_timeouts().of_queue(consumer.cell.id()),
                 channel: consumer.session,
                 settings: Arc::clone(&consumer.settings),
                 active: consumer.is_active(),
@@ -273,26 +295,25 @@ impl Source for Broker {
         reports
     }
 
-    fn branches(&self) -> Vec<BranchReport> {
-        self.coordinator().branch_reports()
+    /// The prepared branches of distributed transactions, by virtual host and id.
+    pub fn branches(&self) -> Vec<BranchReport> {
+        self.services.coordinator().branch_reports()
     }
 
-    fn end_branch(&self, vhost: &str, xid: &Xid, commit: bool) -> Result<BranchEnded, Refusal> {
-        self.coordinator().end_branch_by_hand(vhost, xid, commit, self.clock().now())
-    }
-
-    fn not_ready(&self) -> Vec<NotReady> {
+    /// Why the broker cannot take work, or not all of it. The list is empty if it can.
+    pub fn not_ready(&self) -> Vec<NotReady> {
         let mut reasons = Vec::new();
-        if self.is_draining() {
+        if self.services.connections().is_draining() {
             let detail = "the broker is shutting down".to_owned();
             reasons.push(NotReady { keep_away: true, reason: "draining", detail });
         }
-        if self.runtime().pressure().memory() {
-            let (used, mark) = (self.runtime().memory().used(), self.runtime().memory().stop_above());
+        if self.services.runtime().pressure().memory() {
+            let (used, mark) =
+                (self.services.runtime().memory().used(), self.services.runtime().memory().stop_above());
             let detail = format!("messages use {used} bytes; publishers are blocked above {mark}");
             reasons.push(NotReady { keep_away: false, reason: "memory_alarm", detail });
         }
-        for detail in self.logins().tokens().map(|tokens| tokens.problems()).unwrap_or_default() {
+        for detail in self.services.logins().tokens().map(|tokens| tokens.problems()).unwrap_or_default() {
             reasons.push(NotReady { keep_away: false, reason: "token_keys", detail });
         }
         if let Some(detail) = self.disk_trouble() {
@@ -301,30 +322,9 @@ impl Source for Broker {
         reasons
     }
 
-    fn purge(&self, vhost: &str, queue: &str) -> Result<Purged, Refusal> {
-        let Operated { messages, recorded } = self.operate(vhost, queue, &Operation::default())?;
-        let waits = recorded.zip(self.store());
-        Ok(Purged { messages, on_disk: waits.map(|(position, store)| store.when_durable(position)) })
-    }
-
-    fn snapshot(&self, folder: &Path) -> Result<Snapshot, SnapshotError> {
-        self.snapshot_to(folder)
-    }
-
-    fn close_connections_of(&self, user: &str, reason: &str) -> Vec<String> {
-        let mut names = Vec::new();
-        for (entry, _) in self.described().iter().filter(|(_, it)| it.user == user) {
-            entry.outbox.send_urgently(Event::Close { reason: CloseReason::Operator(reason.to_owned()) });
-            names.push(entry.name());
-        }
-        names
-    }
-
-    fn close_connection(&self, name: &str, reason: &str) -> bool {
-        let found = self.connections().all().into_iter().find(|entry| entry.name() == name);
-        let Some(entry) = found else { return false };
-        let reason = CloseReason::Operator(reason.to_owned());
-        entry.outbox.send_urgently(Event::Close { reason });
-        true
+    /// The traffic of all queues since startup, including deleted ones.
+    #[must_use]
+    pub fn total_traffic(&self) -> TotalTraffic {
+        self.services.queues().deleted_queue_traffic().total_traffic(&self.services.queues().load())
     }
 }

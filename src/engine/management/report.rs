@@ -1,23 +1,20 @@
-//! Reports for operators: plain values, collected from published state without locking a queue.
-//!
-//! The HTTP API, the metrics and the command line read them through [`Source`], which also provides a few
-//! operator actions. The broker is its only implementation.
+//! Reports for operators: plain values, which [`Reports`] collects from published state without locking a
+//! queue.
 
 use crate::connections::Transactions;
-use crate::management::samples::{QueueHistory, Samples};
 use crate::runtime::counters::Counter;
-use crate::store::snapshot::{Snapshot, SnapshotError};
+use crate::runtime::history::QueueHistory;
 use crate::topology::exchange_traffic::ExchangeTraffic;
-use fairlead_kernel::branch::Xid;
+use fairlead_kernel::ConnectionId;
 use fairlead_kernel::settings::{Binding, ConsumerSettings, ExchangeSettings, QueueSettings};
-use fairlead_kernel::{ConnectionId, Refusal};
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::oneshot;
 
+pub use crate::management::published::Reports;
 pub use crate::queue::figures::traffic::{TotalTraffic, Traffic};
+pub use crate::store::figures::{Distribution, JournalReport};
+pub use crate::store::waiting_for_disk::{NotOnDisk, PendingWrite};
+pub use crate::transaction::distributed::operator::BranchReport;
 
 /// Sums over the whole broker.
 #[derive(Clone, Debug, Default)]
@@ -66,58 +63,6 @@ impl Overview {
     pub fn count(&self, wanted: Counter) -> u64 {
         self.counters.iter().find(|(counter, _)| *counter == wanted).map_or(0, |(_, count)| *count)
     }
-}
-
-/// How often a measured value was how large.
-#[derive(Clone, Debug, Default)]
-pub struct Distribution {
-    /// Upper bounds in order, each with the number of values that did not exceed it.
-    pub below: Vec<(f64, u64)>,
-    /// The number of values.
-    pub count: u64,
-    /// The sum of the values.
-    pub sum: f64,
-}
-
-/// Figures of the journal and its disk.
-#[derive(Clone, Debug, Default)]
-pub struct JournalReport {
-    /// Bytes written since the start.
-    pub written_bytes: u64,
-    /// Syncs since the start.
-    pub syncs: u64,
-    /// How long syncs took.
-    pub sync_seconds: Distribution,
-    /// Bytes that were written before each sync.
-    pub batch_bytes: Distribution,
-    /// Bytes that wait for the disk.
-    pub pending_bytes: u64,
-    /// Connections that are not read until less waits for the disk.
-    pub waiting_connections: u64,
-    /// The position before which everything is on disk.
-    pub durable_position: u64,
-    /// Segments that are written to.
-    pub active_segments: u64,
-    /// Segments that are full and needed.
-    pub sealed_segments: u64,
-    /// Segment files that are kept for reuse.
-    pub spare_segments: u64,
-    /// Records that are still needed.
-    pub live_records: u64,
-    /// About how many bytes these records have.
-    pub live_bytes: u64,
-    /// Bytes of all records in the segments, needed or not.
-    pub used_bytes: u64,
-    /// How long the start took to read the journal.
-    pub recovery_seconds: f64,
-    /// How many records the start has read.
-    pub recovery_records: u64,
-    /// Reads of messages that failed, or found damage, since the start.
-    pub read_errors: u64,
-    /// Free bytes of the disk.
-    pub free_bytes: u64,
-    /// Free bytes below which publishers are stopped.
-    pub free_mark: u64,
 }
 
 /// How fast the counts of a queue grow, in messages a second.
@@ -329,117 +274,4 @@ pub struct NotReady {
     pub reason: &'static str,
     /// The reason in words for people.
     pub detail: String,
-}
-
-/// The result of a purge.
-#[derive(Debug)]
-pub struct Purged {
-    pub(crate) messages: u64,
-    /// Gets a message when the purge is on disk; `None` if there is nothing to wait for.
-    pub(crate) on_disk: Option<oneshot::Receiver<()>>,
-}
-
-impl Purged {
-    /// Wait until a restart would not bring the messages back. Returns how many there were.
-    ///
-    /// # Errors
-    /// The broker has ended before that was on disk.
-    pub async fn on_disk(self) -> Result<u64, NotOnDisk> {
-        match self.on_disk {
-            Some(told) => told.await.map(|()| self.messages).map_err(|_| NotOnDisk),
-            None => Ok(self.messages),
-        }
-    }
-}
-
-/// A prepared branch of a distributed transaction.
-#[derive(Clone, Debug)]
-pub struct BranchReport {
-    /// The virtual host.
-    pub vhost: Arc<str>,
-    /// The branch's id.
-    pub xid: Xid,
-    /// Queues that hold parts of the branch.
-    pub queues: Vec<Arc<str>>,
-    /// Bytes that are counted for the branch.
-    pub bytes: u64,
-}
-
-/// The result of ending a branch.
-#[derive(Debug)]
-pub struct BranchEnded {
-    /// Gets a message when the end is on disk; `None` if there is nothing to wait for.
-    pub(crate) on_disk: Option<oneshot::Receiver<()>>,
-}
-
-impl BranchEnded {
-    /// Wait until a restart would not find the branch again.
-    ///
-    /// # Errors
-    /// The broker has ended before that was on disk.
-    pub async fn on_disk(self) -> Result<(), NotOnDisk> {
-        match self.on_disk {
-            Some(told) => told.await.map_err(|_| NotOnDisk),
-            None => Ok(()),
-        }
-    }
-}
-
-/// The broker has ended before something was on disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the broker stopped before the change was written to disk: the outcome is unknown")]
-pub struct NotOnDisk;
-
-/// What management can read from the broker, and do to it.
-pub trait Source: Send + Sync + 'static {
-    /// Sums over the whole broker.
-    fn overview(&self) -> Overview;
-    /// The same without the queues of other nodes, so that the sums of all nodes can be added.
-    fn own_overview(&self) -> Overview {
-        self.overview()
-    }
-    /// The journal's figures; `None` for a broker in memory.
-    fn journal(&self) -> Option<JournalReport>;
-    /// The names of all virtual hosts, in order.
-    fn vhosts(&self) -> Vec<Arc<str>>;
-    /// All queues, by virtual host and name.
-    fn queues(&self) -> Vec<QueueReport>;
-    /// One queue.
-    fn queue(&self, vhost: &str, name: &str) -> Option<QueueReport>;
-    /// Take a round of samples if one is due. Returns the time until the next.
-    fn sample(&self, samples: &Samples) -> Duration;
-    /// All exchanges, by virtual host and name.
-    fn exchanges(&self) -> Vec<ExchangeReport>;
-    /// All bindings, without the default exchange's implicit ones.
-    fn bindings(&self) -> Vec<BindingReport>;
-    /// All connections, oldest first.
-    fn connections(&self) -> Vec<ConnectionReport>;
-    /// All sessions.
-    fn channels(&self) -> Vec<ChannelReport>;
-    /// All consumers.
-    fn consumers(&self) -> Vec<ConsumerReport>;
-    /// The prepared branches of distributed transactions, by virtual host and id.
-    fn branches(&self) -> Vec<BranchReport>;
-    /// Why the broker cannot take work, or not all of it. The list is empty if it can.
-    fn not_ready(&self) -> Vec<NotReady>;
-    /// Drop a queue's ready messages.
-    ///
-    /// # Errors
-    /// There is no such queue or virtual host.
-    fn purge(&self, vhost: &str, queue: &str) -> Result<Purged, Refusal>;
-    /// Copy the data folder to an empty folder, on which another broker can start. Blocks as long as that
-    /// takes.
-    ///
-    /// # Errors
-    /// The folder is not empty, or the disk has failed.
-    fn snapshot(&self, folder: &Path) -> Result<Snapshot, SnapshotError>;
-    /// Commit a prepared branch, or roll it back, in place of its transaction manager.
-    ///
-    /// # Errors
-    /// There is no such branch or virtual host, or the branch is not prepared.
-    fn end_branch(&self, vhost: &str, xid: &Xid, commit: bool) -> Result<BranchEnded, Refusal>;
-    /// Close a connection by name, and tell its client why. Returns false if there is no such connection.
-    fn close_connection(&self, name: &str, reason: &str) -> bool;
-    /// Close all connections of a user. Returns their names.
-    fn close_connections_of(&self, user: &str, reason: &str) -> Vec<String>;
 }

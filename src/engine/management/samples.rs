@@ -4,10 +4,10 @@
 //! sampling adds no cost per message. Objects of one kind share a fixed memory budget: the more of them are
 //! busy, the shorter their histories are.
 
-use crate::broker::Broker;
 use crate::runtime::counters::Counter;
-pub use crate::runtime::history::{History, RETENTION};
+pub use crate::runtime::history::{History, QueueHistory, RETENTION};
 use crate::runtime::history::{Round, TICK_SECONDS, tick_of};
+use crate::services::Services;
 use fairlead_kernel::{ConnectionId, Time};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -15,9 +15,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Ready and unacknowledged messages; then published, delivered, delivered to be acknowledged, acknowledged
-/// and redelivered ones.
-pub type QueueHistory = History<7>;
 /// What came in and what went out: messages of an exchange, or bytes of a connection.
 pub type FlowHistory = History<2>;
 
@@ -131,15 +128,15 @@ impl Samples {
     }
 
     /// Make the round of this tick, unless it was made. Returns when the next one is due.
-    pub(crate) fn take(&self, broker: &Broker, now: Time) -> Time {
+    pub(crate) fn take(&self, services: &Services, now: Time) -> Time {
         let kept = &mut *self.kept.lock();
         let round = Round { tick: tick_of(now), previous: kept.last };
         if kept.last < Some(round.tick) {
             kept.last = Some(round.tick);
-            kept.sample_exchanges(broker, round);
-            kept.sample_queues(broker, round);
-            kept.sample_connections(broker, round);
-            kept.sample_sums(broker, round);
+            kept.sample_exchanges(services, round);
+            kept.sample_queues(services, round);
+            kept.sample_connections(services, round);
+            kept.sample_sums(services, round);
         }
         Time(0).after(Duration::from_secs((round.tick + 1) * TICK_SECONDS))
     }
@@ -151,9 +148,9 @@ fn add<const N: usize>(sums: &mut [u64; N], values: [u64; N]) {
 
 impl Kept {
     /// This also finds which virtual hosts there are.
-    fn sample_exchanges(&mut self, broker: &Broker, round: Round) {
+    fn sample_exchanges(&mut self, services: &Services, round: Round) {
         self.of_exchanges.divide(OTHER_BYTES);
-        let hosts = broker.hosts().load();
+        let hosts = services.hosts().load();
         self.hosts.retain(|name, _| hosts.contains_key(name));
         for host in hosts.values() {
             let kept = self.hosts.entry(Arc::clone(host.name())).or_default();
@@ -175,10 +172,10 @@ impl Kept {
         }
     }
 
-    fn sample_queues(&mut self, broker: &Broker, round: Round) {
+    fn sample_queues(&mut self, services: &Services, round: Round) {
         self.of_queues.divide(QUEUE_BYTES);
         self.hosts.values_mut().for_each(|host| host.messages[..2].fill(0));
-        for cell in broker.queues().load().values() {
+        for cell in services.queues().load().values() {
             let it = &cell.figures;
             let now = [
                 &it.ready,
@@ -201,9 +198,9 @@ impl Kept {
         }
     }
 
-    fn sample_connections(&mut self, broker: &Broker, round: Round) {
+    fn sample_connections(&mut self, services: &Services, round: Round) {
         self.of_connections.divide(OTHER_BYTES);
-        for entry in broker.connections().all() {
+        for entry in services.connections().all() {
             let Some(host) = entry.vhost.get().and_then(|host| self.hosts.get_mut(host.name())) else {
                 continue;
             };
@@ -213,7 +210,7 @@ impl Kept {
         self.connections.retain(|_, history| history.last_tick() == round.tick);
     }
 
-    fn sample_sums(&mut self, broker: &Broker, round: Round) {
+    fn sample_sums(&mut self, services: &Services, round: Round) {
         self.of_hosts.divide(OTHER_BYTES);
         let mut lengths = [0; 2];
         for host in self.hosts.values_mut() {
@@ -222,12 +219,12 @@ impl Kept {
             add(&mut lengths, [host.messages[0], host.messages[1]]);
         }
         self.broker.lengths.record(round, lengths, MOST_BYTES);
-        let counters = std::array::from_fn(|number| broker.counters().get(Counter::ALL[number]));
+        let counters = std::array::from_fn(|number| services.counters().get(Counter::ALL[number]));
         self.broker.counters.record(round, counters, 8 * MOST_BYTES);
-        let journal = broker.store().map(|store| store.report()).unwrap_or_default();
-        let connections = broker.connections().len() as u64;
+        let journal = services.store().map(|store| store.report()).unwrap_or_default();
+        let connections = services.connections().len() as u64;
         let node = [
-            broker.runtime().memory().used(),
+            services.runtime().memory().used(),
             connections,
             journal.free_bytes,
             journal.written_bytes,

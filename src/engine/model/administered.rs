@@ -5,9 +5,8 @@
 //! the next state from it, both at run time and during recovery. Replaying records twice, in order, gives the
 //! same state.
 
-use crate::access::limits::{Holder, Limit};
-use crate::administration::TopicPermission;
-use crate::administration::annotations::AnnotationKey;
+use crate::model::access::{Holder, Limit, NO_LIMIT, TopicPermission};
+use crate::model::settings::Settings;
 use fairlead_auth::scram::Verifiers;
 use fairlead_auth::{GUEST, PasswordHash};
 use fairlead_kernel::QueueId;
@@ -265,6 +264,17 @@ impl AdministeredState {
             from.take_while(move |((of, _), _)| **of == *host).map(move |(_, policy)| (kind, policy))
         })
     }
+
+    /// The user with this name. The built-in guest does not exist if the configuration file defines users.
+    pub(crate) fn user(&self, settings: &Settings, name: &str) -> Option<&Arc<User>> {
+        self.users.get(name).filter(|user| settings.authentication.built_in_guest || !user.built_in)
+    }
+
+    /// The value of a limit, or [`NO_LIMIT`]. The configuration file takes precedence.
+    pub(crate) fn limit(&self, settings: &Settings, holder: &Holder, limit: Limit) -> u64 {
+        let key = (holder.clone(), limit);
+        settings.access.limits.get(&key).or_else(|| self.limits.get(&key)).copied().unwrap_or(NO_LIMIT)
+    }
 }
 
 fn set<K: Ord, V>(map: &mut RedBlackTreeMapSync<K, V>, key: K, value: Option<V>) {
@@ -279,4 +289,15 @@ fn remove_where<K: Ord + Clone, V>(map: &mut RedBlackTreeMapSync<K, V>, gone: im
     for key in &keys {
         map.remove_mut(key);
     }
+}
+
+/// What an annotation is about. This is part of the journal's format.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AnnotationKey {
+    /// The purpose and the kind of object, for example `owner/queues`.
+    pub topic: Arc<str>,
+    /// The object's virtual host, or empty. The annotation is deleted with the virtual host.
+    pub vhost: Arc<str>,
+    /// The object's name.
+    pub name: Arc<str>,
 }

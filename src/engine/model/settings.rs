@@ -1,9 +1,9 @@
 //! The broker's settings, passed in at startup and at each reload. Their syntax is already validated.
 
-use crate::access::DeclaredAccess;
+use crate::model::access::DeclaredAccess;
 use fairlead_auth::Authentication;
 use fairlead_kernel::settings::{Binding, ExchangeSettings, QueueSettings};
-use fairlead_kernel::topology::{PolicyDefinition, TopologyBounds};
+use fairlead_kernel::topology::{PolicyDefinition, PolicyKind, TopologyBounds};
 
 /// Settings of a broker. [`crate::Broker::reload`] says which of them a running broker takes.
 #[derive(Clone, Debug, PartialEq)]
@@ -79,3 +79,19 @@ pub struct DeclaredHost {
     /// All policies of the virtual host.
     pub policies: Vec<PolicyDefinition>,
 }
+
+impl Settings {
+    /// What the settings declare in a virtual host.
+    pub(crate) fn host(&self, name: &str) -> Option<&DeclaredHost> {
+        self.virtual_hosts.iter().find(|host| host.name == name)
+    }
+
+    /// Whether the settings define this policy, so that administrators cannot change it.
+    pub(crate) fn has_policy(&self, vhost: &str, kind: PolicyKind, name: &str) -> bool {
+        kind == PolicyKind::Regular
+            && self.host(vhost).is_some_and(|host| host.policies.iter().any(|it| it.name == name))
+    }
+}
+
+/// The virtual host that always exists.
+pub(crate) const DEFAULT_HOST: &str = "/";

@@ -7,15 +7,15 @@
 //! connections, and records the remaining work in the [`Scratch`].
 
 use super::Queues;
-use crate::cluster::Home;
 use crate::queue::consumers::session_window::SessionWindows;
-use crate::queue::delayed_confirms::{DelayedConfirms, WAITING_MOST};
+use crate::queue::delayed_confirms::{DelayedConfirms, WAITING_MOST, release_confirms};
 use crate::queue::figures::Figures;
+use crate::queue::paging::ReadRequest;
+use crate::queue::placement::{OwnerNode, Placement};
 use crate::queue::scratch::{KEEP, Scratch};
 use crate::runtime::counters::Counter;
 use crate::runtime::janitor::Deadline;
 use crate::runtime::outbox::Outbox;
-use crate::store::paging::ReadRequest;
 use crate::store::queue_log::Log;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::effect::{Attached, DeadLetter, DeliveryBatch, DeliveryCursor, Effects, Flow, Slot};
@@ -37,8 +37,7 @@ pub(crate) struct QueueCell {
     id: QueueId,
     pub(crate) name: Arc<str>,
     pub(crate) host: Arc<VirtualHost>,
-    /// Where the queue lives, if this is its proxy on another node.
-    pub(crate) home: Option<Home>,
+    placement: Placement,
     /// Rank: queue. Leaves may be locked under this lock.
     inner: Mutex<Inner>,
     pub(crate) figures: Figures,
@@ -114,7 +113,7 @@ impl QueueCell {
         QueueCell {
             id,
             host,
-            home: None,
+            placement: Placement::Local,
             inner: Mutex::new(Inner {
                 queue,
                 links: Vec::new(),
@@ -137,12 +136,14 @@ impl QueueCell {
         queues: &Queues,
         (id, name): (QueueId, Arc<str>),
         host: &Arc<VirtualHost>,
-        home: Home,
+        owner: OwnerNode,
     ) -> Arc<QueueCell> {
         let (settings, now) = (QueueSettings::default(), Time(0));
         let queue = Queue::new(id, name, &settings, &settings.limits, *queues.runtime.readers(), now);
-        let cell =
-            Arc::new(QueueCell { home: Some(home), ..QueueCell::new(queue, Log::Memory, Arc::clone(host)) });
+        let cell = Arc::new(QueueCell {
+            placement: Placement::Node(owner),
+            ..QueueCell::new(queue, Log::Memory, Arc::clone(host))
+        });
         // This cannot fail: the queue is new.
         let _ = Scratch::with(|scratch| {
             cell.enter(queues, scratch, now, |q| q.queue.delete_outright(&mut q.turn))
@@ -152,6 +153,16 @@ impl QueueCell {
 
     pub(crate) fn id(&self) -> QueueId {
         self.id
+    }
+
+    #[inline]
+    pub(crate) fn placement(&self) -> Placement {
+        self.placement
+    }
+
+    #[inline]
+    pub(crate) fn is_local(&self) -> bool {
+        matches!(self.placement, Placement::Local)
     }
 
     /// Take one step on the queue, with all that has to be done before the next.
@@ -174,7 +185,7 @@ impl QueueCell {
         inner.log.after_step(&mut inner.queue);
         let memory = inner.memory_now();
         let grown = memory - std::mem::replace(&mut inner.memory, memory);
-        let redelivered = if self.home.is_none() { self.figures.publish(&inner.queue, memory) } else { 0 };
+        let redelivered = if self.is_local() { self.figures.publish(&inner.queue, memory) } else { 0 };
         let waiting = inner.take_delayed_confirms();
         drop(guard);
         if redelivered > 0 {
@@ -184,7 +195,7 @@ impl QueueCell {
         scratch.wake();
         self.note_effects(queues, scratch);
         if !waiting.is_empty() {
-            crate::queue::delayed_confirms::release_confirms(queues, waiting);
+            release_confirms(queues, waiting);
         }
         result
     }
@@ -281,14 +292,14 @@ impl QueueCell {
             scratch.crossings.extend(crossings.into_iter().map(|crossing| (Arc::clone(self), crossing)));
         }
         let effects = &mut scratch.effects;
-        if let Some(store) = &queues.store {
+        if queues.store.is_some() {
             if !effects.fetches.is_empty() {
-                store
+                queues
                     .read_requests
                     .add(Arc::clone(self), ReadRequest::Messages(std::mem::take(&mut effects.fetches)));
             }
             if let Some(page) = effects.page {
-                store.read_requests.add(Arc::clone(self), ReadRequest::Page(page));
+                queues.read_requests.add(Arc::clone(self), ReadRequest::Page(page));
             }
         }
         // A queue that a session owns is deleted only after the session's end.

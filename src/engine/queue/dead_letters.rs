@@ -92,7 +92,7 @@ impl Queues {
             .collect();
         let mut targets: BTreeMap<QueueId, (Arc<QueueCell>, Vec<usize>)> = BTreeMap::new();
         for (index, attempt) in attempts.iter().enumerate() {
-            for cell in attempt.targets.iter().filter(|cell| cell.home.is_none()) {
+            for cell in attempt.targets.iter().filter(|cell| cell.is_local()) {
                 targets.entry(cell.id()).or_insert_with(|| (Arc::clone(cell), Vec::new())).1.push(index);
             }
         }
@@ -108,7 +108,7 @@ impl Queues {
                 cause: Cause::Death(letter.reason),
                 progress,
             });
-            let leaving = match targets.iter().any(|cell| cell.home.is_some()) {
+            let leaving = match targets.iter().any(|cell| !cell.is_local()) {
                 true => {
                     self.depart(
                         &targets,

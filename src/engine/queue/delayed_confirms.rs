@@ -8,13 +8,11 @@
 //! This applies only to AMQP 0-10 sessions, where a broker slows a publisher down by completing transfers
 //! late. An AMQP 0-9-1 publisher would treat a late confirm as a lost message and publish it again.
 
-use crate::connections::Entry;
 use crate::queue::Queues;
 use crate::queue::cell::QueueCell;
 use crate::queue::scratch::BatchScratch;
-use crate::runtime::counters::Counter;
-use crate::session::Connection;
-use crate::session::publish::batch::Batch;
+use crate::runtime::counters::{Counter, Counters};
+use crate::runtime::outbox::Outbox;
 use fairlead_journal::Position;
 use fairlead_kernel::session::{Event, Publish};
 use fairlead_kernel::{Origin, SessionId};
@@ -27,7 +25,7 @@ pub(crate) const WAITING_MOST: usize = 65_536;
 /// Confirms of one session that wait, as a range of numbers.
 #[derive(Debug)]
 pub(crate) struct DelayedConfirms {
-    entry: Arc<Entry>,
+    outbox: Arc<Outbox>,
     session: SessionId,
     from: u64,
     to: u64,
@@ -109,44 +107,47 @@ impl BatchScratch {
     }
 }
 
-impl Connection {
-    /// Have confirms wait at their queues. Those whose queues have room by now become events of the batch.
-    #[cold]
-    pub(crate) fn delay_confirms(
-        &mut self,
-        to_delay: Vec<ConfirmsToDelay>,
-        position: Option<Position>,
-        batch: &mut Batch<'_, '_>,
-    ) {
-        for ConfirmsToDelay { session, from, to, cells } in to_delay {
-            let ended = Arc::clone(self.session(session).ended.get_or_insert_default());
-            let waiting = Arc::new(DelayedConfirms {
-                entry: Arc::clone(&self.entry),
-                session,
-                from,
-                to,
-                ended,
-                position,
-                holders: AtomicUsize::new(cells.len() + 1),
-            });
-            for cell in &cells {
-                if cell.delay_confirms(&waiting) {
-                    self.broker.counters().add(Counter::ConfirmsDelayed, to - from + 1);
-                } else {
-                    waiting.release();
-                }
-            }
-            if waiting.release() {
-                batch.events.push(waiting.event());
-            }
-        }
-    }
-}
-
 /// Tell confirms that a queue has released, once all their holders have. No lock may be held.
 #[cold]
 pub(crate) fn release_confirms(queues: &Queues, waiting: Vec<Arc<DelayedConfirms>>) {
     for waiting in waiting.into_iter().filter(|waiting| waiting.release() && !waiting.is_abandoned()) {
-        queues.tell_when_durable(&waiting.entry, waiting.position, waiting.event());
+        queues.tell_when_durable(&waiting.outbox, waiting.position, waiting.event());
+    }
+}
+
+impl ConfirmsToDelay {
+    pub(crate) fn session(&self) -> SessionId {
+        self.session
+    }
+
+    /// Makes the confirms wait at their queues, and for the journal to reach `position`. Returns them if all
+    /// queues have capacity by now. `ended` is set when their session ends.
+    #[cold]
+    pub(crate) fn delay(
+        self,
+        counters: &Counters,
+        outbox: &Arc<Outbox>,
+        ended: Arc<AtomicBool>,
+        position: Option<Position>,
+    ) -> Option<Event> {
+        let ConfirmsToDelay { session, from, to, cells } = self;
+        let holders = AtomicUsize::new(cells.len() + 1);
+        let waiting = Arc::new(DelayedConfirms {
+            outbox: Arc::clone(outbox),
+            session,
+            from,
+            to,
+            ended,
+            position,
+            holders,
+        });
+        for cell in &cells {
+            if cell.delay_confirms(&waiting) {
+                counters.add(Counter::ConfirmsDelayed, to - from + 1);
+            } else {
+                waiting.release();
+            }
+        }
+        waiting.release().then(|| waiting.event())
     }
 }

@@ -172,7 +172,7 @@ impl Queues {
                 self.remove_cell(&cell);
             } else if if_unused
                 && cell.with_log(|queue, _| {
-                    let may_wait = self.remote.has_other_nodes() || queue.keeps_dead_letters();
+                    let may_wait = self.remote.confirms_later() || queue.keeps_dead_letters();
                     may_wait && queue.limits().expires.is_some() && queue.leaving().messages > 0
                 })
             {
@@ -198,19 +198,15 @@ impl Queues {
     /// Delete a queue with its virtual host, whoever uses it, even if it is emptying: nobody is to get its
     /// messages. Returns how many ready messages go.
     pub(crate) fn delete_outright(&self, cell: &Arc<QueueCell>, actor: Option<Actor>, now: Time) -> u64 {
-        if cell.home.is_some() {
+        if !cell.is_local() {
             self.registry.remove(cell.id());
             self.acknowledgement_timeouts.set(cell.id(), None);
             return 0;
         }
         let mut held = 0;
-        let deleted = Scratch::with(|scratch| {
-            let deleted = cell.enter(self, scratch, now, |q| {
-                held = q.queue.depth().messages;
-                q.queue.delete_outright(&mut q.turn)
-            });
-            self.follow_up(scratch, now);
-            deleted
+        let deleted = self.step(cell, now, |q| {
+            held = q.queue.depth().messages;
+            q.queue.delete_outright(&mut q.turn)
         });
         // Somebody else has deleted and counted it.
         let Ok(messages) = deleted else { return 0 };
@@ -235,12 +231,7 @@ impl Queues {
 
     /// Go on with an emptying queue that a start has found. It is listed already.
     pub(crate) fn resume_emptying(&self, cell: &Arc<QueueCell>, now: Time) {
-        Scratch::with(|scratch| {
-            cell.enter(self, scratch, now, |q| {
-                // No other task knows of the queue yet, so this cannot fail.
-                let _ = q.queue.resume_emptying(&mut q.turn);
-            });
-            self.follow_up(scratch, now);
-        });
+        // No other task knows of the queue yet, so this cannot fail.
+        let _ = self.step(cell, now, |q| q.queue.resume_emptying(&mut q.turn));
     }
 }

@@ -1,14 +1,17 @@
 //! All queues of the broker.
 //!
-//! - `cell`: one queue behind its lock
-//! - `registry`: the queues by id
-//! - `follow_up`: the work that follows a step on a queue, after its lock is released
+//! - `cell`, `registry`: one queue behind its lock, and the queues by id
+//! - `placement`: where a queue is stored, and the interface to other nodes
+//! - `apply`: applies topology commands to queues
+//! - `follow_up`, `scratch`: the work that follows a step on a queue, after its lock is released
 //! - `dead_letters`, `leaving`: messages on their way to other queues
 //! - `deletion`: deletes queues
-//! - `remote`: the interface to queues on other nodes
-//! - `figures`, `rates`: statistics that are read without a lock
-//! - `requests`, `owned`: the queue requests of sessions
+//! - `paging`: loads messages that are only on disk
+//! - `delayed_confirms`: producer flow control
+//! - `consumers`: timeouts, session windows, and the queues outside the topology
+//! - `figures`: statistics that are read without a lock
 
+pub(crate) mod apply;
 pub(crate) mod cell;
 pub(crate) mod consumers;
 pub(crate) mod dead_letters;
@@ -17,20 +20,21 @@ pub(crate) mod deletion;
 pub(crate) mod figures;
 pub(crate) mod follow_up;
 pub(crate) mod leaving;
-pub(crate) mod owned;
+pub(crate) mod paging;
 pub(crate) mod placement;
-pub(crate) mod rates;
 pub(crate) mod registry;
-pub(crate) mod requests;
 pub(crate) mod scratch;
 
-use crate::connections::Entry;
 use crate::queue::consumers::acknowledgement_timeouts::AcknowledgementTimeouts;
+use crate::queue::consumers::internal::InternalQueue;
+use crate::queue::consumers::reply_to::ReplyAddresses;
 use crate::queue::figures::traffic::DeletedQueueTraffic;
+use crate::queue::paging::{Pager, ReadRequests};
 use crate::queue::placement::RemoteQueues;
 use crate::queue::scratch::Scratch;
 use crate::runtime::Runtime;
 use crate::runtime::counters::Counter;
+use crate::runtime::janitor::Janitor;
 use crate::runtime::log_limit::LogLimit;
 use crate::runtime::outbox::Outbox;
 use crate::store::Store;
@@ -45,15 +49,15 @@ use fairlead_journal::Position;
 use fairlead_kernel::command::{CommandLog, NewEntry};
 use fairlead_kernel::queue::Queue;
 use fairlead_kernel::session::Event;
-use fairlead_kernel::settings::Limits;
+use fairlead_kernel::settings::{Limits, QueueSettings};
 use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{QueueId, Time};
 use leaving::Leaving;
 use parking_lot::Mutex;
 use registry::{QueueMap, QueueRegistry};
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// The most queues that the timer task handles in one iteration.
 pub(crate) const TURN: usize = 256;
@@ -78,6 +82,11 @@ pub(crate) struct Queues {
     deleted_queue_traffic: DeletedQueueTraffic,
     /// The next transaction number.
     transactions: AtomicU64,
+    replies: ReplyAddresses,
+    internal: OnceLock<InternalQueue>,
+    read_requests: ReadRequests,
+    /// Recovered queues that must not act until all their settings are applied. Rank: leaf.
+    paused: Mutex<Vec<Arc<QueueCell>>>,
 }
 
 impl Queues {
@@ -99,6 +108,10 @@ impl Queues {
             refused_dead_letters: LogLimit::default(),
             deleted_queue_traffic: DeletedQueueTraffic::default(),
             transactions: AtomicU64::new(1),
+            replies: ReplyAddresses::default(),
+            internal: OnceLock::new(),
+            read_requests: ReadRequests::default(),
+            paused: Mutex::default(),
         }
     }
 
@@ -124,6 +137,39 @@ impl Queues {
 
     pub(crate) fn remote(&self) -> &dyn RemoteQueues {
         &*self.remote
+    }
+
+    #[inline]
+    pub(crate) fn replies(&self) -> &ReplyAddresses {
+        &self.replies
+    }
+
+    #[inline]
+    pub(crate) fn internal(&self) -> &OnceLock<InternalQueue> {
+        &self.internal
+    }
+
+    pub(crate) fn read_requests(&self) -> &ReadRequests {
+        &self.read_requests
+    }
+
+    /// `None` for a broker without a journal.
+    pub(crate) fn pager(&self) -> Option<Pager<'_>> {
+        Some(Pager { store: self.store.as_deref()?, queues: self })
+    }
+
+    /// Runs one step on a queue, and then the work that follows from it. No lock may be held.
+    pub(crate) fn step<R>(
+        &self,
+        cell: &Arc<QueueCell>,
+        now: Time,
+        step: impl FnOnce(&mut LockedQueue<'_>) -> R,
+    ) -> R {
+        Scratch::with(|scratch| {
+            let result = cell.enter(self, scratch, now, step);
+            self.follow_up(scratch, now);
+            result
+        })
     }
 
     /// A snapshot of all queues by id.
@@ -181,6 +227,25 @@ impl Queues {
         Some(self.add_cell(queue, log, host, now))
     }
 
+    /// Creates an unregistered queue outside the topology, whose messages stay in memory.
+    pub(crate) fn create_private(
+        &self,
+        host: Arc<VirtualHost>,
+        name: Arc<str>,
+        limits: &Limits,
+        now: Time,
+    ) -> Arc<QueueCell> {
+        let queue = Queue::new(
+            self.registry.next_id(),
+            name,
+            &QueueSettings::default(),
+            limits,
+            *self.runtime.readers(),
+            now,
+        );
+        Arc::new(QueueCell::new(queue, Log::Memory, host))
+    }
+
     /// Register a new queue and start its expiry.
     pub(crate) fn add_cell(
         &self,
@@ -228,7 +293,7 @@ impl Queues {
     /// Give a queue new limits.
     pub(crate) fn reconfigure(&self, queue: QueueId, limits: &Limits, now: Time) {
         let Some(cell) = self.registry.get(queue) else { return };
-        if cell.home.is_some() {
+        if !cell.is_local() {
             // A proxy does not know its consumers. They see the new timeout in their next turn.
             self.acknowledgement_timeouts.set(queue, limits.consumer_timeout);
             return;
@@ -251,35 +316,90 @@ impl Queues {
         outboxes.iter().for_each(|outbox| outbox.wake_reader());
     }
 
-    /// Tell queues whose limits a change of policies has changed.
-    pub(crate) fn reconfigure_changed(&self, before: &Topology, after: &Topology, now: Time) {
-        for record in before.changed_limits(after) {
-            self.reconfigure(record.id(), record.effective_limits(), now);
-        }
-    }
-
     /// Give a queue new limits. Returns false if the queue was deleted meanwhile and needs none.
     pub(crate) fn take_limits(&self, q: &mut LockedQueue<'_>, limits: &Limits, host: &VirtualHost) -> bool {
         let before = q.queue.backlog();
         let alive = q.queue.reconfigure(limits, &mut q.turn).is_ok();
         if let (Some(store), true) = (&self.store, q.turn.log.records()) {
-            store.record_backlog(host, q.queue, before);
+            store.record_backlog(host.name(), q.queue, before);
         }
         alive
     }
 
     /// Tell another task's connection an event, when the journal has reached `position`.
-    pub(crate) fn tell_when_durable(&self, entry: &Arc<Entry>, position: Option<Position>, event: Event) {
+    pub(crate) fn tell_when_durable(&self, outbox: &Arc<Outbox>, position: Option<Position>, event: Event) {
         match (position, &self.store) {
             (Some(position), Some(store)) if !store.is_durable(position) => {
-                store.send_when_durable(entry, position, event)
+                store.send_when_durable(outbox, position, event)
             }
-            _ => {
-                // A closed outbox has nobody to tell.
-                if let Ok(Some(waker)) = entry.outbox.send(event) {
-                    waker.wake();
-                }
-            }
+            _ => outbox.send_and_wake(event),
         }
+    }
+
+    /// Makes a direct reply-to address lead to this queue.
+    pub(crate) fn add_reply_address(&self, token: &str, cell: Arc<QueueCell>) {
+        let id = cell.id();
+        self.replies.insert(token, cell);
+        self.remote.announce_reply_address(token, Some(id));
+    }
+
+    /// Removes a direct reply-to address, and drops the replies in its queue.
+    pub(crate) fn remove_reply_address(&self, token: &str, now: Time) {
+        let Some(cell) = self.replies.remove(token) else { return };
+        self.remote.announce_reply_address(token, None);
+        // The deletion has no conditions and happens only once, so it cannot fail.
+        let _ = self.step(&cell, now, |q| q.queue.delete(false, false, &mut q.turn));
+        self.runtime.janitor().remove(cell.id(), &cell.deadline);
+    }
+
+    /// The approximate bytes of message bodies in a virtual host's queues.
+    pub(crate) fn bytes_in(&self, host: &VirtualHost, now: Time) -> u64 {
+        let topology = host.topology();
+        host.usage().bytes(topology.queue_count(), now, || {
+            let queues = self.load();
+            let figures = topology.queues().filter_map(|queue| Some(&queues.get(&queue.id())?.figures));
+            figures
+                .map(|it| it.ready_bytes.load(Ordering::Relaxed) + it.unsettled_bytes.load(Ordering::Relaxed))
+                .sum()
+        })
+    }
+
+    /// Lists queues that were registered in the paused state, for [`Queues::resume_paused`].
+    pub(crate) fn add_paused(&self, cells: impl IntoIterator<Item = Arc<QueueCell>>) {
+        self.paused.lock().extend(cells);
+    }
+
+    pub(crate) fn resume_paused(&self, now: Time) {
+        let paused = std::mem::take(&mut *self.paused.lock());
+        // All are resumed before the first one acts, because its dead letters go to the others.
+        paused.iter().for_each(|cell| cell.with_log(|queue, _| queue.set_paused(false)));
+        for cell in paused {
+            // A queue that was deleted meanwhile has nothing to do.
+            let _ = self.step(&cell, now, |q| q.queue.tick(&mut q.turn));
+        }
+    }
+
+    /// Sends pending dead letters, and ticks the queues whose deadlines have passed. Returns whether work
+    /// remains.
+    pub(crate) fn run_due(&self, now: Time) -> bool {
+        let has_dead_letters =
+            self.left_dead_letters_due(now) == Some(now) && self.send_left_dead_letters(now);
+        if !self.has_its_queues() {
+            return has_dead_letters;
+        }
+        for _ in 0..TURN {
+            let Some(id) = self.runtime.janitor().due(now) else { return has_dead_letters };
+            let Some(cell) = self.get(id).or_else(|| self.replies.get_by_id(id)) else { continue };
+            Janitor::clear(&cell.deadline);
+            // A deleted queue has nothing to do.
+            let _ = self.step(&cell, now, |q| q.queue.tick(&mut q.turn));
+        }
+        true
+    }
+
+    /// When [`Queues::run_due`] next has work.
+    pub(crate) fn next_due(&self, now: Time) -> Option<Time> {
+        let deadline = self.runtime.janitor().next().filter(|_| self.has_its_queues());
+        self.left_dead_letters_due(now).into_iter().chain(deadline).min()
     }
 }

@@ -1,20 +1,61 @@
-//! The interface through which this node's queues reach the rest of the cluster.
+//! Where a queue is stored, and the interface through which this node's queues reach other nodes.
 
 use super::cell::QueueCell;
 use super::leaving::Leaving;
 use crate::runtime::Runtime;
 use crate::topology::virtual_host::Change;
-use fairlead_kernel::Time;
+use fairlead_cluster_api::NodeId;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::topology::TopologyCommand;
+use fairlead_kernel::{QueueId, Time};
 use std::sync::Arc;
+
+/// Where a queue's messages are stored.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Placement {
+    /// In this broker.
+    Local,
+    /// On one other node. The cell here is a proxy, which has statistics but no messages.
+    Node(OwnerNode),
+}
+
+/// The other node that stores a queue.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OwnerNode {
+    pub(crate) node: NodeId,
+    /// Whether the queue survives a restart of that node.
+    pub(crate) durable: bool,
+}
 
 /// The other nodes, as queues see them. The default methods are those of a single broker.
 pub(crate) trait RemoteQueues: Send + Sync {
-    /// Whether a queue can live on another node.
-    fn has_other_nodes(&self) -> bool {
+    /// Whether a queue is stored in this broker, or was until its deletion.
+    fn is_local(&self, _queue: QueueId) -> bool {
+        true
+    }
+
+    /// The name of the node that stores a queue, if that is another node.
+    fn owner_name(&self, _placement: Placement) -> Option<Arc<str>> {
+        None
+    }
+
+    /// Whether a message that leaves a queue may have to wait for its target's confirm.
+    fn confirms_later(&self) -> bool {
         false
     }
+
+    /// Whether the journal contains all durable objects. Otherwise it contains only the local queues.
+    fn journal_is_complete(&self) -> bool {
+        true
+    }
+
+    /// Why the state of other nodes blocks this node's publishers, if it does.
+    fn blocked(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Tells the other nodes that a direct reply-to address now leads to `queue`, or no longer exists.
+    fn announce_reply_address(&self, _token: &str, _queue: Option<QueueId>) {}
 
     /// Whether this node may have missed changes of the topology, and therefore must not route.
     fn is_cut_off(&self) -> bool {

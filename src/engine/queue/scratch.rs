@@ -16,8 +16,8 @@ use fairlead_kernel::QueueId;
 /// Bytes that each buffer of a queue's effects may keep between batches.
 pub(crate) const KEEP: usize = 640 * 1024;
 
-/// Placements that a thread keeps room for between batches.
-const PLACEMENTS_KEPT: usize = 64 * 1024;
+/// Assignments that a thread keeps room for between batches.
+const ASSIGNMENTS_KEPT: usize = 64 * 1024;
 
 /// Up to this many groups are searched one by one. For more there is a map.
 const FEW_GROUPS: usize = 16;
@@ -43,7 +43,7 @@ pub(crate) struct Scratch {
 /// Buffers for one batch of publishes.
 #[derive(Default)]
 pub(crate) struct BatchScratch {
-    pub(crate) placements: Vec<Placement>,
+    pub(crate) assignments: Vec<Assignment>,
     pub(crate) groups: Vec<Group>,
     /// The index of each queue's group, once there are many.
     pub(crate) group_of: HashMap<QueueId, u32>,
@@ -62,7 +62,7 @@ pub(crate) struct BatchScratch {
 
 /// A publish that goes to the queue of a group.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Placement {
+pub(crate) struct Assignment {
     pub(crate) group: u32,
     pub(crate) publish: u32,
 }
@@ -100,14 +100,14 @@ impl BatchScratch {
     #[inline]
     pub(crate) fn place(&mut self, group: u32, index: usize) {
         self.groups[group as usize].count += 1;
-        self.placements.push(Placement { group, publish: index as u32 });
+        self.assignments.push(Assignment { group, publish: index as u32 });
     }
 
-    /// Sort the placements by group. Those of one group keep the order of publishes.
+    /// Sort the assignments by group. Those of one group keep the order of publishes.
     pub(crate) fn order(&mut self) {
         self.ordered.clear();
         if self.groups.len() <= 1 {
-            self.ordered.extend(self.placements.iter().map(|placement| placement.publish));
+            self.ordered.extend(self.assignments.iter().map(|assignment| assignment.publish));
             return;
         }
         let mut next = Vec::with_capacity(self.groups.len());
@@ -116,17 +116,17 @@ impl BatchScratch {
             next.push(sum);
             sum += group.count as usize;
         }
-        self.ordered.resize(self.placements.len(), 0);
-        for placement in &self.placements {
-            let at = &mut next[placement.group as usize];
-            self.ordered[*at] = placement.publish;
+        self.ordered.resize(self.assignments.len(), 0);
+        for assignment in &self.assignments {
+            let at = &mut next[assignment.group as usize];
+            self.ordered[*at] = assignment.publish;
             *at += 1;
         }
     }
 
     /// Empty the buffers after a batch.
     pub(crate) fn clear(&mut self) {
-        self.placements.clear();
+        self.assignments.clear();
         self.groups.clear();
         self.group_of.clear();
         self.ordered.clear();
@@ -134,8 +134,8 @@ impl BatchScratch {
         self.missed.clear();
         self.forwarded.clear();
         self.over_threshold.clear();
-        self.placements.shrink_to(PLACEMENTS_KEPT);
-        self.ordered.shrink_to(PLACEMENTS_KEPT);
+        self.assignments.shrink_to(ASSIGNMENTS_KEPT);
+        self.ordered.shrink_to(ASSIGNMENTS_KEPT);
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! A thread serves many connections. During a long operation, another thread takes over its pending tasks.
 
+use std::pin::Pin;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Do long work on this thread, while other threads take over its tasks. Tasks that need a lock held here
@@ -11,10 +12,8 @@ pub(crate) fn run_blocking<R>(work: impl FnOnce() -> R) -> R {
     if threads { tokio::task::block_in_place(work) } else { work() }
 }
 
-/// Wait for a future on this thread, while other threads take over its tasks.
-pub(crate) fn block_on<R>(future: impl Future<Output = R>) -> R {
-    run_blocking(|| futures_lite::future::block_on(tokio::task::unconstrained(future)))
-}
+/// The future of an asynchronous method of a trait object.
+pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,6 @@
 //! Per-connection delays: the login response after wrong passwords, and the next read from a publisher that
 //! exceeds its rate limit. The timer task ends the delays.
 
-use crate::runtime::Runtime;
 use crate::runtime::outbox::Outbox;
 use fairlead_kernel::session::Event;
 use fairlead_kernel::{ConnectionId, Time};
@@ -22,19 +21,17 @@ pub(crate) enum Delayed {
 }
 
 /// What connections wait for until a certain time.
+#[derive(Default)]
 pub(crate) struct Delays {
-    runtime: Arc<Runtime>,
     /// Delays by their ends. A flag has a key of its own, so that it cannot replace another delay. Rank: leaf.
     by_end: Mutex<BTreeMap<(Time, ConnectionId, bool), Delayed>>,
 }
 
 impl Delays {
-    pub(crate) fn delay(&self, connection: ConnectionId, until: Time, delayed: Delayed) {
+    /// Returns whether the delay is new.
+    pub(super) fn insert(&self, connection: ConnectionId, until: Time, delayed: Delayed) -> bool {
         let key = (until, connection, matches!(delayed, Delayed::Flag(..)));
-        let replaced = self.by_end.lock().insert(key, delayed);
-        if replaced.is_none() {
-            self.runtime.janitor().wake();
-        }
+        self.by_end.lock().insert(key, delayed).is_none()
     }
 
     /// End the delays that are over. Returns when the next one is.
@@ -56,10 +53,6 @@ impl Delays {
                 }
             }
         }
-    }
-
-    pub(crate) fn new(runtime: &Arc<Runtime>) -> Delays {
-        Delays { runtime: Arc::clone(runtime), by_end: Mutex::default() }
     }
 
     /// Cancels a connection's delayed event or read.

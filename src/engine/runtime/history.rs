@@ -166,6 +166,10 @@ fn read_difference(bytes: &mut std::slice::Iter<'_, u8>) -> Option<u64> {
     None
 }
 
+/// Ready and unacknowledged messages; then published, delivered, delivered to be acknowledged, acknowledged
+/// and redelivered ones.
+pub type QueueHistory = History<7>;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -107,6 +107,9 @@ impl Memory {
     }
 }
 
+/// The bytes that are counted for a message outside a queue, in addition to its head and body.
+pub(crate) const OVERHEAD: u64 = 128;
+
 #[cfg(test)]
 mod tests {
     use super::*;

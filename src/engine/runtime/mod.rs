@@ -1,4 +1,5 @@
-//! The services that all components use: the clock, the timer task, reusable buffers and log rate limits.
+//! The services that all components use: the clock, settings, counters, events, memory accounting, outboxes
+//! and timers.
 
 pub(crate) mod audit;
 pub(crate) mod blocking;
@@ -15,12 +16,14 @@ pub(crate) mod pressure;
 
 use crate::model::settings::Settings;
 use crate::runtime::counters::Counters;
+use crate::runtime::delays::{Delayed, Delays};
 use crate::runtime::events::{BrokerEvent, Events};
 use crate::runtime::memory::Memory;
 use crate::runtime::pressure::Pressure;
 use arc_swap::{ArcSwap, Guard};
 use clock::Clock;
 use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::{ConnectionId, Time};
 use janitor::Janitor;
 use std::sync::Arc;
 
@@ -34,6 +37,7 @@ pub(crate) struct Runtime {
     readers: HeadReaders,
     settings: ArcSwap<Settings>,
     janitor: Janitor,
+    delays: Delays,
 }
 
 impl Runtime {
@@ -47,6 +51,7 @@ impl Runtime {
             readers,
             settings: ArcSwap::from_pointee(settings.clone()),
             janitor,
+            delays: Delays::default(),
         }
     }
 
@@ -116,5 +121,16 @@ impl Runtime {
             audit::event(&event);
             event
         });
+    }
+
+    pub(crate) fn delays(&self) -> &Delays {
+        &self.delays
+    }
+
+    /// Schedules an action of a connection for the time `until`.
+    pub(crate) fn delay(&self, connection: ConnectionId, until: Time, delayed: Delayed) {
+        if self.delays.insert(connection, until, delayed) {
+            self.janitor.wake();
+        }
     }
 }

@@ -5,6 +5,7 @@
 //! iterates over them. A caller that adds to an empty outbox receives a waker, which it must call with no
 //! lock held.
 
+use fairlead_journal::Position;
 use fairlead_kernel::ConsumerId;
 use fairlead_kernel::effect::{DeliveryBatch, DeliveryCursor, Run};
 use fairlead_kernel::session::{Delivery, Event};
@@ -30,6 +31,8 @@ pub struct Outbox {
     urgent: AtomicBool,
     /// Whether the connection's wait for its cluster is over.
     nudged: AtomicBool,
+    /// Events that wait for the disk, with their journal positions in ascending order. Rank: leaf.
+    held: Mutex<VecDeque<(Position, Event)>>,
 }
 
 #[derive(Debug, Default)]
@@ -75,6 +78,41 @@ impl Outbox {
     /// Put an event behind all that is there.
     pub(crate) fn send(&self, event: Event) -> Result<Option<Waker>, Closed> {
         self.put(|contents| contents.events.push_back((contents.deliveries.len(), event)))
+    }
+
+    /// Adds an event after all others, and wakes the reader. No queue may be locked.
+    pub(crate) fn send_and_wake(&self, event: Event) {
+        if let Ok(Some(waker)) = self.send(event) {
+            waker.wake();
+        }
+    }
+
+    /// Holds an event until the record at `position` is on disk. Returns true if no other event is held.
+    pub(crate) fn hold(&self, position: Position, event: Event) -> bool {
+        let mut held = self.held.lock();
+        // Events keep their order, even if a later one waits for an older record.
+        let position = held.back().map_or(position, |(last, _)| position.max(*last));
+        held.push_back((position, event));
+        held.len() == 1
+    }
+
+    /// Sends the held events whose records are before `durable`. Returns whether others are still held.
+    pub(crate) fn release_before(&self, durable: Position) -> bool {
+        let mut held = self.held.lock();
+        let count = held.partition_point(|(position, _)| *position < durable);
+        let ready: Vec<Event> = held.drain(..count).map(|(_, event)| event).collect();
+        let has_more = !held.is_empty();
+        if !has_more {
+            held.shrink_to(0);
+        }
+        drop(held);
+        let mut waker = None;
+        for event in ready {
+            // A closed connection needs no event.
+            waker = self.send(event).ok().flatten().or(waker);
+        }
+        waker.into_iter().for_each(Waker::wake);
+        has_more
     }
 
     /// The number of deliveries that wait.

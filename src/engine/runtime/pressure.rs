@@ -5,19 +5,14 @@
 //! every client receives the reason. A write backlog lasts only for a few syncs. During it, the broker stops
 //! reading from connections that have unwritten records, and does not notify them.
 
-use crate::connections::Connections;
 use crate::runtime::Runtime;
 use crate::runtime::counters::Counter;
 use crate::runtime::log_limit::LogLimit;
 use crate::runtime::memory::LOW_ON_MEMORY;
-use crate::session::Connection;
-use crate::store::Store;
 use fairlead_journal::Space;
 use fairlead_kernel::Time;
 use fairlead_kernel::session::Event;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::task::{Context, Poll};
 
 /// The reason given to clients when the disk is low, as RabbitMQ words it.
 pub const LOW_ON_DISK: &str = "low on disk";
@@ -109,34 +104,29 @@ impl Pressure {
     }
 }
 
-/// Raises and clears the memory and disk alarms, and notifies connections.
+/// Raises and clears the memory and disk alarms.
 pub(crate) struct Alarms<'a> {
     runtime: &'a Runtime,
-    store: Option<&'a Arc<Store>>,
-    connections: &'a Connections,
+    disk: Space,
+    /// The disk's free bytes, and the threshold below which publishers are blocked.
+    free_and_threshold: (u64, u64),
 }
 
 impl<'a> Alarms<'a> {
-    pub(crate) fn new(
-        runtime: &'a Runtime,
-        store: Option<&'a Arc<Store>>,
-        connections: &'a Connections,
-    ) -> Self {
-        Alarms { runtime, store, connections }
+    pub(crate) fn new(runtime: &'a Runtime, disk: Space, free_and_threshold: (u64, u64)) -> Self {
+        Alarms { runtime, disk, free_and_threshold }
     }
-}
 
-impl Alarms<'_> {
-    /// Stop publishers or let them go on, as memory and disk require. Returns when to check again in any
-    /// case.
-    pub(crate) fn announce_pressure(&self, now: Time) -> Option<Time> {
+    /// Updates the alarms, and passes the event for all clients to `announce` if they have changed. Returns when to
+    /// check again at the latest.
+    pub(crate) fn update(&self, now: Time, announce: impl FnOnce(&Event)) -> Option<Time> {
         let (before, stopped) = (self.runtime.pressure().reason(), self.runtime.pressure().memory());
         let mut settled_at = Time(self.runtime.pressure().settled_at.load(Ordering::Relaxed));
         let settling = now < settled_at;
         self.runtime.memory().set_settling(settling);
         let memory =
             self.runtime.memory().alarm(stopped) && !(stopped && settling && self.consumers_wait(now));
-        let (disk_before, disk) = (self.runtime.pressure().disk(), self.disk_space());
+        let (disk_before, disk) = (self.runtime.pressure().disk(), self.disk);
         self.runtime.pressure().set(memory, disk);
         if memory != stopped {
             self.log_memory(memory, now);
@@ -146,8 +136,8 @@ impl Alarms<'_> {
         }
         match self.runtime.pressure().reason() {
             reason if reason == before => {}
-            Some(reason) => self.connections.send_to_all(&Event::Blocked { reason }),
-            None => self.connections.send_to_all(&Event::Unblocked),
+            Some(reason) => announce(&Event::Blocked { reason }),
+            None => announce(&Event::Unblocked),
         }
         if memory && !stopped {
             settled_at = now.after_milliseconds(SETTLING);
@@ -173,10 +163,6 @@ impl Alarms<'_> {
             && self.runtime.memory().has_much_room()
     }
 
-    fn disk_space(&self) -> Space {
-        self.store.map_or(Space::Enough, |store| store.space())
-    }
-
     fn log_memory(&self, alarm: bool, now: Time) {
         self.runtime.counters().add(Counter::MemoryAlarms, alarm.into());
         let Some(withheld) = self.runtime.pressure().lines.pass(now) else { return };
@@ -189,7 +175,7 @@ impl Alarms<'_> {
     }
 
     fn log_disk(&self, before: Space, space: Space) {
-        let (free, mark) = self.store.map_or((0, 0), |store| store.free_bytes_and_mark());
+        let (free, mark) = self.free_and_threshold;
         if before == Space::Enough {
             self.runtime.counters().add(Counter::DiskAlarms, 1);
         }
@@ -202,44 +188,6 @@ impl Alarms<'_> {
                 "the disk is full: publishers are blocked; writes resume when space is available"
             ),
         }
-    }
-}
-
-impl Connection {
-    /// Whether the connection has records that were not on disk when [`Connection::poll_caught_up`] last
-    /// checked.
-    #[must_use]
-    pub fn has_recorded(&self) -> bool {
-        self.recorded.is_some() || self.client.as_ref().is_some_and(|client| client.has_published())
-    }
-
-    /// Ready when the peer may be read. It may not while too much waits for the disk and records of this
-    /// connection are among that, while it is above a rate, or while another node takes no more.
-    /// The task is woken when that is over.
-    pub fn poll_caught_up(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        std::task::ready!(self.poll_rate(context));
-        if let Some(client) = &self.client {
-            std::task::ready!(client.poll_room(self, context));
-        }
-        let Some(recorded) = self.recorded else { return Poll::Ready(()) };
-        let Some(store) = self.broker.store() else { return Poll::Ready(()) };
-        let most = self.broker.runtime().pressure().pending_most();
-        let ready = || store.is_durable(recorded) || !store.is_behind(most);
-        if !ready() {
-            store.wake_on_progress(self.id, context.waker());
-            // More may have come to disk between the first check and the registration.
-            if !ready() {
-                if !std::mem::replace(&mut self.waits_for_disk, true) {
-                    self.broker.counters().add(Counter::JournalWaits, 1);
-                    tracing::debug!(connection = self.entry.name(), "a publisher waits for the disk");
-                }
-                return Poll::Pending;
-            }
-            store.forget_waker(self.id);
-        }
-        self.waits_for_disk = false;
-        self.recorded = self.recorded.filter(|recorded| !store.is_durable(*recorded));
-        Poll::Ready(())
     }
 }
 

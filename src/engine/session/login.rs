@@ -4,14 +4,14 @@
 //! throttled, including successful ones. This slows down guessing, but a client at that address can still log
 //! in with the correct password.
 
-use crate::access::Principal;
-use crate::access::limits::{Holder, Limit};
+use crate::model::access::{Holder, Limit, Principal};
 use crate::model::explain::explain;
 use crate::runtime::audit;
 use crate::runtime::counters::Counter;
 use crate::runtime::delays::Delayed;
-use crate::runtime::events::Actor;
-use crate::session::Connection;
+use crate::runtime::events::{Actor, BrokerEvent};
+use crate::session::arriving::Arriving;
+use crate::session::caller::Caller;
 use crate::session::requests::Answer;
 use fairlead_auth::scram::{Exchange, ScramFault};
 use fairlead_auth::{LoginFault, for_log};
@@ -53,27 +53,35 @@ fn scram_name(hash: ScramHash) -> &'static str {
     }
 }
 
-impl Connection {
-    pub(crate) fn authenticate(
+/// Executes the login requests of one connection.
+pub(super) struct Authenticator<'a> {
+    pub(super) caller: &'a mut Caller,
+    pub(super) login: &'a mut Option<Box<Login>>,
+    pub(super) arriving: &'a mut Arriving,
+}
+
+impl Authenticator<'_> {
+    pub(super) fn authenticate(
         &mut self,
         session: SessionId,
         mechanism: Mechanism,
         (user, secret): (&str, &[u8]),
         now: Time,
     ) -> Option<Event> {
-        let entry = Arc::clone(&self.entry);
+        let entry = Arc::clone(&self.caller.entry);
         let certified =
             entry.transport.certificate_user.as_deref().filter(|_| mechanism == Mechanism::External);
         let user = certified.unwrap_or(user);
-        let (checked, delay) = match self.broker.logins().check_without_password(
+        let (checked, delay) = match self.caller.services.logins().check_without_password(
             mechanism,
             (user, secret),
             &entry.transport,
             now,
         ) {
             Some(checked) => (checked, Duration::ZERO),
-            None => self
-                .in_turn(user, now, || self.broker.logins().check_password(user, secret, &entry.transport)),
+            None => self.in_turn(user, now, || {
+                self.caller.services.logins().check_password(user, secret, &entry.transport)
+            }),
         };
         let result = match checked {
             Ok(principal) => self.log_in(principal, mechanism_name(mechanism)),
@@ -89,7 +97,8 @@ impl Connection {
         now: Time,
         check: impl FnOnce() -> Result<T, LoginFault>,
     ) -> (Result<T, LoginFault>, Duration) {
-        let (failed_logins, from) = (&self.broker.access().failed_logins(), self.entry.endpoints.peer.ip());
+        let (failed_logins, from) =
+            (&self.caller.services.access().failed_logins(), self.caller.entry.endpoints.peer.ip());
         let may_try = failed_logins.lock().delay(user, from, now) <= LONGEST_DELAY;
         let checked = may_try.then(check);
         // Other connections may have guessed during the check.
@@ -108,47 +117,53 @@ impl Connection {
         if delay.is_zero() {
             return Some(reply);
         }
-        self.broker.delays().delay(
-            self.id,
+        self.caller.services.runtime().delay(
+            self.caller.id,
             now.after(delay),
-            Delayed::Event(Arc::clone(self.outbox()), reply),
+            Delayed::Event(Arc::clone(self.caller.outbox()), reply),
         );
         None
     }
 
     /// Replace the connection's token by another one of the same user. Other logins last as long as their
     /// connections, so their new secrets are not looked at.
-    pub(crate) fn update_secret(&mut self, secret: &[u8], now: Time) -> Answer {
-        let Some(Principal { name, token: Some(token) }) = self.access.principal.clone() else {
+    pub(super) fn update_secret(&mut self, secret: &[u8], now: Time) -> Answer {
+        let Some(Principal { name, token: Some(token) }) = self.caller.authorization.principal().cloned()
+        else {
             return Ok(Reply::Done);
         };
-        let checked = match self.broker.logins().check_token(secret, &self.entry.transport, now) {
-            Some(Ok(new)) if new.name != name => Err(LoginFault::Token("it belongs to another user".into())),
-            Some(Ok(new)) if new.token.as_ref().is_some_and(|new| new.issuer != token.issuer) => {
-                Err(LoginFault::Token("it comes from another issuer".into()))
-            }
-            Some(checked) => checked,
-            None => Err(LoginFault::Token("it is not a JWT".into())),
-        };
-        self.access.principal = Some(checked.map_err(|fault| self.refuse_login(&name, fault, now))?);
-        let peer = self.entry.endpoints.peer;
+        let checked =
+            match self.caller.services.logins().check_token(secret, &self.caller.entry.transport, now) {
+                Some(Ok(new)) if new.name != name => {
+                    Err(LoginFault::Token("it belongs to another user".into()))
+                }
+                Some(Ok(new)) if new.token.as_ref().is_some_and(|new| new.issuer != token.issuer) => {
+                    Err(LoginFault::Token("it comes from another issuer".into()))
+                }
+                Some(checked) => checked,
+                None => Err(LoginFault::Token("it is not a JWT".into())),
+            };
+        let principal = checked.map_err(|fault| self.refuse_login(&name, fault, now))?;
+        self.caller.authorization.set_principal(Some(principal));
+        let peer = self.caller.entry.endpoints.peer;
         tracing::info!(target: "audit", audit = "login", %peer, user = &*name, "token renewed");
-        self.renew_access(now);
+
         Ok(Reply::Done)
     }
 
-    pub(crate) fn begin_scram(&mut self, hash: ScramHash, nonce: u128, response: &[u8], now: Time) -> Answer {
-        let begun = Exchange::begin(hash, response, nonce, |user| self.broker.logins().salt_for(user));
+    pub(super) fn begin_scram(&mut self, hash: ScramHash, nonce: u128, response: &[u8], now: Time) -> Answer {
+        let begun =
+            Exchange::begin(hash, response, nonce, |user| self.caller.services.logins().salt_for(user));
         match begun {
             Ok((exchange, message)) => {
-                self.login = Some(Box::new(Login::AwaitingProof(exchange)));
+                *self.login = Some(Box::new(Login::AwaitingProof(exchange)));
                 Ok(Reply::Challenge { message })
             }
             Err(fault) => Err(self.refuse_login("", fault.into(), now)),
         }
     }
 
-    pub(crate) fn continue_scram(&mut self, session: SessionId, response: &[u8], now: Time) -> Option<Event> {
+    pub(super) fn continue_scram(&mut self, session: SessionId, response: &[u8], now: Time) -> Option<Event> {
         let mut delay = Duration::ZERO;
         let result = match self.login.take().map(|login| *login) {
             None => Err(self.refuse_login("", LoginFault::NotBegun, now)),
@@ -164,7 +179,7 @@ impl Connection {
                 (proved, delay) = self.in_turn(&exchange.user, now, || self.prove(&exchange, response));
                 match proved {
                     Ok(message) => {
-                        self.login =
+                        *self.login =
                             Some(Box::new(Login::Proved { user: exchange.user, hash: exchange.hash }));
                         Ok(Reply::Challenge { message })
                     }
@@ -177,30 +192,43 @@ impl Connection {
 
     /// Check the client's proof, and return the server's.
     fn prove(&self, exchange: &Exchange, response: &[u8]) -> Result<Vec<u8>, LoginFault> {
-        let loopback = self.entry.transport.loopback;
-        let keys = self.broker.logins().keys_for(exchange.hash, &exchange.user, loopback)?;
+        let loopback = self.caller.entry.transport.loopback;
+        let keys = self.caller.services.logins().keys_for(exchange.hash, &exchange.user, loopback)?;
         Ok(exchange.finish(response, &keys)?)
     }
 
     fn log_in(&mut self, principal: Principal, mechanism: &'static str) -> Answer {
         let user = Arc::clone(&principal.name);
-        if self.user.is_none() {
-            let settings = self.broker.settings();
+        if self.caller.user.is_none() {
+            let settings = self.caller.services.settings();
             let own_limit =
-                self.broker.metadata().limit(&Holder::User(Arc::clone(&user)), Limit::Connections);
-            let let_in =
-                self.broker.connections().log_in(&user, settings.connections_per_user.min(own_limit));
-            self.user_incomplete = let_in.inspect_err(|refusal| {
-                audit::refusal(&Actor { user: Arc::clone(&user), ..self.own_actor() }, "", &explain(refusal));
+                self.caller.services.metadata().limit(&Holder::User(Arc::clone(&user)), Limit::Connections);
+            let let_in = self
+                .caller
+                .services
+                .connections()
+                .log_in(&user, settings.connections_per_user.min(own_limit));
+            let user_total = let_in.inspect_err(|refusal| {
+                audit::refusal(
+                    &Actor { user: Arc::clone(&user), ..self.caller.own_actor() },
+                    "",
+                    &explain(refusal),
+                );
                 self.emit_refused(&user, refusal);
             })?;
-            let (peer, tls, token) =
-                (self.entry.endpoints.peer, self.entry.transport.encrypted, principal.token.is_some());
+            self.arriving.share_with_user(user_total);
+            let (peer, tls, token) = (
+                self.caller.entry.endpoints.peer,
+                self.caller.entry.transport.encrypted,
+                principal.token.is_some(),
+            );
             let issuer = principal.token.as_ref().map(|token| token.issuer.as_str());
             tracing::info!(target: "audit", audit = "login", %peer, user = &*user, mechanism, tls, token, issuer, "logged in");
-            self.user = Some(Arc::clone(&user));
-            self.access.principal = Some(principal).filter(|_| !settings.authentication.disabled);
-            self.entry.mechanism.get_or_init(|| mechanism);
+            self.caller.user = Some(Arc::clone(&user));
+            self.caller
+                .authorization
+                .set_principal(Some(principal).filter(|_| !settings.authentication.disabled));
+            self.caller.entry.mechanism.get_or_init(|| mechanism);
         }
         Ok(Reply::Authenticated { user: user.to_string() })
     }
@@ -208,12 +236,19 @@ impl Connection {
     /// Refuse a login. The log says why; the client is not told.
     fn refuse_login(&self, user: &str, fault: LoginFault, now: Time) -> Refusal {
         let user = for_log(user);
-        self.broker.counters().add(Counter::LoginsRefused, 1);
-        if let Some(withheld) = self.broker.refused_logins().pass(now) {
-            let peer = self.entry.endpoints.peer;
+        self.caller.services.counters().add(Counter::LoginsRefused, 1);
+        if let Some(withheld) = self.caller.services.logins().refusals().pass(now) {
+            let peer = self.caller.entry.endpoints.peer;
             tracing::warn!(target: "audit", audit = "refusal", %peer, user, withheld, "login refused: {fault}");
         }
         self.emit_refused(user, &fault);
         Refusal::LoginRefused
+    }
+
+    fn emit_refused(&self, user: &str, reason: &dyn std::fmt::Display) {
+        self.caller.services.runtime().emit(|| BrokerEvent::ClientRefused {
+            actor: Actor { user: user.into(), ..self.caller.own_actor() },
+            reason: reason.to_string(),
+        });
     }
 }

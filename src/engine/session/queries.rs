@@ -1,20 +1,28 @@
 //! Requests that read queues, exchanges and bindings without changing them.
 
-use crate::session::Connection;
+use crate::session::caller::Caller;
 use crate::session::requests::Answer;
+use crate::session::transactions::may_use_branch;
+use fairlead_kernel::queue::Volume;
 use fairlead_kernel::refusal::Resource;
-use fairlead_kernel::session::{BindingFound, QueueDescribed, Reply};
+use fairlead_kernel::router::Routable;
+use fairlead_kernel::session::{BindingFound, Publish, QueueDescribed, Reply};
 use fairlead_kernel::settings::ExchangeKind;
-use fairlead_kernel::topology::{BindingRecord, Topology};
+use fairlead_kernel::topology::{BindingRecord, Targets, Topology};
 use fairlead_kernel::{Refusal, Value};
 use std::sync::atomic::Ordering;
 
-impl Connection {
+/// Read-only access to a connection's virtual host.
+pub struct Queries<'a> {
+    pub(super) caller: &'a Caller,
+}
+
+impl Queries<'_> {
     /// Describe the queue of that name, if there is one.
     pub(crate) fn describe_queue(&self, name: &str) -> Answer {
-        let topology = self.opened_host()?.topology();
+        let topology = self.caller.opened_host()?.topology();
         let Some(record) = topology.queue(name) else { return Ok(Reply::QueueDescribed(None)) };
-        let cell = self.broker.queues().get(record.id());
+        let cell = self.caller.services.queues().get(record.id());
         let figures = cell.as_ref().map(|cell| {
             let figures = &cell.figures;
             (figures.ready.load(Ordering::Relaxed), figures.consumers.load(Ordering::Relaxed))
@@ -31,9 +39,9 @@ impl Connection {
     /// Whether something leads to that exchange as its alternate, including deleted queues that are still
     /// emptying.
     pub(crate) fn is_alternate(&self, name: &str) -> Answer {
-        let host = self.opened_host()?;
+        let host = self.caller.opened_host()?;
         let topology = host.topology();
-        let heir = || self.broker.queues().emptying_queues().have_messages_for(host.name(), name);
+        let heir = || self.caller.services.queues().emptying_queues().have_messages_for(host.name(), name);
         match topology.exchange(name) {
             Some(_) => Ok(Reply::IsAlternate(topology.is_alternate(name) || heir())),
             None => Err(Refusal::NotFound(Resource::Exchange, name.to_owned())),
@@ -42,7 +50,7 @@ impl Connection {
 
     /// Describe the exchange of that name, if there is one.
     pub(crate) fn describe_exchange(&self, name: &str) -> Answer {
-        let topology = self.opened_host()?.topology();
+        let topology = self.caller.opened_host()?.topology();
         let settings = topology.exchange(name).map(|exchange| Box::new((**exchange.settings()).clone()));
         Ok(Reply::ExchangeDescribed(settings))
     }
@@ -58,7 +66,7 @@ impl Connection {
         key: Option<&str>,
         arguments: Option<&[(String, Value)]>,
     ) -> Answer {
-        let topology = self.opened_host()?.topology();
+        let topology = self.caller.opened_host()?.topology();
         if exchange.is_empty() {
             return Ok(Reply::BindingFound(find_default_binding(&topology, queue, key)));
         }
@@ -88,6 +96,83 @@ impl Connection {
                 arguments.is_some_and(|wanted| same_arguments(wanted, binding.arguments()))
             }),
         }))
+    }
+
+    /// The queues that a publish would reach, by name. Nothing is published.
+    ///
+    /// # Errors
+    /// The publish would be refused.
+    pub fn queues_reached(&self, publish: &Publish<'_>) -> Result<Vec<String>, Refusal> {
+        self.caller.permit_publish(publish)?;
+        let (topology, message) = (self.caller.opened_host()?.topology(), &publish.message);
+        let reader = self.caller.services.readers().of(message.origin);
+        let extra = reader.extra_keys(message.head, true);
+        let keys: Vec<&str> =
+            std::iter::once(message.routing_key).chain(extra.iter().map(String::as_str)).collect();
+        let routable =
+            Routable { keys: &keys, reader, head: message.head, seed: self.caller.services.clock().seed() };
+        let mut targets = Targets::default();
+        topology.route(message.exchange, &routable, &mut targets)?;
+        let reached = topology.queues().filter(|queue| targets.queues().binary_search(&queue.id()).is_ok());
+        let mut names: Vec<String> = reached.map(|queue| queue.name().to_string()).collect();
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// How much a queue takes now without dropping a message, refusing it or delaying its confirm. `None` if
+    /// the queue
+    /// may drop messages however empty it is.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub fn room_in(&self, queue: &str) -> Result<Option<Volume>, Refusal> {
+        let topology = self.caller.opened_host()?.topology();
+        let found = topology
+            .queue(queue)
+            .and_then(|record| Some((record, self.caller.services.queues().get(record.id())?)));
+        let (record, cell) = found.ok_or_else(|| Refusal::NotFound(Resource::Queue, queue.to_owned()))?;
+        let (limits, extensions) =
+            (record.effective_limits(), record.settings().extensions.clone().unwrap_or_default());
+        if extensions.filter.is_some()
+            || !extensions.trace_exclude.is_empty()
+            || limits.message_ttl == Some(0)
+        {
+            return Ok(None);
+        }
+        let left = |bounds: [Option<u64>; 2], used| {
+            bounds.into_iter().flatten().min().unwrap_or(u64::MAX).saturating_sub(used)
+        };
+        let (flow, depth) = (extensions.flow, &cell.figures.depth);
+        Ok(Some(Volume {
+            messages: left(
+                [limits.max_messages, flow.messages.map(|marks| marks.up)],
+                depth.messages.load(Ordering::Relaxed),
+            ),
+            bytes: left(
+                [limits.max_bytes, flow.bytes.map(|marks| marks.up)],
+                depth.bytes.load(Ordering::Relaxed),
+            ),
+        }))
+    }
+
+    pub(super) fn check_reply_address(&self, token: String) -> Answer {
+        match self.caller.services.queues().replies().get(&token) {
+            Some(cell) => Ok(Reply::Queue { name: cell.name.to_string(), messages: 0, consumers: 1 }),
+            None => Err(Refusal::NotFound(Resource::Queue, token)),
+        }
+    }
+
+    /// The prepared branches that the caller may complete.
+    pub(crate) fn recover_branches(&self) -> Answer {
+        let prepared =
+            self.caller.services.coordinator().branches().prepared(Some(self.caller.opened_host()?.name()));
+        Ok(Reply::Branches(
+            prepared
+                .iter()
+                .filter(|cell| may_use_branch(self.caller, cell))
+                .map(|cell| cell.xid.clone())
+                .collect(),
+        ))
     }
 }
 

@@ -1,19 +1,27 @@
-//! Requests of sessions, carried out one at a time and in order.
+//! Executes the requests of sessions, one at a time and in order, by passing each to the responsible part of
+//! the connection.
 
-use crate::queue::cell::QueueCell;
+use super::output;
 use crate::queue::deletion::DeleteIf;
 use crate::runtime::counters::Counter;
 use crate::runtime::outbox::TakenEvents;
-use crate::session::consume::held_requeues::FAILED;
-use crate::session::{Connection, Consumer, Session};
+use crate::session::connection::Connection;
+use crate::session::consume::Consuming;
+use crate::session::consume::get::get_message;
+use crate::session::consume::held_requeues::HeldRequeues;
+use crate::session::consume::settle::{Settler, count_consumed};
+use crate::session::consume::subscriptions::Subscriptions;
+use crate::session::declarations::{Declarations, Declared};
+use crate::session::dispatcher::Requester;
+use crate::session::login::Authenticator;
+use crate::session::publish::Publishing;
+use crate::session::transactions::Transacting;
 use crate::store::recorded_position::with_recorded_position;
-use crate::topology::virtual_host::VirtualHost;
-use fairlead_kernel::refusal::Resource;
+use crate::transaction::distributed::ending::FAILED;
+use fairlead_journal::Position;
 use fairlead_kernel::session::{Event, Outcome, Reply, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{Refusal, SessionId, Time};
-use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::{Ordering, fence};
 
 /// The result of a request.
 pub(crate) type Answer = Result<Reply, Refusal>;
@@ -69,169 +77,210 @@ pub(crate) fn concerns_durable_state(request: &Request) -> bool {
 }
 
 impl Connection {
-    /// Carry out a request. `None` means that it has no reply, that the reply is a delivery, or that it comes
-    /// later, behind what waits in the outbox.
+    /// Executes a request. `None` means that it has no reply, that the reply is a delivery, or that the reply
+    /// comes later through the outbox.
     pub fn execute(&mut self, session: SessionId, request: Request, now: Time) -> Option<Event> {
         self.check_access(now);
         if self.held_requeues.is_some() || matches!(request, Request::Settle { outcome: FAILED, .. }) {
             return self.execute_beside_requeues(session, request, now);
         }
-        self.execute_now(session, request, now)
+        self.dispatch(session, request, now)
     }
 
-    pub(crate) fn execute_now(
-        &mut self,
-        session: SessionId,
-        mut request: Request,
-        now: Time,
-    ) -> Option<Event> {
+    /// Executes a requeue, or any request while requeues are held.
+    #[cold]
+    fn execute_beside_requeues(&mut self, session: SessionId, request: Request, now: Time) -> Option<Event> {
+        match request {
+            Request::Settle { outcome: FAILED, mut deliveries } => {
+                // A detached session handle is not polled, and a confirm promises that earlier settlements
+                // are stored.
+                let may_hold =
+                    !self.caller.role.is_unlisted() && !self.publisher.held_confirms().is_waiting();
+                let held: Vec<_> = deliveries
+                    .extract_if(.., |it| may_hold && HeldRequeues::applies_to(&self.subscriptions, it))
+                    .collect();
+                if !held.is_empty() {
+                    self.held_requeues
+                        .get_or_insert_with(|| HeldRequeues::start(&self.caller, now))
+                        .extend(session, held);
+                }
+                if deliveries.is_empty() {
+                    return None;
+                }
+                self.dispatch(session, Request::Settle { outcome: FAILED, deliveries }, now)
+            }
+            Request::Unsubscribe { consumer } => {
+                let own =
+                    self.held_requeues.as_mut().map(|held| held.split_off(consumer)).unwrap_or_default();
+                self.release_requeues(now);
+                // The consumer leaves first, or it would receive the same messages again.
+                let reply = self.dispatch(session, request, now);
+                self.settle_held(&own, Outcome::Returned, now);
+                reply
+            }
+            other => {
+                self.release_requeues(now);
+                self.dispatch(session, other, now)
+            }
+        }
+    }
+
+    /// Counts the held requeues as failed deliveries.
+    #[inline]
+    pub(super) fn release_requeues(&mut self, now: Time) {
+        if let Some(held) = self.held_requeues.take() {
+            self.settle_held(&held, FAILED, now);
+        }
+    }
+
+    fn settle_held(&mut self, held: &HeldRequeues, outcome: Outcome, now: Time) {
+        // A settlement has no reply.
+        held.requests(outcome).for_each(|(session, request)| drop(self.dispatch(session, request, now)));
+    }
+
+    /// Checks the permissions of a request, and passes it to the dispatcher.
+    fn dispatch(&mut self, session: SessionId, mut request: Request, now: Time) -> Option<Event> {
         if let Request::CloseSession { end, .. } = &mut request {
-            *end = self.excuse(*end);
+            *end = self.caller.effective_end(*end);
         }
         match request {
             Request::Authenticate { mechanism, user, secret } => {
-                self.authenticate(session, mechanism, (&user, &secret), now)
+                self.authenticator().authenticate(session, mechanism, (&user, &secret), now)
             }
-            Request::ContinueScram { response } => self.continue_scram(session, &response, now),
-            other => match self.permit_request(&other) {
-                Ok(()) => match self.client.clone() {
-                    None => self.execute_permitted(session, other, now),
-                    Some(client) => client.execute(self, session, other, now),
-                },
+            Request::ContinueScram { response } => {
+                self.authenticator().continue_scram(session, &response, now)
+            }
+            other => match self.caller.permit_request(&other) {
+                Ok(()) => Arc::clone(&self.dispatcher).execute(self, session, other, now),
                 Err(refusal) => Some(Event::Reply { session, result: Err(refusal) }),
             },
         }
     }
 
-    pub(crate) fn execute_permitted(
+    /// Executes a permitted request on this broker.
+    pub(crate) fn execute_locally(
         &mut self,
         session: SessionId,
         request: Request,
         now: Time,
     ) -> Option<Event> {
-        let answer = match request {
+        let done = || Event::Reply { session, result: Ok(Reply::Done) };
+        match request {
             Request::OpenSession => {
-                self.session(session);
+                self.sessions.open(session);
                 self.count_sessions(now);
-                self.broker.counters().add(Counter::SessionsOpened, 1);
-                return None;
+                self.caller.services.counters().add(Counter::SessionsOpened, 1);
             }
             Request::Settle { outcome, deliveries } => {
                 let ((), recorded) =
-                    with_recorded_position(|| self.settle(session, outcome, deliveries, now));
-                self.held_confirms.wait_for(recorded);
-                return None;
+                    with_recorded_position(|| self.settler().settle(session, outcome, deliveries, now));
+                self.publisher.held_confirms().wait_for(recorded);
             }
-            Request::SetSessionWindow { window } => {
-                self.set_session_window(session, window, now);
-                return None;
-            }
+            Request::SetSessionWindow { window } => self.set_session_window(session, window, now),
             Request::Grant { consumer, messages, bytes } => {
-                self.grant(consumer, (messages, bytes), now);
-                return None;
+                self.consuming().grant(consumer, (messages, bytes), now)
             }
             Request::TakeCredit { consumer } => {
-                self.take_credit(consumer, now);
-                self.send_later(Event::Reply { session, result: Ok(Reply::Done) });
-                return None;
+                self.consuming().take_credit(consumer, now);
+                self.caller.send_later(done());
             }
             Request::Flush { consumer } => {
-                if self.flush(consumer, now) {
-                    self.send_later(Event::Reply { session, result: Ok(Reply::Done) });
+                if self.consuming().flush(consumer, now) {
+                    self.caller.send_later(done());
                 }
-                return None;
             }
-            Request::Get { queue, acknowledge } => match self.get(session, &queue, acknowledge, now) {
-                Ok(true) => return None,
-                Ok(false) => Ok(Reply::Empty),
-                Err(refusal) => Err(refusal),
-            },
             Request::Unsubscribe { consumer } => {
-                self.unsubscribe(consumer, now);
-                self.send_later(Event::Reply { session, result: Ok(Reply::Done) });
-                return None;
+                self.consuming().unsubscribe(consumer, now);
+                self.caller.send_later(done());
+            }
+            Request::Get { queue, acknowledge } => {
+                let found = get_message(&self.caller, session, &queue, acknowledge, now);
+                return (found != Ok(true))
+                    .then(|| Event::Reply { session, result: found.map(|_| Reply::Empty) });
             }
             Request::Commit { settlements } => {
-                let (result, recorded) = with_recorded_position(|| self.commit(session, settlements, now));
-                self.session(session).transactions.committed += u64::from(result.is_ok());
-                self.recorded = recorded.or(self.recorded);
-                // A commit that recorded nothing may still have deleted a queue.
-                let recorded = recorded.or_else(|| Some(self.broker.store()?.last_change()));
-                let reply = Event::Reply { session, result: result.map(|()| Reply::Done) };
-                // The reply waits behind deliveries, because returned messages wait there and come before it.
-                if let Some(reply) = self.delay_until_durable(recorded, reply) {
-                    self.send_later(reply);
-                }
-                return None;
+                let (result, recorded) =
+                    with_recorded_position(|| self.transacting().commit(session, settlements, now));
+                self.publisher.backlog().add(recorded);
+                // A commit that has recorded nothing may still have deleted a queue.
+                let recorded = recorded.or_else(|| self.last_change());
+                let reply = self.caller.delay_until_durable(
+                    recorded,
+                    Event::Reply { session, result: result.map(|()| Reply::Done) },
+                );
+                // The reply must follow the returned messages, which are in the outbox.
+                reply.into_iter().for_each(|reply| self.caller.send_later(reply));
             }
             Request::Branch { xid, step } => {
                 let (result, recorded) =
-                    with_recorded_position(|| self.branch_step(session, &xid, step, now));
-                self.recorded = recorded.or(self.recorded);
-                return self.delay_until_durable(recorded, Event::Reply { session, result });
+                    with_recorded_position(|| self.transacting().branch_step(session, &xid, step, now));
+                self.publisher.backlog().add(recorded);
+                return self.caller.delay_until_durable(recorded, Event::Reply { session, result });
             }
             other => {
                 let waits = concerns_durable_state(&other);
                 let (result, recorded) = with_recorded_position(|| self.answer(session, other, now));
-                let recorded = recorded.or_else(|| Some(self.broker.store()?.last_change()));
-                return self
-                    .delay_until_durable(recorded.filter(|_| waits), Event::Reply { session, result });
+                let recorded = recorded.or_else(|| self.last_change()).filter(|_| waits);
+                return self.caller.delay_until_durable(recorded, Event::Reply { session, result });
             }
-        };
-        Some(Event::Reply { session, result: answer })
+        }
+        None
     }
 
+    fn last_change(&self) -> Option<Position> {
+        self.caller.services.store().map(|store| store.last_change())
+    }
+
+    /// Executes a request that always has an immediate answer.
     pub(crate) fn answer(&mut self, session: SessionId, request: Request, now: Time) -> Answer {
         match request {
-            Request::BeginScram { hash, nonce, response } => self.begin_scram(hash, nonce, &response, now),
-            Request::UpdateSecret { secret } => self.update_secret(&secret, now),
+            Request::BeginScram { hash, nonce, response } => {
+                self.authenticator().begin_scram(hash, nonce, &response, now)
+            }
+            Request::UpdateSecret { secret } => {
+                self.authenticator().update_secret(&secret, now).inspect(|_| self.renew_access(now))
+            }
             Request::OpenVirtualHost { name } => self.open_host(name, now),
             Request::CloseSession { end, unsettled } => {
                 self.close_session(session, &unsettled, end, now);
                 Ok(Reply::Done)
             }
-            Request::DeclareExchange { name, settings } => self.declare_exchange(&name, settings.as_ref()),
-            Request::EnsureExchange { name, settings } => self.ensure_exchange(&name, &settings),
-            Request::EnsureQueue { name, settings } => self.ensure_queue(session, &name, *settings, now),
-            Request::Acquire { deliveries } => Ok(self.acquire(&deliveries, now)),
-            Request::DescribeQueue { name } => self.describe_queue(&name),
-            Request::IsAlternate { name } => self.is_alternate(&name),
-            Request::DescribeExchange { name } => self.describe_exchange(&name),
-            Request::FindBinding { exchange, queue, key, arguments } => {
-                self.find_binding(&exchange, queue.as_deref(), key.as_deref(), arguments.as_deref())
-            }
-            Request::DeleteExchange { name, if_unused } => self.delete_exchange(&name, if_unused),
-            Request::Bind(binding) => self.bind(session, &binding, |_| Ok(true)),
-            Request::BindKey(binding) => self.bind_key(session, &binding),
-            Request::BindAlone(binding) => self.bind_alone(session, &binding),
-            Request::Unbind(binding) => self.unbind(session, &binding),
-            Request::UnbindKey { source, queue, key } => self.unbind_key(session, &source, &queue, &key),
-            Request::DeclareQueue { name, settings } => {
-                self.declare_for_session(session, &name, settings.as_deref(), now)
-            }
+            Request::DeclareExchange { .. }
+            | Request::EnsureExchange { .. }
+            | Request::DeleteExchange { .. }
+            | Request::DeclareQueue { .. }
+            | Request::EnsureQueue { .. }
+            | Request::Bind(_)
+            | Request::BindKey(_)
+            | Request::BindAlone(_)
+            | Request::Unbind(_)
+            | Request::UnbindKey { .. } => self.declarations().execute(session, &request, now),
             Request::DeleteQueue { name, if_unused: unused, if_empty: empty, if_drained: drained } => {
-                self.delete_queue(session, &name, DeleteIf { unused, empty, drained }, now)
+                self.declarations().delete_queue(session, &name, DeleteIf { unused, empty, drained }, now)
             }
-            Request::PurgeQueue { name } => {
-                let cell = self.queue_for_session(session, &name)?;
-                let messages = self.broker.queues().purge_cell(&cell, now);
-                self.audit_change(&name, "queue purged");
-                Ok(Reply::Removed { messages })
+            Request::PurgeQueue { name } => self.declarations().purge_queue(session, &name, now),
+            Request::DescribeQueue { name } => self.queries().describe_queue(&name),
+            Request::IsAlternate { name } => self.queries().is_alternate(&name),
+            Request::DescribeExchange { name } => self.queries().describe_exchange(&name),
+            Request::FindBinding { exchange, queue, key, arguments } => {
+                self.queries().find_binding(&exchange, queue.as_deref(), key.as_deref(), arguments.as_deref())
             }
+            Request::CheckReplyAddress { token } => self.queries().check_reply_address(token),
+            Request::RecoverBranches => self.queries().recover_branches(),
             Request::Subscribe { consumer, queue, settings } => {
-                self.subscribe(session, consumer, &queue, *settings, now)
+                self.consuming().subscribe((session, consumer), &queue, *settings, now)
             }
             Request::SubscribeReplies { consumer, token, tag } => {
-                self.subscribe_replies(session, consumer, &token, tag, now)
+                self.consuming().subscribe_replies((session, consumer), &token, tag, now)
             }
-            Request::CheckReplyAddress { token } => self.check_reply_address(token),
+            Request::Acquire { deliveries } => Ok(self.consuming().acquire(&deliveries, now)),
             Request::Rollback => {
-                self.roll_back(session);
-                self.session(session).transactions.rolled_back += 1;
+                let session = self.sessions.open(session);
+                session.transaction.take(self.caller.services.runtime());
+                session.transactions.rolled_back += 1;
                 Ok(Reply::Done)
             }
-            Request::RecoverBranches => self.recover_branches(),
-            // `execute` has answered these.
+            // `dispatch` and `execute_locally` handle these.
             Request::OpenSession
             | Request::Authenticate { .. }
             | Request::ContinueScram { .. }
@@ -247,92 +296,89 @@ impl Connection {
         }
     }
 
-    fn check_reply_address(&self, token: String) -> Answer {
-        match self.broker.replies().get(&token) {
-            Some(cell) => Ok(Reply::Queue { name: cell.name.to_string(), messages: 0, consumers: 1 }),
-            None => Err(Refusal::NotFound(Resource::Queue, token)),
-        }
-    }
-
-    fn open_host(&mut self, name: String, now: Time) -> Answer {
-        self.broker.cluster().into_iter().try_for_each(|cluster| cluster.admit(self.id))?;
-        let Some(host) = self.broker.hosts().host(&name) else { return Err(Refusal::NoVirtualHost(name)) };
-        self.entry.vhost.get_or_init(|| Arc::clone(&host));
-        // A deletion of the virtual host marks it first, and looks for its connections afterwards.
-        fence(Ordering::SeqCst);
-        if host.is_gone() {
-            return Err(Refusal::NoVirtualHost(name));
-        }
-        self.admit_to(host, now).map(|()| Reply::Done)
-    }
-
-    /// The virtual host, which every adapter opens before it asks for anything in it.
-    pub(crate) fn opened_host(&self) -> Result<&Arc<VirtualHost>, Refusal> {
-        match &self.host {
-            Some(host) if host.is_gone() => Err(Refusal::NoVirtualHost(host.name().to_string())),
-            Some(host) => Ok(host),
-            None => Err(Refusal::NoVirtualHost(String::new())),
-        }
-    }
-
-    /// The queue of that name, if this connection may use it.
-    pub(crate) fn queue(&self, name: &str) -> Result<Arc<QueueCell>, Refusal> {
-        let id = self.opened_host()?.topology().queue_for(name, self.id)?.id();
-        self.broker.queues().get(id).ok_or_else(|| Refusal::NotFound(Resource::Queue, name.to_owned()))
-    }
-
-    /// End all consumers, and return to their queues what was not sent to them yet.
-    pub(crate) fn drop_consumers(&mut self, now: Time) {
-        self.client.iter().for_each(|client| client.end_visits(self, SessionEnd::InOrder));
-        let gone = std::mem::take(&mut self.consumers);
-        self.leave_queues(&gone, || self.waiting(|_| true), &[], Outcome::Released { delivered: false }, now);
-        gone.iter().for_each(|consumer| self.emit_unsubscribed(consumer));
-        // Otherwise the end of the connection would return them again, when others may have them.
-        let mut unsent = TakenEvents::default();
-        self.outbox().take(&mut unsent);
-        for mut taken in [std::mem::take(&mut self.taken_events), unsent] {
-            while !taken.is_empty() {
-                taken.walk(|_| false, |_| ControlFlow::Continue(()));
-                taken.next_event().into_iter().for_each(|event| self.send_later(event));
-            }
-        }
+    fn set_session_window(&mut self, id: SessionId, size: Option<u32>, now: Time) {
+        let Some((window, size)) = self.consuming().set_window(id, size, now) else { return };
+        self.count_encoded();
+        let unsent = output::unsent_deliveries(&self.caller, &self.taken, |session| session == id);
+        let held = self.sessions.open(id).unsettled + count_consumed(&unsent);
+        window.grow(i64::from(size) - i64::try_from(held).unwrap_or(i64::MAX));
+        self.settler().window_opened(id, now);
     }
 
     pub(crate) fn close_session(
         &mut self,
-        session: SessionId,
+        id: SessionId,
         unsettled: &[Unsettled],
         end: SessionEnd,
         now: Time,
     ) {
-        let (gone, kept) =
-            std::mem::take(&mut self.consumers).into_iter().partition(|consumer| consumer.session == session);
-        self.consumers = kept;
-        let gone: Vec<Consumer> = gone;
-        // The answer to a Get has not been sent yet. Its adapter returns it when it gets it.
-        let of_consumers = || {
-            let waiting = self.waiting(|other| other == session).into_iter();
-            waiting.filter(|delivery| delivery.consumer.is_some()).collect()
-        };
-        let outcome = self.outcome_for_end(end);
-        self.leave_queues(&gone, of_consumers, unsettled, outcome, now);
-        gone.iter().for_each(|consumer| self.emit_unsubscribed(consumer));
-        if let Ok(at) = self.sessions.binary_search_by_key(&session, |session| session.id) {
-            let session = self.sessions.remove(at);
-            self.end_session(&session, outcome, now);
+        let outcome = self.caller.outcome_for_end(end);
+        self.remove_consumers(Some(id), unsettled, outcome, now);
+        if let Some(session) = self.sessions.remove(id) {
+            session.end(&self.caller, outcome, now);
             self.count_sessions(now);
         }
     }
 
-    /// End a session whose consumers are gone.
-    pub(crate) fn end_session(&mut self, session: &Session, outcome: Outcome, now: Time) {
-        self.leave_branches(session, outcome, now);
-        if let Some(ended) = &session.ended {
-            ended.store(true, std::sync::atomic::Ordering::Release);
+    fn count_sessions(&mut self, now: Time) {
+        if let Err(reason) = self.quota.count_sessions(self.sessions.len() as u64) {
+            self.revoke_access(reason, now);
         }
-        self.remove_reply_address(session.reply_token.as_deref(), now);
-        self.disown(&session.owned, now);
-        self.broker.runtime().memory_changed(-(session.waiting_bytes as i64));
-        self.broker.counters().add(Counter::SessionsClosed, u64::from(!self.is_forwarded()));
+    }
+
+    fn authenticator(&mut self) -> Authenticator<'_> {
+        Authenticator { caller: &mut self.caller, login: &mut self.login, arriving: &mut self.arriving }
+    }
+
+    pub(crate) fn declarations(&mut self) -> Declarations<'_> {
+        Declarations { caller: &self.caller, sessions: &mut self.sessions, declared: &mut self.declared }
+    }
+
+    pub(crate) fn declared(&self) -> &Declared {
+        &self.declared
+    }
+
+    #[inline]
+    pub(crate) fn publishing(&mut self) -> Publishing<'_> {
+        let Connection { caller, publisher, sessions, quota, dispatcher, .. } = self;
+        Publishing { caller, publisher, sessions, quota, dispatcher: &**dispatcher }
+    }
+
+    pub(crate) fn consuming(&mut self) -> Consuming<'_> {
+        Consuming {
+            caller: &self.caller,
+            sessions: &mut self.sessions,
+            subscriptions: &mut self.subscriptions,
+        }
+    }
+
+    fn settler(&mut self) -> Settler<'_> {
+        Settler::new(&self.caller, &mut self.sessions, &self.subscriptions)
+    }
+
+    pub(crate) fn transacting(&mut self) -> Transacting<'_> {
+        let Connection { caller, publisher, sessions, quota, dispatcher, subscriptions, .. } = self;
+        Transacting {
+            publishing: Publishing { caller, publisher, sessions, quota, dispatcher: &**dispatcher },
+            subscriptions,
+        }
+    }
+
+    pub(crate) fn requester(&mut self) -> Requester<'_> {
+        Requester { caller: &self.caller, sessions: &mut self.sessions }
+    }
+
+    pub(crate) fn subscriptions(&mut self) -> &mut Subscriptions {
+        &mut self.subscriptions
+    }
+
+    /// The output that is being sent, for a forwarded connection, which encodes whole runs of deliveries.
+    pub(crate) fn taken_events(&mut self) -> &mut TakenEvents {
+        &mut self.taken
+    }
+
+    /// Checks that the virtual host has capacity for more messages.
+    pub(crate) fn check_room(&self, now: Time) -> Result<(), Refusal> {
+        self.caller.check_room(&self.quota, now)
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::runtime::events::Actor;
 
-/// The purpose of a [`Connection`](super::Connection). It decides who counts the connection and whose rights apply.
+/// The purpose of a [`Connection`](crate::Connection). It decides who counts the connection and whose rights apply.
 #[derive(Debug)]
 pub(crate) enum Role {
     /// A client's socket. The broker counts and lists it.
@@ -11,6 +11,9 @@ pub(crate) enum Role {
     Unlisted,
     /// The broker works for this client, or for itself, with rights that were checked beforehand.
     Internal(Option<Actor>),
+    /// Like `Internal`, for one administrative command. Replies do not wait for the disk, because the administrator
+    /// waits once for many commands.
+    Command(Option<Actor>),
     /// Another node forwards the requests of a client, and counts its sessions, deliveries and confirms.
     Forwarded {
         actor: Option<Actor>,
@@ -32,5 +35,17 @@ impl Role {
     /// Whether the connection has a logged-in user of its own, whose rights can change.
     pub(crate) fn has_login(&self) -> bool {
         matches!(self, Role::Client | Role::Unlisted)
+    }
+
+    pub(crate) fn is_command(&self) -> bool {
+        matches!(self, Role::Command(_))
+    }
+
+    /// The client for which a connection without its own login works.
+    pub(crate) fn actor(&self) -> Option<&Actor> {
+        match self {
+            Role::Internal(actor) | Role::Command(actor) | Role::Forwarded { actor, .. } => actor.as_ref(),
+            Role::Client | Role::Unlisted => None,
+        }
     }
 }

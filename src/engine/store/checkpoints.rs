@@ -7,26 +7,21 @@
 
 use super::compaction::Compactor;
 use super::queue_log::Log;
-use super::{ADMINISTERED, CATALOGUE, Interrupt, Store, message_records};
-use crate::metadata::Metadata;
-use crate::queue::Queues;
-use crate::runtime::Runtime;
-use crate::store::records::catalogue::{CatalogueItem, outlives_restart};
+use super::{ADMINISTERED, CATALOGUE, Store, message_records};
+use crate::model::encoding::encode_named;
+use crate::model::settings::DEFAULT_HOST;
+use crate::store::live_state::LiveState;
+use crate::store::records::catalogue::CatalogueItem;
 use crate::store::records::entries;
-use crate::topology::virtual_hosts::VirtualHosts;
 use fairlead_journal::{Checkpoint, CheckpointError, LiveCounts, Position, ReadError, Space, StreamId};
 use fairlead_kernel::Time;
 use fairlead_kernel::queue::{Queue, ReleasedPages};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 /// About how many bytes of records a start replays at most. Then a checkpoint is made.
 pub(super) const EVERY: u64 = 64 << 20;
 /// The next checkpoint comes after at least this many times the bytes of the last one.
 const TIMES: u64 = 4;
-/// How often the storage is checked for work that is due.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Checkpoints come earlier when less is free than this many times the mark below which publishers are
 /// stopped.
 const NEAR: u64 = 4;
@@ -95,43 +90,15 @@ impl Store {
     }
 }
 
-/// Writes checkpoints and starts compactions.
-pub(crate) struct Maintenance<'a> {
-    runtime: &'a Runtime,
-    store: Option<&'a Arc<Store>>,
-    metadata: &'a Metadata,
-    hosts: &'a VirtualHosts,
-    queues: &'a Queues,
+/// Writes checkpoints and starts compactions. Its methods block.
+pub(crate) struct Maintenance<'a, L> {
+    store: &'a Store,
+    state: L,
 }
 
-impl<'a> Maintenance<'a> {
-    pub(crate) fn new(
-        runtime: &'a Runtime,
-        store: Option<&'a Arc<Store>>,
-        metadata: &'a Metadata,
-        hosts: &'a VirtualHosts,
-        queues: &'a Queues,
-    ) -> Self {
-        Maintenance { runtime, store, metadata, hosts, queues }
-    }
-}
-
-impl Maintenance<'_> {
-    /// Maintain the storage until it is closed. This is for a thread that may block.
-    pub(crate) fn serve_upkeep(&self) {
-        let Some(store) = self.store else { return };
-        while !store.read_requests.closed_within(LOOK_EVERY) {
-            loop {
-                match self.maintain_storage(self.runtime.clock().now()) {
-                    Ok(true) => {}
-                    Ok(false) => break,
-                    Err(error) => {
-                        tracing::error!(%error, "journal maintenance failed");
-                        break;
-                    }
-                }
-            }
-        }
+impl<'a, L: LiveState> Maintenance<'a, L> {
+    pub(crate) fn new(store: &'a Store, state: L) -> Self {
+        Maintenance { store, state }
     }
 
     /// Do one thing that is due: make a checkpoint, or copy what lives in one segment. Returns false if
@@ -140,7 +107,7 @@ impl Maintenance<'_> {
     /// # Errors
     /// A segment cannot be read. It stays.
     pub(crate) fn maintain_storage(&self, now: Time) -> Result<bool, ReadError> {
-        let Some(store) = self.store.filter(|_| self.queues.has_its_queues()) else { return Ok(false) };
+        let store = self.store;
         if store.is_checkpoint_due() {
             return match self.checkpoint() {
                 Ok(made) => Ok(made),
@@ -150,17 +117,8 @@ impl Maintenance<'_> {
             };
         }
         match store.segment_to_copy(now) {
-            Some(segment) => Compactor::new(self.queues).compact(store, segment, now).map(|()| true),
+            Some(segment) => Compactor::new(&self.state).compact(store, segment, now).map(|()| true),
             None => Ok(false),
-        }
-    }
-
-    /// Have `interrupt` called between the recording of a change of what is declared or administered and the
-    /// moment when it is in force, when another thread may do anything. This is for simulations, which have
-    /// one thread. Only the first call counts.
-    pub(crate) fn interrupt_changes(&self, interrupt: Interrupt) {
-        if let Some(store) = self.store {
-            let _ = store.interrupt.set(interrupt);
         }
     }
 
@@ -169,7 +127,7 @@ impl Maintenance<'_> {
     /// # Errors
     /// The journal takes no records, or a part of the last checkpoint cannot be read.
     pub(crate) fn checkpoint(&self) -> Result<bool, CheckpointError> {
-        let Some(store) = self.store.filter(|_| self.queues.has_its_queues()) else { return Ok(false) };
+        let store = self.store;
         let from = store.journal.next();
         let Some(checkpoint) = store.journal.checkpoint() else { return Ok(false) };
         // This checkpoint does not name records of queues that were deleted, so they may go after it.
@@ -194,8 +152,9 @@ impl Maintenance<'_> {
 
     /// Have the next checkpoint take a new snapshot of every queue.
     fn forget_snapshots(&self) {
-        for cell in self.queues.load().values() {
-            cell.with_log(|_, log| log.journaled_mut().map(|journaled| journaled.changed = true));
+        for (_, cell) in self.state.queues() {
+            self.state
+                .with_log(&cell, |_, log| log.journaled_mut().map(|journaled| journaled.changed = true));
         }
     }
 
@@ -214,12 +173,12 @@ impl Maintenance<'_> {
             ADMINISTERED,
             from,
             &none,
-            crate::store::records::administration::parts(&self.metadata.load_newest()),
+            crate::store::records::administration::parts(&self.state.administered()),
         )?;
-        for cell in self.queues.registry().sorted_by_id() {
-            let stream = StreamId(cell.id().0);
+        for (id, cell) in self.state.queues() {
+            let stream = StreamId(id.0);
             let snapshot = loop {
-                match cell.with_log(|queue, log| snapshot(store, queue, log)) {
+                match self.state.with_log(&cell, |queue, log| snapshot(store, queue, log)) {
                     // The transaction ends soon: the parts of other queues are being prepared.
                     QueueSnapshot::Transacting => std::thread::yield_now(),
                     snapshot => break snapshot,
@@ -241,36 +200,13 @@ impl Maintenance<'_> {
 
     fn catalogue_parts(&self, store: &Store) -> Vec<Vec<u8>> {
         let mut parts = Vec::new();
-        let head = (self.queues.registry().next_id().0, self.queues.next_transaction());
-        // A deleted virtual host may still be listed for a moment after its deletion was recorded.
-        for (name, host) in self.hosts.load().iter().filter(|(_, host)| !host.is_gone()) {
-            // The topology is read before the emptying queues. What moves from the first to the second
-            // meanwhile is in the second.
-            let topology = host.newest_topology();
-            let mut items = crate::store::records::catalogue::durable_items(&topology);
-            if self.queues.remote().has_other_nodes() {
-                // The cluster's log has the rest.
-                let is_here = |id| self.queues.get(id).is_some_and(|cell| cell.home.is_none());
-                items.retain(|item| matches!(item, CatalogueItem::Queue(id, ..) if is_here(*id)));
-            }
-            items.extend(super::records::backlogs::backlogs_of(self.queues, &topology));
-            let emptying_queues = self.queues.emptying_queues().in_host(name).into_iter();
-            items.extend(emptying_queues.filter(|it| outlives_restart(&it.settings)).map(|it| {
-                CatalogueItem::EmptyingQueue(it.cell.id(), Arc::clone(&it.cell.name), it.settings)
-            }));
-            items.extend(store.prepared.items_in(name));
-            items.extend(
-                store
-                    .node()
-                    .filter(|_| **name == *crate::administration::reload::DEFAULT_HOST)
-                    .map(CatalogueItem::Node),
-            );
-            for some in items.chunks(ITEMS_A_PART) {
-                // This cannot fail: it is plain data of known types.
-                parts.extend(rmp_serde::to_vec_named(&(head, name, some)));
-            }
+        let head = self.state.next_numbers();
+        for (name, mut items) in self.state.catalogue() {
+            items.extend(store.prepared.items_in(&name));
+            items.extend(store.node().filter(|_| *name == *DEFAULT_HOST).map(CatalogueItem::Node));
+            parts.extend(items.chunks(ITEMS_A_PART).map(|some| encode_named(&(head, &name, some))));
             if items.is_empty() {
-                parts.extend(rmp_serde::to_vec_named(&(head, name, &items)));
+                parts.push(encode_named(&(head, &name, &items)));
             }
         }
         parts

@@ -8,18 +8,16 @@
 use super::queue_log::QueueLog;
 use super::shared_bodies::SHARE_FROM;
 use super::{Store, if_present, kind, message_records};
-use crate::queue::Queues;
-use crate::queue::cell::QueueCell;
-use crate::queue::scratch::Scratch;
-use crate::store::records::entries::{self, Page};
+use crate::store::live_state::LiveState;
+use crate::store::records::entries;
+use crate::store::records::entries::Page;
 use crate::store::records::message::{BodyAt, StoredMessage, WHOLE_BODY};
 use bytes::Bytes;
 use fairlead_journal::{Kind, Part, Position, ReadError, SegmentId, Space, StreamId};
 use fairlead_kernel::queue::{Queue, StoredPage};
-use fairlead_kernel::{Sequence, Time};
+use fairlead_kernel::{QueueId, Sequence, Time};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -32,8 +30,8 @@ const FEW: u64 = 8;
 pub(super) type EmptyingSegments = BTreeMap<SegmentId, (u64, Time)>;
 
 /// A live message in a segment that is to be deleted.
-struct LiveMessage {
-    cell: Arc<QueueCell>,
+struct LiveMessage<'q, Q> {
+    cell: &'q Q,
     of: Owner,
 }
 
@@ -64,24 +62,23 @@ struct MessageToCopy<'m> {
 }
 
 /// Copies the live records of a segment to the end of the journal.
-pub(crate) struct Compactor<'a> {
-    queues: &'a Queues,
+pub(super) struct Compactor<'a, L> {
+    state: &'a L,
 }
 
-impl<'a> Compactor<'a> {
-    pub(crate) fn new(queues: &'a Queues) -> Self {
-        Compactor { queues }
+impl<'a, L: LiveState> Compactor<'a, L> {
+    pub(super) fn new(state: &'a L) -> Self {
+        Compactor { state }
     }
-}
 
-impl Compactor<'_> {
     /// Copy what lives in a segment to the end of the journal, so that the segment can be deleted.
     pub(super) fn compact(&self, store: &Store, segment: SegmentId, now: Time) -> Result<(), ReadError> {
         let Some(range) = store.journal.range_of(segment) else { return Ok(()) };
-        let mut living: BTreeMap<u64, LiveMessage> = BTreeMap::new();
+        let queues = self.state.queues();
+        let mut living = BTreeMap::new();
         let mut pages = Vec::new();
-        for cell in &self.queues.registry().sorted_by_id() {
-            let _ = cell.with_log(|queue, log| {
+        for (id, cell) in &queues {
+            let _ = self.state.with_log(cell, |queue, log| {
                 let journaled = log.journaled_mut()?;
                 let within = |position: &u64| range.contains(position);
                 let has_part = |message: &u64| {
@@ -90,18 +87,18 @@ impl Compactor<'_> {
                 let touched = |stored_page: &&StoredPage| {
                     stored_page.stored.iter().any(|(position, _)| within(position))
                 };
-                pages.extend(queue.stored_pages().filter(touched).map(|it| (Arc::clone(cell), it.page)));
+                pages.extend(queue.stored_pages().filter(touched).map(|it| ((*id, cell), it.page)));
                 for (sequence, position) in queue.stored_within(1..u64::MAX) {
                     if within(&position) || has_part(&position) {
                         let of = Owner::Entry(sequence);
-                        living.insert(position, LiveMessage { cell: Arc::clone(cell), of });
+                        living.insert(position, LiveMessage { cell, of });
                     }
                 }
                 for (number, part) in queue.open_transactions() {
                     let stored = part.positions.iter().filter(|position| **position != 0);
                     for position in stored.filter(|it| within(it) || has_part(it)) {
                         let of = Owner::Transaction(number);
-                        living.insert(*position, LiveMessage { cell: Arc::clone(cell), of });
+                        living.insert(*position, LiveMessage { cell, of });
                     }
                 }
                 Some(())
@@ -119,7 +116,7 @@ impl Compactor<'_> {
         });
         failed?;
         for (cell, page) in pages {
-            self.copy_page(store, &cell, page, &mut bodies)?;
+            self.copy_page(store, cell, page, &mut bodies)?;
         }
         tracing::debug!(messages, "compaction copied a segment's messages");
         Ok(())
@@ -129,7 +126,7 @@ impl Compactor<'_> {
     fn copy_message(
         &self,
         store: &Store,
-        (position, living): (u64, &LiveMessage),
+        (position, living): (u64, &LiveMessage<'_, L::Queue>),
         payload: Result<Bytes, ReadError>,
         bodies: &mut Bodies,
         now: Time,
@@ -141,14 +138,12 @@ impl Compactor<'_> {
             return Ok(());
         };
         let copied = MessageToCopy { from: position, message: &message, body: &body };
-        Scratch::with(|scratch| {
-            living.cell.enter(self.queues, scratch, now, |q| {
-                let Some(log) = q.turn.log.journal_mut() else { return };
-                match living.of {
-                    Owner::Entry(sequence) => log.relocate_message(q.queue, sequence, &copied, bodies),
-                    Owner::Transaction(number) => log.relocate_part(q.queue, number, &copied, bodies),
-                }
-            });
+        self.state.step(living.cell, now, |queue, log| {
+            let Some(log) = log.journal_mut() else { return };
+            match living.of {
+                Owner::Entry(sequence) => log.relocate_message(queue, sequence, &copied, bodies),
+                Owner::Transaction(number) => log.relocate_part(queue, number, &copied, bodies),
+            }
         });
         Ok(())
     }
@@ -157,14 +152,14 @@ impl Compactor<'_> {
     fn copy_page(
         &self,
         store: &Store,
-        cell: &Arc<QueueCell>,
+        (id, cell): (QueueId, &L::Queue),
         page: u64,
         bodies: &mut Bodies,
     ) -> Result<(), ReadError> {
         // A page that is not there was read into memory, or is gone.
         let Some(payload) = if_present(store.journal.read(Position(page)))? else { return Ok(()) };
         let Some(Page { mut entries, mut parts }) = entries::decode_page(&payload) else { return Ok(()) };
-        let stream = StreamId(cell.id().0);
+        let stream = StreamId(id.0);
         let (mut old, mut new) = (Vec::new(), Vec::new());
         let mut failed = None;
         for entry in &mut entries {
@@ -194,7 +189,7 @@ impl Compactor<'_> {
         }
         let (to, stored) = store.append_page(stream, &entries, &parts);
         let old = store.count_by_segment(old);
-        let taken = cell.with_log(|queue, log| {
+        let taken = self.state.with_log(cell, |queue, log| {
             let journaled = log.journaled_mut()?;
             journaled.changed = true;
             queue.page_moved(page, to, stored).then(|| {

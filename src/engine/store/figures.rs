@@ -1,7 +1,6 @@
 //! Journal statistics for operators.
 
 use super::Store;
-use crate::management::report::{Distribution, JournalReport};
 use fairlead_journal::Statistics;
 
 /// Upper bounds for counting the durations of syncs, in microseconds.
@@ -55,4 +54,56 @@ fn batch_bytes(statistics: &Statistics) -> Distribution {
         count: statistics.syncs,
         sum: statistics.bytes as f64,
     }
+}
+
+/// How often a measured value was how large.
+#[derive(Clone, Debug, Default)]
+pub struct Distribution {
+    /// Upper bounds in order, each with the number of values that did not exceed it.
+    pub below: Vec<(f64, u64)>,
+    /// The number of values.
+    pub count: u64,
+    /// The sum of the values.
+    pub sum: f64,
+}
+
+/// Figures of the journal and its disk.
+#[derive(Clone, Debug, Default)]
+pub struct JournalReport {
+    /// Bytes written since the start.
+    pub written_bytes: u64,
+    /// Syncs since the start.
+    pub syncs: u64,
+    /// How long syncs took.
+    pub sync_seconds: Distribution,
+    /// Bytes that were written before each sync.
+    pub batch_bytes: Distribution,
+    /// Bytes that wait for the disk.
+    pub pending_bytes: u64,
+    /// Connections that are not read until less waits for the disk.
+    pub waiting_connections: u64,
+    /// The position before which everything is on disk.
+    pub durable_position: u64,
+    /// Segments that are written to.
+    pub active_segments: u64,
+    /// Segments that are full and needed.
+    pub sealed_segments: u64,
+    /// Segment files that are kept for reuse.
+    pub spare_segments: u64,
+    /// Records that are still needed.
+    pub live_records: u64,
+    /// About how many bytes these records have.
+    pub live_bytes: u64,
+    /// Bytes of all records in the segments, needed or not.
+    pub used_bytes: u64,
+    /// How long the start took to read the journal.
+    pub recovery_seconds: f64,
+    /// How many records the start has read.
+    pub recovery_records: u64,
+    /// Reads of messages that failed, or found damage, since the start.
+    pub read_errors: u64,
+    /// Free bytes of the disk.
+    pub free_bytes: u64,
+    /// Free bytes below which publishers are stopped.
+    pub free_mark: u64,
 }

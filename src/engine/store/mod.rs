@@ -3,37 +3,36 @@
 //! A queue step or a topology change appends its records while it holds the lock that orders them. Responses
 //! to clients wait in [`waiting_for_disk`] until the records are on disk. Recovery rebuilds the same queues
 //! and topologies from the records.
-//!
 //! - `queue_log`, `shared_bodies`, `recorded_position`: appending records
 //! - `waiting_for_disk`: responses that wait for a disk write
-//! - `paging`, `scan`: reading messages that are only on disk
-//! - `checkpoints`, `compaction`: limiting recovery time and disk usage
+//! - `reading`: reading messages that are only on disk
+//! - `checkpoints`, `compaction`: limiting recovery time and disk usage, for the broker's `live_state`
 //! - `records`: the encoding of records
-//! - `startup`, `stop`: startup and shutdown
+//! - `recovery`, `recovered_queue`: replaying the journal at startup
 //! - `snapshot`: copies of a running broker's data
 //! - `figures`: journal statistics for operators
 
 pub(crate) mod checkpoints;
 pub(crate) mod compaction;
 pub(crate) mod figures;
-pub(crate) mod paging;
+pub(crate) mod live_state;
 pub(crate) mod queue_log;
+pub(crate) mod reading;
 pub(crate) mod recorded_position;
 pub(crate) mod records;
-pub(crate) mod scan;
+pub(crate) mod recovered_queue;
+pub(crate) mod recovery;
 pub(crate) mod shared_bodies;
 pub(crate) mod snapshot;
-pub(crate) mod startup;
-pub(crate) mod stop;
 pub(crate) mod waiting_for_disk;
 
 pub use records::describe::{Described, Describer, Detail};
-pub use scan::Scan;
+pub use recovery::{holds_data, missing};
 pub use snapshot::{Snapshot, SnapshotError};
-pub use startup::open::{OpenError, Opened, Storage};
-pub use startup::recovery::{holds_data, missing};
 
-use crate::connections::Entry;
+use crate::model::encoding::encode_named;
+use crate::model::settings::DEFAULT_HOST;
+use crate::runtime::outbox::Outbox;
 use crate::store::records::catalogue::outlives_restart;
 use compaction::EmptyingSegments;
 use fairlead_cluster_api::NodeId;
@@ -43,7 +42,6 @@ use fairlead_kernel::session::Event;
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::topology::{Topology, TopologyCommand};
 use fairlead_kernel::{ConnectionId, QueueId};
-use paging::ReadRequests;
 use parking_lot::Mutex;
 use records::prepared_branches::PreparedBranches;
 use std::collections::{BTreeSet, HashMap};
@@ -132,7 +130,7 @@ pub(crate) struct Store {
     /// The position of the catalogue's last record.
     changed: AtomicU64,
     durability_waits: Arc<DurabilityWaits>,
-    pub(crate) read_requests: ReadRequests,
+
     prepared: PreparedBranches,
     /// A checkpoint is due when the journal has reached this position.
     checkpoint_at: AtomicU64,
@@ -178,7 +176,7 @@ impl Store {
             node: Mutex::default(),
             changed: AtomicU64::new(0),
             durability_waits,
-            read_requests: ReadRequests::default(),
+
             prepared,
             checkpoint_at: AtomicU64::new(checkpoint_at),
             left: Mutex::default(),
@@ -186,6 +184,11 @@ impl Store {
             emptying: Mutex::default(),
             interrupt: OnceLock::new(),
         }
+    }
+
+    /// Sets the function that [`Store::interrupt`] calls. Only the first call has an effect.
+    pub(crate) fn set_interrupt(&self, interrupt: Interrupt) {
+        self.interrupt.get_or_init(|| interrupt);
     }
 
     /// Let a simulation act now: a change is recorded, and not in force yet.
@@ -302,8 +305,7 @@ impl Store {
     }
 
     fn record_item(&self, host: &Arc<str>, item: &records::catalogue::CatalogueItem) {
-        // This cannot fail: it is plain data of known types.
-        let Ok(payload) = rmp_serde::to_vec_named(&(host, item)) else { return };
+        let payload = encode_named(&(host, item));
         let record = Record { stream: CATALOGUE, kind: kind::CHANGES, live: false, need: Need::Essential };
         let position = self.append_record(record, &[Part::Slice(&payload)]);
         self.changed.fetch_max(position.map_or(u64::MAX, |position| position.0), Ordering::Release);
@@ -317,10 +319,7 @@ impl Store {
     /// Records which node owns this journal.
     pub(crate) fn record_node(&self, node: NodeId) {
         if self.node.lock().replace(node) != Some(node) {
-            self.record_item(
-                &crate::administration::reload::DEFAULT_HOST.into(),
-                &records::catalogue::CatalogueItem::Node(node),
-            );
+            self.record_item(&DEFAULT_HOST.into(), &records::catalogue::CatalogueItem::Node(node));
         }
     }
 
@@ -374,8 +373,8 @@ impl Store {
     }
 
     /// Send an event to a connection when the record at that position is on disk.
-    pub(crate) fn send_when_durable(&self, entry: &Arc<Entry>, position: Position, event: Event) {
-        self.durability_waits.send_when_durable(entry, position, event);
+    pub(crate) fn send_when_durable(&self, outbox: &Arc<Outbox>, position: Position, event: Event) {
+        self.durability_waits.send_when_durable(outbox, position, event);
         self.hurry(position);
     }
 
@@ -405,7 +404,6 @@ impl Store {
     /// Close the journal. Its writer ends when everything is on disk. `in_peace` means that nobody holds a
     /// delivery and that delivered messages are flagged.
     pub(crate) fn close(&self, in_peace: bool) {
-        self.read_requests.close();
         if in_peace {
             self.append(CATALOGUE, kind::ENDED, &self.epoch.to_le_bytes());
         }

@@ -6,6 +6,7 @@
 use super::shared_bodies::SHARE_FROM;
 use super::{Store, kind, shared_bodies};
 use crate::runtime::memory::Memory;
+use crate::store::records::entries::Page;
 use crate::store::records::message;
 use crate::store::records::message::{BodyAt, WHOLE_BODY};
 use bytes::Bytes;
@@ -140,6 +141,13 @@ impl Log {
         match self {
             Log::Memory => None,
             Log::Journal(log) => Some(log),
+        }
+    }
+
+    /// Notes where the bodies are stored of the messages in a page that is loaded.
+    pub(crate) fn page_loaded(&mut self, page: &Page) {
+        if let Some(journaled) = self.journaled_mut() {
+            journaled.parts.extend(page.parts.iter().map(|(message, parts)| (*message, parts.clone())));
         }
     }
 }

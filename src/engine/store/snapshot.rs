@@ -1,8 +1,6 @@
 //! Snapshots of a running broker's data directory. Another broker can start from a snapshot.
 
 use super::{JOURNAL_FOLDER, Store};
-use crate::broker::Broker;
-use crate::runtime::counters::Counter;
 use fairlead_journal::Folder;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -71,26 +69,9 @@ fn is_journal(folder: &Path) -> bool {
     folder.file_name().is_some_and(|name| name == JOURNAL_FOLDER) && folder.join(LOCK).exists()
 }
 
-impl Broker {
-    /// Copy everything that is on disk now to a folder, as the data folder of another broker. The broker goes
-    /// on meanwhile, but frees no segment. This is for a thread that may block as long as the copying takes.
-    ///
-    /// # Errors
-    /// See [`SnapshotError`]. Nothing is left in the folder.
-    pub fn snapshot_to(&self, folder: &Path) -> Result<Snapshot, SnapshotError> {
-        let store = self.store().ok_or(SnapshotError::NothingKept)?;
-        if self.cluster().is_some() {
-            return Err(SnapshotError::Node);
-        }
-        let made = store.copy_to(folder);
-        let counter = if made.is_ok() { Counter::SnapshotsMade } else { Counter::SnapshotsFailed };
-        self.counters().add(counter, 1);
-        made
-    }
-}
-
 impl Store {
-    fn copy_to(&self, folder: &Path) -> Result<Snapshot, SnapshotError> {
+    /// Copies everything that is on disk to an empty directory. No segment is freed meanwhile.
+    pub(crate) fn copy_to(&self, folder: &Path) -> Result<Snapshot, SnapshotError> {
         let absolute = std::path::absolute(folder).map_err(io_error("finding", folder))?;
         if let Some(journal) = absolute.ancestors().find(|ancestor| is_journal(ancestor)) {
             let (folder, journal) = (folder.to_path_buf(), journal.to_path_buf());

@@ -5,15 +5,16 @@
 //! durable and wakes their connections. While the write backlog is too large, the broker does not read from
 //! connections that have records in it.
 
-use crate::connections::Entry;
-use crate::session::Connection;
+use crate::runtime::outbox::Outbox;
+use crate::store::Store;
 use fairlead_journal::Position;
 use fairlead_kernel::ConnectionId;
 use fairlead_kernel::session::Event;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
-use std::task::Waker;
+use std::task::{Context, Poll, Waker};
 use tokio::sync::{Notify, oneshot};
 
 /// Everything that waits for records to be on disk.
@@ -23,8 +24,8 @@ pub(crate) struct DurabilityWaits {
     /// of connections from the journal's writer, and their confirms would wait for another sync. Leaves may be
     /// locked under it.
     sending: Mutex<()>,
-    /// Rank: leaf.
-    connections: Mutex<Vec<Arc<Entry>>>,
+    /// The outboxes that hold events. Rank: leaf.
+    connections: Mutex<Vec<Arc<Outbox>>>,
     /// The wakers of connections that are not read until more is on disk. Rank: leaf.
     paused: Mutex<BTreeMap<ConnectionId, Waker>>,
     /// Callers without a connection, such as management. Rank: leaf.
@@ -33,27 +34,11 @@ pub(crate) struct DurabilityWaits {
     pub(super) changed: Arc<Notify>,
 }
 
-/// Events that wait for one connection.
-#[derive(Debug, Default)]
-pub(crate) struct ConnectionWaits {
-    /// Events with the positions that they wait for, which only grow.
-    events: VecDeque<(Position, Event)>,
-    /// Whether the connection is listed as waiting, or will be.
-    listed: bool,
-}
-
 impl DurabilityWaits {
-    /// Send an event to a connection when the record at `position` is on disk.
-    pub(super) fn send_when_durable(&self, entry: &Arc<Entry>, position: Position, event: Event) {
-        let listed = {
-            let mut waits = entry.waits.lock();
-            // An event that waits for an older record is told in its turn.
-            let position = waits.events.back().map_or(position, |(last, _)| position.max(*last));
-            waits.events.push_back((position, event));
-            std::mem::replace(&mut waits.listed, true)
-        };
-        if !listed {
-            self.connections.lock().push(Arc::clone(entry));
+    /// Sends an event to a connection when the record at `position` is on disk.
+    pub(super) fn send_when_durable(&self, outbox: &Arc<Outbox>, position: Position, event: Event) {
+        if outbox.hold(position, event) {
+            self.connections.lock().push(Arc::clone(outbox));
         }
     }
 
@@ -93,47 +78,50 @@ impl DurabilityWaits {
 
     fn send_events(&self, durable: Position) {
         let _sending = self.sending.lock();
-        let entries = std::mem::take(&mut *self.connections.lock());
-        let mut still = Vec::new();
-        for entry in entries {
-            let (ready, more) = {
-                let mut waits = entry.waits.lock();
-                let count = waits.events.partition_point(|(position, _)| *position < durable);
-                let ready: Vec<Event> = waits.events.drain(..count).map(|(_, event)| event).collect();
-                waits.listed = !waits.events.is_empty();
-                if !waits.listed {
-                    waits.events.shrink_to(0);
-                }
-                (ready, waits.listed)
-            };
-            let mut waker = None;
-            for event in ready {
-                // A connection that has gone needs no event.
-                waker = entry.outbox.send(event).ok().flatten().or(waker);
-            }
-            if let Some(waker) = waker {
-                waker.wake();
-            }
-            if more {
-                still.push(entry);
-            }
-        }
+        let mut still = std::mem::take(&mut *self.connections.lock());
+        still.retain(|outbox| outbox.release_before(durable));
         if !still.is_empty() {
             self.connections.lock().append(&mut still);
         }
     }
 }
 
-impl Connection {
-    /// Return an event if what it tells of is on disk. Otherwise the connection gets the event when the
-    /// journal has reached `recorded`.
-    pub(crate) fn delay_until_durable(&self, recorded: Option<Position>, event: Event) -> Option<Event> {
-        match (recorded, self.broker.store()) {
-            (Some(position), Some(store)) if !store.is_durable(position) => {
-                store.send_when_durable(&self.entry, position, event);
-                None
-            }
-            _ => Some(event),
-        }
+/// The broker has ended before something was on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the broker stopped before the change was written to disk: the outcome is unknown")]
+pub struct NotOnDisk;
+
+/// The result of an operation whose records may not be on disk yet.
+#[derive(Debug)]
+pub struct PendingWrite<T> {
+    outcome: T,
+    /// `None` if there is nothing to wait for.
+    written: Option<oneshot::Receiver<()>>,
+}
+
+impl<T: Copy> PendingWrite<T> {
+    /// `recorded` is the position of the operation's last record.
+    pub(crate) fn new(outcome: T, store: Option<&Arc<Store>>, recorded: Option<Position>) -> Self {
+        let pending = store.zip(recorded).filter(|(store, position)| !store.is_durable(*position));
+        PendingWrite { outcome, written: pending.map(|(store, position)| store.when_durable(position)) }
+    }
+
+    /// The outcome, which a crash could still undo.
+    #[must_use]
+    pub fn outcome(&self) -> T {
+        self.outcome
+    }
+
+    /// Waits until the outcome is on disk, and returns it.
+    ///
+    /// # Errors
+    /// The broker has stopped before that.
+    pub async fn on_disk(mut self) -> Result<T, NotOnDisk> {
+        std::future::poll_fn(|context| self.poll_on_disk(context)).await
+    }
+
+    pub(crate) fn poll_on_disk(&mut self, context: &mut Context<'_>) -> Poll<Result<T, NotOnDisk>> {
+        let Some(written) = &mut self.written else { return Poll::Ready(Ok(self.outcome)) };
+        Pin::new(written).poll(context).map(|written| written.map(|()| self.outcome).map_err(|_| NotOnDisk))
     }
 }

@@ -3,7 +3,7 @@
 
 use super::administration::permission;
 use super::*;
-use crate::administration::{Administration, Command, Permission};
+use crate::administration::{Command, Permission};
 use fairlead_auth::needs::Right;
 use fairlead_auth::token::{Token, TokenVerifier};
 use fairlead_kernel::session::CloseReason;
@@ -16,7 +16,7 @@ fn with_guest() -> Arc<Broker> {
 
 fn forbid_reading(broker: &Broker) {
     let permission = Permission { read: String::new(), ..permission("/", "guest") };
-    broker.administer(Command::PutPermission(permission), None).unwrap();
+    broker.administer_now(Command::PutPermission(permission)).unwrap();
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn management_acts_with_the_rights_of_a_sender_that_has_gone() {
     for (acted_for, expected) in [(sender, [true, false]), (ConnectionId(999), [false, false])] {
         agent.act_for(acted_for);
         assert_eq!(
-            [Right::Write, Right::Read].map(|right| agent.permit(&[right.queue("q")]).is_ok()),
+            [Right::Write, Right::Read].map(|right| agent.caller().permit(&[right.queue("q")]).is_ok()),
             expected
         );
     }

@@ -1,7 +1,7 @@
 //! Tests of administrators' commands: users, permissions, policies and virtual hosts.
 
 use super::*;
-use crate::administration::{Administration, Command, Identity, Outcome, Permission};
+use crate::administration::{Command, Identity, Outcome, Permission};
 use crate::{DeclaredHost, SettingsError};
 use fairlead_auth::{LoginFault, PasswordHash};
 use fairlead_kernel::settings::Limits;
@@ -55,7 +55,7 @@ fn delete_queue(name: &str, if_unused: bool, if_empty: bool) -> Command {
 
 /// The outcome of a command, or its fault in words.
 fn administer(broker: &Broker, command: Command) -> Result<Outcome, String> {
-    broker.administer(command, None).map(|done| done.outcome()).map_err(|fault| fault.to_string())
+    broker.administer_now(command).map(|done| done.outcome()).map_err(|fault| fault.to_string())
 }
 
 fn with_file(authentication: Authentication) -> Settings {
@@ -67,7 +67,7 @@ fn without_users() -> Authentication {
 }
 
 fn log_in(broker: &Broker, name: &str, password: &str) -> Result<Identity, LoginFault> {
-    broker.log_in(name, password.as_bytes(), true)
+    broker.administration().log_in(name, password.as_bytes(), true)
 }
 
 #[test]
@@ -82,7 +82,11 @@ fn a_user_is_made_changed_and_deleted() {
     assert_eq!(administer(&broker, put_user("ann", "2", &["policymaker"])), Ok(Outcome::Changed));
     assert_eq!(log_in(&broker, "ann", "1"), Err(LoginFault::WrongSecret), "it was remembered as right");
     assert!(log_in(&broker, "ann", "2").is_ok());
-    assert_eq!(broker.log_in("ann", b"2", false), Err(LoginFault::WithoutTls), "from another machine");
+    assert_eq!(
+        broker.administration().log_in("ann", b"2", false),
+        Err(LoginFault::WithoutTls),
+        "from another machine"
+    );
     let disabled = Authentication { disabled: true, ..Authentication::default() };
     broker.reload(with_file(disabled)).unwrap();
     assert_eq!(
@@ -95,7 +99,7 @@ fn a_user_is_made_changed_and_deleted() {
     let gone = Command::DeleteUser { name: "ann".to_owned() };
     assert_eq!(administer(&broker, gone.clone()), Ok(Outcome::Deleted { messages: 0 }));
     assert_eq!(log_in(&broker, "ann", "2"), Err(LoginFault::UnknownUser));
-    assert_eq!(broker.permissions(), [], "they go with their user");
+    assert_eq!(broker.administration().permissions(), [], "they go with their user");
     assert_eq!(administer(&broker, gone), Err("there is no user 'ann'".to_owned()));
 }
 
@@ -106,15 +110,23 @@ fn a_user_with_only_a_hash_logs_in_by_password_first_and_then_by_scram() {
     let secret = Some(Secret::Hash(hash));
     let put = Command::PutUser { name: "ann".to_owned(), secret, tags: None };
     assert_eq!(administer(&broker, put.clone()), Ok(Outcome::Made));
-    let by_proof =
-        || broker.logins().keys_for(fairlead_kernel::session::ScramHash::Sha256, "ann", true).map(drop);
+    let by_proof = || {
+        broker
+            .services()
+            .logins()
+            .keys_for(fairlead_kernel::session::ScramHash::Sha256, "ann", true)
+            .map(drop)
+    };
     assert_eq!(by_proof(), Err(LoginFault::HashOnly));
     assert_eq!(log_in(&broker, "ann", "test13"), Err(LoginFault::WrongSecret));
     assert!(log_in(&broker, "ann", "test12").is_ok());
     assert_eq!(by_proof(), Ok(()));
     assert_eq!(administer(&broker, put), Ok(Outcome::Unchanged), "the hash is the same");
     assert_eq!(by_proof(), Ok(()));
-    assert_eq!(broker.users()[0].password_hash.map(|hash| hash.to_string()).as_deref(), Some(HASH));
+    assert_eq!(
+        broker.administration().users()[0].password_hash.map(|hash| hash.to_string()).as_deref(),
+        Some(HASH)
+    );
     assert!("c2hvcnQ=".parse::<PasswordHash>().unwrap_err().to_string().contains("expected base64"));
     // A user of a configuration file can do the same.
     let user = DeclaredUser { secret: Secret::Hash(hash), tags: Vec::new() };
@@ -133,7 +145,7 @@ fn configured_users_change_only_in_their_file_and_the_guest_exists_without_them(
     let users = [("ann".to_owned(), with_password("1"))].into();
     broker.reload(with_file(Authentication { users, ..Authentication::default() })).unwrap();
     assert_eq!(log_in(&broker, "guest", "guest"), Err(LoginFault::UnknownUser));
-    assert_eq!(broker.users().len(), 1, "{:?}", broker.users());
+    assert_eq!(broker.administration().users().len(), 1, "{:?}", broker.administration().users());
     let owned = Err("user 'ann' belongs to the configuration file: change it there".to_owned());
     assert_eq!(administer(&broker, put_user("ann", "2", &[])), owned);
     assert_eq!(administer(&broker, Command::DeleteUser { name: "ann".to_owned() }), owned);
@@ -182,7 +194,7 @@ fn a_command_declares_what_a_client_would() {
     assert_eq!(administer(&broker, unbind()), Ok(Outcome::Deleted { messages: 0 }));
     assert_eq!(administer(&broker, unbind()), Err("there is no binding 'x/q/k'".to_owned()));
     assert_eq!(administer(&broker, delete(true)), Ok(Outcome::Deleted { messages: 0 }));
-    let missing = broker.administer(declare_queue("none", "q", QueueSettings::default()), None).unwrap_err();
+    let missing = broker.administer_now(declare_queue("none", "q", QueueSettings::default())).unwrap_err();
     assert!(missing.is_not_found(), "{missing}");
 }
 
@@ -225,7 +237,7 @@ fn policies_apply_at_once_and_those_of_a_file_are_its_own() {
     assert_eq!(client.counts("q").0, 2, "and the other one behind it");
     let delete = Command::DeletePolicy { vhost: "/".into(), name: "short".into() };
     assert_eq!(administer(&broker, delete), Ok(Outcome::Deleted { messages: 0 }));
-    assert!(broker.policies().is_empty());
+    assert!(broker.administration().policies().is_empty());
 }
 
 #[test]
@@ -254,7 +266,7 @@ fn a_deleted_virtual_host_takes_all_with_it_and_frees_its_name() {
     let Some(Event::Close { reason }) = inside.next_urgent() else { panic!("its connection stays") };
     assert!(format!("{reason:?}").contains("virtual host 'orders' was deleted"), "{reason:?}");
     assert!(elsewhere.connection.next_urgent().is_none());
-    assert!(crate::management::report::Source::queues(&*broker).is_empty());
+    assert!(broker.reports().queues().is_empty());
     let late = Request::DeclareQueue { name: "late".into(), settings: Some(Box::default()) };
     let Some(Event::Reply { result, .. }) = inside.execute(ONE, late, now) else { panic!("no answer") };
     assert_eq!(result, Err(Refusal::NoVirtualHost("orders".to_owned())));

@@ -128,7 +128,7 @@ fn replies_that_wait_expire_in_their_time_and_leave_no_memory() {
         tag: "tag".to_owned(),
     };
     client.ask(subscribe).unwrap();
-    let cell = broker.replies().get("token").unwrap();
+    let cell = broker.services().queues().replies().get("token").unwrap();
     let ready = || cell.figures.ready.load(std::sync::atomic::Ordering::Relaxed);
     let memory = || cell.figures.memory.load(std::sync::atomic::Ordering::Relaxed);
     let idle = memory();
@@ -145,7 +145,7 @@ fn replies_that_wait_expire_in_their_time_and_leave_no_memory() {
     }
     assert!(memory() <= idle + 8 * 1024, "{} bytes, {idle} at first", memory());
     client.ask(Request::CloseSession { end: SessionEnd::InOrder, unsettled: vec![] }).unwrap();
-    assert_eq!(broker.runtime().janitor().next(), None);
+    assert_eq!(broker.services().runtime().janitor().next(), None);
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn deliveries_to_a_connection_that_is_going_find_another_consumer() {
     other.declare("q", QueueSettings::default()).unwrap();
     let mut going = Client::new(&broker);
     going.consume("q", acknowledging(None));
-    going.connection.outbox().close();
+    going.connection.caller().outbox().close();
     fill(&mut other, "q", 3);
     assert_eq!(other.counts("q"), (3, 0), "the consumer is detached");
     other.consume("q", settled());
@@ -354,9 +354,9 @@ fn a_reply_address_takes_its_memory_with_it() {
         let replies: Vec<_> = (0..2000).map(|_| publish("", &key, &body)).collect();
         let now = client.now;
         Client::new(&broker).publish(&replies);
-        assert!(broker.runtime().memory().used() > 500_000, "more wait than the outbox takes");
+        assert!(broker.services().runtime().memory().used() > 500_000, "more wait than the outbox takes");
         client.connection.end(&[], SessionEnd::Broken, now);
-        assert_eq!(broker.runtime().memory().used(), 0);
+        assert_eq!(broker.services().runtime().memory().used(), 0);
     }
 }
 
@@ -372,5 +372,9 @@ fn exclusive_queues_that_deleted_themselves_are_forgotten() {
         let consumer = client.consume(&name, settled());
         client.ask(Request::Unsubscribe { consumer }).unwrap();
     }
-    assert!(client.connection.exclusive.len() < 20, "{}", client.connection.exclusive.len());
+    assert!(
+        client.connection.declared().exclusive().len() < 20,
+        "{}",
+        client.connection.declared().exclusive().len()
+    );
 }

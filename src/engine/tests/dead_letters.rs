@@ -115,7 +115,7 @@ fn full_queues_whose_alternate_exchanges_lead_back_to_them_come_to_rest() {
         broker.run_due(client.now);
     }
     assert!(
-        broker.queues().left_dead_letters_due(broker.clock().now()).is_none(),
+        broker.services().queues().left_dead_letters_due(broker.clock().now()).is_none(),
         "nothing is on its way any more"
     );
     assert_eq!(["own", "a", "b"].map(|queue| client.get(queue).unwrap().body), ["3", "3", "2"]);
@@ -194,7 +194,7 @@ fn messages_of_a_deleted_queue_that_a_full_one_refuses_are_lost_and_counted() {
     client.ask(delete).unwrap();
     assert_eq!(client.get("heir").unwrap().body, "1");
     assert_eq!(broker.counters().get(Counter::DeadLettersRefused), 2);
-    assert_eq!(broker.queues().emptying_queues().len(), 0, "it waits for nobody");
+    assert_eq!(broker.services().queues().emptying_queues().len(), 0, "it waits for nobody");
 }
 
 #[test]
@@ -206,9 +206,9 @@ fn dead_letters_of_a_queue_keep_their_order_between_tasks() {
     let bodies = ["1", "2", "3", "4"];
     client.publish(&bodies.map(|body| publish("", "source", body)));
     let got = bodies.map(|_| client.get("source").unwrap());
-    let cell = broker.queues().get(got[0].queue).unwrap();
+    let cell = broker.services().queues().get(got[0].queue).unwrap();
     let reject = |scratch: &mut Scratch, which: &Delivered| {
-        cell.enter(broker.queues(), scratch, client.now, |q| {
+        cell.enter(broker.services().queues(), scratch, client.now, |q| {
             q.queue.settle(&[(which.sequence, None)], Outcome::Rejected, &mut q.turn)
         })
         .unwrap();
@@ -218,14 +218,14 @@ fn dead_letters_of_a_queue_keep_their_order_between_tasks() {
         reject(first, &got[0]);
         Scratch::with(|second| {
             reject(second, &got[1]);
-            broker.queues().follow_up(second, client.now);
+            broker.services().queues().follow_up(second, client.now);
         });
         reject(first, &got[2]);
-        broker.queues().follow_up(first, client.now);
+        broker.services().queues().follow_up(first, client.now);
     });
     Scratch::with(|third| {
         reject(third, &got[3]);
-        broker.queues().follow_up(third, client.now);
+        broker.services().queues().follow_up(third, client.now);
     });
     let morgue = bodies.map(|_| client.get("morgue").map(|got| got.body));
     assert_eq!(morgue, bodies.map(|body| Some(body.to_owned())));
@@ -247,7 +247,7 @@ fn reports_count_how_unconsumed_messages_left() {
     }
     let got = client.get("worn").unwrap();
     client.settle(Outcome::Released { delivered: true }, &[got]);
-    let reports = crate::management::report::Source::queues(&*broker);
+    let reports = broker.reports().queues();
     let of = |queue: &str| {
         let report = reports.iter().find(|report| &*report.name == queue).unwrap();
         [report.refused, report.expired, report.displaced, report.exhausted, report.dead_lettered]

@@ -102,6 +102,6 @@ fn every_record_is_described_in_words_with_its_queue() {
 #[test]
 fn a_broker_in_memory_has_nothing_to_copy() {
     let broker = broker();
-    assert!(matches!(broker.snapshot_to(Path::new("nowhere")), Err(SnapshotError::NothingKept)));
+    assert!(matches!(broker.operations().snapshot(Path::new("nowhere")), Err(SnapshotError::NothingKept)));
     assert!(!Path::new("nowhere").exists());
 }

@@ -1,6 +1,7 @@
 //! Tests of events: the sink is notified before the client receives its response.
 
 use super::*;
+use crate::cluster::clustering::Clustering;
 use crate::runtime::events::{BrokerEvent, Crossing, EventSink};
 use crate::{Clock, ClockHand};
 use fairlead_kernel::extensions::{Alerts, Extensions, Hysteresis, Marks};
@@ -36,14 +37,14 @@ impl EventSink for Told {
         self.told.lock().push(name_of(event));
         let Some(broker) = self.broker.upgrade() else { return };
         // This takes a lock of every kind under which an event might wrongly be raised.
-        if let Some(host) = broker.hosts().host("/") {
+        if let Some(host) = broker.services().hosts().host("/") {
             drop(host.change());
         }
-        for cell in broker.queues().registry().sorted_by_id() {
+        for cell in broker.services().queues().registry().sorted_by_id() {
             cell.with_log(|_, _| ());
         }
         if let BrokerEvent::ThresholdCrossed { messages, .. } = event {
-            broker.runtime().emit(|| crossed(messages + 1));
+            broker.services().runtime().emit(|| crossed(messages + 1));
         }
     }
 }
@@ -65,7 +66,13 @@ fn broker_by(hand: &ClockHand) -> Arc<Broker> {
     let authentication = Authentication { disabled: true, ..Authentication::default() };
     let settings = Settings { authentication, ..Settings::default() };
     let readers = HeadReaders { amqp_0_9_1: &Pairs, amqp_0_10: &Pairs };
-    let broker = Broker::empty(&settings, readers, Clock::simulated(hand, 1), None, Default::default(), None);
+    let broker = Broker::assemble(
+        &settings,
+        (readers, Clock::simulated(hand, 1)),
+        None,
+        Default::default(),
+        Clustering::single(),
+    );
     broker.reload(settings).unwrap();
     broker
 }
@@ -156,23 +163,23 @@ fn events_that_cause_events_do_not_go_on_for_ever() {
     let hand = ClockHand::at(Time(1));
     let broker = broker_by(&hand);
     let told = hear(&broker);
-    broker.runtime().emit(|| crossed(1));
+    broker.services().runtime().emit(|| crossed(1));
     let count = told.told.lock().len();
     assert_eq!(count, 1 + 256);
     assert_eq!(told.told.lock().last().map(String::as_str), Some("crossed 257"));
-    broker.runtime().emit(|| crossed(1));
+    broker.services().runtime().emit(|| crossed(1));
     assert_eq!(
         told.told.lock().len(),
         count + 1,
         "the next one is told, and causes nothing in the same second"
     );
     hand.advance(1000);
-    broker.runtime().emit(|| crossed(1));
+    broker.services().runtime().emit(|| crossed(1));
     assert_eq!(told.told.lock().len(), 2 * count + 1, "nothing was left for later");
 }
 
 #[test]
 fn without_a_sink_no_event_is_built() {
     let broker = broker();
-    broker.runtime().emit(|| unreachable!("nobody hears"));
+    broker.services().runtime().emit(|| unreachable!("nobody hears"));
 }

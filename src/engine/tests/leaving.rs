@@ -91,7 +91,7 @@ fn messages_returned_when_the_broker_stops_go_to_no_connection_and_have_not_fail
         let unsettled: Vec<_> = held.iter().map(Delivered::unsettled).collect();
         worker.connection.end(&unsettled, SessionEnd::Broken, worker.now);
     }
-    let report = crate::management::report::Source::queues(&*broker).pop().unwrap();
+    let report = broker.reports().queues().pop().unwrap();
     assert_eq!((report.ready, report.exhausted), (6, 0));
 }
 

@@ -26,7 +26,7 @@ fn publishers_are_stopped_above_the_mark_and_go_on_below() {
     for _ in 0..3 {
         broker.run_due(later);
     }
-    assert!(broker.blocked().is_none(), "{} bytes are left", broker.runtime().memory().used());
+    assert!(broker.blocked().is_none(), "{} bytes are left", broker.services().runtime().memory().used());
     assert!(matches!(client.receive().1[..], [Event::Unblocked]));
     assert_eq!(broker.counters().get(Counter::MemoryAlarms), 1);
 }
@@ -50,7 +50,11 @@ fn a_little_room_ends_the_alarm_only_after_a_second() {
         if_drained: false,
     };
     client.ask(delete).unwrap();
-    assert!(!broker.runtime().memory().alarm(false), "{} bytes are left", broker.runtime().memory().used());
+    assert!(
+        !broker.services().runtime().memory().alarm(false),
+        "{} bytes are left",
+        broker.services().runtime().memory().used()
+    );
     broker.run_due(began.after_milliseconds(999));
     assert!(broker.blocked().is_some());
     broker.run_due(began.after_milliseconds(1000));
@@ -78,9 +82,9 @@ fn publishers_wait_while_consumers_empty_the_memory_and_no_longer() {
         };
         client.ask(delete).unwrap();
         assert!(
-            broker.runtime().memory().has_much_room(),
+            broker.services().runtime().memory().has_much_room(),
             "{} bytes are left",
-            broker.runtime().memory().used()
+            broker.services().runtime().memory().used()
         );
         let next = broker.run_due(began.after_milliseconds(50));
         assert_eq!(broker.blocked().is_some(), nobody_reads > 0, "with nothing left it is over at once");
@@ -101,7 +105,7 @@ fn the_gauge_is_zero_when_all_queues_are_gone() {
         client.declare(&name, QueueSettings::default()).unwrap();
         client.publish(&[publish("", &name, "x")]);
     }
-    assert!(broker.runtime().memory().used() > 0);
+    assert!(broker.services().runtime().memory().used() > 0);
     for n in 0..50 {
         let request = Request::DeleteQueue {
             name: format!("q{n}"),
@@ -111,6 +115,6 @@ fn the_gauge_is_zero_when_all_queues_are_gone() {
         };
         client.ask(request).unwrap();
     }
-    assert_eq!(broker.runtime().memory().used(), 0);
-    assert_eq!(broker.runtime().janitor().next(), None);
+    assert_eq!(broker.services().runtime().memory().used(), 0);
+    assert_eq!(broker.services().runtime().janitor().next(), None);
 }

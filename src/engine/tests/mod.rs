@@ -1,5 +1,6 @@
 //! Tests of the engine without sockets. They drive connections directly and check their output.
 
+use crate::administration::{Command, Done, Fault};
 mod access;
 mod administration;
 mod consuming;
@@ -161,6 +162,13 @@ pub(super) fn binding(source: &str, queue: &str, key: &str) -> Binding {
     }
 }
 
+impl Broker {
+    /// Executes a command for the broker itself.
+    fn administer_now(&self, command: Command) -> Result<Done, Fault> {
+        futures_lite::future::block_on(self.administration().administer(command, None))
+    }
+}
+
 impl Connection {
     /// The next delivery, unless events come before it.
     fn next_delivery(&mut self) -> Option<Delivery<'_>> {
@@ -233,7 +241,7 @@ impl Client {
 
     /// These numbers as an operator sees them, which leaves the connection's deliveries alone.
     pub(super) fn counts_without_walking(&self, queue: &str) -> (u64, u64) {
-        let reports = crate::management::report::Source::queues(&*self.connection.broker);
+        let reports = crate::report::Reports::new(self.connection.caller().shared_services()).queues();
         let report = reports.iter().find(|report| &*report.name == queue).unwrap();
         (report.ready, report.consumers)
     }
@@ -317,8 +325,14 @@ pub(super) fn settled() -> ConsumerSettings {
 /// Delete the queue's cell while the topology still has the queue, as another task may find it.
 pub(super) fn delete_cell_only(client: &mut Client, queue: &str) -> QueueId {
     let connection = &client.connection;
-    let id = connection.opened_host().unwrap().topology().queue_for(queue, connection.id()).unwrap().id();
-    let cell = connection.broker.queues().get(id).unwrap();
-    connection.enter(&cell, client.now, |q| q.queue.delete(false, false, &mut q.turn)).unwrap();
+    let id =
+        connection.caller().opened_host().unwrap().topology().queue_for(queue, connection.id()).unwrap().id();
+    let cell = connection.caller().services().queues().get(id).unwrap();
+    connection
+        .caller()
+        .services()
+        .queues()
+        .step(&cell, client.now, |q| q.queue.delete(false, false, &mut q.turn))
+        .unwrap();
     id
 }

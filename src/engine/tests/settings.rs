@@ -1,13 +1,14 @@
 //! Tests of settings: logins, limits, and reloads that succeed or fail.
 
 use super::*;
-use crate::management::report::Source;
+use crate::management::operations::Operation;
 use crate::tests::storage::durable::on_disk;
 use crate::{DeclaredHost, SettingsError};
 use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::settings::{Argument, Limits};
 use fairlead_kernel::topology::PolicyDefinition;
+use futures_lite::future::block_on;
 use std::pin::pin;
 
 fn login(connection: &mut Connection, user: &str, secret: &str, now: Time) -> Result<Reply, Refusal> {
@@ -97,7 +98,7 @@ fn declaring(host: DeclaredHost) -> Settings {
 }
 
 fn names(broker: &Broker) -> Vec<String> {
-    Source::queues(broker).iter().map(|report| report.name.to_string()).collect()
+    broker.reports().queues().iter().map(|report| report.name.to_string()).collect()
 }
 
 #[test]
@@ -192,7 +193,7 @@ fn a_policy_applies_to_queues_that_live() {
     };
     broker.reload(declaring(host(&[], vec![policy]))).unwrap();
     assert_eq!(client.counts("logs"), (2, 0));
-    assert_eq!(Source::queues(&*broker)[0].policy.as_deref(), Some("short"));
+    assert_eq!(broker.reports().queues()[0].policy.as_deref(), Some("short"));
     broker.reload(declaring(host(&[], vec![]))).unwrap();
     client.publish(&batch);
     assert_eq!(client.counts("logs"), (7, 0));
@@ -220,7 +221,7 @@ fn acknowledgement_timeouts_are_those_of_existing_queues() {
     let policy = policy_with("^logs$", within(Some(5_000)));
     broker.reload(declaring(host(&[], vec![policy]))).unwrap();
     assert!(woken.0.load(std::sync::atomic::Ordering::Relaxed), "who sleeps has to know when to look");
-    let queues = broker.queues().registry().sorted_by_id();
+    let queues = broker.services().queues().registry().sorted_by_id();
     let bounds: Vec<_> = queues.iter().map(|cell| (&*cell.name, broker.of_queue(cell.id()))).collect();
     assert_eq!(bounds, [("logs", Some(5_000)), ("own", Some(9_000))]);
     assert_eq!(broker.shortest(), Some(5_000));
@@ -257,9 +258,9 @@ fn a_policy_does_not_apply_to_a_name_that_its_pattern_gives_up_on() {
     let mut client = Client::new(&broker);
     client.declare(&endless, QueueSettings::default()).unwrap();
     let policies: Vec<_> =
-        Source::queues(&*broker).into_iter().map(|report| report.policy.is_some()).collect();
+        broker.reports().queues().into_iter().map(|report| report.policy.is_some()).collect();
     assert_eq!(policies, [true, false]);
-    assert_eq!(broker.hosts().host("/").unwrap().skipped_names.count(), 1);
+    assert_eq!(broker.services().hosts().host("/").unwrap().skipped_names.count(), 1);
 }
 
 #[test]
@@ -269,15 +270,20 @@ fn operators_read_reports_and_act_on_the_broker() {
     client.publish(&[publish("", "q", "x")]);
     client.consume("q", acknowledging(Some(1)));
     client.connection.describe(crate::Description { user: "guest".to_owned(), ..Default::default() });
-    let (overview, consumers) = (broker.overview(), broker.consumers());
+    let (overview, consumers) = (broker.reports().overview(), broker.reports().consumers());
     assert_eq!((overview.connections, overview.queues, overview.messages_unacknowledged), (1, 1, 1));
     assert_eq!((&*consumers[0].queue, consumers[0].settings.window), ("q", Some(1)));
-    let name = Source::connections(&*broker)[0].name.clone();
+    let name = broker.reports().connections()[0].name.clone();
     client.publish(&[publish("", "q", "y")]);
-    assert_eq!(on_disk(&mut pin!(Source::purge(&*broker, "/", "q").unwrap().on_disk())), Some(Ok(1)));
-    assert!(broker.close_connection(&name, "enough"));
+    assert_eq!(
+        on_disk(&mut pin!(
+            block_on(broker.operations().operate("/", "q", &Operation::default())).unwrap().on_disk()
+        )),
+        Some(Ok(1))
+    );
+    assert!(broker.operations().close_connection(&name, "enough"));
     assert!(matches!(client.connection.next_urgent(), Some(Event::Close { .. })), "before deliveries");
-    assert!(!broker.close_connection("nobody", "enough"));
+    assert!(!broker.operations().close_connection("nobody", "enough"));
 }
 
 #[test]

@@ -1,33 +1,23 @@
 //! Warnings about arguments, policy keys and tags that are accepted and have no effect.
 
-use crate::administration::command::Command;
 use crate::runtime::log_limit::LogLimit;
 use fairlead_arguments::compatibility::Place;
 use fairlead_arguments::{is_kept_as_given, queue_argument};
 use fairlead_kernel::Time;
 use fairlead_kernel::settings::QueueSettings;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The most names that are checked per object. Finding the nearest known name takes some microseconds.
-const MAX_NAMES: usize = 32;
+pub(crate) const MAX_NAMES: usize = 32;
 
 /// Logs the warnings, at a limited rate.
 #[derive(Debug, Default)]
 pub(crate) struct SettingWarnings {
     limit: LogLimit,
-    muted: AtomicBool,
 }
 
 impl SettingWarnings {
-    /// Logs nothing from now on. This is for a copy of the broker that only tries commands.
-    pub(crate) fn mute(&self) {
-        self.muted.store(true, Ordering::Relaxed);
-    }
-
     pub(crate) fn log(&self, (vhost, name): (&str, &str), text: &str, now: Time) {
-        if !self.muted.load(Ordering::Relaxed)
-            && let Some(withheld) = self.limit.pass(now)
-        {
+        if let Some(withheld) = self.limit.pass(now) {
             tracing::warn!(vhost, name, withheld, "{text}");
         }
     }
@@ -62,20 +52,4 @@ impl SettingWarnings {
             );
         }
     }
-}
-
-/// The warnings about a user or a policy: virtual host, name and text.
-pub(crate) fn of_command(command: &Command) -> Vec<(String, String, String)> {
-    let (vhost, name, texts): (&str, &str, Vec<String>) = match command {
-        Command::PutUser { name, tags: Some(tags), .. } => {
-            ("", name, tags.iter().take(MAX_NAMES).filter_map(|tag| Place::UserTag.warning(tag)).collect())
-        }
-        Command::PutPolicy { vhost, policy } | Command::PutOperatorPolicy { vhost, policy } => (
-            vhost,
-            &policy.name,
-            policy.other_keys.iter().filter_map(|(key, _)| Place::PolicyKey.warning(key)).collect(),
-        ),
-        _ => return Vec::new(),
-    };
-    texts.into_iter().map(|text| (vhost.to_owned(), name.to_owned(), text)).collect()
 }

@@ -4,12 +4,12 @@
 //! the writer's lock. Its command is applied, and recorded if it is durable, and the result is published
 //! before the lock is released.
 
-use crate::access::limits::{Holder, Usage};
+use crate::model::access::Holder;
 use crate::store::Store;
 use crate::topology::exchange_history::ExchangeHistories;
 use crate::topology::exchange_traffic::TrafficByExchange;
 use crate::topology::skipped_policies::SkippedNames;
-use crate::transaction::distributed::BranchUsage;
+use crate::topology::usage::{BranchUsage, Usage};
 use arc_swap::ArcSwap;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::topology::{Topology, TopologyCommand};
@@ -31,12 +31,12 @@ pub struct VirtualHost {
     /// afterwards. So a checkpoint that begins in between, and does not read the record of the change again,
     /// has it from here.
     newest: ArcSwap<Topology>,
-    pub(crate) traffic: TrafficByExchange,
-    pub(crate) histories: ExchangeHistories,
+    pub(super) traffic: TrafficByExchange,
+    histories: ExchangeHistories,
     /// What branches of distributed transactions take of the virtual host's limits.
-    pub(crate) branches: BranchUsage,
+    branches: BranchUsage,
     /// What connections take of the virtual host's limits.
-    pub(crate) usage: Arc<Usage>,
+    usage: Arc<Usage>,
     /// The number of names that policies' patterns gave up on.
     pub(crate) skipped_names: SkippedNames,
     /// Whether the virtual host was deleted. Then nothing can be declared in it, and nothing of it is
@@ -75,6 +75,18 @@ impl VirtualHost {
         Holder::VirtualHost(Arc::clone(&self.name))
     }
 
+    pub(crate) fn histories(&self) -> &ExchangeHistories {
+        &self.histories
+    }
+
+    pub(crate) fn branches(&self) -> &BranchUsage {
+        &self.branches
+    }
+
+    pub(crate) fn usage(&self) -> &Arc<Usage> {
+        &self.usage
+    }
+
     /// The present topology.
     #[must_use]
     pub fn topology(&self) -> arc_swap::Guard<Arc<Topology>> {
@@ -107,22 +119,6 @@ impl VirtualHost {
         let writer = self.writer.lock();
         Change { host: self, current: self.topology.load_full(), commands: Vec::new(), _writer: writer }
     }
-
-    /// Decide on commands and apply them. Returns the topologies before and after the change, if there was one.
-    pub(crate) fn apply_decision(
-        &self,
-        decide: impl FnOnce(&Topology) -> Result<Vec<TopologyCommand>, Refusal>,
-    ) -> Result<Option<TopologyPair>, Refusal> {
-        let mut change = self.change_unless_deleted()?;
-        let before = Arc::clone(&change.current);
-        let commands = decide(&before)?;
-        if commands.is_empty() {
-            return Ok(None);
-        }
-        change.prepare(commands);
-        change.publish();
-        Ok(Some((before, Arc::clone(&change.current))))
-    }
 }
 
 /// The right to change a topology, until dropped.
@@ -145,8 +141,12 @@ impl Change<'_> {
         (self.current, self.commands) = (topology, recorded);
     }
 
-    /// Record the prepared commands, and publish the result.
-    pub(crate) fn publish(&mut self) {
+    pub(crate) fn commands(&self) -> &[TopologyCommand] {
+        &self.commands
+    }
+
+    /// Records the prepared commands, publishes the result, and returns the commands.
+    pub(crate) fn publish(&mut self) -> Vec<TopologyCommand> {
         let commands = std::mem::take(&mut self.commands);
         let before = self.host.topology.load();
         self.host.newest.store(Arc::clone(&self.current));
@@ -160,5 +160,6 @@ impl Change<'_> {
             let gone = before.exchanges().filter(|it| self.current.exchange(it.name()).is_none());
             gone.for_each(|exchange| self.host.forget_exchange_counters(exchange.name()));
         }
+        commands
     }
 }

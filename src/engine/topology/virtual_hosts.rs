@@ -2,8 +2,10 @@
 
 use super::virtual_host::VirtualHost;
 use crate::runtime::Runtime;
+use crate::runtime::blocking::run_blocking;
 use crate::runtime::events::BrokerEvent;
 use crate::store::Store;
+use crate::topology::setting_warnings::SettingWarnings;
 use arc_swap::{ArcSwap, Guard};
 use fairlead_kernel::topology::Topology;
 use parking_lot::{Mutex, MutexGuard};
@@ -19,6 +21,7 @@ pub(crate) struct VirtualHosts {
     store: Option<Arc<Store>>,
     by_name: ArcSwap<Hosts>,
     changing: Mutex<()>,
+    setting_warnings: SettingWarnings,
 }
 
 impl VirtualHosts {
@@ -28,6 +31,7 @@ impl VirtualHosts {
             store,
             by_name: ArcSwap::default(),
             changing: Mutex::default(),
+            setting_warnings: SettingWarnings::default(),
         }
     }
 
@@ -39,9 +43,14 @@ impl VirtualHosts {
         self.by_name.store(hosts);
     }
 
-    /// Serialises reloads, and changes of virtual hosts and policies. Rank: above the topology writer.
+    pub(crate) fn setting_warnings(&self) -> &SettingWarnings {
+        &self.setting_warnings
+    }
+
+    /// Serialises reloads and administrative commands. Rank: above the topology writer.
     pub(crate) fn lock_changes(&self) -> MutexGuard<'_, ()> {
-        self.changing.lock()
+        // The deletion of a virtual host can hold the lock for a long time.
+        self.changing.try_lock().unwrap_or_else(|| run_blocking(|| self.changing.lock()))
     }
 
     pub(crate) fn host(&self, name: &str) -> Option<Arc<VirtualHost>> {
@@ -74,11 +83,11 @@ impl VirtualHosts {
 
     /// Forgets the sequence numbers and last messages of all exchanges.
     pub(crate) fn clear_histories(&self) {
-        self.runtime.memory_changed(-self.load().values().map(|host| host.histories.clear()).sum::<i64>());
+        self.runtime.memory_changed(-self.load().values().map(|host| host.histories().clear()).sum::<i64>());
     }
 
     /// Forgets the sequence numbers and last messages of exchanges that were deleted.
     pub(crate) fn forget_histories(&self, host: &VirtualHost) {
-        self.runtime.memory_changed(-host.histories.prune(host));
+        self.runtime.memory_changed(-host.histories().prune(host));
     }
 }

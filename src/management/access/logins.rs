@@ -81,7 +81,7 @@ impl Logins {
     /// Returns the user that these credentials belong to.
     pub(super) async fn check(
         &self,
-        users: &Arc<dyn Administration>,
+        users: &Arc<Administration>,
         given: Credentials,
         (peer, transport): (SocketAddr, &Transport),
     ) -> Result<(Identity, Principal), Fault> {
@@ -145,7 +145,7 @@ impl Logins {
     fn check_verified(
         &self,
         login: u64,
-        users: &Arc<dyn Administration>,
+        users: &Arc<Administration>,
         given: &Credentials,
         transport: &Transport,
     ) -> Option<(Identity, Principal)> {

@@ -70,7 +70,7 @@ pub(crate) async fn end(
     Query(EndQuery { outcome }): Query<EndQuery>,
 ) -> Answer<Json<Empty>> {
     let xid: Xid = name.parse().map_err(|error| Fault::Body(format!("invalid xid '{name}': {error}")))?;
-    let ended = state.source.end_branch(&vhost, &xid, matches!(outcome, Outcome::Commit));
+    let ended = state.broker.operations().end_branch(&vhost, &xid, matches!(outcome, Outcome::Commit));
     let ended = ended.map_err(|refusal| match refusal {
         Refusal::NoVirtualHost(vhost) => Fault::NoVirtualHost(vhost),
         Refusal::Branch(BranchFault::Unknown) => Fault::NoBranch { vhost: vhost.clone(), xid: xid.clone() },

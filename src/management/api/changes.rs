@@ -12,6 +12,7 @@ use fairlead_engine::administration::{
 use fairlead_engine::auth::{PasswordHash, Secret};
 use fairlead_engine::events::Actor;
 use fairlead_kernel::settings::Destination;
+use futures_lite::future::block_on;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
@@ -28,8 +29,8 @@ pub(crate) async fn carry_out(state: &AppState, command: Command, by: Actor) -> 
 pub(crate) async fn carry_out_all(state: &AppState, commands: Vec<Command>, by: Actor) -> Result<(), Fault> {
     let administration = Arc::clone(&state.administration);
     let last = tokio::task::spawn_blocking(move || {
-        let trial = administration.trial();
-        commands.iter().try_for_each(|command| trial.try_out(command.clone()).map(drop))?;
+        let mut trial = administration.trial();
+        commands.iter().try_for_each(|command| trial.try_out(command).map(drop))?;
         commands
             .into_iter()
             .try_fold(None, |_, command| administer(&*administration, command, Some(&by)).map(Some))
@@ -126,9 +127,9 @@ fn condition(name: &str, given: Option<&str>) -> Result<bool, Fault> {
     }
 }
 
-/// Has the engine carry out a command, and logs it if a client wanted it. This may block.
+/// Has the engine carry out a command, and logs it if a client wanted it. This is for a thread that may block.
 pub(crate) fn administer(
-    administration: &dyn Administration,
+    administration: &Administration,
     command: Command,
     by: Option<&Actor>,
 ) -> Result<Done, administration::Fault> {
@@ -139,7 +140,7 @@ pub(crate) fn administer(
         subject.password =
             Some(if *secret == Secret::Hash(PasswordHash::OF_NOTHING) { "removed" } else { "changed" });
     }
-    let done = administration.administer(command, by.cloned())?;
+    let done = block_on(administration.administer(command, by.cloned()))?;
     if let Some(by) = by {
         subject.log(done.outcome(), by);
     }

@@ -153,7 +153,7 @@ pub(crate) async fn close(
 ) -> Answer<NoContent> {
     let owner = || state.source.connections().into_iter().find(|it| it.name == name).map(|it| it.user);
     let by = caller.permit_closing(None).or_else(|_| caller.permit_closing(owner().as_deref()))?;
-    if !state.source.close_connection(&name, &reason) {
+    if !state.broker.operations().close_connection(&name, &reason) {
         return Err(Fault::NoConnection(name));
     }
     log_closed(&by, &name, &reason);
@@ -168,7 +168,7 @@ pub(crate) async fn close_of_user(
     Reason(reason): Reason,
 ) -> Answer<NoContent> {
     let by = caller.permit_closing(Some(&user))?;
-    for name in state.source.close_connections_of(&user, &reason) {
+    for name in state.broker.operations().close_connections_of(&user, &reason) {
         log_closed(&by, &name, &reason);
     }
     Ok(NoContent)

@@ -16,6 +16,7 @@ use axum::extract::{Path, Query, State};
 use axum::response::NoContent;
 use fairlead_amqp_0_9_1::translate::{Declared, declared_queue};
 use fairlead_engine::administration::Command;
+use fairlead_engine::operations::Operation;
 use fairlead_engine::report::QueueReport;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Resource;
@@ -161,11 +162,16 @@ pub(crate) async fn purge(
     Path((vhost, name)): Path<(String, String)>,
 ) -> Answer<Json<Purged>> {
     let by = caller.permit_purge(&state, &vhost, &name)?;
-    let purged = state.source.purge(&vhost, &name).map_err(|refusal| match refusal {
-        Refusal::NotFound(Resource::Queue, _) => Fault::NoQueue { vhost: vhost.clone(), name: name.clone() },
-        Refusal::NoVirtualHost(vhost) => Fault::NoVirtualHost(vhost),
-        other => Fault::Refused(other),
-    });
+    let purged =
+        state.broker.operations().operate(&vhost, &name, &Operation::default()).await.map_err(|refusal| {
+            match refusal {
+                Refusal::NotFound(Resource::Queue, _) => {
+                    Fault::NoQueue { vhost: vhost.clone(), name: name.clone() }
+                }
+                Refusal::NoVirtualHost(vhost) => Fault::NoVirtualHost(vhost),
+                other => Fault::Refused(other),
+            }
+        });
     let messages = purged?.on_disk().await?;
     let (peer, user) = (by.peer, &*by.user);
     info!(target: "audit", audit = "change", %peer, user, vhost, queue = name, messages, "queue purged over HTTP");

@@ -116,7 +116,7 @@ pub(crate) async fn delete_topics(
 }
 
 /// The limits of each user and virtual host that has some, as an object.
-pub(crate) fn limits(administration: &dyn Administration) -> BTreeMap<Holder, Limits> {
+pub(crate) fn limits(administration: &Administration) -> BTreeMap<Holder, Limits> {
     let mut all = BTreeMap::<Holder, Limits>::new();
     for ((holder, limit), value) in administration.limits() {
         all.entry(holder).or_default().0.insert(limit.name(), value);

@@ -70,7 +70,7 @@ pub(super) fn alike_exchanges(left: &ExchangeSettings, right: &ExchangeSettings)
 }
 
 impl Existing {
-    pub(super) fn of(administration: &dyn Administration) -> Existing {
+    pub(super) fn of(administration: &Administration) -> Existing {
         let permissions = administration.permissions().into_iter();
         let by_name = |policies: Vec<PolicyReport>| {
             policies.into_iter().map(|it| (key(&it.vhost, &it.definition.name), it)).collect()
@@ -93,8 +93,8 @@ impl Existing {
     pub(super) fn difference(
         &self,
         command: &Command,
-        administration: &dyn Administration,
-        trial: &Trial,
+        administration: &Administration,
+        trial: &mut Trial,
     ) -> Difference {
         let DeclaredAccess { permissions, topics, limits } = &self.configured;
         let is_configured = match command {
@@ -116,13 +116,13 @@ impl Existing {
     }
 
     /// Whether a user may use a virtual host without a permission there.
-    pub(super) fn is_unrestricted(&self, user: &str, administration: &dyn Administration) -> bool {
+    pub(super) fn is_unrestricted(&self, user: &str, administration: &Administration) -> bool {
         let without = self.hosts.keys().find(|vhost| !self.permissions.contains_key(&key(vhost, user)));
         without
             .is_some_and(|vhost| administration.may_use(&Principal { name: user.into(), token: None }, vhost))
     }
 
-    fn compare(&self, command: &Command, administration: &dyn Administration, trial: &Trial) -> Difference {
+    fn compare(&self, command: &Command, administration: &Administration, trial: &mut Trial) -> Difference {
         match command {
             Command::PutVirtualHost { name, description, tags, default_queue_type, protected } => {
                 let same = |host: &VirtualHostReport| {
@@ -197,13 +197,13 @@ impl Existing {
     }
 }
 
-fn compare_queue(trial: &Trial, vhost: &str, name: &str, settings: &QueueSettings) -> Difference {
+fn compare_queue(trial: &mut Trial, vhost: &str, name: &str, settings: &QueueSettings) -> Difference {
     let before =
         trial.topology(vhost).and_then(|topology| topology.queue(name).map(|it| Arc::clone(it.settings())));
     // The declaration may get its type from the virtual host. Trying it changes nothing, because the queue exists.
-    let is_accepted = || {
+    let mut is_accepted = || {
         trial
-            .try_out(Command::DeclareQueue {
+            .try_out(&Command::DeclareQueue {
                 vhost: vhost.into(),
                 name: name.into(),
                 settings: Box::new(settings.clone()),

@@ -18,7 +18,7 @@ use fairlead_amqp_0_9_1::translate::{Declared, declared_exchange, declared_queue
 use fairlead_arguments::is_in_force;
 use fairlead_engine::access::Holder;
 use fairlead_engine::administration::{Administration, VirtualHostReport};
-use fairlead_engine::report::{BindingReport, ExchangeReport, QueueReport, Source};
+use fairlead_engine::report::{BindingReport, ExchangeReport, QueueReport, Reports};
 use fairlead_kernel::settings::{Argument, Destination, QueueKind};
 use fairlead_kernel::topology::is_predeclared;
 use std::collections::HashSet;
@@ -27,8 +27,8 @@ use std::sync::Arc;
 /// All definitions, or those of one virtual host. Exclusive queues are not among them, because they belong to a
 /// connection.
 pub(super) fn export(
-    source: &dyn Source,
-    administration: &dyn Administration,
+    source: &Reports,
+    administration: &Administration,
     vhost: Option<&str>,
 ) -> Result<Definitions, Fault> {
     let is_wanted = |of: &str| vhost.is_none_or(|vhost| vhost == of);
@@ -175,7 +175,7 @@ fn host(host: &VirtualHostReport) -> ExportedVirtualHost {
 }
 
 /// Adds users, permissions and global parameters.
-fn add_administered(export: &mut Definitions, administration: &dyn Administration) -> Result<(), Fault> {
+fn add_administered(export: &mut Definitions, administration: &Administration) -> Result<(), Fault> {
     let (limits, existing) = (restrictions::limits(administration), Existing::of(administration));
     let users = administration.users().into_iter().map(|one| {
         if one.password_hash.is_none() {
@@ -203,7 +203,7 @@ fn add_administered(export: &mut Definitions, administration: &dyn Administratio
 
 /// The limits and the operator policies of the wanted virtual hosts.
 fn host_parameters(
-    administration: &dyn Administration,
+    administration: &Administration,
     is_wanted: &dyn Fn(&str) -> bool,
 ) -> Result<Vec<Serialised<ExportedParameter>>, Fault> {
     let limits =

@@ -108,11 +108,11 @@ pub fn check_definitions(file: &std::path::Path) -> Result<Vec<String>, Definiti
 /// # Errors
 /// The file is wrong in itself. Nothing has changed then.
 pub fn import_at_start(
-    broker: &dyn Administration,
+    administration: &Administration,
     file: &std::path::Path,
     node: &str,
 ) -> Result<Imported, DefinitionsError> {
-    Ok(startup::import(broker, &file::text(&read_file(file)?)?, node)?)
+    Ok(startup::import(administration, &file::text(&read_file(file)?)?, node)?)
 }
 
 /// An import over HTTP overwrites what exists, and is all or nothing.

@@ -60,22 +60,22 @@ pub(super) struct Plan {
 
 impl Plan {
     pub(super) fn new(
-        administration: &dyn Administration,
+        administration: &Administration,
         definitions: &Definitions<'_>,
         rules: &mut dyn Rules,
     ) -> Result<Plan, Fault> {
-        let (existing, trial) = (Existing::of(administration), administration.trial());
+        let (existing, mut trial) = (Existing::of(administration), administration.trial());
         let mut plan = Plan::default();
         definitions.for_each(|Entry { place, fields, size, commands, left_out }| {
             let mut bytes = left_out.iter().map(|line| 200 + 4 * line.len()).sum::<usize>() + commands.len();
             plan.report.left_out.extend(left_out);
             for command in commands {
-                let difference = existing.difference(&command, administration, &trial);
+                let difference = existing.difference(&command, administration, &mut trial);
                 if difference != Difference::None {
                     bytes += OBJECT_BYTES + 2 * size.bytes + 48 * size.values;
                 }
                 let overwrite = rules.overwrite(&command, fields);
-                plan.add(command, difference, overwrite, &trial)
+                plan.add(command, difference, overwrite, &mut trial)
                     .or_else(|fault| rules.failed(place, fault))?;
             }
             rules.reserve(bytes)
@@ -89,7 +89,7 @@ impl Plan {
         command: Command,
         difference: Difference,
         overwrite: Step,
-        trial: &Trial,
+        trial: &mut Trial,
     ) -> Result<(), String> {
         let Imported { made, changed, differing, unchanged, .. } = &mut self.report;
         let (list, step) = match difference {
@@ -101,7 +101,7 @@ impl Plan {
             }
         };
         let line = list.is_some().then(|| subject(&command));
-        let tried = step.of(command).map(|command| trial.try_out(command)).transpose();
+        let tried = step.of(command).map(|command| trial.try_out(&command)).transpose();
         self.steps.push(if tried.is_ok() { step } else { Step::Skip });
         tried.map_err(|fault| fault.to_string())?;
         match list {
@@ -114,7 +114,7 @@ impl Plan {
     /// The second pass. Returns the last change: when it is on disk, all are.
     pub(super) fn carry_out(
         &self,
-        administration: &dyn Administration,
+        administration: &Administration,
         definitions: &Definitions<'_>,
         by: Option<&Actor>,
     ) -> Result<Option<Done>, Fault> {

@@ -9,6 +9,7 @@ use super::plan::{Plan, Rules, Step};
 use super::read::{Definitions, Place};
 use crate::answers::Fault;
 use crate::api::bindings::properties_key::fnv_1a;
+use crate::api::changes::administer;
 use crate::api::{Fields, subject};
 use fairlead_engine::administration::{self, Administration, AnnotationKey, Command};
 use fairlead_engine::auth::Secret;
@@ -23,7 +24,7 @@ const WHOLE_FILE: &str = "file";
 type Digests = BTreeMap<Arc<str>, Arc<str>>;
 
 struct AtStartup<'a> {
-    administration: &'a dyn Administration,
+    administration: &'a Administration,
     /// Empty if no import was recorded.
     before: Digests,
     now: Digests,
@@ -93,7 +94,7 @@ impl Rules for AtStartup<'_> {
     }
 }
 
-pub(super) fn import(administration: &dyn Administration, text: &str, node: &str) -> Result<Imported, Fault> {
+pub(super) fn import(administration: &Administration, text: &str, node: &str) -> Result<Imported, Fault> {
     let topic: Arc<str> = format!("definitions/{node}/").into();
     let before: Digests =
         administration.annotations(&topic).into_iter().map(|(key, digest)| (key.name, digest)).collect();
@@ -115,13 +116,13 @@ pub(super) fn import(administration: &dyn Administration, text: &str, node: &str
 
 /// Fails if one of the failures also occurs on a broker without queues and exchanges. Clients have not caused it then.
 fn check_on_empty_broker(
-    administration: &dyn Administration,
+    administration: &Administration,
     definitions: &Definitions<'_>,
     failures: &[(Place, String)],
 ) -> Result<(), Fault> {
-    let trial = administration.trial().without_topologies();
+    let mut trial = administration.trial().without_topologies();
     definitions.for_each(|entry| {
-        for fault in entry.commands.into_iter().filter_map(|command| trial.try_out(command).err()) {
+        for fault in entry.commands.into_iter().filter_map(|command| trial.try_out(&command).err()) {
             if failures.contains(&(entry.place, fault.to_string())) {
                 return Err(entry.place.fault(&fault));
             }
@@ -131,7 +132,7 @@ fn check_on_empty_broker(
 }
 
 fn record(
-    administration: &dyn Administration,
+    administration: &Administration,
     topic: &Arc<str>,
     before: &Digests,
     now: &Digests,
@@ -149,7 +150,7 @@ fn record(
     let changes: Vec<_> = changed.chain(removed).map(|(name, digest)| (key(name), digest)).collect();
     // A cluster takes changes of a limited size.
     for some in changes.chunks(500) {
-        match administration.administer(Command::Annotate(some.to_vec()), None) {
+        match administer(administration, Command::Annotate(some.to_vec()), None) {
             Ok(_) => {}
             // During an upgrade, the first startup after the format has risen records the file.
             Err(administration::Fault::Unavailable(Unavailable::Format(_))) => break,

@@ -2,7 +2,7 @@
 
 use crate::answers::Fault;
 use crate::model::statistics::{LazyDetails, MessageStats, QueueTotals, Sample};
-use fairlead_engine::report::Source;
+use fairlead_engine::report::Reports;
 use fairlead_engine::samples::{History, Samples};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 const MAX_SAMPLES: usize = 500_000;
 
 /// Takes samples for as long as the broker and the current runtime exist.
-pub(crate) fn start_sampling(source: &Arc<impl Source>) -> Arc<Samples> {
+pub(crate) fn start_sampling(source: &Arc<Reports>) -> Arc<Samples> {
     let samples = Arc::new(Samples::default());
     let (source, taken) = (Arc::downgrade(source), Arc::clone(&samples));
     let rounds = async move {

@@ -134,13 +134,13 @@ pub(crate) async fn publish(
     let body = decode_payload(payload, payload_encoding, state.options.configuration.message_size())?;
     let publish = checked(&exchange, &key, &head, &body)?;
     let mut session = Session::open(&state, &manager, vhost.clone())?;
-    session.connection.permit(&[Right::Write.topic(&exchange, &key)])?;
+    session.connection.caller().permit(&[Right::Write.topic(&exchange, &key)])?;
     // This comes first, so that a client cannot escape the audit trail by going away.
     session.audit("sent", &exchange, Some(&key), 1);
     let published = session.publish(&mut [publish]).await?;
     if published.accepted != [true] {
         // A nack does not say why.
-        let reached = session.connection.queues_reached(&checked(&exchange, &key, &head, &body)?);
+        let reached = session.connection.queries().queues_reached(&checked(&exchange, &key, &head, &body)?);
         crate::cluster::check_homes(&state, &vhost, &reached.unwrap_or_default())?;
         return Err(Fault::Body("the message was rejected because a queue is full".to_owned()).into());
     }
@@ -156,6 +156,6 @@ pub(crate) async fn route(
 ) -> Result<Json<Reached>, Failure> {
     let (exchange, Route { routing_key: key, head }) = (name_of(name), body.parse()?);
     let session = Session::open(&state, &manager, vhost)?;
-    let queues = session.connection.queues_reached(&checked(&exchange, &key, &head, &[])?)?;
+    let queues = session.connection.queries().queues_reached(&checked(&exchange, &key, &head, &[])?)?;
     Ok(Json(Reached { queues }))
 }

@@ -249,7 +249,7 @@ pub(crate) async fn browse(request: QueueRequest<Browse>) -> Result<Json<Browsed
     let mut listing = Listing::new(options);
     let slot = state.reading_slots.take().await?;
     let mut session = Session::open(&state, &manager, vhost)?;
-    session.connection.permit(&[Right::Read.queue(&queue)])?;
+    session.connection.caller().permit(&[Right::Read.queue(&queue)])?;
     let Some(mut scan) = Scan::open(&session.connection, &queue, selector.clone())? else {
         if is_paged || after.is_some() {
             return Err(Fault::Body(

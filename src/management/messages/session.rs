@@ -68,7 +68,8 @@ pub(super) struct Session {
 impl Session {
     pub(super) fn open(state: &AppState, manager: &Manager, vhost: String) -> Result<Session, Failure> {
         let (by, principal) = manager.user();
-        let (broker, connection) = state.administration.connect_for(&by, principal, &vhost)?;
+        let (broker, connection) =
+            (Arc::clone(&state.broker), state.administration.connect_for(&by, principal, &vhost)?);
         let (deadline, (events, received, held)) = (Instant::now() + PATIENCE, Default::default());
         let mut session =
             Session { broker, connection, by, vhost, deadline, events, received, held, published: 0 };
@@ -151,7 +152,7 @@ impl Session {
         queue: &str,
         selector: Option<Selector>,
     ) -> Result<u64, Failure> {
-        self.connection.permit(&[Right::Read.queue(queue)])?;
+        self.connection.caller().permit(&[Right::Read.queue(queue)])?;
         let queue = queue.to_owned();
         let Reply::QueueDescribed(Some(found)) =
             self.ask(Request::DescribeQueue { name: queue.clone() }).await?

@@ -119,7 +119,7 @@ async fn run(
     destination: Option<String>,
     Selection { count, selector }: Selection,
 ) -> Result<Json<Report>, Failure> {
-    session.connection.permit(&[Right::Write.exchange("")])?;
+    session.connection.caller().permit(&[Right::Write.exchange("")])?;
     if let Some(destination) = &destination {
         room(&session, destination)?;
     }
@@ -142,7 +142,11 @@ async fn run(
 /// How much a queue takes without dropping anything.
 fn room(session: &Session, queue: &str) -> Result<Volume, Failure> {
     let why = "may drop the moved messages because it has a filter or a time to live of 0";
-    Ok(session.connection.room_in(queue)?.ok_or_else(|| Fault::Body(format!("queue '{queue}' {why}")))?)
+    Ok(session
+        .connection
+        .queries()
+        .room_in(queue)?
+        .ok_or_else(|| Fault::Body(format!("queue '{queue}' {why}")))?)
 }
 
 impl Transfer {

@@ -77,7 +77,7 @@ pub(crate) fn of_policy(report: &PolicyReport) -> Parameter {
 }
 
 /// The parameters of all virtual hosts.
-fn list(administration: &dyn Administration) -> Vec<Parameter> {
+fn list(administration: &Administration) -> Vec<Parameter> {
     let limits =
         restrictions::limits(administration).into_iter().filter_map(|(holder, limits)| match holder {
             Holder::VirtualHost(vhost) => Some(of_limits(vhost, &limits)),

@@ -12,8 +12,7 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json, Router};
-use fairlead_engine::administration::Administration;
-use fairlead_engine::report::Source;
+use fairlead_engine::Broker;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use std::sync::{Arc, OnceLock};
@@ -48,7 +47,7 @@ impl StartupServer {
     }
 
     /// Lets this broker answer all requests from now on. Only the first call has an effect.
-    pub fn serve_broker<B: Source + Administration>(&self, broker: Arc<B>, options: Options) {
+    pub fn serve_broker(&self, broker: Arc<Broker>, options: Options) {
         self.routes.get_or_init(|| router(broker, options).layer(Extension(self.listeners.clone())));
     }
 

@@ -61,7 +61,7 @@ impl AgentTask {
             return Err(Fault::parameter("a queue needs a name"));
         }
         let settings = managed_queue(&declared(properties)).map_err(Fault::parameter)?;
-        if !self.agent.broker.queue_details(&self.agent.vhost, Some(name)).is_empty() {
+        if !self.agent.broker.reports().queue_details(&self.agent.vhost, Some(name)).is_empty() {
             return Err(Fault::failed(format!("object already exists: {name}")));
         }
         let request = Request::EnsureQueue { name: name.to_owned(), settings: Box::new(settings) };
@@ -72,7 +72,7 @@ impl AgentTask {
     async fn create_exchange(&mut self, name: &str, properties: &Fields) -> Outcome {
         let kind = properties.text(EXCHANGE_TYPE).unwrap_or("topic");
         let settings = managed_exchange(name, kind, &declared(properties)).map_err(Fault::failed)?;
-        if !self.agent.broker.exchange_details(&self.agent.vhost, Some(name)).is_empty() {
+        if !self.agent.broker.reports().exchange_details(&self.agent.vhost, Some(name)).is_empty() {
             return Err(Fault::failed(format!("object already exists: {name}")));
         }
         self.ask(Request::EnsureExchange { name: name.to_owned(), settings }).await?;
@@ -80,7 +80,8 @@ impl AgentTask {
     }
 
     async fn create_binding(&mut self, parts: (&str, &str, &str), properties: &Fields) -> Outcome {
-        let found = self.agent.broker.exchange_details(&self.agent.vhost, Some(parts.0)).into_iter().next();
+        let found =
+            self.agent.broker.reports().exchange_details(&self.agent.vhost, Some(parts.0)).into_iter().next();
         let exchange = found.ok_or_else(|| Fault::failed(format!("no exchange '{}'", parts.0)))?;
         let binding =
             managed_binding(parts, exchange.settings.kind, &properties.0).map_err(Fault::parameter)?;
@@ -93,7 +94,7 @@ impl AgentTask {
         let options = arguments.map("options");
         match kind {
             "queue" => {
-                if self.agent.broker.queue_details(&self.agent.vhost, Some(name)).is_empty() {
+                if self.agent.broker.reports().queue_details(&self.agent.vhost, Some(name)).is_empty() {
                     return Err(Fault::failed(format!("no queue '{name}'")));
                 }
                 let (if_unused, if_empty) = (options.flag("if_unused"), options.flag("if_empty"));

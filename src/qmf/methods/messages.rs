@@ -39,7 +39,8 @@ impl AgentTask {
         let header = condition(arguments)?;
         let most = number(arguments, "request")?;
         let exchange = if arguments.flag("useAltExchange") {
-            let look = self.agent.broker.queue_details(&self.agent.vhost, Some(queue)).into_iter().next();
+            let look =
+                self.agent.broker.reports().queue_details(&self.agent.vhost, Some(queue)).into_iter().next();
             let alternate = look.and_then(|look| look.report.settings.alternate.clone());
             alternate.ok_or_else(|| Fault::parameter(format!("queue '{queue}' has no alternate exchange")))?
         } else {
@@ -59,17 +60,26 @@ impl AgentTask {
     }
 
     async fn operate(&mut self, queue: &str, operation: &Operation) -> Outcome {
-        self.connection.permit(&[Right::Read.queue(queue)])?;
+        self.connection.caller().permit(&[Right::Read.queue(queue)])?;
         match &operation.to {
-            Some(Destination::Queue(name)) => self.connection.permit(&[Right::Write.queue(name)])?,
-            Some(Destination::Exchange(name)) => self.connection.permit_any_key(name)?,
+            Some(Destination::Queue(name)) => self.connection.caller().permit(&[Right::Write.queue(name)])?,
+            Some(Destination::Exchange(name)) => self.connection.caller().permit_any_key(name)?,
             None => {}
         }
-        let operated = self.agent.broker.operate(&self.agent.vhost, queue, operation).map_err(missing)?;
+        let operated = self
+            .agent
+            .broker
+            .operations()
+            .operate(&self.agent.vhost, queue, operation)
+            .await
+            .map_err(missing)?;
         let what = if operation.to.is_some() { "moved" } else { "purged" };
-        let messages = operated.messages;
-        self.connection.audit_change(queue, &format!("{messages} messages {what} by a management console"));
-        self.agent.broker.operated(&operated).await;
+        let messages = operated.outcome();
+        self.connection
+            .caller()
+            .audit_change(queue, &format!("{messages} messages {what} by a management console"));
+        // If the broker has stopped, nobody receives the answer.
+        let _ = operated.on_disk().await;
         nothing()
     }
 }

@@ -13,7 +13,6 @@ use super::schema::Method;
 use super::{Agent, AgentTask};
 use fairlead_engine::counters::Counter;
 use fairlead_engine::details::GroupDetails;
-use fairlead_engine::report::Source;
 use fairlead_kernel::{Refusal, Value};
 
 /// Why a method failed, with the error code that consoles know.
@@ -145,17 +144,17 @@ impl AgentTask {
             "queueMoveMessages" => self.move_messages(&arguments).await,
             "getLogLevel" => one("level", Value::Text(self.agent.logging.level())),
             "setLogLevel" => {
-                self.connection.permit_operation(method)?;
+                self.connection.caller().permit_operation(method)?;
                 let level = arguments.text("level").unwrap_or_default();
                 // This comes first, because the new level may hide it.
-                self.connection.audit_change(level, "log level set by a management console");
+                self.connection.caller().audit_change(level, "log level set by a management console");
                 self.agent.logging.set_level(level).map_err(Fault::parameter)?;
                 nothing()
             }
             "getTimestampConfig" => one("receive", Value::Boolean(self.agent.broker.stamps_messages())),
             "setTimestampConfig" => {
-                self.connection.permit_operation(method)?;
-                self.connection.audit_change(method, "timestamping set by a management console");
+                self.connection.caller().permit_operation(method)?;
+                self.connection.caller().audit_change(method, "timestamping set by a management console");
                 self.agent.broker.stamp_messages(arguments.flag("receive"));
                 nothing()
             }
@@ -183,7 +182,7 @@ impl AgentTask {
         let values = fairlead_amqp_0_10::codec::Map::from_content(body.get(4..).unwrap_or_default());
         let mut values = fairlead_amqp_0_10::translate::to_properties(values);
         if class == "queue"
-            && let Some(look) = self.agent.broker.group_details(&self.agent.vhost, name)
+            && let Some(look) = self.agent.broker.operations().group_details(&self.agent.vhost, name).await
         {
             values.push(("qpid.message_group_queue".to_owned(), groups(look)));
         }
@@ -191,11 +190,11 @@ impl AgentTask {
     }
 
     fn close(&self, object: &Object) -> Outcome {
-        self.connection.permit_operation("closing a connection")?;
+        self.connection.caller().permit_operation("closing a connection")?;
         let name = object.connection_name().unwrap_or_default();
-        match Source::close_connection(&*self.agent.broker, name, "by management") {
+        match self.agent.broker.operations().close_connection(name, "by management") {
             true => {
-                self.connection.audit_change(name, "connection closed by a management console");
+                self.connection.caller().audit_change(name, "connection closed by a management console");
                 nothing()
             }
             false => Err(Fault::new(1, format!("No object found: connection {}", object.key))),

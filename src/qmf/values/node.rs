@@ -4,7 +4,6 @@ use crate::Agent;
 use crate::encode::MapWriter;
 use crate::objects::BROKER;
 use fairlead_engine::counters::Counter;
-use fairlead_engine::report::Source;
 
 /// Statistics of flow to disk, which consoles still ask for. This broker stores messages in another way, so
 /// they are always zero.
@@ -27,7 +26,7 @@ pub fn system(agent: &Agent, map: &mut MapWriter<'_>) {
 pub fn memory(agent: &Agent, map: &mut MapWriter<'_>) {
     map.text("name", BROKER);
     // Only memory of messages is known, piece by piece. The allocator does not reveal the rest.
-    map.number("malloc_uordblks", Source::overview(&*agent.broker).memory_used);
+    map.number("malloc_uordblks", agent.broker.reports().overview().memory_used);
 }
 
 pub fn vhost(agent: &Agent, map: &mut MapWriter<'_>) {
@@ -55,9 +54,9 @@ pub fn broker(agent: &Agent, map: &mut MapWriter<'_>) {
 }
 
 fn totals(agent: &Agent, map: &mut MapWriter<'_>) {
-    let total = agent.broker.total_traffic();
+    let total = agent.broker.reports().total_traffic();
     let (traffic, left) = (total.queues, total.queues.left());
-    map.number("queueCount", agent.broker.queue_details(&agent.vhost, None).len() as u64);
+    map.number("queueCount", agent.broker.reports().queue_details(&agent.vhost, None).len() as u64);
     map.number("msgTotalEnqueues", traffic.entered.messages);
     map.number("msgTotalDequeues", left.messages);
     map.number("byteTotalEnqueues", traffic.entered.bytes);

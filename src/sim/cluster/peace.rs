@@ -6,7 +6,6 @@ use super::model::{queue_name, queue_named};
 use super::world::{World, pick};
 use crate::oracle::cluster::{kept, placed};
 use crate::oracle::{Checked, violated};
-use fairlead_engine::report::Source;
 use fairlead_kernel::session::Outcome;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -82,7 +81,7 @@ impl World {
     }
 
     fn queues_by_node(&self) -> Vec<BTreeSet<usize>> {
-        let reports = self.processes().map(|(_, process)| Source::queues(&*process.broker));
+        let reports = self.processes().map(|(_, process)| process.broker.reports().queues());
         reports.map(|queues| queues.iter().filter_map(|queue| queue_named(&queue.name)).collect()).collect()
     }
 
@@ -134,7 +133,7 @@ impl World {
             kept::consumed(&world.model, |_| true)?;
             world
                 .processes()
-                .try_for_each(|(node, process)| placed::emptied(node, &Source::queues(&*process.broker)))
+                .try_for_each(|(node, process)| placed::emptied(node, &process.broker.reports().queues()))
         })?;
         for &queue in &queues {
             self.with_answers(&clients, |client, context| client.count(queue, context))?;

@@ -13,7 +13,6 @@ use crate::trace::Trace;
 use bytes::Bytes;
 use fairlead_cluster_api::{Agreed, AgreedLog, Application, Link, LinkEnd, RunId, Unreadable};
 use fairlead_engine::Broker;
-use fairlead_engine::report::Source;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
@@ -129,7 +128,7 @@ impl Application for WatchedEngine {
                     self.engine.apply(index, agreed)?;
                 }
                 if let Some(home) = ended {
-                    witness.check(placed::run_ended(node, home, &Source::queues(&*self.broker)));
+                    witness.check(placed::run_ended(node, home, &self.broker.reports().queues()));
                 }
             }
             Agreed::RunBegan(..) | Agreed::NodeForgotten(_) | Agreed::FormatRaised(_) => {

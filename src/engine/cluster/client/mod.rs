@@ -3,26 +3,20 @@
 //!
 //! A connection has at most one pending operation, and later requests are queued after it. The outcome
 //! arrives in the connection's mailbox, and its task continues the next time it polls its outbox.
-//!
+//! - `dispatcher`: the interface that the session component calls
 //! - `requests`: decides which node executes a request
 //! - `changes`: requests that change the cluster metadata
 //! - `visits`: the connection's forwarding state
 //! - `publish`: publishes to queues on other nodes
 //! - `transactions`: transactions on the queues of another node
 
-pub(crate) mod changes;
-pub(crate) mod mailbox;
-pub(crate) mod publish;
-mod requests;
-mod transactions;
-mod visits;
-
-use super::{Cluster, PATIENCE};
+use super::Cluster;
 use crate::cluster::link::peer::Peer;
 use crate::runtime::outbox::Outbox;
-use crate::session::Connection;
+use crate::session::connection::Connection;
+use crate::session::declarations::Effect;
+use crate::session::dispatcher::Dispatcher;
 use crate::session::requests::Answer;
-use changes::Decision;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::refusal::Unavailable;
@@ -33,6 +27,13 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use visits::Visit;
+pub(crate) mod changes;
+mod dispatcher;
+pub(crate) mod mailbox;
+pub(crate) mod publish;
+mod requests;
+mod transactions;
+mod visits;
 
 /// What a connection has only on a node. It is shared so that it can be used beside `&mut Connection`; only the
 /// connection's task takes its lock, and never across a call of the connection.
@@ -46,7 +47,7 @@ pub(crate) struct Client {
 struct State {
     waiting: Option<(Asked, Wait)>,
     behind: VecDeque<(SessionId, Request)>,
-    decision: Decision,
+
     visits: BTreeMap<NodeId, Visit>,
     /// Peers that the connection has published to since they last had room.
     published_to: BTreeMap<NodeId, Arc<Peer>>,
@@ -108,28 +109,6 @@ impl Client {
         None
     }
 
-    /// Carry out a request, as [`Connection::execute`] does.
-    pub(crate) fn execute(
-        &self,
-        connection: &mut Connection,
-        session: SessionId,
-        request: Request,
-        now: Time,
-    ) -> Option<Event> {
-        if self.is_waiting() {
-            self.state.lock().behind.push_back((session, request));
-            return None;
-        }
-        let asked = Asked { session, request, until: now.after(PATIENCE) };
-        if requests::follows_publishes(&asked.request)
-            && std::mem::take(&mut self.state.lock().has_relayed)
-            && self.ping_exchange_home()
-        {
-            return self.wait(asked, Wait::Relayed);
-        }
-        self.dispatch(connection, asked, now)
-    }
-
     /// Have the mailbox told when the home of exchanges has caught up with this node, and what it has sent has come.
     /// Returns false if there is nobody to wait for.
     fn ping_exchange_home(&self) -> bool {
@@ -138,17 +117,6 @@ impl Client {
             .exchange_home()
             .and_then(|home| nodes.peers.get(&home))
             .is_some_and(|peer| peer.ping(&self.mailbox))
-    }
-
-    /// Go on after a wait, and with the requests behind it.
-    pub(crate) fn resume(&self, connection: &mut Connection, now: Time) {
-        let Some(outcome) = self.mailbox.take() else { return };
-        let Some((asked, wait)) = self.state.lock().waiting.take() else { return };
-        connection.reply_by_outbox(|connection| self.go_on(connection, asked, wait, outcome, now));
-        while !self.is_waiting() {
-            let Some((session, request)) = self.state.lock().behind.pop_front() else { break };
-            connection.reply_by_outbox(|connection| self.execute(connection, session, request, now));
-        }
     }
 
     fn go_on(
@@ -168,7 +136,9 @@ impl Client {
             (Wait::Known(answer), outcome) => {
                 changes::reply(connection, &asked, answer, !matches!(outcome, Outcome::NoMajority))
             }
-            (Wait::Proposal, Outcome::Agreed(pair)) => self.change_map(connection, asked, pair, now),
+            (Wait::Proposal, Outcome::Agreed(Some(pair))) => {
+                self.complete_change(connection, asked, &Effect::Changed(pair), now)
+            }
             (Wait::Proposal | Wait::Map, Outcome::Agreed(_) | Outcome::Again) if now < asked.until => {
                 self.dispatch(connection, asked, now)
             }
@@ -176,36 +146,22 @@ impl Client {
         }
     }
 
-    /// Prepare the connection's end. Returns false if the janitor ends it later, because requests are not done.
-    pub(crate) fn end(
+    /// Executes a request of another node's client, and puts the reply into the outbox.
+    pub(crate) fn execute_forwarded(
         &self,
         connection: &mut Connection,
-        unsettled: &[Unsettled],
-        end: SessionEnd,
+        session: SessionId,
+        request: Request,
+        may_create: bool,
         now: Time,
-    ) -> bool {
-        let mut state = self.state.lock();
-        // A flush is answered only when the client reads.
-        let is_flush = |request: &Request| matches!(request, Request::Flush { .. });
-        state.behind.retain(|(_, request)| !is_flush(request));
-        let flushes = state.waiting.as_ref().is_some_and(|(asked, _)| is_flush(&asked.request));
-        drop(state);
-        if flushes {
-            self.mailbox.put(Outcome::Lost);
-        }
-        self.resume(connection, now);
-        if self.is_waiting() {
-            self.cluster.ending.lock().push((connection.take_over(), unsettled.to_vec(), end));
-            connection.broker.runtime().janitor().wake();
-            return false;
-        }
-        self.end_visits(connection, end);
-        if !connection.is_forwarded() {
-            let exclusive = self.cluster.exclusive.lock().remove(&connection.id).unwrap_or_default();
-            connection.exclusive =
-                exclusive.into_iter().filter_map(|id| connection.broker.queues().get(id)).collect();
-        }
-        true
+    ) {
+        self.state.lock().may_create = may_create;
+        reply_by_outbox(connection, |connection| self.execute(connection, session, request, now));
+    }
+
+    /// Whether a forwarded request must return to its node, because its queue is no longer here.
+    pub(crate) fn take_moved_away(&self) -> bool {
+        std::mem::take(&mut self.state.lock().moved_away)
     }
 }
 
@@ -218,31 +174,20 @@ impl Asked {
 impl Cluster {
     /// End the connections whose last requests are done by now. Returns whether that were all.
     pub(crate) fn end_connections(&self, now: Time) -> bool {
-        let ready: Vec<_> =
-            self.ending.lock().extract_if(.., |(connection, ..)| connection.outbox().take_nudge()).collect();
+        let ready: Vec<_> = self
+            .ending
+            .lock()
+            .extract_if(.., |(connection, ..)| connection.caller().outbox().take_nudge())
+            .collect();
         ready.into_iter().for_each(|(mut connection, unsettled, end)| connection.end(&unsettled, end, now));
         self.ending.lock().is_empty()
     }
 }
 
-impl Connection {
-    /// Put the reply of `execute` into the outbox, before the deliveries that it has caused.
-    fn reply_by_outbox(&mut self, execute: impl FnOnce(&mut Connection) -> Option<Event>) {
-        let deliveries = self.outbox().deliveries();
-        if let Some(event) = execute(self) {
-            self.outbox().send_behind(deliveries, event);
-        }
-    }
-
-    /// Carry out a request of another node's client. The outbox gets the reply.
-    pub(crate) fn execute_as_guest(&mut self, session: SessionId, request: Request, create: bool, now: Time) {
-        let Some(client) = self.client.clone() else { return };
-        client.state.lock().may_create = create;
-        self.reply_by_outbox(|connection| client.execute(connection, session, request, now));
-    }
-
-    /// Whether a guest's request has to go back to its node, because its queue is not here any more.
-    pub(crate) fn take_moved_away(&self) -> bool {
-        self.client.as_ref().is_some_and(|client| std::mem::take(&mut client.state.lock().moved_away))
+/// Puts the reply of `execute` into the outbox, before the deliveries that it has caused.
+fn reply_by_outbox(connection: &mut Connection, execute: impl FnOnce(&mut Connection) -> Option<Event>) {
+    let deliveries = connection.caller().outbox().deliveries();
+    if let Some(event) = execute(connection) {
+        connection.caller().outbox().send_behind(deliveries, event);
     }
 }

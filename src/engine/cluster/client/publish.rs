@@ -4,22 +4,25 @@
 //! disk.
 
 use super::Client;
-use crate::broker::Broker;
-use crate::cluster::Nodes;
 use crate::cluster::link::Fate;
 use crate::cluster::link::peer::Unconfirmed;
-use crate::cluster::link::wire::{Record, Targets};
-use crate::connections::Entry;
+use crate::cluster::link::wire::Record;
+use crate::cluster::{Nodes, owner_of};
 use crate::queue::scratch::{BatchScratch, Scratch};
 use crate::runtime::counters::Counter;
-use crate::session::Connection;
+use crate::runtime::outbox::Outbox;
+use crate::services::Services;
+use crate::session::dispatcher::Dispatcher;
+use crate::session::publish::RoutedTargets;
 use crate::session::publish::batch::Batch;
+use crate::session::publish::routing::{FoundQueues, count_message, find_queues};
+use crate::session::table::SessionTable;
 use crate::store::recorded_position::recorded_so_far;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_cluster_api::{LinkEnd, NodeId};
 use fairlead_journal::Position;
 use fairlead_kernel::session::{Event, Publish};
-use fairlead_kernel::{QueueId, SessionId, Time};
+use fairlead_kernel::{QueueId, Refusal, SessionId, Time};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -36,7 +39,7 @@ pub(crate) struct Confirm {
 /// The session that a row of confirms is for.
 #[derive(Debug)]
 struct Publisher {
-    entry: Arc<Entry>,
+    outbox: Arc<Outbox>,
     session: SessionId,
     /// Whether the session has ended. Its numbers may be another session's by now.
     ended: Arc<AtomicBool>,
@@ -61,7 +64,7 @@ impl Confirm {
 }
 
 /// Tell confirms to their sessions, in ranges.
-pub(crate) fn tell_confirms(broker: &Broker, confirms: impl Iterator<Item = Confirm>) {
+pub(crate) fn tell_confirms(services: &Services, confirms: impl Iterator<Item = Confirm>) {
     let mut confirms = confirms.peekable();
     while let Some(first) = confirms.next() {
         let (from, mut to, accepted) = (first.number, first.number, first.is_accepted());
@@ -70,11 +73,11 @@ pub(crate) fn tell_confirms(broker: &Broker, confirms: impl Iterator<Item = Conf
         while confirms.next_if(|next| alike(next) && next.number == to + 1).is_some() {
             to += 1;
         }
-        let Publisher { ref entry, session, ref ended, position, relayed } = *first.publisher;
+        let Publisher { ref outbox, session, ref ended, position, relayed } = *first.publisher;
         if !ended.load(Ordering::Acquire) {
-            broker.counters().add(Counter::Confirmed, if accepted && !relayed { to - from + 1 } else { 0 });
-            broker.queues().tell_when_durable(
-                entry,
+            services.counters().add(Counter::Confirmed, if accepted && !relayed { to - from + 1 } else { 0 });
+            services.queues().tell_when_durable(
+                outbox,
                 position,
                 Event::Confirmed { session, from, to, accepted },
             );
@@ -92,7 +95,7 @@ struct Share<'a> {
 
 impl Share<'_> {
     /// The queues, each with the indexes of its publishes among those that go to the node.
-    fn targets(&self) -> Targets {
+    fn targets(&self) -> RoutedTargets {
         let count_before = |sent: &mut u32, it: &Option<bool>| {
             Some(std::mem::replace(sent, *sent + u32::from(it.is_some())))
         };
@@ -109,7 +112,7 @@ fn shares<'a>(lists: &'a BatchScratch, publishes: usize, nodes: &Nodes) -> BTree
     let (mut shares, mut rest) = (BTreeMap::new(), lists.ordered.as_slice());
     for group in &lists.groups {
         let indexes = rest.split_off(..group.count as usize).unwrap_or_default();
-        let Some(home) = group.cell.home.filter(|_| !nodes.has_gone(&group.cell)) else { continue };
+        let Some(home) = owner_of(&group.cell).filter(|_| !nodes.has_gone(&group.cell)) else { continue };
         let share = shares
             .entry(home.node)
             .or_insert_with(|| Share { queues: Vec::new(), durable: vec![None; publishes] });
@@ -123,7 +126,7 @@ impl Client {
     /// Send the publishes of a batch to other nodes. This node's queues have got theirs.
     pub(crate) fn forward_publishes(
         &self,
-        connection: &mut Connection,
+        sessions: &mut SessionTable,
         batch: &mut Batch<'_, '_>,
         lists: &mut BatchScratch,
     ) {
@@ -134,14 +137,14 @@ impl Client {
         }
         if lists.groups.iter().any(|group| nodes.has_gone(&group.cell)) {
             let mut reached = BTreeMap::new();
-            for placement in &lists.placements {
-                *reached.entry(placement.publish).or_insert(false) |=
-                    !nodes.has_gone(&lists.groups[placement.group as usize].cell);
+            for assignment in &lists.assignments {
+                *reached.entry(assignment.publish).or_insert(false) |=
+                    !nodes.has_gone(&lists.groups[assignment.group as usize].cell);
             }
             reached
                 .iter()
                 .filter(|(_, reached)| !**reached)
-                .for_each(|(index, _)| batch.unroutable(*index as usize, connection));
+                .for_each(|(index, _)| batch.unroutable(*index as usize));
         }
         let shares = shares(lists, count, &nodes);
         if shares.is_empty() {
@@ -149,7 +152,7 @@ impl Client {
         }
         let mut forwarded: Vec<bool> =
             (0..count).map(|index| shares.values().any(|it| it.durable[index].is_some())).collect();
-        let confirms = confirms(connection, batch.publishes, &forwarded);
+        let confirms = confirms(sessions, batch, &forwarded);
         let refused = lists.refused.iter().filter_map(|index| confirms[*index as usize].as_ref());
         refused.for_each(|confirm| confirm.refused.store(true, Ordering::Relaxed));
         for (node, share) in shares {
@@ -158,19 +161,19 @@ impl Client {
                 let message = batch.entry(index as u32).message;
                 // The other node refuses a mandatory message if one of its queues has just gone. An operator's move
                 // needs that, and a client does not expect it.
-                let mandatory = batch.publishes[index].mandatory && connection.role.is_unlisted();
+                let mandatory = batch.publishes[index].mandatory && batch.caller.role().is_unlisted();
                 let publish = Publish { message, mandatory, ..batch.publishes[index] };
                 Some((publish, confirms[index].clone().map(|confirm| Unconfirmed::Publish(confirm, durable))))
             });
             self.send_publishes(
-                &connection.broker,
+                batch.caller.services(),
                 node,
                 publishes,
                 Record::Publish(share.targets()),
                 batch.now,
             );
         }
-        tell_confirms(&connection.broker, confirms.into_iter().flatten().filter_map(Arc::into_inner));
+        tell_confirms(batch.caller.services(), confirms.into_iter().flatten().filter_map(Arc::into_inner));
         forwarded.iter_mut().zip(&lists.forwarded).for_each(|(forwarded, relayed)| *forwarded |= relayed);
         lists.forwarded = forwarded;
     }
@@ -179,7 +182,7 @@ impl Client {
     /// here. The home gets even those that reach no queue, to number and keep them.
     pub(crate) fn relay_publishes(
         &self,
-        connection: &mut Connection,
+        sessions: &mut SessionTable,
         (home, host): (NodeId, &VirtualHost),
         indexes: &[u32],
         batch: &mut Batch<'_, '_>,
@@ -188,11 +191,11 @@ impl Client {
         let (mut forwarded, mut relayed) = (vec![false; batch.publishes.len()], Vec::new());
         for index in indexes.iter().map(|index| *index as usize) {
             let mut publish = batch.publishes[index];
-            match connection.find_living_queues(&publish, batch, scratch) {
+            match self.find_existing_queues(&publish, batch, scratch) {
                 Ok(found) => {
-                    connection.count_message(&publish.message, !found.cells.is_empty());
+                    count_message(batch.caller, &publish.message, !found.cells.is_empty());
                     if found.cells.is_empty() {
-                        batch.unroutable(index, connection);
+                        batch.unroutable(index);
                         publish.mandatory = false;
                     }
                     forwarded[index] = true;
@@ -201,12 +204,12 @@ impl Client {
                 Err(refusal) => batch.refuse(index, refusal),
             }
         }
-        let mut confirms = confirms(connection, batch.publishes, &forwarded);
+        let mut confirms = confirms(sessions, batch, &forwarded);
         let publishes = relayed.into_iter().map(|(index, publish)| {
             (publish, confirms[index].take().map(|confirm| Unconfirmed::Publish(confirm, true)))
         });
         self.send_publishes(
-            &connection.broker,
+            batch.caller.services(),
             home,
             publishes,
             Record::Relay(Arc::clone(host.name())),
@@ -216,10 +219,22 @@ impl Client {
         scratch.batch.forwarded = forwarded;
     }
 
+    /// The queues of a publish, except those that were lost with their node and are still in the topology.
+    pub(super) fn find_existing_queues(
+        &self,
+        publish: &Publish<'_>,
+        batch: &mut Batch<'_, '_>,
+        scratch: &mut Scratch,
+    ) -> Result<FoundQueues, Refusal> {
+        let mut found = find_queues(publish, batch, scratch)?;
+        self.retain_existing(&mut found.cells);
+        Ok(found)
+    }
+
     /// Send a record with publishes, or refuse them if the node is away.
     fn send_publishes<'m>(
         &self,
-        broker: &Broker,
+        services: &Services,
         node: NodeId,
         publishes: impl Iterator<Item = (Publish<'m>, Option<Unconfirmed>)>,
         record: Record,
@@ -229,17 +244,17 @@ impl Client {
             self.state.lock().published_to.insert(node, Arc::clone(peer));
             peer.publish(publishes, record)
         } else {
-            let refused = publishes.inspect(|_| broker.counters().add(Counter::Refused, 1));
+            let refused = publishes.inspect(|_| services.counters().add(Counter::Refused, 1));
             refused.filter_map(|(_, waiting)| waiting).collect()
         };
-        self.cluster.conclude(broker, unsent, Fate::Unknown(LinkEnd::Lost), now);
+        self.cluster.conclude(services, unsent, Fate::Unknown(LinkEnd::Lost), now);
     }
 }
 
 /// The confirms of the publishes that are forwarded and want one.
 fn confirms(
-    connection: &mut Connection,
-    publishes: &[Publish<'_>],
+    sessions: &mut SessionTable,
+    batch: &Batch<'_, '_>,
     forwarded: &[bool],
 ) -> Vec<Option<Arc<Confirm>>> {
     let mut last: Option<Arc<Publisher>> = None;
@@ -247,16 +262,16 @@ fn confirms(
         let (number, session) = (publish.confirm.filter(|_| *forwarded)?, publish.session);
         last.take_if(|last| last.session != session);
         let publisher = last.get_or_insert_with(|| {
-            let ended = Arc::clone(connection.session(session).ended.get_or_insert_default());
+            let ended = sessions.open(session).ended_flag();
             Arc::new(Publisher {
-                entry: Arc::clone(&connection.entry),
+                outbox: Arc::clone(batch.caller.outbox()),
                 session,
                 ended,
                 position: recorded_so_far(),
-                relayed: connection.is_forwarded(),
+                relayed: batch.caller.role().is_forwarded(),
             })
         });
         Some(Arc::new(Confirm { publisher: Arc::clone(publisher), number, refused: AtomicBool::new(false) }))
     };
-    publishes.iter().zip(forwarded).map(confirm).collect()
+    batch.publishes.iter().zip(forwarded).map(confirm).collect()
 }

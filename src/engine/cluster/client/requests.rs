@@ -5,8 +5,8 @@
 
 use super::mailbox::Outcome;
 use super::{Asked, Client, Wait};
-use crate::cluster::PATIENCE;
-use crate::session::Connection;
+use crate::cluster::{PATIENCE, owner_of};
+use crate::session::connection::Connection;
 use crate::session::requests::Answer;
 use crate::store::records::catalogue::outlives_restart;
 use fairlead_cluster_api::NodeId;
@@ -64,7 +64,7 @@ impl Client {
         if queue_of(&asked.request).is_some() {
             return self.dispatch_by_queue(connection, asked, now);
         }
-        if connection.is_forwarded() {
+        if connection.caller().role().is_forwarded() {
             return self.execute_here(connection, asked, now);
         }
         let session = asked.session;
@@ -76,12 +76,14 @@ impl Client {
             | Request::Grant { consumer, .. }
             | Request::TakeCredit { consumer }
             | Request::Flush { consumer } => {
-                if let Some(home) = connection.consumer(consumer).and_then(|consumer| consumer.cell.home) {
+                if let Some(home) =
+                    connection.subscriptions().get(consumer).and_then(|consumer| owner_of(consumer.cell()))
+                {
                     if let Request::Grant { .. } = asked.request {
                         self.tell_request(connection, home.node, session, asked.request);
                         return None;
                     }
-                    return self.forward(connection, asked, home.node, false);
+                    return self.forward_request(connection, asked, home.node, false);
                 }
             }
             Request::SetSessionWindow { .. } => {
@@ -91,14 +93,14 @@ impl Client {
             }
             Request::Acquire { ref deliveries } => {
                 let nodes = self.by_node(deliveries).into_keys().flatten().collect();
-                let here = connection.acquire(deliveries, now);
+                let here = connection.consuming().acquire(deliveries, now);
                 return self.ask_in_turn(connection, asked, nodes, Ok(here));
             }
             // Only its home knows a deleted queue whose messages are still leaving.
             Request::IsAlternate { ref name } => {
                 let (nodes, here) = (
                     self.cluster.nodes.load().peers.keys().copied().collect(),
-                    connection.is_alternate(name),
+                    connection.queries().is_alternate(name),
                 );
                 return self.ask_in_turn(connection, asked, nodes, here);
             }
@@ -114,13 +116,14 @@ impl Client {
     fn dispatch_by_queue(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
         let (proposals, nodes) = (&self.cluster.proposals, self.cluster.nodes.load());
         let (index, waiter) = (proposals.index(), (Arc::clone(&self.mailbox), asked.until));
-        let host = match connection.opened_host() {
+        let host = match connection.caller().opened_host() {
             Ok(host) => host,
             Err(refusal) => return asked.reply(Err(refusal)),
         };
         let queue = queue_of(&asked.request).and_then(|name| host.topology().queue(name).cloned());
         let home = queue.as_ref().and_then(|queue| nodes.home_of(queue.id()));
-        if connection.is_forwarded() && (home.is_some() || (queue.is_none() && !self.state.lock().may_create))
+        if connection.caller().role().is_forwarded()
+            && (home.is_some() || (queue.is_none() && !self.state.lock().may_create))
         {
             self.state.lock().moved_away = true;
             return None;
@@ -140,27 +143,28 @@ impl Client {
                     return asked.reply(Err(reason.into()));
                 }
                 if let Request::Subscribe { consumer, settings, .. } = &asked.request {
-                    let Some(cell) = connection.broker.queues().get(queue.id()) else {
+                    let Some(cell) = connection.caller().services().queues().get(queue.id()) else {
                         return self.execute_here(connection, asked, now);
                     };
-                    connection.add_consumer(
+                    connection.subscriptions().add(
                         (asked.session, *consumer),
                         cell,
                         Slot::REMOTE,
                         settings.clone().into(),
                     );
                 }
-                return self.forward(connection, asked, node, false);
+                return self.forward_request(connection, asked, node, false);
             }
             (Some(queue), None, _) if self.cluster.deleted.lock().contains(&queue.id()) => {
                 return self.wait_for_map(asked);
             }
             (None, _, Some(place))
-                if declares_exclusive(&asked.request) == Some(false) && !connection.is_forwarded() =>
+                if declares_exclusive(&asked.request) == Some(false)
+                    && !connection.caller().role().is_forwarded() =>
             {
                 match nodes.names.iter().find(|(_, name)| ***name == **place) {
                     Some((node, _)) if Some(*node) == nodes.own => {}
-                    Some((node, _)) => return self.forward(connection, asked, *node, true),
+                    Some((node, _)) => return self.forward_request(connection, asked, *node, true),
                     None => return asked.reply(Err(Unavailable::Node(place.clone()).into())),
                 }
             }
@@ -170,7 +174,7 @@ impl Client {
     }
 
     /// Have another node carry a request out, and answer the client.
-    pub(super) fn forward(
+    pub(super) fn forward_request(
         &self,
         connection: &mut Connection,
         asked: Asked,
@@ -178,7 +182,7 @@ impl Client {
         create: bool,
     ) -> Option<Event> {
         if let Request::Unsubscribe { consumer } = asked.request {
-            connection.mark_cancelled(consumer);
+            connection.subscriptions().mark_cancelled(consumer);
         }
         self.ask(connection, node, &asked, create, true);
         self.wait(asked, Wait::Node(node))
@@ -194,19 +198,21 @@ impl Client {
         now: Time,
     ) -> Option<Event> {
         match (&asked.request, matches!(outcome, Outcome::Answered(Ok(_)))) {
-            (Request::Subscribe { consumer, .. }, false) => drop(connection.forget_consumer(*consumer)),
+            (Request::Subscribe { consumer, .. }, false) => connection.subscriptions().forget(*consumer),
             (Request::Subscribe { consumer, .. }, true) => {
-                if let Some(consumer) = connection.consumers.iter_mut().rfind(|it| it.id == *consumer) {
-                    consumer.slot = self.mailbox.slot.lock().take().unwrap_or(Slot::REMOTE);
+                if let Some(consumer) = connection.subscriptions().get_mut(*consumer) {
+                    consumer.set_slot(self.mailbox.slot.lock().take().unwrap_or(Slot::REMOTE));
                 }
             }
-            (Request::Commit { .. }, true) => connection.session(asked.session).transactions.committed += 1,
+            (Request::Commit { .. }, true) => {
+                connection.requester().sessions.open(asked.session).count_commit()
+            }
             _ => {}
         }
         let nodes = self.cluster.nodes.load();
         // A declaration can be repeated, and its name is free soon if the queue goes with the node's run.
         let is_freed = || {
-            let queue = connection.host.as_ref()?.topology().queue(queue_of(&asked.request)?).cloned();
+            let queue = connection.caller().host()?.topology().queue(queue_of(&asked.request)?).cloned();
             let goes =
                 queue.map_or(self.cluster.settings.place.is_none(), |it| !outlives_restart(it.settings()));
             declares_exclusive(&asked.request)
@@ -294,13 +300,13 @@ impl Client {
         let by_node = self.by_node(deliveries);
         let mut refused = None;
         if outcome == session::Outcome::Accepted
-            && connection.branch_of(session).is_some_and(|it| !it.takes_work())
+            && connection.requester().sessions.branch_of(session).is_some_and(|it| !it.takes_work())
         {
             outcome = session::Outcome::Released { delivered: true };
         }
         if outcome == session::Outcome::Accepted
-            && let Err(refusal) =
-                self.place_branch(connection, session, |_| Ok(by_node.keys().copied().collect()))
+            && let Err(refusal) = self
+                .place_branch(&mut connection.requester(), session, |_| Ok(by_node.keys().copied().collect()))
         {
             outcome = session::Outcome::Returned;
             refused = Some(Event::PublishRefused { session, refusal });
@@ -309,7 +315,7 @@ impl Client {
             let request = Request::Settle { outcome, deliveries };
             match node {
                 Some(node) => self.tell_request(connection, node, session, request),
-                None => drop(connection.execute_permitted(session, request, now)),
+                None => drop(connection.execute_locally(session, request, now)),
             }
         }
         refused

@@ -6,13 +6,15 @@
 
 use super::{Asked, Client};
 use crate::cluster::link::wire::{Record, ToGuest};
+use crate::cluster::owner_of;
 use crate::queue::scratch::Scratch;
-use crate::session::Connection;
+use crate::session::caller::Caller;
+use crate::session::connection::Connection;
+use crate::session::dispatcher::Requester;
 use crate::session::publish::batch::Batch;
 use crate::session::requests::Answer;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::branch::{BranchFault, BranchStep, Standing};
-use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Outcome, Publish, Reply, Request, Unsettled};
 use fairlead_kernel::{Refusal, SessionId, Time};
 use std::collections::BTreeSet;
@@ -30,15 +32,12 @@ fn is_elsewhere(answer: &Answer) -> bool {
 
 impl Client {
     /// The nodes whose queues these publishes reach, or that route for their exchanges.
-    fn reached_by(&self, connection: &Connection, publishes: &[Publish<'_>]) -> Result<Touched, Refusal> {
+    pub(super) fn reached_by(&self, caller: &Caller, publishes: &[Publish<'_>]) -> Result<Touched, Refusal> {
         let (mut events, mut touched, nodes) = (Vec::new(), Touched::new(), self.cluster.nodes.load());
-        if let Some(mut batch) =
-            Batch::new(connection, publishes, connection.broker.clock().now(), &mut events)
-        {
+        if let Some(mut batch) = Batch::new(caller, publishes, caller.services().clock().now(), &mut events) {
             for publish in publishes {
-                let found =
-                    Scratch::with(|scratch| connection.find_living_queues(publish, &mut batch, scratch))?;
-                touched.extend(found.cells.iter().map(|cell| cell.home.map(|home| home.node)));
+                let found = Scratch::with(|scratch| self.find_existing_queues(publish, &mut batch, scratch))?;
+                touched.extend(found.cells.iter().map(|cell| owner_of(cell).map(|owner| owner.node)));
                 if found.remembers {
                     touched.insert(nodes.exchange_home());
                 }
@@ -47,30 +46,20 @@ impl Client {
         Ok(touched)
     }
 
-    /// Check that a transaction with these publishes may end on this node.
-    pub(crate) fn check_transaction(&self, publishes: usize, scratch: &Scratch) -> Result<(), Refusal> {
-        let nodes = self.cluster.nodes.load();
-        if scratch.batch.groups.iter().any(|group| group.cell.home.is_some() && !nodes.has_gone(&group.cell))
-        {
-            return Err(Refusal::SeveralNodes);
-        }
-        if publishes > 0 && nodes.is_cut_off() { Err(Unavailable::Majority.into()) } else { Ok(()) }
-    }
-
-    fn send_transacted(
+    pub(super) fn send_transacted(
         &self,
-        connection: &Connection,
+        requester: &Requester<'_>,
         node: NodeId,
         session: SessionId,
         publishes: &[Publish<'_>],
     ) -> Result<(), Refusal> {
-        let peer = self.visit(connection, node, session)?;
+        let peer = self.visit(requester, node, session)?;
         // If the link ends now, a new guest must not commit the rest.
         self.mailbox.hold(node, session);
         for publish in publishes {
             peer.write(|writer| {
                 writer.publish(publish);
-                Record::ToGuest(connection.id, ToGuest::Transacted(session))
+                Record::ToGuest(requester.caller.id(), ToGuest::Transacted(session))
             });
         }
         self.state.lock().published_to.insert(node, peer);
@@ -80,9 +69,11 @@ impl Client {
     pub(super) fn commit(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
         let (session, Request::Commit { settlements }) = (asked.session, &asked.request) else { return None };
         let deliveries: Vec<Unsettled> = settlements.iter().flat_map(|(_, some)| some).copied().collect();
-        let waiting = std::mem::take(&mut connection.session(session).waiting_publishes);
-        let publishes: Vec<_> = waiting.iter().map(|publish| publish.as_publish(session)).collect();
-        let node = self.reached_by(connection, &publishes).and_then(|mut touched| {
+        let services = connection.caller().shared_services();
+        let buffered = std::mem::take(connection.requester().sessions.open(session).transaction());
+        let publishes: Vec<_> =
+            buffered.publishes().iter().map(|publish| publish.as_publish(session)).collect();
+        let node = self.reached_by(connection.caller(), &publishes).and_then(|mut touched| {
             if !publishes.is_empty() {
                 connection.check_room(now)?;
             }
@@ -90,22 +81,20 @@ impl Client {
             match (touched.pop_first().flatten(), touched.is_empty()) {
                 (_, false) => Err(Refusal::SeveralNodes),
                 (None, true) => Ok(None),
-                (Some(node), true) => {
-                    self.send_transacted(connection, node, session, &publishes).map(|()| Some(node))
-                }
+                (Some(node), true) => self
+                    .send_transacted(&connection.requester(), node, session, &publishes)
+                    .map(|()| Some(node)),
             }
         });
+        let transaction = connection.requester().sessions.open(session).transaction();
+        *transaction = buffered;
+        if node != Ok(None) {
+            transaction.take(services.runtime());
+        }
         match node {
-            Ok(None) => {
-                connection.session(session).waiting_publishes = waiting;
-                self.execute_here(connection, asked, now)
-            }
-            Ok(Some(node)) => {
-                connection.roll_back(session);
-                self.forward(connection, asked, node, false)
-            }
+            Ok(None) => self.execute_here(connection, asked, now),
+            Ok(Some(node)) => self.forward_request(connection, asked, node, false),
             Err(refusal) => {
-                connection.roll_back(session);
                 // The refusal ends the session, and its adapter does not have these deliveries any more.
                 self.settle(connection, session, Outcome::Returned, &deliveries, now);
                 asked.reply(Err(refusal))
@@ -113,77 +102,66 @@ impl Client {
         }
     }
 
-    /// Have a session's branch, if it has one, on the node that its next work touches. Returns that node if it is
+    /// Have a session's branch, if it has one, on the node that its next work touches. Returns that node if
+    /// it is
     /// another one.
     pub(super) fn place_branch(
         &self,
-        connection: &mut Connection,
+        requester: &mut Requester<'_>,
         session: SessionId,
-        touched: impl FnOnce(&Connection) -> Result<Touched, Refusal>,
+        touched: impl FnOnce(&Caller) -> Result<Touched, Refusal>,
     ) -> Result<Option<NodeId>, Refusal> {
-        self.follow_branch(connection, session)?;
+        self.follow_branch(requester, session)?;
         let present = self.state.lock().branches.get(&session).map(|(node, _)| *node);
-        if connection.is_forwarded() || (present.is_none() && connection.branch_of(session).is_none()) {
+        if requester.caller.role().is_forwarded()
+            || (present.is_none() && requester.sessions.branch_of(session).is_none())
+        {
             return Ok(None);
         }
-        let node = match Vec::from_iter(touched(connection)?)[..] {
+        let node = match Vec::from_iter(touched(requester.caller)?)[..] {
             [] => return Ok(present),
             [node] if node == present => return Ok(present),
             [Some(node)] if present.is_none() => node,
             _ => return Err(Refusal::SeveralNodes),
         };
-        self.move_branch(connection, session, node).map(|()| Some(node))
+        self.move_branch(requester, session, node).map(|()| Some(node))
     }
 
     /// Join a session's branch on the node to which another of its sessions has moved it, if one has.
-    fn follow_branch(&self, connection: &mut Connection, session: SessionId) -> Result<(), Refusal> {
-        let moved_to = connection.branch_of(session).and_then(|branch| branch.moved_to());
+    fn follow_branch(&self, requester: &mut Requester<'_>, session: SessionId) -> Result<(), Refusal> {
+        let moved_to = requester.sessions.branch_of(session).and_then(|branch| branch.moved_to());
         moved_to
-            .filter(|_| !connection.is_forwarded())
-            .map_or(Ok(()), |node| self.move_branch(connection, session, node))
+            .filter(|_| !requester.caller.role().is_forwarded())
+            .map_or(Ok(()), |node| self.move_branch(requester, session, node))
     }
 
     fn move_branch(
         &self,
-        connection: &mut Connection,
+        requester: &mut Requester<'_>,
         session: SessionId,
         node: NodeId,
     ) -> Result<(), Refusal> {
-        let (peer, id) = (self.visit(connection, node, session)?, connection.id);
+        let (peer, id) = (self.visit(requester, node, session)?, requester.caller.id());
         self.mailbox.hold(node, session);
-        let xid = connection.move_branch(session, node, |xid, seconds| {
-            peer.send(Record::ToGuest(id, ToGuest::Branch(session, xid.clone(), seconds)));
-        });
+        let xid = requester.sessions.open(session).branches().move_to(
+            requester.caller.services().coordinator(),
+            node,
+            |xid, seconds| {
+                peer.send(Record::ToGuest(id, ToGuest::Branch(session, xid.clone(), seconds)));
+            },
+        );
         self.state.lock().branches.insert(session, (node, xid.ok_or(Refusal::SeveralNodes)?));
         Ok(())
-    }
-
-    /// Send a transacted publish to its branch, if that is on another node. Returns whether it is.
-    pub(crate) fn publish_in_branch(
-        &self,
-        connection: &mut Connection,
-        publish: &Publish<'_>,
-    ) -> Result<bool, Refusal> {
-        let (session, publishes) = (publish.session, std::slice::from_ref(publish));
-        if connection.branch_of(session).is_some_and(|branch| !branch.takes_work()) {
-            return Ok(false);
-        }
-        let Some(node) =
-            self.place_branch(connection, session, |connection| self.reached_by(connection, publishes))?
-        else {
-            return Ok(false);
-        };
-        self.send_transacted(connection, node, session, publishes).map(|()| true)
     }
 
     pub(super) fn branch_step(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
         let nodes = self.cluster.nodes.load();
         let others = nodes.names.keys().copied().filter(|node| Some(*node) != nodes.own).collect();
         let Request::Branch { xid, step } = &asked.request else {
-            let here = connection.recover_branches();
+            let here = connection.queries().recover_branches();
             return self.ask_in_turn(connection, asked, others, here);
         };
-        if let Err(refusal) = self.follow_branch(connection, asked.session) {
+        if let Err(refusal) = self.follow_branch(&mut connection.requester(), asked.session) {
             return asked.reply(Err(refusal));
         }
         let present = self.state.lock().branches.get(&asked.session).cloned();
@@ -194,7 +172,7 @@ impl Client {
             (Some((node, own)), _) if own == **xid => {
                 self.ask_in_turn(connection, asked, vec![node], Err(BranchFault::Unknown.into()))
             }
-            _ => match connection.execute_permitted(asked.session, asked.request.clone(), now) {
+            _ => match connection.execute_locally(asked.session, asked.request.clone(), now) {
                 Some(Event::Reply { result, .. }) if is_elsewhere(&result) => {
                     self.ask_in_turn(connection, asked, others, result)
                 }

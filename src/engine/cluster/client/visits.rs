@@ -3,21 +3,22 @@
 
 use super::requests::declares_exclusive;
 use super::{Asked, Client};
-use crate::cluster::Home;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::link::wire::{Record, ToGuest};
-use crate::session::Connection;
+use crate::session::caller::Caller;
+use crate::session::connection::Connection;
+use crate::session::dispatcher::Requester;
+use crate::session::table::Session;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::branch::BranchStep;
 use fairlead_kernel::session::{Request, SessionEnd};
-use fairlead_kernel::{ConsumerId, Refusal, SessionId};
+use fairlead_kernel::{ConnectionId, Refusal, SessionId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 /// The link to a guest, and the sessions that it knows.
 pub(super) struct Visit {
-    peer: Arc<Peer>,
+    pub(super) peer: Arc<Peer>,
     sessions: BTreeSet<SessionId>,
 }
 
@@ -36,11 +37,11 @@ impl Client {
     /// The link to the guest on a node, which knows the session afterwards.
     pub(super) fn visit(
         &self,
-        connection: &Connection,
+        requester: &Requester<'_>,
         node: NodeId,
         session: SessionId,
     ) -> Result<Arc<Peer>, Refusal> {
-        let (id, nodes) = (connection.id, self.cluster.nodes.load());
+        let (id, nodes) = (requester.caller.id(), self.cluster.nodes.load());
         let mut state = self.state.lock();
         if let Some(visit) = state.visits.get(&node).filter(|visit| visit.peer.is_closed()) {
             self.mailbox.lose(node, &visit.peer.away());
@@ -53,17 +54,17 @@ impl Client {
         let visit = match state.visits.entry(node) {
             std::collections::btree_map::Entry::Occupied(visit) => visit.into_mut(),
             std::collections::btree_map::Entry::Vacant(free) => {
-                let (peer, host) = (nodes.peer(node)?, Arc::clone(connection.opened_host()?.name()));
+                let (peer, host) = (nodes.peer(node)?, Arc::clone(requester.caller.opened_host()?.name()));
                 peer.add_client(id, &self.mailbox);
-                let restricted = !connection.access.allows_everything();
-                peer.send(Record::Open { connection: id, host, actor: connection.actor(), restricted });
+                let restricted = !requester.caller.has_all_rights();
+                peer.send(Record::Open { connection: id, host, actor: requester.caller.actor(), restricted });
                 free.insert(Visit { peer, sessions: BTreeSet::new() })
             }
         };
         if visit.sessions.insert(session) {
-            let own = connection.sessions.iter().find(|own| own.id == session);
-            let request =
-                Request::SetSessionWindow { window: own.and_then(|own| Some(own.window.as_ref()?.1)) };
+            let request = Request::SetSessionWindow {
+                window: requester.sessions.get(session).and_then(Session::window_size),
+            };
             visit.peer.send(Record::ToGuest(id, ToGuest::Request { session, request, create: false }));
         }
         Ok(Arc::clone(&visit.peer))
@@ -72,20 +73,20 @@ impl Client {
     /// Send a request that has an answer. The mailbox gets that, or hears that the node is lost.
     pub(super) fn ask(
         &self,
-        connection: &Connection,
+        connection: &mut Connection,
         node: NodeId,
         asked: &Asked,
         create: bool,
         direct: bool,
     ) {
         let (session, request) = (asked.session, asked.request.clone());
-        let peer = self.visit(connection, node, session);
+        let peer = self.visit(&connection.requester(), node, session);
         if peer.is_ok() && holds(&request) {
             self.mailbox.hold(node, session);
         }
         self.mailbox.expect(node, direct);
         if !peer.is_ok_and(|peer| {
-            peer.send(Record::ToGuest(connection.id, ToGuest::Request { session, request, create }))
+            peer.send(Record::ToGuest(connection.id(), ToGuest::Request { session, request, create }))
         }) {
             self.mailbox.lose(node, &self.cluster.nodes.load().away(node));
         }
@@ -99,20 +100,15 @@ impl Client {
         session: SessionId,
         request: Request,
     ) {
-        self.tell(connection, node, ToGuest::Request { session, request, create: false });
+        self.tell(connection.id(), node, ToGuest::Request { session, request, create: false });
     }
 
-    fn tell(&self, connection: &Connection, node: NodeId, message: ToGuest) {
+    pub(super) fn tell(&self, connection: ConnectionId, node: NodeId, message: ToGuest) {
         self.state
             .lock()
             .visits
             .get(&node)
-            .map(|visit| visit.peer.send(Record::ToGuest(connection.id, message)));
-    }
-
-    /// Give a consumer of another node's queue the credit for bytes that its client has taken.
-    pub(crate) fn grant(&self, connection: &Connection, home: Home, consumer: ConsumerId, bytes: u64) {
-        self.tell(connection, home.node, ToGuest::Credit(consumer, bytes));
+            .map(|visit| visit.peer.send(Record::ToGuest(connection, message)));
     }
 
     /// The nodes whose guests know a session.
@@ -134,37 +130,15 @@ impl Client {
         state.visits.get_mut(&node).map(|visit| visit.sessions.remove(&session));
     }
 
-    /// Let the connection's consumers on other nodes get nothing more.
-    pub(crate) fn begin_leaving(&self, connection: &Connection) {
-        for visit in self.state.lock().visits.values() {
-            visit.peer.send(Record::ToGuest(connection.id, ToGuest::Leave));
-        }
-    }
-
     /// End all guests. They return what they have delivered.
-    pub(crate) fn end_visits(&self, connection: &Connection, end: SessionEnd) {
-        let end = connection.excuse(end);
+    pub(crate) fn end_visits(&self, caller: &Caller, end: SessionEnd) {
+        let end = caller.effective_end(end);
         let mut state = self.state.lock();
         for (node, Visit { peer, .. }) in std::mem::take(&mut state.visits) {
-            peer.remove_client(connection.id);
-            peer.send(Record::ToGuest(connection.id, ToGuest::End(end)));
+            peer.remove_client(caller.id());
+            peer.send(Record::ToGuest(caller.id(), ToGuest::End(end)));
             self.mailbox.lose(node, &peer.away());
         }
-        state.published_to.values().for_each(|peer| peer.remove_client(connection.id));
-    }
-
-    /// Ready when the nodes that the connection sends to can take more.
-    pub(crate) fn poll_room(&self, connection: &Connection, context: &mut Context<'_>) -> Poll<()> {
-        let (id, waker) = (connection.id, context.waker());
-        let mut state = self.state.lock();
-        state.published_to.retain(|_, peer| !peer.has_room(id, true, waker));
-        let room = state.published_to.is_empty()
-            && state.visits.values().all(|visit| visit.peer.has_room(id, false, waker));
-        if room { Poll::Ready(()) } else { Poll::Pending }
-    }
-
-    /// Whether the connection has published to a node that may have no room.
-    pub(crate) fn has_published(&self) -> bool {
-        !self.state.lock().published_to.is_empty()
+        state.published_to.values().for_each(|peer| peer.remove_client(caller.id()));
     }
 }

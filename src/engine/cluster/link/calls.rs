@@ -1,24 +1,18 @@
 //! Operator requests for queues on another node, and the statistics of those queues.
 
 use super::wire::Record;
-use crate::broker::Broker;
 use crate::cluster::link::peer::Peer;
 use crate::management::details::GroupDetails;
-use crate::management::operations::Operation;
-use crate::queue::cell::QueueCell;
-use crate::runtime::blocking::block_on;
+use crate::management::operations::{Operated, Operation};
+use crate::management::selection::LocalOperations;
+use crate::services::Services;
 use fairlead_kernel::{QueueId, Refusal, Time};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
-use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
-use tokio::sync::oneshot;
 
 /// Milliseconds after which figures that have changed are sent unasked.
 const FIGURES_EVERY: u64 = 2000;
-/// How long a reader waits for fresh figures before it takes the last ones.
-const FIGURES_PATIENCE: Duration = Duration::from_millis(500);
 
 /// A request, with the virtual host and the name of its queue.
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,39 +29,38 @@ pub(crate) struct Returned {
     pub(crate) groups: Option<GroupDetails>,
 }
 
-/// Operations whose results wait for the disk: the call's number, and how many messages it took.
+/// Operations whose results wait for the disk, with the numbers of their calls.
 #[derive(Default)]
-pub(super) struct PendingReturns(Vec<(u64, u64, oneshot::Receiver<()>)>);
+pub(super) struct PendingReturns(Vec<(u64, Operated)>);
 
 impl PendingReturns {
-    pub(super) fn call(&mut self, broker: &Broker, peer: &Peer, number: u64, call: Call) {
+    pub(super) fn call(&mut self, services: &Services, peer: &Peer, number: u64, call: Call) {
         let result = match call {
             Call::Figures => {
-                peer.send_figures(broker);
+                peer.send_figures(services);
                 Ok(Returned::default())
             }
             Call::Groups(host, queue) => {
-                Ok(Returned { messages: 0, groups: broker.groups_here(&host, &queue) })
+                Ok(Returned { messages: 0, groups: LocalOperations(services).groups(&host, &queue) })
             }
             Call::Operate(host, queue, operation) => {
-                let operated = broker.operate_here(&host, &queue, &operation);
-                if let (Ok(operated), Some(store)) = (&operated, broker.store())
-                    && let Some(position) = operated.recorded
-                {
-                    self.0.push((number, operated.messages, store.when_durable(position)));
-                    peer.wake_with(|_| ());
-                    return;
+                match LocalOperations(services).operate(&host, &queue, &operation) {
+                    Ok(operated) => {
+                        self.0.push((number, operated));
+                        peer.wake_with(|_| ());
+                        return;
+                    }
+                    Err(refusal) => Err(refusal),
                 }
-                operated.map(|operated| Returned { messages: operated.messages, groups: None })
             }
         };
         peer.send(Record::Return(number, result));
     }
 
     pub(super) fn poll(&mut self, peer: &Peer, context: &mut Context<'_>) {
-        self.0.retain_mut(|(number, messages, on_disk)| {
-            let Poll::Ready(result) = Pin::new(on_disk).poll(context) else { return true };
-            let result = result.map(|()| Returned { messages: *messages, groups: None });
+        self.0.retain_mut(|(number, operated)| {
+            let Poll::Ready(result) = operated.poll_on_disk(context) else { return true };
+            let result = result.map(|messages| Returned { messages, groups: None });
             peer.send(Record::Return(*number, result.map_err(|_| Refusal::ShuttingDown)));
             false
         });
@@ -83,21 +76,21 @@ pub(super) struct SentFigures {
 }
 
 impl Peer {
-    pub(crate) fn run_due(&self, broker: &Broker, now: Time) {
+    pub(crate) fn run_due(&self, services: &Services, now: Time) {
         // The link's task gives credit that it has kept during an alarm.
         self.wake_with(|_| ());
         if self.figures.lock().next <= now {
             self.with(|state| state.frames.rest());
-            self.send_figures(broker);
+            self.send_figures(services);
         }
     }
 
-    fn send_figures(&self, broker: &Broker) {
+    fn send_figures(&self, services: &Services) {
         let mut sent = self.figures.lock();
-        sent.next = broker.clock().now().after_milliseconds(FIGURES_EVERY);
-        let queues = broker.queues().load();
+        sent.next = services.clock().now().after_milliseconds(FIGURES_EVERY);
+        let queues = services.queues().load();
         let mut changed = Vec::new();
-        for cell in queues.values().filter(|cell| cell.home.is_none()) {
+        for cell in queues.values().filter(|cell| cell.is_local()) {
             let version = cell.figures.version();
             if sent.versions.insert(cell.id(), version) != Some(version) {
                 changed.push((cell.id(), cell.figures.values()));
@@ -109,41 +102,14 @@ impl Peer {
         changed.sort_unstable();
         self.send(Record::Figures(
             changed,
-            Box::new(broker.queues().deleted_queue_traffic().deleted_traffic()),
+            Box::new(services.queues().deleted_queue_traffic().deleted_traffic()),
         ));
     }
 }
 
-pub(super) fn take_figures(broker: &Broker, figures: &[(QueueId, Vec<u64>)]) {
-    let queues = broker.queues().load();
+pub(super) fn take_figures(services: &Services, figures: &[(QueueId, Vec<u64>)]) {
+    let queues = services.queues().load();
     for (id, values) in figures {
-        queues.get(id).filter(|cell| cell.home.is_some()).inspect(|cell| cell.figures.set_values(values));
-    }
-}
-
-impl Broker {
-    /// Wait briefly for the present figures of queues on other nodes.
-    pub async fn figures_caught_up(&self) {
-        let Some(nodes) = self.cluster().map(|cluster| cluster.nodes.load_full()) else { return };
-        let calls: Vec<_> = nodes.peers.values().map(|peer| peer.call(Call::Figures)).collect();
-        let until = tokio::time::Instant::now() + FIGURES_PATIENCE;
-        for call in calls {
-            // The last figures of a node that does not answer have to do.
-            let _ = tokio::time::timeout_at(until, call).await;
-        }
-    }
-
-    /// Make a call to a queue's home, and block until it returns. `None` means that the queue lives here.
-    pub(crate) fn call_home(
-        &self,
-        cell: &QueueCell,
-        call: impl FnOnce(String, String) -> Call,
-    ) -> Option<Result<Returned, Refusal>> {
-        let peer = self.cluster()?.nodes.load().peer(cell.home?.node);
-        Some(
-            peer.and_then(|peer| {
-                block_on(peer.call(call(cell.host.name().to_string(), cell.name.to_string())))
-            }),
-        )
+        queues.get(id).filter(|cell| !cell.is_local()).inspect(|cell| cell.figures.set_values(values));
     }
 }

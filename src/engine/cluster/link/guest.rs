@@ -5,10 +5,14 @@
 //! regain credit when the client has taken their deliveries, so the two nodes share one window.
 
 use super::wire::{FromGuest, Reader, Record, ToGuest};
-use crate::broker::Broker;
+use crate::cluster::Cluster;
+use crate::cluster::client::Client;
 use crate::cluster::link::peer::Peer;
-use crate::runtime::events::Actor;
-use crate::session::Connection;
+use crate::services::Services;
+use crate::session::caller::Caller;
+use crate::session::connection::Connection;
+use crate::session::consume::subscriptions::Consumer;
+use crate::session::role::Role;
 use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::branch::{BranchFault, BranchStep};
 use fairlead_kernel::session::{Event, Reply, Request, SessionEnd, Unsettled};
@@ -19,6 +23,7 @@ use std::task::{Context, Wake, Waker};
 
 pub(super) struct Guest {
     connection: Connection,
+    client: Arc<Client>,
     peer: Arc<Peer>,
     waker: Waker,
     held: BTreeMap<(SessionId, QueueId, Sequence), Option<ConsumerId>>,
@@ -38,19 +43,19 @@ impl Wake for Ready {
 
 impl Guest {
     pub(super) fn new(
-        broker: &Arc<Broker>,
+        services: &Arc<Services>,
+        cluster: &Arc<Cluster>,
         peer: &Arc<Peer>,
-        id: ConnectionId,
-        host: &str,
-        (actor, restricted): (Option<Actor>, bool),
+        (id, host): (ConnectionId, &str),
+        role: Role,
     ) -> Guest {
-        let user = actor.as_ref().map(|actor| Arc::clone(&actor.user));
-        let mut connection = Connection::acting_for(broker, broker.hosts().host(host), actor, Some(id));
-        connection.user = user;
-        connection.become_forwarded(restricted);
+        let caller = Caller::internal(services, services.hosts().host(host), role, Some(id));
+        let client = Client::new(cluster, caller.outbox());
+        let connection = Connection::new(caller, Arc::clone(&client) as _);
         let waker = Waker::from(Arc::new(Ready(Arc::clone(peer), id)));
         Guest {
             connection,
+            client,
             peer: Arc::clone(peer),
             waker,
             held: BTreeMap::new(),
@@ -76,16 +81,17 @@ impl Guest {
             }
             ToGuest::Transacted(session) => {
                 let held = messages.publishes(session, true, |all| {
-                    all.iter().try_for_each(|it| self.connection.hold_publish(it))
+                    all.iter().try_for_each(|it| self.connection.publishing().buffer(it))
                 })?;
                 self.refused.extend(held.err().map(|refusal| (session, refusal)));
             }
             ToGuest::Branch(session, xid, seconds) => {
                 let timeout = seconds.map(|seconds| BranchStep::SetTimeout { seconds });
                 let mut steps = [BranchStep::Start { join: timeout.is_none() }].into_iter().chain(timeout);
-                let begun = steps
-                    .try_for_each(|step| self.connection.branch_step(session, &xid, step, now).map(drop));
-                if self.connection.branch_of(session).is_none() {
+                let begun = steps.try_for_each(|step| {
+                    self.connection.transacting().branch_step(session, &xid, step, now).map(drop)
+                });
+                if self.connection.requester().sessions.branch_of(session).is_none() {
                     let why = begun.err().unwrap_or(BranchFault::NotAssociated.into());
                     // What follows would be done outside the branch.
                     self.tell(FromGuest::Failed(why));
@@ -93,12 +99,11 @@ impl Guest {
                 }
             }
             ToGuest::Credit(consumer, bytes) => {
-                if let Some(consumer) = self.connection.consumer(consumer) {
-                    // A queue that is gone has no consumers to grant to.
-                    let _ = self
-                        .connection
-                        .enter(&consumer.cell, now, |q| q.queue.grant(consumer.slot, 0, bytes, &mut q.turn));
-                }
+                let services = self.connection.caller().shared_services();
+                self.connection
+                    .subscriptions()
+                    .get(consumer)
+                    .inspect(|it| it.return_credit(services.queues(), bytes, now));
             }
             ToGuest::Leave => self.leave(),
             ToGuest::End(end) => self.end(end, now),
@@ -126,9 +131,11 @@ impl Guest {
             Request::Acquire { deliveries } => return self.acquire(session, deliveries, now),
             _ => {}
         }
-        self.connection.execute_as_guest(session, request, create, now);
-        if let Some(consumer) = subscribes.and_then(|consumer| self.connection.consumer(consumer)) {
-            self.tell(FromGuest::Attached(consumer.slot));
+        self.client.execute_forwarded(&mut self.connection, session, request, create, now);
+        if let Some(slot) =
+            subscribes.and_then(|id| self.connection.subscriptions().get(id).map(Consumer::slot))
+        {
+            self.tell(FromGuest::Attached(slot));
         }
     }
 
@@ -142,7 +149,7 @@ impl Guest {
     }
 
     fn acquire(&mut self, session: SessionId, deliveries: &[Unsettled], now: Time) {
-        let reply = self.connection.acquire(deliveries, now);
+        let reply = self.connection.consuming().acquire(deliveries, now);
         if let Reply::Acquired { sequences } = &reply {
             for (browsed, sequence) in
                 deliveries.iter().zip(sequences).filter_map(|(it, got)| Some((it, (*got)?)))
@@ -151,7 +158,7 @@ impl Guest {
                 self.held.insert((session, browsed.queue, sequence), browsed.consumer);
             }
         }
-        self.connection.send_later(Event::Reply { session, result: Ok(reply) });
+        self.connection.caller().send_later(Event::Reply { session, result: Ok(reply) });
     }
 
     fn take_held(&mut self, first: SessionId, last: SessionId) -> Vec<Unsettled> {
@@ -168,10 +175,10 @@ impl Guest {
                 None => self.send_deliveries(now),
             }
         }
-        if self.connection.take_moved_away() {
+        if self.client.take_moved_away() {
             self.tell(FromGuest::Again);
         }
-        self.connection.count_all_walked();
+        self.connection.count_encoded();
     }
 
     fn send_event(&self, event: Event) {
@@ -183,7 +190,7 @@ impl Guest {
             Event::Returned { session, message } => {
                 self.peer.write(|writer| {
                     writer.message(&fairlead_kernel::message::Message::view(&message));
-                    Record::FromGuest(self.connection.id, FromGuest::Returned(session))
+                    Record::FromGuest(self.connection.id(), FromGuest::Returned(session))
                 });
             }
             // These come from the client's own node.
@@ -198,13 +205,13 @@ impl Guest {
 
     fn send_deliveries(&mut self, now: Time) {
         let Guest { connection, peer, held, .. } = self;
-        let Some(run) = connection.taken_events.next_run() else { return };
-        if run.consumer.is_some_and(|consumer| connection.consumer(consumer).is_none()) {
+        let Some(run) = connection.taken_events().next_run() else { return };
+        if run.consumer.is_some_and(|consumer| connection.subscriptions().get(consumer).is_none()) {
             // They were returned to their queue when their session ended.
-            connection.taken_events.walk_run(run, |_| ());
+            connection.taken_events().walk_run(run, |_| ());
             return;
         }
-        let Connection { id, taken_events, .. } = connection;
+        let (id, taken_events) = (connection.id(), connection.taken_events());
         peer.write(move |writer| {
             let walked = taken_events.walk_run(run, |delivery| {
                 if run.acknowledge {
@@ -212,12 +219,12 @@ impl Guest {
                 }
                 writer.delivery(delivery, now);
             });
-            Record::FromGuest(*id, FromGuest::Deliveries(walked))
+            Record::FromGuest(id, FromGuest::Deliveries(walked))
         });
     }
 
     fn tell(&self, message: FromGuest) {
-        self.peer.send(Record::FromGuest(self.connection.id, message));
+        self.peer.send(Record::FromGuest(self.connection.id(), message));
     }
 
     pub(super) fn leave(&mut self) {

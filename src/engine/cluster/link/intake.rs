@@ -6,11 +6,16 @@
 //! own publishers.
 
 use super::peer::CREDIT;
-use super::wire::{Reader, Record, Targets, unreadable};
-use crate::administration::reload::DEFAULT_HOST;
-use crate::broker::Broker;
+use super::wire::{Reader, Record, unreadable};
+use crate::cluster::Cluster;
+use crate::cluster::client::Client;
 use crate::cluster::link::peer::Peer;
-use crate::session::Connection;
+use crate::model::settings::DEFAULT_HOST;
+use crate::services::Services;
+use crate::session::caller::Caller;
+use crate::session::connection::Connection;
+use crate::session::publish::RoutedTargets;
+use crate::session::role::Role;
 use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::session::{Event, Publish};
 use fairlead_kernel::{SessionId, Time};
@@ -21,7 +26,7 @@ use std::task::Context;
 #[derive(Clone, Copy)]
 pub(super) enum Routing<'a> {
     /// The other node has found these.
-    Done(&'a Targets),
+    Done(&'a RoutedTargets),
     /// This node routes them in that virtual host.
     In(&'a str),
 }
@@ -33,10 +38,12 @@ pub(super) struct Intake {
 }
 
 impl Intake {
-    pub(super) fn new(broker: &Arc<Broker>) -> Intake {
+    pub(super) fn new(services: &Arc<Services>, cluster: &Arc<Cluster>) -> Intake {
         // For publishes that are routed already, any virtual host will do.
-        let mut connection = Connection::acting_for(broker, broker.hosts().host(DEFAULT_HOST), None, None);
-        connection.become_forwarded(false);
+        let role = Role::Forwarded { actor: None, is_restricted: false };
+        let caller = Caller::internal(services, services.hosts().host(DEFAULT_HOST), role, None);
+        let client = Client::new(cluster, caller.outbox());
+        let connection = Connection::new(caller, client);
         Intake { connection, taken: 0 }
     }
 
@@ -59,7 +66,7 @@ impl Intake {
                     {
                         return Err(unreadable("a queue refers to a missing message"));
                     }
-                    self.connection.publish_routed(publishes, targets, now, &mut events);
+                    self.connection.publishing().publish_routed(publishes, targets, now, &mut events);
                 }
                 Routing::In(host) => self.route(host, publishes, now, &mut events),
             }
@@ -74,7 +81,7 @@ impl Intake {
     }
 
     fn route(&mut self, host: &str, publishes: &[Publish<'_>], now: Time, events: &mut Vec<Event>) {
-        let Some(host) = self.connection.broker.hosts().host(host) else {
+        let Some(host) = self.connection.caller().services().hosts().host(host) else {
             for number in publishes.iter().filter_map(|publish| publish.confirm) {
                 events.push(Event::Confirmed {
                     session: SessionId(1),
@@ -85,9 +92,10 @@ impl Intake {
             }
             return;
         };
-        let before = self.connection.host.replace(host);
-        self.connection.publish_relayed(publishes, now, events);
-        self.connection.host = before;
+        let before = self.connection.caller().host().cloned();
+        self.connection.enter_host(host, now);
+        self.connection.publishing().publish_relayed(publishes, now, events);
+        before.into_iter().for_each(|host| self.connection.enter_host(host, now));
     }
 
     fn owes_room(&self) -> bool {
@@ -100,7 +108,7 @@ impl Intake {
             self.connection.next_event().inspect(|event| send_confirm(peer, event));
         }
         if self.owes_room()
-            && self.connection.broker.runtime().pressure().reason().is_none()
+            && self.connection.caller().services().runtime().pressure().reason().is_none()
             && self.connection.poll_caught_up(context).is_ready()
         {
             peer.send(Record::Room(std::mem::take(&mut self.taken)));

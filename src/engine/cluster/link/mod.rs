@@ -19,12 +19,13 @@ pub(crate) mod intake;
 pub(crate) mod peer;
 pub(crate) mod wire;
 
-use crate::broker::Broker;
 use crate::cluster::Cluster;
 use crate::cluster::client::mailbox::{Mailbox, Outcome};
 use crate::cluster::client::publish::tell_confirms;
 use crate::cluster::link::peer::{Peer, Unconfirmed};
 use crate::queue::scratch::KEEP;
+use crate::services::Services;
+use crate::session::role::Role;
 use bytes::Bytes;
 use calls::PendingReturns;
 use fairlead_cluster_api::{Link, LinkEnd, NodeId, RunId, Unreadable};
@@ -50,7 +51,7 @@ pub(crate) enum Fate {
 
 /// A link as the cluster layer has it.
 pub(crate) struct OpenLink {
-    broker: Arc<Broker>,
+    services: Arc<Services>,
     cluster: Arc<Cluster>,
     run: RunId,
     peer: Arc<Peer>,
@@ -68,7 +69,7 @@ struct Serving {
 }
 
 impl OpenLink {
-    pub(crate) fn new(broker: &Arc<Broker>, cluster: &Arc<Cluster>, run: RunId) -> OpenLink {
+    pub(crate) fn new(services: &Arc<Services>, cluster: &Arc<Cluster>, run: RunId) -> OpenLink {
         let nodes = cluster.nodes.load();
         // A link is opened only to a run that the map has.
         let node = nodes.runs.get(&run).copied().unwrap_or(NodeId(0));
@@ -76,13 +77,13 @@ impl OpenLink {
         peer.set_format(nodes.format);
         cluster.change_nodes(|nodes| drop(nodes.peers.insert(node, Arc::clone(&peer))));
         let serving = Serving {
-            intake: Intake::new(broker),
+            intake: Intake::new(services, cluster),
             guests: BTreeMap::new(),
             returns: PendingReturns::default(),
             arrived: DeliveryBatch::default(),
         };
         OpenLink {
-            broker: Arc::clone(broker),
+            services: Arc::clone(services),
             cluster: Arc::clone(cluster),
             run,
             peer,
@@ -97,7 +98,7 @@ impl OpenLink {
         messages: Reader<'_>,
         now: Time,
     ) -> Result<(), Unreadable> {
-        let OpenLink { broker, cluster, peer, .. } = self;
+        let OpenLink { services, cluster, peer, .. } = self;
         match record {
             Record::Publish(targets) => {
                 serving.intake.publish(peer, messages, Routing::Done(&targets), now)?
@@ -112,21 +113,27 @@ impl OpenLink {
                 let confirmed = peer
                     .with(|state| state.unconfirmed.extract_if(range, |_, _| true).map(|it| it.1).collect());
                 cluster.conclude(
-                    broker,
+                    services,
                     confirmed.unwrap_or_default(),
                     if accepted { Fate::Taken } else { Fate::Refused },
                     now,
                 );
                 if !peer.has_credit() {
-                    cluster.send_departures(broker, now);
+                    cluster.send_departures(services, now);
                 }
             }
             Record::Room(bytes) => {
                 peer.make_room(bytes);
-                cluster.send_departures(broker, now);
+                cluster.send_departures(services, now);
             }
             Record::Open { connection, host, actor, restricted } => {
-                let guest = Guest::new(broker, peer, connection, &host, (actor, restricted));
+                let guest = Guest::new(
+                    services,
+                    cluster,
+                    peer,
+                    (connection, &host),
+                    Role::Forwarded { actor, is_restricted: restricted },
+                );
                 serving.guests.insert(connection, guest);
             }
             Record::ToGuest(connection, message) => {
@@ -145,10 +152,10 @@ impl OpenLink {
                 }
             }
             Record::Figures(figures, deleted) => {
-                calls::take_figures(broker, &figures);
-                broker.queues().deleted_queue_traffic().set_deleted_traffic(peer.node, *deleted);
+                calls::take_figures(services, &figures);
+                services.queues().deleted_queue_traffic().set_deleted_traffic(peer.node, *deleted);
             }
-            Record::Call(number, call) => serving.returns.call(broker, peer, number, call),
+            Record::Call(number, call) => serving.returns.call(services, peer, number, call),
             Record::Return(number, result) => {
                 // The caller may have given up.
                 peer.with(|state| state.calls.remove(&number)).flatten().map(|caller| caller.send(result));
@@ -205,7 +212,7 @@ impl Link for OpenLink {
                 self.peer.with(|state| Some((state.ready.pop_front()?, state.frames.full_bytes()))).flatten()
             {
                 if let Some(guest) = serving.guests.get_mut(&connection) {
-                    guest.send(self.broker.clock().now());
+                    guest.send(self.services.clock().now());
                 }
                 if unsent > 0 {
                     break;
@@ -220,7 +227,7 @@ impl Link for OpenLink {
     fn receive(&self, frame: &[u8]) -> Result<(), Unreadable> {
         let mut serving = self.serving.lock();
         let Some(serving) = serving.as_mut() else { return Ok(()) };
-        let (mut records, now) = (Reader::new(frame), self.broker.clock().now());
+        let (mut records, now) = (Reader::new(frame), self.services.clock().now());
         while !records.rest.is_empty() {
             let (record, messages) = records.record()?;
             self.take(serving, record, messages, now)?;
@@ -229,7 +236,7 @@ impl Link for OpenLink {
     }
 
     fn close(&self, end: LinkEnd) {
-        let OpenLink { broker, cluster, peer, run, .. } = self;
+        let OpenLink { services, cluster, peer, run, .. } = self;
         let serving = self.serving.lock().take();
         cluster.change_nodes(|nodes| {
             nodes.peers.retain(|_, other| !Arc::ptr_eq(other, peer));
@@ -238,12 +245,12 @@ impl Link for OpenLink {
             }
         });
         let (Some(mut serving), Some(state)) = (serving, peer.close()) else { return };
-        let now = broker.clock().now();
+        let now = services.clock().now();
         // What the first guest returns must not go to the second.
         serving.guests.values_mut().for_each(Guest::leave);
         // The failure of a node or a link is not a failed delivery.
         serving.guests.values_mut().for_each(|guest| guest.end(SessionEnd::InOrder, now));
-        cluster.conclude(broker, state.unconfirmed.into_values().collect(), Fate::Unknown(end), now);
+        cluster.conclude(services, state.unconfirmed.into_values().collect(), Fate::Unknown(end), now);
         state.clients.values().for_each(|mailbox| mailbox.lose(peer.node, &peer.away()));
         state.pings.iter().for_each(|mailbox| mailbox.put(Outcome::Lost));
         state.paused.into_values().for_each(Waker::wake);
@@ -252,7 +259,7 @@ impl Link for OpenLink {
 
 impl Cluster {
     /// Act on what has become of messages that were sent to one node.
-    pub(crate) fn conclude(&self, broker: &Broker, messages: Vec<Unconfirmed>, fate: Fate, now: Time) {
+    pub(crate) fn conclude(&self, services: &Services, messages: Vec<Unconfirmed>, fate: Fate, now: Time) {
         let mut departures = Vec::new();
         let confirms = messages.into_iter().filter_map(|message| match message {
             Unconfirmed::Publish(confirm, durable) => {
@@ -265,7 +272,7 @@ impl Cluster {
                 None
             }
         });
-        tell_confirms(broker, confirms);
-        self.conclude_departures(broker, departures, fate, now);
+        tell_confirms(services, confirms);
+        self.conclude_departures(services, departures, fate, now);
     }
 }

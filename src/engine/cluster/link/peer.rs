@@ -150,7 +150,7 @@ impl Peer {
     }
 
     /// Send a call now. The future has its result.
-    pub(super) fn call(&self, call: Call) -> impl Future<Output = Result<Returned, Refusal>> {
+    pub(crate) fn call(&self, call: Call) -> impl Future<Output = Result<Returned, Refusal>> {
         let (sender, returned) = oneshot::channel();
         self.wake_with(|state| {
             state.number += 1;

@@ -6,9 +6,11 @@
 
 use super::calls::{Call, Returned};
 use crate::cluster::format::SECOND_FORMAT;
+use crate::model::encoding::{FieldKeys, encode_into};
 use crate::queue::cell::QueueCell;
 use crate::queue::figures::traffic::TotalTraffic;
 use crate::runtime::events::Actor;
+use crate::session::publish::RoutedTargets;
 use crate::session::requests::Answer;
 use bytes::{BufMut, BytesMut};
 use fairlead_cluster_api::Unreadable;
@@ -20,17 +22,13 @@ use fairlead_kernel::{
     ConnectionId, ConsumerId, MessageView, Origin, QueueId, Refusal, Sequence, SessionId, Time,
 };
 use serde::{Deserialize, Serialize};
-use std::ops::Range;
 use std::sync::Arc;
-
-/// The queues that a row of messages goes to, each with the indexes of its messages.
-pub(crate) type Targets = Vec<(QueueId, Vec<Range<u32>>)>;
 
 /// What one node tells another.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Record {
     /// Put the record's publishes into these queues.
-    Publish(Targets),
+    Publish(RoutedTargets),
     /// The publishes with these numbers are safe in their queues, or were refused.
     Confirmed {
         from: u64,
@@ -124,12 +122,7 @@ pub(super) fn write_record<'m>(
 
 /// Writes MessagePack: fields by position in format 1, and by name from format 2 on. Readers accept both.
 fn encode(out: &mut impl std::io::Write, format: u32, value: &impl Serialize) {
-    // This cannot fail: it is plain data of known types, written to memory.
-    let _ = if format < SECOND_FORMAT {
-        rmp_serde::encode::write(out, value)
-    } else {
-        rmp_serde::encode::write_named(out, value)
-    };
+    encode_into(out, if format < SECOND_FORMAT { FieldKeys::Positions } else { FieldKeys::Names }, value);
 }
 
 /// Milliseconds until an expiry; `None` if there is none.

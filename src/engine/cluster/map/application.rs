@@ -1,42 +1,13 @@
 //! Callbacks from the cluster layer: Raft log entries, snapshots, the start of an incarnation, and new links.
 
 use super::Map;
-use crate::broker::Broker;
-use crate::cluster::Cluster;
+use crate::cluster::clustering::Node;
 use crate::cluster::link::OpenLink;
+use crate::lifecycle::startup::Startup;
 use fairlead_cluster_api::{Agreed, AgreedLog, Application, Link, NodeId, RunId, Unreadable};
 use fairlead_kernel::session::{CloseReason, Event};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-
-struct Node {
-    broker: Arc<Broker>,
-    cluster: Arc<Cluster>,
-}
-
-impl Broker {
-    /// The broker for its cluster layer; `None` if it is no node.
-    #[must_use]
-    pub fn application(self: &Arc<Self>) -> Option<Arc<dyn Application>> {
-        Some(Arc::new(Node { broker: Arc::clone(self), cluster: Arc::clone(self.cluster()?) }))
-    }
-
-    /// End a node's run, after its cluster layer has stopped. Requests that wait for the cluster are refused. Their
-    /// connections hold the broker, which would else never be dropped.
-    pub fn end_run(&self) {
-        if let Some(cluster) = self.cluster() {
-            cluster.proposals.set_log(None);
-            cluster.end_connections(self.clock().now());
-        }
-    }
-
-    /// The index of the last entry that a node has applied, and a hash of its map.
-    #[must_use]
-    pub fn map_hash(&self) -> Option<(u64, u64)> {
-        let map = self.cluster()?.map.lock();
-        Some((map.head.index, crc32c::crc32c(&map.snapshot()).into()))
-    }
-}
 
 impl Node {
     /// Publish the map's runs and names. If this process's run has ended, its clients have lost their queues.
@@ -51,7 +22,7 @@ impl Node {
         });
         self.cluster.nodes.load().peers.values().for_each(|peer| peer.set_format(map.head.format()));
         if self.own_run() != oldest_run {
-            self.broker.hosts().clear_histories();
+            self.services.hosts().clear_histories();
         }
         if self.own_run().is_some_and(|run| !map.head.living.contains_key(&run)) {
             self.cluster.change_nodes(|nodes| nodes.run = None);
@@ -59,7 +30,7 @@ impl Node {
             self.cluster.proposals.set_log(None);
             let reason =
                 CloseReason::Operator("this node was disconnected from its cluster for too long".to_owned());
-            for entry in self.broker.connections().all() {
+            for entry in self.services.connections().all() {
                 entry.outbox.send_urgently(Event::Close { reason: reason.clone() });
             }
         }
@@ -77,7 +48,7 @@ impl Node {
 
 impl Application for Node {
     fn check_identity(&self, node: NodeId, is_member: bool) -> Result<(), String> {
-        let recorded = self.broker.store().and_then(|store| store.node());
+        let recorded = self.services.store().and_then(|store| store.node());
         let recovered = self.cluster.recovered.lock();
         let mut queues = recovered.iter().flat_map(|recovered| recovered.queues.keys());
         let owner = match recorded {
@@ -97,7 +68,7 @@ impl Application for Node {
     }
 
     fn apply(&self, index: u64, agreed: Agreed<'_>) -> Result<(), Unreadable> {
-        let Node { broker, cluster } = self;
+        let Node { services, cluster } = self;
         let mut map = cluster.map.lock();
         let changes = map.apply(index, agreed)?;
         cluster.proposals.applying(index);
@@ -105,15 +76,15 @@ impl Application for Node {
             self.follow_runs(&map);
         }
         if matches!(agreed, Agreed::FormatRaised(_)) && cluster.is_following() {
-            cluster.declare_soon(broker);
+            cluster.declare_soon(services);
         }
         let mut last = None;
         for change in changes.into_iter().filter(|_| cluster.is_following()) {
-            last = Some(cluster.follow(broker, &map, change));
+            last = Some(cluster.follow(services, &map, change));
         }
         cluster.proposals.applied(map.head.version, self.own_number(&map), last.as_ref());
         if cluster.declaring.lock().is_some() {
-            broker.runtime().janitor().wake();
+            services.runtime().janitor().wake();
         }
         Ok(())
     }
@@ -123,49 +94,49 @@ impl Application for Node {
     }
 
     fn restore(&self, snapshot: &[u8]) -> Result<(), Unreadable> {
-        let Node { broker, cluster } = self;
+        let Node { services, cluster } = self;
         let mut map = cluster.map.lock();
         *map = Map::restore(snapshot)?;
         cluster.proposals.applying(map.head.index);
         self.follow_runs(&map);
         if cluster.is_following() {
-            cluster.align(broker, &map);
-            cluster.delete_missing_queues(broker);
+            cluster.align(services, &map);
+            cluster.delete_missing_queues(services);
         }
         cluster.proposals.applied(map.head.version, self.own_number(&map), None);
         Ok(())
     }
 
     fn begin(&self, run: RunId, log: Arc<dyn AgreedLog>) {
-        let Node { broker, cluster } = self;
+        let Node { services, cluster } = self;
         let map = cluster.map.lock();
-        broker.queues().registry().continue_at(run.first_number());
-        broker.connections().continue_at(run.first_number());
-        broker.queues().continue_transactions_at(run.first_number());
+        services.queues().registry().continue_at(run.first_number());
+        services.connections().continue_at(run.first_number());
+        services.queues().continue_transactions_at(run.first_number());
         cluster.change_nodes(|nodes| {
             nodes.own = map.head.runs.get(&run).copied();
             nodes.run = Some((run, Arc::clone(&log)));
         });
         cluster.proposals.set_log(Some(log));
-        if let (Some(store), Some(node)) = (broker.store(), map.head.runs.get(&run)) {
+        if let (Some(store), Some(node)) = (services.store(), map.head.runs.get(&run)) {
             store.record_node(*node);
         }
         let recovered = cluster.recovered.lock().take();
         if let Some(recovered) = recovered {
-            cluster.align(broker, &map);
-            broker.register_queues(recovered);
+            cluster.align(services, &map);
+            Startup(services).register_queues(recovered);
             cluster.following.store(true, Ordering::Release);
         }
-        cluster.delete_missing_queues(broker);
-        cluster.declare_soon(broker);
+        cluster.delete_missing_queues(services);
+        cluster.declare_soon(services);
     }
 
     fn known_everywhere(&self, index: u64) {
         self.cluster.proposals.known_everywhere(index);
-        self.cluster.proposals.release(self.cluster.nodes.load().is_cut_off(), self.broker.clock().now());
+        self.cluster.proposals.release(self.cluster.nodes.load().is_cut_off(), self.services.clock().now());
     }
 
     fn open_link(&self, peer: RunId) -> Arc<dyn Link> {
-        Arc::new(OpenLink::new(&self.broker, &self.cluster, peer))
+        Arc::new(OpenLink::new(&self.services, &self.cluster, peer))
     }
 }

@@ -5,13 +5,15 @@
 //! first, and removed from the metadata afterwards.
 
 use super::{Change, Map, Proposal};
-use crate::administration::reload::DEFAULT_HOST;
-use crate::broker::Broker;
-use crate::cluster::{Cluster, Home};
-use crate::model::administered::AdministeredChange;
+use crate::administration::apply::Applier;
+use crate::cluster::Cluster;
+use crate::model::settings::DEFAULT_HOST;
+use crate::queue::apply::{send_last_message, update_queues};
 use crate::queue::cell::QueueCell;
 use crate::queue::consumers::reply_to::REPLY_PREFIX;
 use crate::queue::deletion::DeleteIf;
+use crate::queue::placement::{OwnerNode, RemoteQueues};
+use crate::services::Services;
 use crate::store::records::catalogue::outlives_restart;
 use crate::topology::virtual_host::{TopologyPair, VirtualHost};
 use fairlead_kernel::QueueId;
@@ -25,23 +27,26 @@ fn only_in<'a>(first: &'a Topology, second: &Topology, name: &str) -> Option<&'a
 
 impl Cluster {
     /// Take over one change that the map has. Returns the topologies before and after, if it changes one.
-    pub(super) fn follow(&self, broker: &Broker, map: &Map, change: Change) -> Option<TopologyPair> {
+    pub(super) fn follow(&self, services: &Services, map: &Map, change: Change) -> Option<TopologyPair> {
         match change {
             Change::Topology(host, commands) => {
-                return Some(self.follow_topology(broker, &ensure_host(broker, &host), &commands));
+                return Some(self.follow_topology(services, &ensure_host(services, &host), &commands));
             }
             Change::Administered(records) => {
-                broker.metadata().set_administered(map.administered.clone());
-                records.iter().for_each(|record| follow_administered(broker, record));
+                let applier = Applier::lock(services);
+                services.metadata().set_administered(map.administered.clone());
+                for record in &records {
+                    applier.apply(record, None);
+                }
             }
-            Change::ReplyAddress(token, queue) => self.follow_reply_address(broker, &token, queue),
+            Change::ReplyAddress(token, queue) => self.follow_reply_address(services, &token, queue),
         }
         None
     }
 
     fn follow_topology(
         &self,
-        broker: &Broker,
+        services: &Services,
         host: &Arc<VirtualHost>,
         commands: &[TopologyCommand],
     ) -> TopologyPair {
@@ -51,27 +56,22 @@ impl Cluster {
             }
             _ => None,
         });
-        let (before, after) =
-            self.publish(broker, host, names.collect(), true, |before| before.apply_all(commands));
-        for command in commands {
-            if let TopologyCommand::Bind(binding) = command {
-                broker.send_last_message(host, &binding.source, &before, &after);
-            }
-        }
-        (before, after)
+        let pair = self.publish(services, host, names.collect(), true, |before| before.apply_all(commands));
+        update_queues(services.queues(), host, commands, &pair, services.clock().now());
+        pair
     }
 
     /// Publish the next topology, in which queues of these names may have come or gone. New queues of this node get
     /// a cell only with `create`.
     fn publish(
         &self,
-        broker: &Broker,
+        services: &Services,
         host: &Arc<VirtualHost>,
         names: std::collections::BTreeSet<Arc<str>>,
         create: bool,
         next: impl FnOnce(&Topology) -> Topology,
     ) -> TopologyPair {
-        let (now, nodes) = (broker.clock().now(), self.nodes.load());
+        let (now, nodes) = (services.clock().now(), self.nodes.load());
         let mut change = host.change();
         let before = Arc::clone(&change.current);
         let after = Arc::new(next(&before));
@@ -80,11 +80,19 @@ impl Cluster {
         for queue in names.iter().filter_map(|name| only_in(&after, &before, name)) {
             let (id, name, settings) = (queue.id(), Arc::clone(queue.name()), Arc::clone(queue.settings()));
             if let Some(node) = nodes.home_of(id) {
-                let home = Home { node, durable: outlives_restart(&settings) };
-                broker.queues().acknowledgement_timeouts().set(id, queue.effective_limits().consumer_timeout);
-                broker.queues().registry().insert(QueueCell::proxy(broker.queues(), (id, name), host, home));
+                let home = OwnerNode { node, durable: outlives_restart(&settings) };
+                services
+                    .queues()
+                    .acknowledgement_timeouts()
+                    .set(id, queue.effective_limits().consumer_timeout);
+                services.queues().registry().insert(QueueCell::proxy(
+                    services.queues(),
+                    (id, name),
+                    host,
+                    home,
+                ));
             } else if create {
-                let cell = broker.queues().create_cell(host, &after, &name, now);
+                let cell = services.queues().create_cell(host, &after, &name, now);
                 if let Some(owner) = settings.exclusive {
                     match self.exclusive.lock().get_mut(&owner) {
                         Some(queues) => drop(queues.insert(id)),
@@ -98,69 +106,71 @@ impl Cluster {
         change.replace(Arc::clone(&after), recorded);
         change.publish();
         drop(change);
-        gone.into_iter().for_each(|queue| self.remove_queue(broker, queue));
+        gone.into_iter().for_each(|queue| self.remove_queue(services, queue));
         for cell in ownerless {
             // This cannot be refused: there are no conditions.
-            let _ = broker.queues().delete_cell(&cell, DeleteIf::ALWAYS, None, now);
+            let _ = services.queues().delete_cell(&cell, DeleteIf::ALWAYS, None, now);
         }
         if after.exchange_count() < before.exchange_count() {
-            broker.hosts().forget_histories(host);
+            services.hosts().forget_histories(host);
         }
         (before, after)
     }
 
-    fn remove_queue(&self, broker: &Broker, queue: &QueueRecord) {
+    fn remove_queue(&self, services: &Services, queue: &QueueRecord) {
         if let Some(owner) = queue.settings().exclusive {
             self.exclusive.lock().get_mut(&owner).map(|queues| queues.remove(&queue.id()));
         }
         // A queue that was deleted here may still be sending its messages to its alternate exchange.
         let was_deleted = self.deleted.lock().remove(&queue.id());
-        if let Some(cell) = broker.queues().get(queue.id()).filter(|_| !was_deleted) {
-            broker.queues().delete_outright(&cell, None, broker.clock().now());
+        if let Some(cell) = services.queues().get(queue.id()).filter(|_| !was_deleted) {
+            services.queues().delete_outright(&cell, None, services.clock().now());
         }
     }
 
-    fn follow_reply_address(&self, broker: &Broker, token: &str, queue: Option<QueueId>) {
+    fn follow_reply_address(&self, services: &Services, token: &str, queue: Option<QueueId>) {
         let Some(id) = queue else {
-            if broker.replies().get(token).is_some_and(|cell| cell.home.is_some()) {
-                broker.replies().remove(token);
+            if services.queues().replies().get(token).is_some_and(|cell| !cell.is_local()) {
+                services.queues().replies().remove(token);
             }
             return;
         };
         if let Some(node) = self.nodes.load().home_of(id) {
             // Replies are found by their token alone, so any virtual host will do.
-            let (name, host) = (format!("{REPLY_PREFIX}{token}").into(), ensure_host(broker, DEFAULT_HOST));
-            broker.replies().insert(
+            let (name, host) = (format!("{REPLY_PREFIX}{token}").into(), ensure_host(services, DEFAULT_HOST));
+            services.queues().replies().insert(
                 token,
-                QueueCell::proxy(broker.queues(), (id, name), &host, Home { node, durable: false }),
+                QueueCell::proxy(services.queues(), (id, name), &host, OwnerNode { node, durable: false }),
             );
         }
     }
 
     /// Make the broker show the whole map.
-    pub(super) fn align(&self, broker: &Broker, map: &Map) {
+    pub(super) fn align(&self, services: &Services, map: &Map) {
         // A new cluster has no users until a node has proposed its own.
         if map.administered.basis.is_some() {
-            broker.metadata().set_administered(map.administered.clone());
+            services.metadata().set_administered(map.administered.clone());
         }
         // Before the first run, the broker has only the virtual hosts of its configuration.
-        for name in broker.hosts().load().keys().filter(|name| !map.hosts.contains_key(*name)) {
+        for name in services.hosts().load().keys().filter(|name| !map.hosts.contains_key(*name)) {
             if self.is_following() && **name != *DEFAULT_HOST {
-                remove_host(broker, name);
+                Applier::lock(services).remove_host(name, None);
             }
         }
         for (name, agreed) in &map.hosts {
-            let host = ensure_host(broker, name);
+            let host = ensure_host(services, name);
             let names =
                 host.topology().queues().chain(agreed.queues()).map(|it| Arc::clone(it.name())).collect();
-            let (before, after) =
-                self.publish(broker, &host, names, false, |before| aligned(broker, before, agreed));
-            broker.hosts().forget_histories(&host);
-            after.exchanges().for_each(|it| broker.send_last_message(&host, it.name(), &before, &after));
-            broker.renew_policies(name);
+            let pair =
+                self.publish(services, &host, names, false, |before| aligned(services, before, agreed));
+            services.hosts().forget_histories(&host);
+            pair.1.exchanges().for_each(|it| {
+                send_last_message(services.queues(), &host, it.name(), &pair, services.clock().now())
+            });
+            Applier::lock(services).renew_policies(&host);
         }
-        for token in broker.replies().tokens().iter().chain(map.replies.keys()) {
-            self.follow_reply_address(broker, token, map.replies.get(token).copied());
+        for token in services.queues().replies().tokens().iter().chain(map.replies.keys()) {
+            self.follow_reply_address(services, token, map.replies.get(token).copied());
         }
     }
 
@@ -179,11 +189,11 @@ impl Cluster {
 
     /// Delete queues from the map that it places here, and that are not here. A run has ended between their deletion
     /// and its agreement, or before their declaration was on disk and answered.
-    pub(super) fn delete_missing_queues(&self, broker: &Broker) {
-        for host in broker.hosts().load().values() {
-            for queue in host.topology().queues().filter(|queue| broker.is_home_of(queue.id())) {
-                if broker.queues().get(queue.id()).is_none()
-                    || broker.queues().emptying_queues().contains(queue.id())
+    pub(super) fn delete_missing_queues(&self, services: &Services) {
+        for host in services.hosts().load().values() {
+            for queue in host.topology().queues().filter(|queue| self.is_local(queue.id())) {
+                if services.queues().get(queue.id()).is_none()
+                    || services.queues().emptying_queues().contains(queue.id())
                 {
                     let (vhost, name) = (&**host.name(), queue.name());
                     tracing::warn!(
@@ -199,7 +209,7 @@ impl Cluster {
 }
 
 /// The agreed topology as the successor of the broker's, with its policies.
-fn aligned(broker: &Broker, before: &Topology, agreed: &Topology) -> Topology {
+fn aligned(services: &Services, before: &Topology, agreed: &Topology) -> Topology {
     let (version, policies) = (before.version() + 1, before.snapshot().policies);
     let mut snapshot = TopologySnapshot { version, policies, ..agreed.snapshot() };
     for (name, settings) in &mut snapshot.exchanges {
@@ -208,46 +218,9 @@ fn aligned(broker: &Broker, before: &Topology, agreed: &Topology) -> Topology {
             *settings = Arc::clone(known.settings());
         }
     }
-    Topology::restore(broker.settings().topology, snapshot)
+    Topology::restore(services.settings().topology, snapshot)
 }
 
-fn follow_administered(broker: &Broker, record: &AdministeredChange) {
-    match record {
-        AdministeredChange::VirtualHost(host, _) => drop(ensure_host(broker, host)),
-        AdministeredChange::NoVirtualHost(host, _) => remove_host(broker, host),
-        AdministeredChange::Policy(host, _)
-        | AdministeredChange::NoPolicy(host, _)
-        | AdministeredChange::OperatorPolicy(host, ..) => broker.renew_policies(host),
-        AdministeredChange::Basis(_)
-        | AdministeredChange::User(..)
-        | AdministeredChange::NoUser(_)
-        | AdministeredChange::Permission(..)
-        | AdministeredChange::NoPermission(..)
-        | AdministeredChange::Topics(..)
-        | AdministeredChange::GlobalParameter(..)
-        | AdministeredChange::Annotation(..)
-        | AdministeredChange::Limit(..) => {}
-    }
-}
-
-fn ensure_host(broker: &Broker, name: &str) -> Arc<VirtualHost> {
-    broker.hosts().host(name).unwrap_or_else(|| {
-        let _reloading = broker.hosts().lock_changes();
-        let mut hosts = (**broker.hosts().load()).clone();
-        let host =
-            Arc::clone(hosts.entry(name.into()).or_insert_with(|| broker.hosts().new_host(name.into())));
-        broker.hosts().publish(Arc::new(hosts));
-        host
-    })
-}
-
-fn remove_host(broker: &Broker, name: &str) {
-    let _reloading = broker.hosts().lock_changes();
-    let mut hosts = (**broker.hosts().load()).clone();
-    let Some(host) = hosts.remove(name) else { return };
-    let change = host.change();
-    host.mark_gone();
-    drop(change);
-    broker.hosts().publish(Arc::new(hosts));
-    broker.end_all_in(&host, None);
+fn ensure_host(services: &Services, name: &str) -> Arc<VirtualHost> {
+    services.hosts().host(name).unwrap_or_else(|| Applier::lock(services).ensure_host(name))
 }

@@ -19,6 +19,7 @@ mod tests;
 
 use crate::cluster::format::SECOND_FORMAT;
 use crate::model::administered::{AdministeredChange, AdministeredState};
+use crate::model::encoding::encode_named;
 use crate::store::records::catalogue::outlives_restart;
 use fairlead_cluster_api::{Agreed, FIRST_FORMAT, NodeId, RunId, Unreadable};
 use fairlead_kernel::QueueId;
@@ -79,7 +80,7 @@ impl Proposal {
 
     /// The bytes of the proposal in the Raft log.
     fn encode(&self) -> Vec<u8> {
-        rmp_serde::to_vec_named(self).unwrap_or_default()
+        encode_named(self)
     }
 
     /// A change that has happened on its node already, so that nothing can be against it.
@@ -279,6 +280,11 @@ impl Map {
             .or_insert_with(|| Topology::new(TopologyBounds { exchanges: 0, queues: 0, bindings: 0 }))
     }
 
+    /// The index of the last entry, and a hash of the contents.
+    pub(crate) fn hash(&self) -> (u64, u64) {
+        (self.head.index, crc32c::crc32c(&self.snapshot()).into())
+    }
+
     fn snapshot(&self) -> Vec<u8> {
         let mut changes = vec![Change::Administered(self.administered.records().collect())];
         for (host, topology) in &self.hosts {
@@ -299,8 +305,7 @@ impl Map {
         changes.extend(
             self.replies.iter().map(|(token, queue)| Change::ReplyAddress(token.clone(), Some(*queue))),
         );
-        // This cannot fail: it is plain data of known types.
-        rmp_serde::to_vec_named(&(&self.head, changes)).unwrap_or_default()
+        encode_named(&(&self.head, changes))
     }
 
     fn restore(snapshot: &[u8]) -> Result<Map, Unreadable> {

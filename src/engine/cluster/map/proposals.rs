@@ -41,7 +41,7 @@ struct State {
 
 impl Proposals {
     /// Begin a run with its log, or end one. Proposals of the run before will never be applied.
-    pub(super) fn set_log(&self, log: Option<Arc<dyn AgreedLog>>) {
+    pub(crate) fn set_log(&self, log: Option<Arc<dyn AgreedLog>>) {
         let mut state = self.0.lock();
         let State { index, version, known, .. } = *state;
         let before = std::mem::replace(&mut *state, State { log, index, version, known, ..State::default() });
@@ -72,7 +72,6 @@ impl Proposals {
 
     /// Propose a change. The waiter hears of it when every node knows it, or when it was skipped.
     pub(crate) fn propose(&self, proposal: &Proposal, waiter: Option<Waiter>) {
-        // This cannot fail: it is plain data of known types.
         let bytes = proposal.encode();
         let mut state = self.0.lock();
         let Some(log) = state.log.clone() else {

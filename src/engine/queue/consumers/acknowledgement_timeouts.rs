@@ -3,7 +3,6 @@
 //! They are updated whenever a queue is created, changed or deleted. Adapters read them when they check for
 //! overdue deliveries. If no queue has a timeout, the check costs an adapter one load per iteration.
 
-use crate::broker::Broker;
 use fairlead_kernel::QueueId;
 use fairlead_kernel::session::SettlementBounds;
 use parking_lot::Mutex;
@@ -59,15 +58,14 @@ impl AcknowledgementTimeouts {
     }
 }
 
-impl SettlementBounds for Broker {
+impl SettlementBounds for AcknowledgementTimeouts {
     #[inline]
     fn shortest(&self) -> Option<u64> {
-        Some(self.queues().acknowledgement_timeouts().shortest.load(Ordering::Relaxed))
-            .filter(|shortest| *shortest != NONE)
+        Some(self.shortest.load(Ordering::Relaxed)).filter(|shortest| *shortest != NONE)
     }
 
     fn of_queue(&self, queue: QueueId) -> Option<u64> {
-        self.queues().acknowledgement_timeouts().queues.lock().by_queue.get(&queue).copied()
+        self.queues.lock().by_queue.get(&queue).copied()
     }
 }
 

@@ -5,9 +5,10 @@
 
 pub(crate) mod traffic;
 
-use crate::queue::rates::Samples;
+use crate::runtime::history::QueueHistory;
 use fairlead_kernel::effect::Slot;
 use fairlead_kernel::queue::{Counters, Queue, SeldomCounters, Volume};
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const ALL_SERVED: u64 = u64::MAX;
@@ -42,7 +43,8 @@ pub(crate) struct Figures {
     served: AtomicU64,
     /// How often the figures were published.
     version: AtomicU64,
-    pub(crate) samples: Samples,
+    /// Only sampling and reports take this lock. Rank: leaf.
+    pub(crate) samples: Mutex<QueueHistory>,
 }
 
 /// A number of messages, and their bytes.

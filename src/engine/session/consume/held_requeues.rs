@@ -5,14 +5,12 @@
 //! therefore held until the connection's next request or publish, or for a few milliseconds.
 
 use crate::runtime::delays::Delayed;
-use crate::session::Connection;
-use fairlead_kernel::session::{Event, Outcome, Request, Unsettled};
-use fairlead_kernel::{SessionId, Time};
+use crate::session::caller::Caller;
+use crate::session::consume::subscriptions::Subscriptions;
+use fairlead_kernel::session::{Outcome, Request, Unsettled};
+use fairlead_kernel::{ConsumerId, SessionId, Time};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-
-/// The outcome of a requeue that counts.
-pub(crate) const FAILED: Outcome = Outcome::Released { delivered: true };
 
 /// The longest hold, in milliseconds. The client writes each frame separately, and may lose the CPU in between.
 const HOLD: u64 = 25;
@@ -25,47 +23,18 @@ pub(crate) struct HeldRequeues {
     is_due: Arc<AtomicBool>,
 }
 
-impl Connection {
-    /// Carries out a requeue, or any request while requeues are held.
-    #[cold]
-    pub(crate) fn execute_beside_requeues(
-        &mut self,
-        session: SessionId,
-        request: Request,
-        now: Time,
-    ) -> Option<Event> {
-        match request {
-            Request::Settle { outcome: FAILED, mut deliveries } => {
-                let held: Vec<_> = deliveries.extract_if(.., |it| self.may_hold(it)).collect();
-                self.hold_requeues(session, held, now);
-                if deliveries.is_empty() {
-                    return None;
-                }
-                self.execute_now(session, Request::Settle { outcome: FAILED, deliveries }, now)
-            }
-            Request::Unsubscribe { consumer } => {
-                let held = self.held_requeues.take().unwrap_or_default().deliveries;
-                let (own, others): (Vec<_>, Vec<_>) =
-                    held.into_iter().partition(|(_, it)| it.consumer == Some(consumer));
-                self.settle_held(&others, FAILED, now);
-                // The consumer leaves first, or it would get the same messages again.
-                let reply = self.execute_now(session, request, now);
-                self.settle_held(&own, Outcome::Returned, now);
-                reply
-            }
-            other => {
-                self.release_requeues(now);
-                self.execute_now(session, other, now)
-            }
-        }
+impl HeldRequeues {
+    /// Starts an empty list, and schedules a nudge of the connection for the end of the hold.
+    pub(crate) fn start(caller: &Caller, now: Time) -> Box<HeldRequeues> {
+        let held = Box::<HeldRequeues>::default();
+        let delayed = Delayed::Flag(Arc::clone(caller.outbox()), Arc::clone(&held.is_due));
+        caller.services.runtime().delay(caller.id, now.after_milliseconds(HOLD), delayed);
+        held
     }
 
-    fn may_hold(&self, delivery: &Unsettled) -> bool {
-        // A session's own handle is not polled while it is detached. A confirm promises that earlier settlements are stored.
-        if self.role.is_unlisted() || self.held_confirms.is_waiting() {
-            return false;
-        }
-        let consumer = delivery.consumer.and_then(|id| self.consumer(id)).filter(|it| !it.cancelled);
+    /// Whether a delivery went to an active consumer of a queue with a delivery limit.
+    pub(crate) fn applies_to(subscriptions: &Subscriptions, delivery: &Unsettled) -> bool {
+        let consumer = delivery.consumer.and_then(|id| subscriptions.get(id)).filter(|it| !it.cancelled);
         consumer.is_some_and(|consumer| {
             let topology = consumer.cell.host.topology();
             topology
@@ -74,39 +43,25 @@ impl Connection {
         })
     }
 
-    fn hold_requeues(&mut self, session: SessionId, deliveries: Vec<Unsettled>, now: Time) {
-        if deliveries.is_empty() {
-            return;
-        }
-        let held = self.held_requeues.get_or_insert_with(|| {
-            let held = Box::<HeldRequeues>::default();
-            let delayed = Delayed::Flag(Arc::clone(&self.entry.outbox), Arc::clone(&held.is_due));
-            self.broker.delays().delay(self.id, now.after_milliseconds(HOLD), delayed);
-            held
-        });
-        held.deliveries.extend(deliveries.into_iter().map(|delivery| (session, delivery)));
+    pub(crate) fn extend(&mut self, session: SessionId, deliveries: Vec<Unsettled>) {
+        self.deliveries.extend(deliveries.into_iter().map(|delivery| (session, delivery)));
     }
 
-    /// Counts the held requeues as failed deliveries, if their time is over.
-    pub(crate) fn release_due_requeues(&mut self) {
-        if self.held_requeues.as_ref().is_some_and(|held| held.is_due.load(Ordering::Acquire)) {
-            self.release_requeues(self.broker.clock().now());
-        }
+    pub(crate) fn is_due(&self) -> bool {
+        self.is_due.load(Ordering::Acquire)
     }
 
-    /// Counts the held requeues as failed deliveries.
-    #[inline]
-    pub(crate) fn release_requeues(&mut self, now: Time) {
-        if let Some(held) = self.held_requeues.take() {
-            self.settle_held(&held.deliveries, FAILED, now);
-        }
+    /// Removes the requeues of one consumer, and returns them.
+    pub(crate) fn split_off(&mut self, consumer: ConsumerId) -> HeldRequeues {
+        let deliveries = self.deliveries.extract_if(.., |(_, it)| it.consumer == Some(consumer)).collect();
+        HeldRequeues { deliveries, is_due: Arc::default() }
     }
 
-    fn settle_held(&mut self, held: &[(SessionId, Unsettled)], outcome: Outcome, now: Time) {
-        for of_session in held.chunk_by(|left, right| left.0 == right.0) {
+    /// The requests that settle the deliveries with `outcome`.
+    pub(crate) fn requests(&self, outcome: Outcome) -> impl Iterator<Item = (SessionId, Request)> {
+        self.deliveries.chunk_by(|left, right| left.0 == right.0).map(move |of_session| {
             let deliveries = of_session.iter().map(|(_, delivery)| *delivery).collect();
-            // A settlement has no reply.
-            drop(self.execute_now(of_session[0].0, Request::Settle { outcome, deliveries }, now));
-        }
+            (of_session[0].0, Request::Settle { outcome, deliveries })
+        })
     }
 }

@@ -3,107 +3,136 @@
 
 use crate::queue::cell::QueueCell;
 use crate::runtime::counters::Counter;
-use crate::session::{Connection, Session};
-use fairlead_kernel::effect::Slot;
-use fairlead_kernel::queue::Delivered;
+use crate::session::caller::Caller;
+use crate::session::consume::subscriptions::Subscriptions;
+use crate::session::table::SessionTable;
+use crate::transaction::distributed::ending::FAILED;
+use crate::transaction::{QueueSettlements, SettlementsByQueue};
 use fairlead_kernel::session::{Outcome, Unsettled};
-use fairlead_kernel::{ConsumerId, QueueId, SessionId, Time};
+use fairlead_kernel::{QueueId, SessionId, Time};
 use std::sync::Arc;
 
-impl Connection {
-    /// Settle deliveries of a session.
+/// Applies the settlements of one connection.
+pub(crate) struct Settler<'a> {
+    caller: &'a Caller,
+    sessions: &'a mut SessionTable,
+    subscriptions: &'a Subscriptions,
+}
+
+impl<'a> Settler<'a> {
+    pub(crate) fn new(
+        caller: &'a Caller,
+        sessions: &'a mut SessionTable,
+        subscriptions: &'a Subscriptions,
+    ) -> Self {
+        Settler { caller, sessions, subscriptions }
+    }
+
+    /// Settles deliveries of a session. Accepts become part of the session's branch, if it has one.
     pub(crate) fn settle(
         &mut self,
         session: SessionId,
         outcome: Outcome,
-        deliveries: Vec<Unsettled>,
+        mut deliveries: Vec<Unsettled>,
         now: Time,
     ) {
-        let held = deliveries.iter().filter(|delivery| delivery.consumer.is_some()).count() as u64;
-        match self.branch_of(session).filter(|_| outcome == Outcome::Accepted) {
-            Some(branch) => self.accept_in_branch(session, &branch, deliveries, now),
-            None => self.settle_all(outcome, deliveries, now),
+        let held = count_consumed(&deliveries);
+        match self.sessions.branch_of(session).filter(|_| outcome == Outcome::Accepted) {
+            None => self.settle_all(outcome, &mut deliveries, now),
+            Some(branch) => self.for_each_queue(&mut deliveries, |queue, of_queue| {
+                let delivered = self.subscriptions.with_slots(of_queue);
+                if !self
+                    .caller
+                    .services
+                    .coordinator()
+                    .accept_in_branch(branch, session, &queue, delivered, now)
+                {
+                    self.settle_all(FAILED, &mut of_queue.to_vec(), now);
+                }
+            }),
         }
         self.return_window_places(session, held, now);
     }
 
-    /// Settle deliveries of any sessions. Session windows are left to the caller.
-    pub(crate) fn settle_all(&mut self, outcome: Outcome, mut deliveries: Vec<Unsettled>, now: Time) {
-        self.broker.counters().add(Counter::for_outcome(outcome), deliveries.len() as u64);
-        sort_by_queue(&mut deliveries);
-        let mut settled = Vec::new();
-        for of_queue in deliveries.chunk_by(|left, right| left.queue == right.queue) {
-            let Some(cell) = self.queue_of_delivery(&of_queue[0]) else { continue };
-            self.with_slots(of_queue, &mut settled);
-            self.enter(&cell, now, |q| {
-                // A queue that is gone has nothing left to settle.
-                let _ = q.queue.settle(&settled, outcome, &mut q.turn);
+    /// Settles deliveries of any sessions. The caller updates the session windows.
+    pub(crate) fn settle_all(&self, outcome: Outcome, deliveries: &mut [Unsettled], now: Time) {
+        self.caller.services.counters().add(Counter::for_outcome(outcome), deliveries.len() as u64);
+        self.for_each_queue(deliveries, |cell, of_queue| {
+            let delivered = self.subscriptions.with_slots(of_queue);
+            // A deleted queue has nothing left to settle.
+            let _ = self
+                .caller
+                .services
+                .queues()
+                .step(&cell, now, |q| q.queue.settle(&delivered, outcome, &mut q.turn));
+        });
+    }
+
+    /// Groups a transaction's settlements by queue.
+    pub(crate) fn by_queue(&self, settlements: &mut [(Outcome, Vec<Unsettled>)]) -> SettlementsByQueue {
+        let mut by_queue = SettlementsByQueue::new();
+        for (outcome, deliveries) in settlements {
+            self.for_each_queue(deliveries, |cell, of_queue| {
+                let (_, settlements) =
+                    by_queue.entry(cell.id()).or_insert_with(|| (cell, QueueSettlements::new()));
+                settlements.push((*outcome, self.subscriptions.with_slots(of_queue)));
             });
+        }
+        by_queue
+    }
+
+    /// Calls `each` for every queue that still exists, with its deliveries.
+    #[inline]
+    fn for_each_queue(
+        &self,
+        deliveries: &mut [Unsettled],
+        mut each: impl FnMut(Arc<QueueCell>, &[Unsettled]),
+    ) {
+        sort_by_queue(deliveries);
+        for of_queue in deliveries.chunk_by(|left, right| left.queue == right.queue) {
+            if let Some(cell) = self.subscriptions.queue_of(self.caller.services.queues(), &of_queue[0]) {
+                each(cell, of_queue);
+            }
         }
     }
 
-    /// Free the places of `held` settled messages in the session's window. If it has room again, the
-    /// session's consumers are served.
-    pub(crate) fn return_window_places(&mut self, id: SessionId, held: u64, now: Time) {
-        let Ok(at) = self.sessions.binary_search_by_key(&id, |session| session.id) else { return };
-        let session = &mut self.sessions[at];
-        session.unsettled = session.unsettled.saturating_sub(held);
-        let Some((window, _)) = &session.window else { return };
-        if window.return_places(held) {
+    /// Frees the window capacity of `settled` deliveries, and serves the session's consumers if the window
+    /// was full.
+    pub(crate) fn return_window_places(&mut self, id: SessionId, settled: u64, now: Time) {
+        let Some(session) = self.sessions.get_mut(id) else { return };
+        session.unsettled = session.unsettled.saturating_sub(settled);
+        if session.window.as_ref().is_some_and(|(window, _)| window.return_places(settled)) {
             self.window_opened(id, now);
         }
     }
 
-    /// Serve the consumers of a session whose window has room, queue by queue in turn until it is full again.
+    /// Serves a session's consumers, one queue after the other, until its window is full again.
     pub(crate) fn window_opened(&mut self, id: SessionId, now: Time) {
-        let Ok(at) = self.sessions.binary_search_by_key(&id, |session| session.id) else { return };
-        let Session { window, filled_by, .. } = &self.sessions[at];
-        let (window, mut filled_by) = (window.as_ref().map(|(window, _)| Arc::clone(window)), *filled_by);
-        let mut cells: Vec<&Arc<QueueCell>> = self
-            .consumers
-            .iter()
-            .filter(|consumer| consumer.session == id)
-            .map(|consumer| &consumer.cell)
-            .collect();
+        let Some(session) = self.sessions.get_mut(id) else { return };
+        let mut cells: Vec<&Arc<QueueCell>> =
+            self.subscriptions.of_session(id).map(|consumer| &consumer.cell).collect();
         cells.sort_unstable_by_key(|cell| cell.id());
         cells.dedup_by_key(|cell| cell.id());
-        let next = cells.partition_point(|cell| cell.id() <= filled_by);
+        let next = cells.partition_point(|cell| cell.id() <= session.filled_by);
         cells.rotate_left(next);
         for cell in cells {
-            self.enter(cell, now, |q| {
-                // If the queue is gone, nobody waits there.
-                let _ = q.queue.window_opened(self.id, id, &mut q.turn);
-            });
-            // Consumers of other queues wait until the window has room again.
-            if window.as_ref().is_some_and(|window| !window.is_open()) {
-                filled_by = cell.id();
+            // A deleted queue has no consumers.
+            let _ = self
+                .caller
+                .services
+                .queues()
+                .step(cell, now, |q| q.queue.window_opened(self.caller.id, id, &mut q.turn));
+            if session.window.as_ref().is_some_and(|(window, _)| !window.is_open()) {
+                session.filled_by = cell.id();
                 break;
             }
         }
-        self.sessions[at].filled_by = filled_by;
     }
+}
 
-    /// The queue of a delivery, if it still exists.
-    pub(crate) fn queue_of_delivery(&self, delivery: &Unsettled) -> Option<Arc<QueueCell>> {
-        let of_consumer = delivery.consumer.and_then(|consumer| self.consumer(consumer)).map(|it| &it.cell);
-        match of_consumer {
-            Some(cell) if cell.id() == delivery.queue => Some(Arc::clone(cell)),
-            _ => self.broker.queues().get(delivery.queue),
-        }
-    }
-
-    /// The deliveries with their consumers' slots, as their queue knows them.
-    pub(crate) fn with_slots(&self, deliveries: &[Unsettled], into: &mut Vec<Delivered>) {
-        let mut last: (Option<ConsumerId>, Option<Slot>) = (None, None);
-        into.clear();
-        into.extend(deliveries.iter().map(|delivery| {
-            if delivery.consumer != last.0 {
-                let slot = delivery.consumer.and_then(|consumer| self.consumer(consumer)).map(|it| it.slot);
-                last = (delivery.consumer, slot);
-            }
-            (delivery.sequence, last.1)
-        }));
-    }
+/// The number of deliveries that went to consumers, and therefore count against a session's window.
+pub(crate) fn count_consumed(deliveries: &[Unsettled]) -> u64 {
+    deliveries.iter().filter(|delivery| delivery.consumer.is_some()).count() as u64
 }
 
 /// Sort deliveries by queue. Those of one queue keep their order.

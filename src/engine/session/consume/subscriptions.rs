@@ -1,216 +1,243 @@
-//! Subscriptions: adding and cancelling consumers, direct reply-to addresses, and the window that a session's
-//! consumers share.
+//! The consumers of a connection, and their credit.
 
+use crate::connections::ConsumerDescription;
+use crate::queue::Queues;
 use crate::queue::cell::QueueCell;
-use crate::queue::consumers::reply_to::REPLY_BYTES;
-use crate::queue::consumers::session_window::SessionWindow;
-use crate::session::requests::Answer;
-use crate::session::{Connection, Consumer};
-use crate::store::queue_log::Log;
-use fairlead_arguments::compatibility::Place;
+use crate::queue::placement::Placement;
+use crate::runtime::events::BrokerEvent;
+use crate::session::caller::Caller;
+use crate::session::consume::leaving::stop_serving;
+use crate::session::dispatcher::Dispatcher;
 use fairlead_kernel::effect::Slot;
-use fairlead_kernel::queue::{Attachment, Queue, QueueError};
-use fairlead_kernel::refusal::Resource;
-use fairlead_kernel::session::Reply;
-use fairlead_kernel::settings::{ConsumerSettings, Limits, QueueSettings};
-use fairlead_kernel::{ConsumerId, Refusal, SessionId, Time};
+use fairlead_kernel::queue::Delivered;
+use fairlead_kernel::session::Unsettled;
+use fairlead_kernel::settings::ConsumerSettings;
+use fairlead_kernel::{ConsumerId, SessionId, Time};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Bytes that one connection's deliveries may take in its outbox, divided among its consumers.
+/// The bytes that all deliveries of a connection may occupy in its outbox. Its consumers share them.
 const TRANSFER_BYTES: usize = 4 << 20;
-/// The least and the most that one consumer gets. The upper bound holds what a read of 256 KiB brings, and is
-/// granted again in halves: with 256 KiB, each read's messages went out in two writes and waited in the queue
-/// between them.
+/// The smallest and the largest share of one consumer. A share is returned in halves, and the largest one
+/// must hold the messages of a 256 KiB read. Otherwise they would be sent in two writes, and wait in the
+/// queue in between.
 const TRANSFER_LEAST: usize = 16 << 10;
 const TRANSFER_MOST: usize = 384 << 10;
 
-impl Connection {
-    pub(crate) fn subscribe(
-        &mut self,
-        session: SessionId,
-        consumer: ConsumerId,
-        queue: &str,
-        settings: ConsumerSettings,
-        now: Time,
-    ) -> Answer {
-        let cell = if settings.browse { self.queue(queue)? } else { self.queue_for_session(session, queue)? };
-        let names = settings.arguments.iter().map(|(name, _)| name);
-        self.broker.setting_warnings().check((cell.host.name(), queue), Place::ConsumerArgument, names, now);
-        if let Some(hint) = settings.selector.as_ref().and_then(fairlead_kernel::selector::Selector::hint) {
-            self.broker.setting_warnings().log((cell.host.name(), queue), &hint, now);
-        }
-        self.attach(session, consumer, cell, settings, now)?;
-        if let Some(consumer) = self.consumer(consumer) {
-            self.emit_subscribed(consumer);
-        }
-        Ok(Reply::Done)
+/// A consumer and its slot in its queue.
+#[derive(Debug)]
+pub(crate) struct Consumer {
+    pub(super) id: ConsumerId,
+    pub(super) session: SessionId,
+    pub(super) cell: Arc<QueueCell>,
+    pub(super) slot: Slot,
+    pub(super) settings: Arc<ConsumerSettings>,
+    /// The most bytes that may be in the outbox at a time.
+    transfer_window: u32,
+    /// Bytes that have left the outbox and are not returned as credit yet.
+    owed: u64,
+    /// Whether the consumer is detached. Its client is told after its last delivery.
+    pub(super) cancelled: bool,
+    /// The number of deliveries, for operators. Only the connection's task writes it.
+    delivered: Arc<AtomicU64>,
+}
+
+impl Consumer {
+    pub(crate) fn cell(&self) -> &Arc<QueueCell> {
+        &self.cell
     }
 
-    pub(crate) fn attach(
-        &mut self,
-        session: SessionId,
-        id: ConsumerId,
-        cell: Arc<QueueCell>,
-        settings: ConsumerSettings,
-        now: Time,
-    ) -> Result<(), Refusal> {
-        let window = self.session(session).window.as_ref().map(|(window, _)| Arc::clone(window));
-        let settings = Arc::new(settings);
-        let mut attachment = Attachment {
-            connection: self.id,
-            session,
-            consumer: id,
-            settings: &settings,
-            transfer_window: self.next_transfer_window(),
-            shared_window: window.is_some(),
-        };
-        let slot = self.enter(&cell, now, |q| {
-            // A stop has closed the queue's consumers already, or is about to: it waits for this lock.
-            if self.broker.is_draining() {
-                attachment.transfer_window = 0;
-            }
-            if let Some(window) = window {
-                q.turn.windows.set(attachment.connection, session, Some(window));
-            }
-            let slot = q.queue.attach(&attachment, &mut q.turn)?;
-            q.link(slot, &self.entry.outbox);
-            Ok::<_, QueueError>(slot)
-        });
-        let slot = slot.map_err(|denial| match denial {
-            QueueError::Refused(refusal) => refusal,
-            QueueError::QueueGone(_) => Refusal::NotFound(Resource::Queue, cell.name.to_string()),
-        })?;
-        self.add_consumer((session, id), cell, slot, settings);
-        Ok(())
+    pub(crate) fn slot(&self) -> Slot {
+        self.slot
     }
 
-    fn next_transfer_window(&self) -> u32 {
+    /// Sets the slot that the queue's node has assigned.
+    pub(crate) fn set_slot(&mut self, slot: Slot) {
+        self.slot = slot;
+    }
+
+    pub(crate) fn is_observer(&self) -> bool {
+        self.settings.observer
+    }
+
+    #[inline]
+    pub(crate) fn count_encoded(&mut self, messages: u64, bytes: u64) {
+        self.owed += bytes;
+        self.delivered.store(self.delivered.load(Ordering::Relaxed) + messages, Ordering::Relaxed);
+    }
+
+    /// Returns the credit for bytes that have left the outbox to a local queue.
+    pub(crate) fn return_credit(&self, queues: &Queues, bytes: u64, now: Time) {
+        // A deleted queue has no consumers.
+        let _ = queues.step(&self.cell, now, |q| q.queue.grant(self.slot, 0, bytes, &mut q.turn));
+    }
+
+    /// Raises the event that the consumer has stopped. The queue's node does that, once.
+    pub(super) fn emit_unsubscribed(&self, caller: &Caller) {
+        if !self.cancelled && self.cell.is_local() {
+            caller.services.runtime().emit(|| BrokerEvent::Unsubscribed {
+                actor: caller.own_actor(),
+                vhost: Arc::clone(self.cell.host.name()),
+                queue: Arc::clone(&self.cell.name),
+                settings: Arc::clone(&self.settings),
+            });
+        }
+    }
+}
+
+/// The consumers of a connection.
+#[derive(Debug, Default)]
+pub(crate) struct Subscriptions {
+    /// Sorted by id.
+    consumers: Vec<Consumer>,
+    /// Whether some consumers may be cancelled. They are removed with their session's next reply.
+    has_cancelled: bool,
+    /// Whether all deliveries are stopped because the connection is closing.
+    is_leaving: bool,
+}
+
+impl Subscriptions {
+    #[inline]
+    fn index(&self, id: ConsumerId) -> Option<usize> {
+        self.consumers.binary_search_by_key(&id, |consumer| consumer.id).ok()
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, id: ConsumerId) -> Option<&Consumer> {
+        Some(&self.consumers[self.index(id)?])
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self, id: ConsumerId) -> Option<&mut Consumer> {
+        let index = self.index(id)?;
+        Some(&mut self.consumers[index])
+    }
+
+    pub(super) fn of_session(&self, session: SessionId) -> impl Iterator<Item = &Consumer> {
+        self.consumers.iter().filter(move |consumer| consumer.session == session)
+    }
+
+    /// The names of the queues that need the read permission. Direct reply-to addresses do not.
+    pub(crate) fn queue_names<'a>(&'a self, queues: &'a Queues) -> impl Iterator<Item = &'a str> {
+        let active = self.consumers.iter().filter(|it| !it.cancelled && queues.get(it.cell.id()).is_some());
+        active.map(|consumer| &*consumer.cell.name)
+    }
+
+    pub(super) fn next_transfer_window(&self) -> u32 {
         (TRANSFER_BYTES / (self.consumers.len() + 1)).clamp(TRANSFER_LEAST, TRANSFER_MOST) as u32
     }
 
-    pub(crate) fn add_consumer(
+    pub(crate) fn add(
         &mut self,
         (session, id): (SessionId, ConsumerId),
         cell: Arc<QueueCell>,
         slot: Slot,
         settings: Arc<ConsumerSettings>,
     ) {
+        let transfer_window = self.next_transfer_window();
         let consumer = Consumer {
             id,
             session,
             cell,
             slot,
             settings,
-            transfer_window: self.next_transfer_window(),
+            transfer_window,
             owed: 0,
             cancelled: false,
             delivered: Arc::default(),
         };
-        let at = self.consumers.partition_point(|other| other.id < id);
-        self.consumers.insert(at, consumer);
+        self.consumers.insert(self.consumers.partition_point(|other| other.id < id), consumer);
     }
 
-    pub(crate) fn subscribe_replies(
-        &mut self,
-        session: SessionId,
-        consumer: ConsumerId,
-        token: &str,
-        tag: String,
-        now: Time,
-    ) -> Answer {
-        let host = Arc::clone(self.opened_host()?);
-        let limits = Limits { max_bytes: Some(REPLY_BYTES), ..Limits::default() };
-        let name: Arc<str> = format!("{}{token}", crate::queue::consumers::reply_to::REPLY_PREFIX).into();
-        let (id, settings) = (self.broker.queues().registry().next_id(), QueueSettings::default());
-        let queue = Queue::new(id, name, &settings, &limits, *self.broker.readers(), now);
-        let cell = Arc::new(QueueCell::new(queue, Log::Memory, host));
-        let settings = ConsumerSettings { tag, ..ConsumerSettings::default() };
-        self.attach(session, consumer, Arc::clone(&cell), settings, now)?;
-        self.broker.replies().insert(token, cell);
-        self.broker.cluster().into_iter().for_each(|cluster| cluster.propose_reply_address(token, Some(id)));
-        self.session(session).reply_token = Some(token.into());
-        Ok(Reply::Done)
-    }
-
-    pub(crate) fn unsubscribe(&mut self, id: ConsumerId, now: Time) {
-        let Ok(at) = self.consumers.binary_search_by_key(&id, |consumer| consumer.id) else { return };
-        self.detach(&self.consumers[at], now);
-        self.emit_unsubscribed(&self.consumers[at]);
-        self.mark_cancelled(id);
-        let consumer = &self.consumers[at];
-        let (session, cell) = (consumer.session, consumer.cell.id());
-        self.drop_reply_address(session, now, |address| address.id() == cell);
-    }
-
-    /// Have a consumer forgotten with its session's next reply.
-    pub(crate) fn mark_cancelled(&mut self, id: ConsumerId) {
-        if let Ok(at) = self.consumers.binary_search_by_key(&id, |consumer| consumer.id) {
-            self.consumers[at].cancelled = true;
-            self.some_cancelled = true;
-        }
-    }
-
-    /// Remove the session's reply address, if `is` says that it is the one.
-    fn drop_reply_address(&mut self, session: SessionId, now: Time, is: impl Fn(&QueueCell) -> bool) {
-        let Ok(at) = self.sessions.binary_search_by_key(&session, |session| session.id) else { return };
-        let session = &mut self.sessions[at];
-        if let Some(token) = &session.reply_token
-            && self.broker.replies().get(token).is_some_and(|cell| is(&cell))
-        {
-            let token = session.reply_token.take();
-            self.remove_reply_address(token.as_deref(), now);
-        }
-    }
-
-    /// Remove a reply address and its queue. Replies that still wait are dropped, and later ones find no
-    /// queue.
-    pub(crate) fn remove_reply_address(&self, token: Option<&str>, now: Time) {
-        if let Some(token) = token
-            && let Some(cell) = self.broker.replies().remove(token)
-        {
-            self.broker.cluster().into_iter().for_each(|cluster| cluster.propose_reply_address(token, None));
-            self.enter(&cell, now, |q| {
-                // This cannot fail: there are no conditions, and it happens only once.
-                let _ = q.queue.delete(false, false, &mut q.turn);
-            });
-            self.broker.runtime().janitor().remove(cell.id(), &cell.deadline);
-        }
-    }
-
-    pub(crate) fn set_session_window(&mut self, id: SessionId, size: Option<u32>, now: Time) {
-        let session = self.session(id);
-        let before = session.window.take();
-        session.window = size.map(|size| match &before {
-            Some((window, old)) => {
-                window.grow(i64::from(size) - i64::from(*old));
-                (Arc::clone(window), size)
+    pub(crate) fn forget(&mut self, id: ConsumerId) {
+        if let Some(index) = self.index(id) {
+            self.consumers.remove(index);
+            if self.consumers.is_empty() {
+                self.consumers = Vec::new();
             }
-            // The window has no places until every delivery counts against it. Then those under way can be
-            // counted.
-            None => (Arc::new(SessionWindow::new(0)), size),
-        });
-        let window = session.window.clone();
-        let connection = self.id;
-        for consumer in self.consumers.iter().filter(|consumer| consumer.session == id) {
-            self.enter(&consumer.cell, now, |q| {
-                q.turn.windows.set(connection, id, window.as_ref().map(|(window, _)| Arc::clone(window)));
-                // If the queue is gone, the consumer has no window any more.
-                let _ = q.queue.set_shared_window(consumer.slot, window.is_some(), &mut q.turn);
-            });
-        }
-        if let (None, Some((window, size))) = (before, window) {
-            let held = self.held_by_consumers(id);
-            window.grow(i64::from(size) - i64::try_from(held).unwrap_or(i64::MAX));
-            self.window_opened(id, now);
         }
     }
 
-    /// The number of unsettled deliveries of a session's consumers, including those that its adapter has not
-    /// seen yet.
-    fn held_by_consumers(&mut self, id: SessionId) -> u64 {
-        self.count_all_walked();
-        let under_way = self.waiting(|session| session == id);
-        let of_consumers = under_way.iter().filter(|delivery| delivery.consumer.is_some()).count() as u64;
-        self.session(id).unsettled + of_consumers
+    pub(crate) fn mark_cancelled(&mut self, id: ConsumerId) {
+        if let Some(consumer) = self.get_mut(id) {
+            consumer.cancelled = true;
+            self.has_cancelled = true;
+        }
+    }
+
+    /// Removes a session's cancelled consumers. Call this when a reply is sent, which follows their last
+    /// deliveries.
+    pub(crate) fn forget_cancelled(&mut self, session: SessionId) {
+        if self.has_cancelled {
+            self.consumers.retain(|consumer| !consumer.cancelled || consumer.session != session);
+            self.has_cancelled = self.consumers.iter().any(|consumer| consumer.cancelled);
+        }
+    }
+
+    /// Stops deliveries to all consumers. Returns false if they are already stopped.
+    pub(crate) fn begin_leaving(&mut self) -> bool {
+        let is_first = !std::mem::replace(&mut self.is_leaving, true);
+        if is_first {
+            stop_serving(&self.consumers);
+        }
+        is_first
+    }
+
+    /// Removes the consumers of the selected sessions from the list, and stops their deliveries.
+    pub(crate) fn take(&mut self, selects: impl Fn(SessionId) -> bool) -> Vec<Consumer> {
+        let (taken, kept): (Vec<_>, _) =
+            std::mem::take(&mut self.consumers).into_iter().partition(|it| selects(it.session));
+        self.consumers = kept;
+        if !self.is_leaving {
+            stop_serving(&taken);
+        }
+        taken
+    }
+
+    /// Returns the credit for sent bytes, in portions of at least half a window.
+    #[inline]
+    pub(crate) fn return_credit(&mut self, caller: &Caller, dispatcher: &dyn Dispatcher, now: Time) {
+        for consumer in self.consumers.iter_mut().filter(|it| it.owed >= u64::from(it.transfer_window / 2)) {
+            let bytes = std::mem::take(&mut consumer.owed);
+            match consumer.cell.placement() {
+                Placement::Local => consumer.return_credit(caller.services.queues(), bytes, now),
+                Placement::Node(owner) => dispatcher.grant(caller.id, owner, consumer.id, bytes),
+            }
+        }
+    }
+
+    /// The queue of a delivery, if it still exists.
+    pub(crate) fn queue_of(&self, queues: &Queues, delivery: &Unsettled) -> Option<Arc<QueueCell>> {
+        match delivery.consumer.and_then(|id| self.get(id)) {
+            Some(consumer) if consumer.cell.id() == delivery.queue => Some(Arc::clone(&consumer.cell)),
+            _ => queues.get(delivery.queue),
+        }
+    }
+
+    /// The deliveries as their queue identifies them.
+    pub(crate) fn with_slots(&self, deliveries: &[Unsettled]) -> Vec<Delivered> {
+        let mut last: (Option<ConsumerId>, Option<Slot>) = (None, None);
+        let with_slot = |delivery: &Unsettled| {
+            if delivery.consumer != last.0 {
+                last = (delivery.consumer, delivery.consumer.and_then(|id| self.get(id)).map(|it| it.slot));
+            }
+            (delivery.sequence, last.1)
+        };
+        deliveries.iter().map(with_slot).collect()
+    }
+
+    /// Describes the consumers for operators. If `session` is given, it replaces their session numbers.
+    pub(crate) fn describe(&self, session: Option<u16>) -> impl Iterator<Item = ConsumerDescription> + '_ {
+        self.consumers.iter().filter(|consumer| !consumer.cancelled).map(move |consumer| {
+            ConsumerDescription {
+                session: session.unwrap_or(consumer.session.0),
+                vhost: Arc::clone(consumer.cell.host.name()),
+                queue: Arc::clone(&consumer.cell.name),
+                settings: Arc::clone(&consumer.settings),
+                delivered: Arc::clone(&consumer.delivered),
+                cell: Arc::clone(&consumer.cell),
+                slot: consumer.slot,
+            }
+        })
     }
 }

@@ -4,7 +4,8 @@ use crate::queue::cell::QueueCell;
 use crate::queue::registry::QueueMap;
 use crate::queue::scratch::{BatchScratch, Group, recycle};
 use crate::runtime::counters::Counter;
-use crate::session::Connection;
+use crate::session::caller::Caller;
+use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::session::{Event, Publish};
@@ -18,33 +19,34 @@ const SHARE_ABOVE: usize = 1024;
 
 /// A batch of one connection's publishes on its way into queues.
 pub(crate) struct Batch<'b, 'p> {
+    pub(crate) caller: &'b Caller,
     pub(crate) publishes: &'b [Publish<'p>],
     pub(crate) now: Time,
-    pub(crate) events: &'b mut Vec<Event>,
-    pub(crate) topology: Arc<Topology>,
-    pub(crate) queues: Arc<QueueMap>,
+    pub(super) events: &'b mut Vec<Event>,
+    pub(super) topology: Arc<Topology>,
+    pub(super) queues: Arc<QueueMap>,
     /// Steps that routing the batch has taken so far.
-    pub(crate) steps: u64,
+    pub(super) steps: u64,
     /// Messages that queues take instead of the publish's own, by the publish's index: large ones for several
     /// queues, and those that their exchange has changed.
     shares: Vec<(u32, Arc<Message>)>,
     /// Publishes to exchanges that remember messages, until they are placed.
-    pub(crate) postponed: Vec<u32>,
+    pub(super) postponed: Vec<u32>,
     /// Sessions that a refused publish has ended, with its index.
     ended: Vec<(SessionId, usize)>,
 }
 
 impl<'b, 'p> Batch<'b, 'p> {
     pub(crate) fn new(
-        connection: &Connection,
+        caller: &'b Caller,
         publishes: &'b [Publish<'p>],
         now: Time,
         events: &'b mut Vec<Event>,
     ) -> Option<Self> {
-        let topology = arc_swap::Guard::into_inner(connection.host.as_ref()?.topology());
-        let queues = arc_swap::Guard::into_inner(connection.broker.queues().load());
+        let topology = arc_swap::Guard::into_inner(caller.host()?.topology());
+        let queues = arc_swap::Guard::into_inner(caller.services.queues().load());
         let (shares, postponed, ended) = (Vec::new(), Vec::new(), Vec::new());
-        Some(Batch { publishes, now, events, topology, queues, steps: 0, shares, postponed, ended })
+        Some(Batch { caller, publishes, now, events, topology, queues, steps: 0, shares, postponed, ended })
     }
 
     pub(crate) fn refuse(&mut self, index: usize, refusal: Refusal) {
@@ -74,6 +76,12 @@ impl<'b, 'p> Batch<'b, 'p> {
                 self.refuse(index, refusal.clone());
             }
         }
+    }
+
+    /// Continues with the newest topology.
+    pub(super) fn refresh(&mut self, host: &VirtualHost) {
+        self.topology = arc_swap::Guard::into_inner(host.topology());
+        self.queues = arc_swap::Guard::into_inner(self.caller.services.queues().load());
     }
 
     /// Fail with the first refusal, which decides for a whole transaction.
@@ -150,14 +158,14 @@ impl<'b, 'p> Batch<'b, 'p> {
         }
     }
 
-    pub(crate) fn unroutable(&mut self, index: usize, connection: &Connection) {
+    pub(crate) fn unroutable(&mut self, index: usize) {
         let publish = &self.publishes[index];
         if publish.mandatory {
-            connection.broker.counters().add(Counter::UnroutableReturned, 1);
+            self.caller.services.counters().add(Counter::UnroutableReturned, 1);
             let message = publish.message.to_shared();
             self.events.push(Event::Returned { session: publish.session, message });
         } else {
-            connection.broker.counters().add(Counter::UnroutableDropped, 1);
+            self.caller.services.counters().add(Counter::UnroutableDropped, 1);
         }
     }
 }

@@ -1,12 +1,18 @@
-//! Holds the confirms of recorded messages until all input from the same socket read is processed.
+//! Creates the confirms of a batch, and holds those of recorded messages until all input from the same socket
+//! read is processed.
 //!
 //! An adapter submits the publishes of one read as a batch, followed by the settlements that were interleaved
 //! with them. A client that acknowledges, publishes and then receives the confirm may assume that the
 //! acknowledgement is also on disk. The confirms of a batch therefore also wait for the records of the
 //! settlements that follow the batch.
 
-use crate::session::Connection;
+use crate::queue::delayed_confirms::{ConfirmsToDelay, add_confirm_to_delay, queues_to_wait_for};
+use crate::queue::scratch::BatchScratch;
+use crate::runtime::counters::Counter;
+use crate::session::caller::Caller;
+use crate::session::publish::batch::Batch;
 use fairlead_journal::Position;
+use fairlead_kernel::SessionId;
 use fairlead_kernel::session::Event;
 
 /// Confirms of one batch, and the journal position that they wait for.
@@ -35,21 +41,56 @@ impl HeldConfirms {
             self.position = self.position.max(position);
         }
     }
+
+    /// Appends the confirms whose records are on disk to `events`. The others are sent when their records
+    /// are.
+    pub(crate) fn release(&mut self, caller: &Caller, events: &mut Vec<Event>) {
+        let HeldConfirms { confirms, position } = std::mem::take(self);
+        events.extend(confirms.into_iter().filter_map(|event| caller.delay_until_durable(position, event)));
+    }
 }
 
-impl Connection {
-    /// Tell the confirms of a batch, once the settlements that came with it are done. Those that can be told
-    /// now are appended to `events`; the others come when the journal has reached their position. Call this
-    /// after every [`Connection::publish_batch`].
-    #[inline]
-    pub fn tell_confirms(&mut self, events: &mut Vec<Event>) {
-        if !self.held_confirms.confirms.is_empty() {
-            self.tell_held_confirms(events);
+/// Confirm publishes that ask for it, in ranges. Returns the confirms that have to wait.
+pub(super) fn confirm_batch(batch: &mut Batch<'_, '_>, lists: &mut BatchScratch) -> Vec<ConfirmsToDelay> {
+    lists.refused.sort_unstable();
+    lists.refused.dedup();
+    lists.sort_over_threshold();
+    let mut refused = lists.refused.iter().copied().peekable();
+    let mut to_delay = Vec::new();
+    let mut open: Option<(SessionId, u64, u64, bool)> = None;
+    let mut count = 0;
+    for (index, publish) in batch.publishes.iter().enumerate() {
+        let accepted = refused.next_if(|at| *at as usize == index).is_none();
+        let Some(number) = publish.confirm else { continue };
+        if batch.comes_after_refusal(index, publish.session) || lists.forwarded.get(index) == Some(&true) {
+            continue;
+        }
+        count += u64::from(accepted);
+        if accepted && let Some(cells) = queues_to_wait_for(&lists.over_threshold, index, publish) {
+            add_confirm_to_delay(&mut to_delay, publish.session, number, cells);
+            continue;
+        }
+        match &mut open {
+            Some((session, _, to, same))
+                if *session == publish.session && *to + 1 == number && *same == accepted =>
+            {
+                *to = number;
+            }
+            _ => {
+                batch.events.extend(open.map(confirmed));
+                open = Some((publish.session, number, number, accepted));
+            }
         }
     }
+    batch.events.extend(open.map(confirmed));
+    batch
+        .caller
+        .services
+        .counters()
+        .add(Counter::Confirmed, if batch.caller.role.is_forwarded() { 0 } else { count });
+    to_delay
+}
 
-    fn tell_held_confirms(&mut self, events: &mut Vec<Event>) {
-        let HeldConfirms { confirms, position } = std::mem::take(&mut self.held_confirms);
-        events.extend(confirms.into_iter().filter_map(|event| self.delay_until_durable(position, event)));
-    }
+fn confirmed((session, from, to, accepted): (SessionId, u64, u64, bool)) -> Event {
+    Event::Confirmed { session, from, to, accepted }
 }

@@ -1,197 +1,222 @@
 //! Publishing: a batch of messages from one connection is routed and grouped by queue, and each queue is
 //! locked once.
 //!
-//! [`Connection::publish_batch`] adds each publish to the groups of its queues, using a cached route or the
+//! [`Publishing::publish`] adds each publish to the groups of its queues, using a cached route or the
 //! topology. Each queue enqueues its group in one step. A publish whose queue was deleted in the meantime is
 //! routed once more. Returns are reported before confirms. There is no per-message lock, allocation or atomic
 //! operation.
 
+pub(crate) mod backlog;
 pub(crate) mod batch;
 pub(crate) mod confirms;
+pub(crate) mod enqueue;
 pub(crate) mod route_cache;
+pub(crate) mod routing;
 
-use crate::cluster::link::wire::Targets;
-use crate::queue::cell::QueueCell;
-use crate::queue::delayed_confirms::{ConfirmsToDelay, add_confirm_to_delay, queues_to_wait_for};
-use crate::queue::scratch::{BatchScratch, Scratch, recycle};
-use crate::runtime::blocking::run_blocking;
+use crate::access::quota::Quota;
+use crate::queue::scratch::{BatchScratch, Scratch};
 use crate::runtime::counters::Counter;
-use crate::session::Connection;
+use crate::session::caller::Caller;
+use crate::session::dispatcher::{Dispatcher, Requester};
+use crate::session::publish::backlog::WriteBacklog;
 use crate::session::publish::batch::Batch;
+use crate::session::publish::confirms::{HeldConfirms, confirm_batch};
+use crate::session::publish::enqueue::{enqueue_groups, route_missed};
+use crate::session::publish::route_cache::RouteCache;
+use crate::session::publish::routing::{FoundQueues, counted_size, find_queues, place_in_queues};
+use crate::session::table::SessionTable;
 use crate::store::recorded_position::with_recorded_position;
-use crate::topology::exchange_traffic::ExchangeCounters;
-use fairlead_kernel::message::HeadReaders;
-use fairlead_kernel::queue::Volume;
-use fairlead_kernel::router::{Routable, STEPS_MAX};
+use crate::topology::exchange_history::LockedHistories;
 use fairlead_kernel::session::{Event, Publish};
-use fairlead_kernel::topology::RouteMemo;
-use fairlead_kernel::{MessageView, Origin, Refusal, SessionId, Time};
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use fairlead_kernel::{MessageView, QueueId, Refusal, Time};
+use std::ops::Range;
 
-/// Steps of routing after which the rest of a batch counts as long work, of some milliseconds. One message
-/// may take [`STEPS_MAX`], and a batch has hundreds.
-const STEPS_AT_ONCE: u64 = 100_000;
+/// Queues that another node has routed a batch to, each with the indexes of its publishes.
+pub(crate) type RoutedTargets = Vec<(QueueId, Vec<Range<u32>>)>;
 
-/// The queues of a publish, found by the topology.
-pub(crate) struct FoundQueues {
-    pub(crate) cells: Vec<Arc<QueueCell>>,
-    /// Tells how long the answer may be cached.
-    memo: Option<RouteMemo>,
-    /// Whether the exchange remembers its messages.
-    pub(crate) remembers: bool,
+/// What a connection keeps between batches.
+#[derive(Debug, Default)]
+pub(super) struct Publisher {
+    routes: RouteCache,
+    /// The number of the current batch.
+    batches: u64,
+    /// Whether the consumers of a queue have fallen behind this publisher.
+    outpaces: bool,
+    held_confirms: HeldConfirms,
+    backlog: WriteBacklog,
 }
 
-impl Connection {
-    /// Publish messages in order. Returns and refusals, and then confirms, are appended to `events`; confirms
-    /// of recorded messages come by [`Connection::tell_confirms`]. Nothing is published before the virtual
-    /// host is open. Returns how many entries the queues got, which says how much work it was.
-    pub fn publish_batch(&mut self, publishes: &[Publish<'_>], now: Time, events: &mut Vec<Event>) -> usize {
-        if publishes.is_empty() {
-            return 0;
-        }
-        self.check_access(now);
-        self.release_requeues(now);
-        let Some(mut batch) = Batch::new(self, publishes, now, events) else { return 0 };
-        if let Err(refusal) = self.check_room(now) {
+impl Publisher {
+    pub(super) fn forget_routes(&mut self) {
+        self.routes = RouteCache::default();
+    }
+
+    pub(super) fn take_outpaces(&mut self) -> bool {
+        std::mem::take(&mut self.outpaces)
+    }
+
+    #[inline]
+    pub(super) fn held_confirms(&mut self) -> &mut HeldConfirms {
+        &mut self.held_confirms
+    }
+
+    #[inline]
+    pub(super) fn backlog(&mut self) -> &mut WriteBacklog {
+        &mut self.backlog
+    }
+
+    #[inline]
+    pub(super) fn has_recorded(&self) -> bool {
+        self.backlog.has_records()
+    }
+}
+
+/// Publishes the batches of one connection.
+pub(crate) struct Publishing<'a> {
+    pub(super) caller: &'a Caller,
+    pub(super) publisher: &'a mut Publisher,
+    pub(super) sessions: &'a mut SessionTable,
+    pub(super) quota: &'a mut Quota,
+    pub(super) dispatcher: &'a dyn Dispatcher,
+}
+
+impl Publishing<'_> {
+    /// See [`Connection::publish_batch`](crate::Connection::publish_batch).
+    #[inline]
+    pub(super) fn publish(&mut self, publishes: &[Publish<'_>], now: Time, events: &mut Vec<Event>) -> usize {
+        let caller = self.caller;
+        let Some(mut batch) = Batch::new(caller, publishes, now, events) else { return 0 };
+        if let Err(refusal) = caller.check_room(self.quota, now) {
             batch.refuse_all(&refusal);
             return 0;
         }
         Scratch::with(|scratch| {
-            let published = self.place_batch(&mut batch, scratch);
-            self.count_rate(batch.not_refused() as u64, now);
-            self.count_published(batch.publishes.iter().filter(|publish| !publish.transacted), published);
+            let published = self.place_batch(&mut batch, false, scratch);
+            self.quota.count_publishes(caller.services.runtime(), batch.not_refused() as u64, now);
+            let bytes =
+                publishes.iter().filter(|it| !it.transacted).map(|it| it.message.body.len() as u64).sum();
+            caller.entry.published(published);
+            caller.services.counters().add(Counter::Published, published);
+            caller.services.counters().add(Counter::PublishedBytes, bytes);
             self.enqueue_and_confirm(&mut batch, scratch, false)
         })
     }
 
-    /// Publish messages that another node has routed.
+    /// Publishes messages that another node has routed.
     pub(crate) fn publish_routed(
         &mut self,
         publishes: &[Publish<'_>],
-        targets: &Targets,
+        targets: &RoutedTargets,
         now: Time,
         events: &mut Vec<Event>,
     ) {
-        let Some(mut batch) = Batch::new(self, publishes, now, events) else { return };
+        let Some(mut batch) = Batch::new(self.caller, publishes, now, events) else { return };
         if targets.len() > 1 {
             (0..publishes.len()).for_each(|index| batch.share_if_large(index));
         }
         Scratch::with(|scratch| {
             for (id, ranges) in targets {
-                let Some(cell) =
-                    batch.queues.get(id).cloned().or_else(|| self.broker.replies().get_by_id(*id))
+                let indexes = ranges.iter().cloned().flatten();
+                let Some(cell) = batch
+                    .queues
+                    .get(id)
+                    .cloned()
+                    .or_else(|| self.caller.services.queues().replies().get_by_id(*id))
                 else {
-                    scratch.batch.missed.extend(ranges.iter().cloned().flatten());
+                    scratch.batch.missed.extend(indexes);
                     continue;
                 };
                 let group = scratch.batch.group(&cell);
-                ranges.iter().cloned().flatten().for_each(|index| scratch.batch.place(group, index as usize));
+                indexes.for_each(|index| scratch.batch.place(group, index as usize));
             }
             self.enqueue_and_confirm(&mut batch, scratch, true);
         });
     }
 
-    /// Publish messages that another node relays to the home of their exchanges.
+    /// Publishes messages that another node has relayed, because this node keeps the exchange histories.
     pub(crate) fn publish_relayed(&mut self, publishes: &[Publish<'_>], now: Time, events: &mut Vec<Event>) {
-        let Some(mut batch) = Batch::new(self, publishes, now, events) else { return };
+        let Some(mut batch) = Batch::new(self.caller, publishes, now, events) else { return };
         batch.postponed.extend(0..publishes.len() as u32);
         Scratch::with(|scratch| self.enqueue_and_confirm(&mut batch, scratch, false));
     }
 
-    /// Give a placed batch to its queues. Returns how many entries they got.
+    /// Passes a placed batch to its queues. Returns the number of entries that they have received.
     fn enqueue_and_confirm(
         &mut self,
         batch: &mut Batch<'_, '_>,
         scratch: &mut Scratch,
         routed_by_peer: bool,
     ) -> usize {
+        let caller = self.caller;
         let ((), recorded) = with_recorded_position(|| {
-            self.enqueue_in_order(batch, scratch, |this, batch, scratch| {
-                this.enqueue_groups(batch, scratch);
-                if routed_by_peer {
-                    // A queue that has gone counts as deleted after it got its messages, unless they had to arrive.
-                    let BatchScratch { missed, refused, .. } = &mut scratch.batch;
-                    refused.extend(missed.iter().filter(|index| batch.publishes[**index as usize].mandatory));
-                } else {
-                    this.publish_missed(batch, scratch);
-                    this.client
-                        .clone()
-                        .inspect(|client| client.forward_publishes(this, batch, &mut scratch.batch));
-                }
-            });
+            let _histories = self.place_postponed(batch, scratch);
+            self.publisher.outpaces |= enqueue_groups(batch, scratch);
+            let BatchScratch { missed, refused, .. } = &mut scratch.batch;
+            if routed_by_peer {
+                // A missing queue counts as deleted after it received its messages, unless they must arrive.
+                refused.extend(missed.iter().filter(|index| batch.publishes[**index as usize].mandatory));
+                return;
+            }
+            // A relayed publish is not routed again, because a refusal could not reach its session.
+            if !missed.is_empty() && !caller.role.is_forwarded() {
+                route_missed(batch, scratch);
+            }
+            self.dispatcher.forward(self.sessions, batch, &mut scratch.batch);
         });
         let before = batch.events.len();
-        let to_delay = self.confirm(batch, &mut scratch.batch);
-        if !to_delay.is_empty() {
-            self.delay_confirms(to_delay, recorded, batch);
+        for confirms in confirm_batch(batch, &mut scratch.batch) {
+            let ended = self.sessions.open(confirms.session()).ended_flag();
+            batch.events.extend(confirms.delay(caller.services.counters(), caller.outbox(), ended, recorded));
         }
         if let Some(position) = recorded {
-            self.recorded = recorded;
-            self.held_confirms.add(position, batch.events.drain(before..));
+            self.publisher.backlog.add(recorded);
+            self.publisher.held_confirms.add(position, batch.events.drain(before..));
         }
-        let enqueued = scratch.batch.placements.len();
+        let enqueued = scratch.batch.assignments.len();
         scratch.batch.clear();
-        self.broker.queues().follow_up(scratch, batch.now);
+        caller.services.queues().follow_up(scratch, batch.now);
         enqueued
     }
 
-    /// Count published messages, with the bodies of these publishes.
-    pub(crate) fn count_published<'p>(
-        &self,
-        publishes: impl Iterator<Item = &'p Publish<'p>>,
-        published: u64,
-    ) {
-        self.entry.published(published);
-        let bytes = publishes.map(|publish| publish.message.body.len() as u64).sum();
-        self.broker.counters().add(Counter::Published, published);
-        self.broker.counters().add(Counter::PublishedBytes, bytes);
-    }
-
-    /// Find the queues of each publish. Returns how many publishes were taken.
-    pub(crate) fn place_batch(&mut self, batch: &mut Batch<'_, '_>, scratch: &mut Scratch) -> u64 {
-        self.batches += 1;
+    /// Finds the queues of each publish. Transacted publishes are buffered instead, unless this is their
+    /// commit. Returns the number of publishes that were routed.
+    pub(super) fn place_batch(
+        &mut self,
+        batch: &mut Batch<'_, '_>,
+        is_commit: bool,
+        scratch: &mut Scratch,
+    ) -> u64 {
+        self.publisher.batches += 1;
         let mut taken = 0;
-        // The last publish, if the latest cached route is its route.
+        // The previous message, if the latest cached route is its route.
         let mut routed: Option<&MessageView<'_>> = None;
         let publishes = batch.publishes;
         for (index, publish) in publishes.iter().enumerate() {
             debug_assert!(
-                self.committing || publish.message.publisher == self.id,
+                is_commit || publish.message.publisher == self.caller.id,
                 "filled in by the adapter"
             );
             if batch.comes_after_refusal(index, publish.session) {
                 continue;
             }
             if let Some(claimed) = publish.user_id
-                && let Err(refusal) = self.check_user_id(claimed)
+                && let Err(refusal) = self.caller.permit_user_id(claimed)
             {
                 batch.refuse(index, refusal);
                 continue;
             }
-            if publish.transacted && !self.committing {
-                if let Err(refusal) = self.hold_publish(publish) {
+            if publish.transacted && !is_commit {
+                if let Err(refusal) = self.buffer(publish) {
                     batch.refuse(index, refusal);
                 }
                 continue;
             }
             taken += 1;
             let again = routed.is_some_and(|before| same_names(before, &publish.message));
-            let kept = self.place_publish(index, again, batch, scratch);
-            routed = kept.then_some(&publish.message);
+            routed = self.place_publish(index, again, batch, scratch).then_some(&publish.message);
         }
-        self.routes.end_counts();
+        self.publisher.routes.end_counts();
         taken
-    }
-
-    fn check_user_id(&self, claimed: &str) -> Result<(), Refusal> {
-        match self.user.as_deref() {
-            Some(user) if user == claimed || self.access.impersonates => Ok(()),
-            user => Err(self.refused(Refusal::UserId {
-                claimed: claimed.to_owned(),
-                user: user.unwrap_or_default().to_owned(),
-            })),
-        }
     }
 
     /// Place one publish. `again` says that the latest cached route is its route. Returns whether the latest
@@ -209,14 +234,14 @@ impl Connection {
         let (exchange, key) = (publish.message.exchange, publish.message.routing_key);
         let kept = match (publish.extra_keys, again) {
             (true, _) => None,
-            (false, true) => self.routes.latest(),
-            (false, false) => self.routes.find(&batch.topology, exchange, key),
+            (false, true) => self.publisher.routes.latest(),
+            (false, false) => self.publisher.routes.find(&batch.topology, exchange, key),
         };
         if let Some(route) = kept {
-            route.count(size_of(self.broker.readers(), &publish.message));
-            let begins = route.batch != self.batches;
+            route.count(counted_size(batch.caller.services.readers(), &publish.message));
+            let begins = route.batch != self.publisher.batches;
             if begins {
-                route.batch = self.batches;
+                route.batch = self.publisher.batches;
                 for (group, cell) in route.groups.iter_mut().zip(&route.cells) {
                     *group = scratch.batch.group(cell);
                 }
@@ -226,16 +251,16 @@ impl Connection {
             }
             let queues = route.cells.len();
             if begins {
-                self.routes.begin_count();
+                self.publisher.routes.begin_count();
             }
             match queues {
-                0 => batch.unroutable(index, self),
+                0 => batch.unroutable(index),
                 1 => {}
                 _ => batch.share_if_large(index),
             }
             return true;
         }
-        match self.find_queues(publish, batch, scratch) {
+        match find_queues(publish, batch, scratch) {
             Err(refusal) => {
                 batch.refuse(index, refusal);
                 false
@@ -248,236 +273,87 @@ impl Connection {
                 if cells.len() > 1 {
                     batch.share_if_large(index);
                 }
-                let figures = self.place_in_queues(index, &cells, batch, scratch);
+                let figures = place_in_queues(index, &cells, batch, scratch);
                 let (Some(memo), Some(figures)) = (memo, figures) else { return false };
-                self.routes.keep((exchange, key), memo, cells, figures);
+                self.publisher.routes.keep((exchange, key), memo, cells, figures);
                 true
             }
         }
     }
 
-    /// Place one publish in the groups of these queues, and count it at its exchange.
-    pub(crate) fn place_in_queues(
-        &self,
-        index: usize,
-        cells: &[Arc<QueueCell>],
-        batch: &mut Batch<'_, '_>,
-        scratch: &mut Scratch,
-    ) -> Option<Arc<ExchangeCounters>> {
-        let figures = self.count_message(&batch.publishes[index].message, !cells.is_empty());
-        for cell in cells {
-            let group = scratch.batch.group(cell);
-            scratch.batch.place(group, index);
+    /// Buffers a publish until its transaction ends.
+    pub(crate) fn buffer(&mut self, publish: &Publish<'_>) -> Result<(), Refusal> {
+        let caller = self.caller;
+        caller.permit_publish(publish)?;
+        // A publish that cannot be routed is refused now, and not at the commit.
+        caller.opened_host()?.topology().check_publish(publish.message.exchange)?;
+        if self.dispatcher.publish_in_branch(&mut Requester { caller, sessions: self.sessions }, publish)? {
+            return Ok(());
         }
-        if cells.is_empty() {
-            batch.unroutable(index, self);
-        }
-        figures
-    }
-
-    /// Count one message at its exchange.
-    pub(crate) fn count_message(
-        &self,
-        message: &MessageView<'_>,
-        reached: bool,
-    ) -> Option<Arc<ExchangeCounters>> {
-        let figures = self.host.as_ref()?.exchange_counters(message.exchange);
-        let bytes = size_of(self.broker.readers(), message);
-        figures.count(Volume { messages: 1, bytes }, reached);
-        Some(figures)
-    }
-
-    /// Find the queues of a publish by the topology.
-    pub(crate) fn find_queues(
-        &self,
-        publish: &Publish<'_>,
-        batch: &mut Batch<'_, '_>,
-        scratch: &mut Scratch,
-    ) -> Result<FoundQueues, Refusal> {
-        self.permit_publish(publish)?;
-        let message = &publish.message;
-        if message.exchange.is_empty()
-            && let Some(cell) = self.broker.replies().find(message.routing_key)
-        {
-            self.broker.counters().add(Counter::Replies, 1);
-            return Ok(FoundQueues { cells: vec![cell], memo: None, remembers: false });
-        }
-        let reader = self.broker.readers().of(message.origin);
-        let extra = if publish.extra_keys { reader.extra_keys(message.head, true) } else { Vec::new() };
-        let mut keys = vec![message.routing_key];
-        keys.extend(extra.iter().map(String::as_str));
-        let seed = self.broker.clock().seed();
-        let routable = Routable { keys: &keys, reader, head: message.head, seed };
-        scratch.targets.clear();
-        let mut route = || batch.topology.route(message.exchange, &routable, &mut scratch.targets);
-        let routed = if batch.steps < STEPS_AT_ONCE { route() } else { run_blocking(route) };
-        batch.steps += match &routed {
-            Ok(routed) => routed.steps,
-            Err(Refusal::TooMany { .. }) => STEPS_MAX,
-            Err(_) => 0,
-        };
-        let routed = routed?;
-        let mut cells: Vec<_> =
-            scratch.targets.queues().iter().filter_map(|id| batch.queues.get(id).cloned()).collect();
-        // The topology has a queue that the registry does not have yet, so this answer must not be cached.
-        let complete = cells.len() == scratch.targets.queues().len();
-        let internal = self.broker.internal_queue().get();
-        let internal =
-            internal.and_then(|queue| queue.for_message(self, message.exchange, message.routing_key));
-        // The internal queue has to hear of each message who sent it.
-        let memo = routed.memo.filter(|_| complete && internal.is_none());
-        cells.extend(internal);
-        Ok(FoundQueues { cells, memo, remembers: routed.remembers })
-    }
-
-    /// Enter each queue with its group.
-    fn enqueue_groups(&mut self, batch: &Batch<'_, '_>, scratch: &mut Scratch) {
-        scratch.batch.order();
-        let mut from = 0;
-        for at in 0..scratch.batch.groups.len() {
-            if scratch.batch.groups[at].cell.home.is_some() {
-                from += scratch.batch.groups[at].count as usize;
-                continue;
-            }
-            let (cell, to, mut entries) = batch.group_entries(&mut scratch.batch, at, from);
-            let taken = cell.enter(self.broker.queues(), scratch, batch.now, |q| {
-                q.queue.publish(&mut entries, &mut q.turn)
-            });
-            self.outpaces |= cell.is_behind();
-            let Scratch { batch: lists, effects, .. } = scratch;
-            match taken {
-                Ok(()) => {
-                    lists.refused.extend(effects.refused.iter().map(|at| lists.ordered[from + *at as usize]));
-                    if let Some(first) = effects.withheld {
-                        let to_delay = lists.ordered[from + first as usize..to].iter();
-                        lists.over_threshold.extend(to_delay.map(|at| (*at, Arc::clone(&cell))));
-                    }
-                    self.broker.counters().add(
-                        Counter::Enqueued,
-                        (to - from - effects.refused.len() - effects.ignored as usize) as u64,
-                    );
-                    self.broker.counters().add(Counter::Refused, effects.refused.len() as u64);
-                }
-                Err(_gone) => lists.missed.extend_from_slice(&lists.ordered[from..to]),
-            }
-            scratch.batch.entries = recycle(entries);
-            from = to;
+        let session = self.sessions.open(publish.session);
+        match session.branches.current() {
+            Some(branch) => caller.services.coordinator().hold_in_branch(branch, publish),
+            None => session.transaction.push(caller.services.runtime(), publish),
         }
     }
 
-    /// Route publishes again whose queues were all deleted between routing and entering. For relayed ones,
-    /// such a queue counts as deleted afterwards: a refusal could not reach their sessions.
+    /// Places the publishes to exchanges that number or retain messages. The returned lock must be held until
+    /// the batch is enqueued, so that queues receive the messages in sequence order.
     #[inline]
-    pub(crate) fn publish_missed(&mut self, batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
-        if !scratch.batch.missed.is_empty() && !self.is_forwarded() {
-            self.route_missed(batch, scratch);
+    pub(super) fn place_postponed<'b>(
+        &mut self,
+        batch: &mut Batch<'b, '_>,
+        scratch: &mut Scratch,
+    ) -> Option<LockedHistories<'b>> {
+        if batch.postponed.is_empty() {
+            return None;
         }
+        let host = batch.caller.host()?;
+        let mut histories = host.histories().lock();
+        batch.refresh(host);
+        let postponed = std::mem::take(&mut batch.postponed);
+        if !self.dispatcher.relay(self.sessions, &postponed, batch, scratch) {
+            postponed
+                .into_iter()
+                .for_each(|index| self.place_in_history(index, &mut histories, batch, scratch));
+            // Each queue receives the messages in the order in which they were published.
+            scratch.batch.assignments.sort_by_key(|assignment| assignment.publish);
+        }
+        Some(histories)
     }
 
     #[cold]
-    fn route_missed(&mut self, batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
-        for (index, cells) in self.route_again(batch, scratch) {
-            let mut reached = false;
-            for cell in cells {
-                if cell.home.is_some() {
-                    // This is too rare for a way of its own to other nodes: the publisher sends it again.
-                    scratch.batch.refused.push(index);
-                    reached = true;
-                }
-                let mut entries = [batch.entry(index)];
-                let taken = cell.enter(self.broker.queues(), scratch, batch.now, |q| {
-                    q.queue.publish(&mut entries, &mut q.turn)
-                });
-                reached |= taken.is_ok();
-                if taken.is_ok() && !scratch.effects.refused.is_empty() {
-                    scratch.batch.refused.push(index);
-                }
-                if taken.is_ok() && scratch.effects.withheld == Some(0) {
-                    scratch.batch.over_threshold.push((index, cell));
-                }
-            }
-            if !reached {
-                batch.unroutable(index as usize, self);
-            }
-        }
-    }
-
-    /// The missed publishes that reached no queue at all, each with its queues by the newest topology.
-    pub(crate) fn route_again(
-        &mut self,
+    fn place_in_history(
+        &self,
+        index: u32,
+        histories: &mut LockedHistories<'_>,
         batch: &mut Batch<'_, '_>,
         scratch: &mut Scratch,
-    ) -> Vec<(u32, Vec<Arc<QueueCell>>)> {
-        let missed = std::mem::take(&mut scratch.batch.missed);
-        let Some(fresh) = self.host.as_ref().map(|host| arc_swap::Guard::into_inner(host.topology())) else {
-            return Vec::new();
+    ) {
+        let publish = batch.publishes[index as usize];
+        let is_relayed = self.caller.role.is_forwarded() && !publish.transacted;
+        let mut found = find_queues(&publish, batch, scratch).map(|found| found.cells);
+        found.iter_mut().for_each(|cells| self.dispatcher.retain_existing(cells));
+        let cells = match found {
+            Ok(cells) if !(is_relayed && publish.mandatory && cells.is_empty()) => cells,
+            Err(refusal) if !is_relayed => return batch.refuse(index as usize, refusal),
+            // The topology has changed while the message was relayed. Only a nack can tell its publisher.
+            Ok(_) | Err(_) => return scratch.batch.refused.push(index),
         };
-        batch.topology = fresh;
-        batch.queues = arc_swap::Guard::into_inner(self.broker.queues().load());
-        let mut queues_left: BTreeMap<u32, usize> = missed.iter().map(|index| (*index, 0)).collect();
-        for placement in &scratch.batch.placements {
-            queues_left.entry(placement.publish).and_modify(|count| *count += 1);
+        if let Some(exchange) = batch.topology.exchange(publish.message.exchange) {
+            let (message, added) = histories.record(exchange, &batch.entry(index), batch.topology.version());
+            self.caller.services.runtime().memory_changed(added);
+            batch.replace_message(index, message);
         }
-        for index in &missed {
-            queues_left.entry(*index).and_modify(|count| *count -= 1);
+        if is_relayed {
+            // The publisher's node has counted the message.
+            for cell in &cells {
+                let group = scratch.batch.group(cell);
+                scratch.batch.place(group, index as usize);
+            }
+        } else {
+            place_in_queues(index as usize, &cells, batch, scratch);
         }
-        queues_left.retain(|_, count| *count == 0);
-        let mut routed = Vec::new();
-        for index in queues_left.into_keys() {
-            let publish = batch.publishes[index as usize];
-            match self.find_queues(&publish, batch, scratch) {
-                Err(refusal) => batch.refuse(index as usize, refusal),
-                Ok(found) => routed.push((index, found.cells)),
-            }
-        }
-        routed
-    }
-
-    /// Confirm publishes that ask for it, in ranges. Returns the confirms that have to wait.
-    fn confirm(&self, batch: &mut Batch<'_, '_>, lists: &mut BatchScratch) -> Vec<ConfirmsToDelay> {
-        lists.refused.sort_unstable();
-        lists.refused.dedup();
-        lists.sort_over_threshold();
-        let mut refused = lists.refused.iter().copied().peekable();
-        let mut to_delay = Vec::new();
-        let mut open: Option<(SessionId, u64, u64, bool)> = None;
-        let mut count = 0;
-        for (index, publish) in batch.publishes.iter().enumerate() {
-            let accepted = refused.next_if(|at| *at as usize == index).is_none();
-            let Some(number) = publish.confirm else { continue };
-            if batch.comes_after_refusal(index, publish.session) || lists.forwarded.get(index) == Some(&true)
-            {
-                continue;
-            }
-            count += u64::from(accepted);
-            if accepted && let Some(cells) = queues_to_wait_for(&lists.over_threshold, index, publish) {
-                add_confirm_to_delay(&mut to_delay, publish.session, number, cells);
-                continue;
-            }
-            match &mut open {
-                Some((session, _, to, same))
-                    if *session == publish.session && *to + 1 == number && *same == accepted =>
-                {
-                    *to = number;
-                }
-                _ => {
-                    batch.events.extend(open.map(confirmed));
-                    open = Some((publish.session, number, number, accepted));
-                }
-            }
-        }
-        batch.events.extend(open.map(confirmed));
-        self.broker.counters().add(Counter::Confirmed, if self.is_forwarded() { 0 } else { count });
-        to_delay
-    }
-}
-
-/// Bytes that a message counts at its exchange: its head and body, unless its protocol counts differently.
-#[inline]
-fn size_of(readers: &HeadReaders, message: &MessageView<'_>) -> u64 {
-    match message.origin {
-        Origin::Amqp091 | Origin::Amqp100 => (message.head.len() + message.body.len()) as u64,
-        Origin::Amqp010 => readers.amqp_0_10.size(message),
     }
 }
 
@@ -486,8 +362,4 @@ fn size_of(readers: &HeadReaders, message: &MessageView<'_>) -> u64 {
 #[inline]
 fn same_names(left: &MessageView<'_>, right: &MessageView<'_>) -> bool {
     std::ptr::eq(left.routing_key, right.routing_key) && std::ptr::eq(left.exchange, right.exchange)
-}
-
-fn confirmed((session, from, to, accepted): (SessionId, u64, u64, bool)) -> Event {
-    Event::Confirmed { session, from, to, accepted }
 }

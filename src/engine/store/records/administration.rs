@@ -5,6 +5,7 @@
 //! rebuild the current state from scratch, with many records per part.
 
 use crate::model::administered::{AdministeredChange, AdministeredState};
+use crate::model::encoding::encode_named;
 use crate::store::{ADMINISTERED, Store, kind};
 use fairlead_journal::{Need, Part, Rejected};
 use std::sync::atomic::Ordering;
@@ -15,8 +16,7 @@ const RECORDS_A_PART: usize = 1024;
 impl Store {
     /// Record a change that is about to come into force.
     pub(crate) fn record_administered(&self, record: &AdministeredChange) {
-        // This cannot fail: it is plain data of known types.
-        let Ok(payload) = rmp_serde::to_vec_named(record) else { return };
+        let payload = encode_named(record);
         let record = fairlead_journal::Record {
             stream: ADMINISTERED,
             kind: kind::ADMINISTERED,
@@ -31,7 +31,7 @@ impl Store {
 /// The parts of a checkpoint.
 pub(crate) fn parts(administered: &AdministeredState) -> Vec<Vec<u8>> {
     let records: Vec<AdministeredChange> = administered.records().collect();
-    records.chunks(RECORDS_A_PART).filter_map(|some| rmp_serde::to_vec_named(some).ok()).collect()
+    records.chunks(RECORDS_A_PART).map(encode_named).collect()
 }
 
 /// Decode a part of a checkpoint.

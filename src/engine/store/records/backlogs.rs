@@ -3,19 +3,17 @@
 //! They are in the catalogue stream, so that the time to live keeps running across restarts. A backlog is
 //! recorded while its queue is locked, so later messages are recorded after it.
 
-use super::catalogue::{CatalogueItem, outlives_restart};
-use crate::queue::Queues;
+use super::catalogue::CatalogueItem;
 use crate::store::Store;
-use crate::topology::virtual_host::VirtualHost;
+use fairlead_kernel::Time;
 use fairlead_kernel::queue::{Backlog, Queue};
 use fairlead_kernel::settings::Limits;
-use fairlead_kernel::topology::Topology;
-use fairlead_kernel::{QueueId, Time};
+use std::sync::Arc;
 
 impl Store {
-    pub(crate) fn record_backlog(&self, host: &VirtualHost, queue: &Queue, before: Option<Backlog>) {
+    pub(crate) fn record_backlog(&self, host: &Arc<str>, queue: &Queue, before: Option<Backlog>) {
         if queue.backlog() != before {
-            self.record_item(host.name(), &CatalogueItem::Backlog(queue.id(), queue.backlog()));
+            self.record_item(host, &CatalogueItem::Backlog(queue.id(), queue.backlog()));
         }
     }
 
@@ -25,17 +23,10 @@ impl Store {
         queue: &mut Queue,
         noted: Option<Backlog>,
         limits: &Limits,
-        host: &VirtualHost,
+        host: &Arc<str>,
         now: Time,
     ) {
         queue.resume(limits, noted, now);
         self.record_backlog(host, queue, noted);
     }
-}
-
-/// The backlogs of a virtual host's queues, for a checkpoint.
-pub(crate) fn backlogs_of(queues: &Queues, topology: &Topology) -> Vec<CatalogueItem> {
-    let kept = topology.queues().filter(|queue| outlives_restart(queue.settings()));
-    let backlog = |id: QueueId| queues.get(id)?.with_log(|queue, _| queue.backlog());
-    kept.filter_map(|queue| Some(CatalogueItem::Backlog(queue.id(), Some(backlog(queue.id())?)))).collect()
 }

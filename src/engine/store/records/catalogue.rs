@@ -3,6 +3,7 @@
 //! A topology change is recorded as its effects on durable objects, including side effects. Replay therefore
 //! needs no topology rules, which could depend on transient objects that no longer exist.
 
+use crate::model::encoding::encode_compact;
 use fairlead_kernel::QueueId;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::queue::Backlog;
@@ -256,7 +257,7 @@ fn ends(binding: &Binding) -> [Destination; 2] {
 fn key(binding: &Binding) -> Arc<[u8]> {
     let mut binding = binding.clone();
     binding.arguments.sort_by(|left, right| left.0.cmp(&right.0));
-    rmp_serde::to_vec(&binding).unwrap_or_default().into()
+    encode_compact(&binding).into()
 }
 
 #[cfg(test)]

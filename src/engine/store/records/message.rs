@@ -15,6 +15,7 @@
 //! bytes. Bit 3: the message is not persistent.
 
 use super::fields::{Fields, word};
+use crate::model::encoding::encode_named;
 use bytes::Bytes;
 use fairlead_journal::{Position, ReadError};
 use fairlead_kernel::command::NewEntry;
@@ -83,7 +84,7 @@ pub(crate) fn encode(
 
 /// This cannot fail: it is plain data of known types.
 fn encode_overlay(overlay: &Overlay) -> Vec<u8> {
-    rmp_serde::to_vec_named(overlay).unwrap_or_default()
+    encode_named(overlay)
 }
 
 /// A decoded record of a message.

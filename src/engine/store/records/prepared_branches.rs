@@ -8,7 +8,6 @@
 
 use super::catalogue::CatalogueItem;
 use crate::store::Store;
-use crate::transaction::distributed::BranchCell;
 use fairlead_kernel::branch::Xid;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -42,12 +41,11 @@ impl PreparedBranches {
 }
 
 impl Store {
-    /// Record that a branch is prepared in all its queues.
-    pub(crate) fn record_prepared(&self, cell: &BranchCell) {
-        let host = cell.host.name();
+    /// Records that a branch is prepared in all its queues.
+    pub(crate) fn record_prepared(&self, host: &Arc<str>, number: u64, xid: &Xid, owner: Option<&Arc<str>>) {
         let mut listed = self.prepared.0.lock();
-        self.record_item(host, &CatalogueItem::Prepared(cell.number, cell.xid.clone(), cell.owner.clone()));
-        listed.insert(cell.number, (Arc::clone(host), cell.xid.clone(), cell.owner.clone()));
+        self.record_item(host, &CatalogueItem::Prepared(number, xid.clone(), owner.cloned()));
+        listed.insert(number, (Arc::clone(host), xid.clone(), owner.cloned()));
     }
 
     /// Record that a prepared branch is committed.

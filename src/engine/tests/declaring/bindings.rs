@@ -68,7 +68,7 @@ fn a_binding_of_0_10_is_one_whatever_its_arguments() {
             let arguments = vec![("colour".to_owned(), Value::Text(colour.to_owned()))];
             client.ask(Request::BindKey(Binding { arguments, ..binding(exchange, "q", "k") })).unwrap();
         }
-        let there = broker.exchange_details("/", Some(exchange));
+        let there = broker.reports().exchange_details("/", Some(exchange));
         assert_eq!(there[0].bindings, 1, "{exchange}");
     }
 }

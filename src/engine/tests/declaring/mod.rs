@@ -4,6 +4,7 @@ pub(crate) mod bindings;
 pub(crate) mod owned;
 
 use super::*;
+use crate::session::declarations::Effect;
 use fairlead_kernel::refusal::BadBinding;
 use fairlead_kernel::settings::{Binding, ExchangeKind, ExchangeSettings, Limits};
 use fairlead_kernel::topology::TopologyCommand;
@@ -25,7 +26,7 @@ fn an_auto_delete_queue_goes_with_its_last_consumer() {
     assert!(exists(&mut client, "q"));
     client.ask(Request::Unsubscribe { consumer: second }).unwrap();
     assert!(!exists(&mut client, "q"));
-    assert_eq!(client.connection.host.as_ref().unwrap().topology().binding_count(), 0);
+    assert_eq!(client.connection.caller().host().unwrap().topology().binding_count(), 0);
 }
 
 #[test]
@@ -135,18 +136,21 @@ fn a_declaration_waits_until_a_queue_that_is_going_has_gone() {
     let (mut client, mut deleting) = (Client::new(&broker), Client::new(&broker));
     client.declare("q", QueueSettings::default()).unwrap();
     client.publish(&[publish("", "q", "x")]);
-    let host = broker.hosts().host("/").unwrap();
+    let host = broker.services().hosts().host("/").unwrap();
     let mut change = host.change();
     let old = delete_cell_only(&mut deleting, "q");
-    let settings = QueueSettings::default();
-    let wanted = Some(crate::queue::requests::QueueRequest { settings: &settings, lenient: false });
-    assert_eq!(client.connection.try_declare_queue("q", wanted, client.now), Ok(None));
-    assert_eq!(client.connection.try_declare_queue("q", None, client.now), Ok(None));
+    for settings in [Some(Box::default()), None] {
+        let (request, now) = (Request::DeclareQueue { name: "q".to_owned(), settings }, client.now);
+        assert_eq!(
+            client.connection.declarations().complete(ONE, &request, &Effect::Unchanged(Some(old)), now),
+            Ok(None)
+        );
+    }
     let declared = std::thread::scope(|scope| {
         let declaring = scope.spawn(|| client.declare("q", QueueSettings::default()));
         change.prepare(vec![TopologyCommand::DeleteQueue { id: old, name: "q".into() }]);
         change.publish();
-        broker.queues().registry().remove(old);
+        broker.services().queues().registry().remove(old);
         drop(change);
         declaring.join().unwrap()
     });

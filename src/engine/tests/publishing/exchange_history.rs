@@ -10,7 +10,11 @@ fn remembering(kind: ExchangeKind) -> ExchangeSettings {
 }
 
 fn with_exchange(kind: ExchangeKind) -> Client {
-    let mut client = Client::new(&broker());
+    with_exchange_on(&broker(), kind)
+}
+
+fn with_exchange_on(broker: &Arc<Broker>, kind: ExchangeKind) -> Client {
+    let mut client = Client::new(broker);
     declare(&mut client, kind);
     client
 }
@@ -85,11 +89,11 @@ fn a_new_binding_brings_the_last_message_that_it_matches() {
 #[test]
 fn what_an_exchange_remembers_goes_with_it() {
     let mut client = with_exchange(ExchangeKind::Fanout);
-    let used = client.connection.broker.runtime().memory().used();
+    let used = client.connection.caller().services().runtime().memory().used();
     client.publish(&[publish("e", "", "before")]);
-    assert!(client.connection.broker.runtime().memory().used() > used);
+    assert!(client.connection.caller().services().runtime().memory().used() > used);
     client.ask(Request::DeleteExchange { name: "e".to_owned(), if_unused: false }).unwrap();
-    assert_eq!(client.connection.broker.runtime().memory().used(), used);
+    assert_eq!(client.connection.caller().services().runtime().memory().used(), used);
     declare(&mut client, ExchangeKind::Fanout);
     bind(&mut client, "q", "");
     client.publish(&[publish("e", "", "after")]);
@@ -98,9 +102,9 @@ fn what_an_exchange_remembers_goes_with_it() {
 
 #[test]
 fn queues_of_several_publishers_have_the_messages_in_the_order_of_their_numbers() {
-    let mut client = with_exchange(ExchangeKind::Fanout);
+    let broker = broker();
+    let mut client = with_exchange_on(&broker, ExchangeKind::Fanout);
     bind(&mut client, "q", "");
-    let broker = Arc::clone(&client.connection.broker);
     std::thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {

@@ -3,8 +3,7 @@
 use super::super::administration::{permission, put_host, put_policy, put_user};
 use super::*;
 use crate::access::{Holder, Limit, Principal};
-use crate::administration::{Administration, Command, Outcome, Permission, TopicPermission};
-use crate::management::report::Source;
+use crate::administration::{Command, Outcome, Permission, TopicPermission};
 use crate::{Describer, Detail};
 use fairlead_auth::LoginFault;
 use std::io::IoSlice;
@@ -20,7 +19,7 @@ fn start(disk: &Disk) -> Opened {
 }
 
 fn administer(opened: &Opened, command: Command) -> Outcome {
-    opened.broker.administer(command, None).unwrap().outcome()
+    opened.broker.administer_now(command).unwrap().outcome()
 }
 
 fn in_orders(name: &str) -> Command {
@@ -40,11 +39,20 @@ fn set_limit(holder: Holder) -> Command {
 /// The administered state, in a few words.
 fn seen(opened: &Opened) -> String {
     let broker = &opened.broker;
-    let users: Vec<_> = broker.users().into_iter().map(|user| (user.name, user.tags)).collect();
-    let policies: Vec<_> = broker.policies().into_iter().map(|policy| policy.definition).collect();
-    let more =
-        (broker.topic_permissions(), broker.limits(), broker.may_use(&Principal::named("ann"), &"/".into()));
-    format!("{:?} {users:?} {:?} {policies:?} {more:?}", broker.virtual_hosts(), broker.permissions())
+    let users: Vec<_> =
+        broker.administration().users().into_iter().map(|user| (user.name, user.tags)).collect();
+    let policies: Vec<_> =
+        broker.administration().policies().into_iter().map(|policy| policy.definition).collect();
+    let more = (
+        broker.administration().topic_permissions(),
+        broker.administration().limits(),
+        broker.administration().may_use(&Principal::named("ann"), &"/".into()),
+    );
+    format!(
+        "{:?} {users:?} {:?} {policies:?} {more:?}",
+        broker.administration().virtual_hosts(),
+        broker.administration().permissions()
+    )
 }
 
 #[test]
@@ -78,9 +86,12 @@ fn what_administrators_made_is_there_after_a_crash_and_no_password_is_on_the_dis
     let check = |disk: &Disk| {
         let opened = start(disk);
         assert_eq!(seen(&opened), before);
-        assert!(opened.broker.log_in("ann", b"pa55word-of-ann", true).is_ok());
-        assert_eq!(opened.broker.log_in("ann", b"guest", true), Err(LoginFault::WrongSecret));
-        assert!(opened.broker.log_in("guest", b"guest", true).is_ok());
+        assert!(opened.broker.administration().log_in("ann", b"pa55word-of-ann", true).is_ok());
+        assert_eq!(
+            opened.broker.administration().log_in("ann", b"guest", true),
+            Err(LoginFault::WrongSecret)
+        );
+        assert!(opened.broker.administration().log_in("guest", b"guest", true).is_ok());
     };
     check(&disk.crash(1));
     assert!(opened.broker.checkpoint().unwrap());
@@ -100,10 +111,10 @@ fn a_guest_that_was_deleted_stays_so() {
     let mut opened = start(&disk);
     administer(&opened, Command::DeleteUser { name: "guest".to_owned() });
     sync(&mut opened);
-    assert!(start(&disk.crash(1)).broker.users().is_empty());
+    assert!(start(&disk.crash(1)).broker.administration().users().is_empty());
     opened.broker.checkpoint().unwrap();
     sync(&mut opened);
-    assert!(start(&disk.crash(2)).broker.users().is_empty());
+    assert!(start(&disk.crash(2)).broker.administration().users().is_empty());
 }
 
 #[test]
@@ -115,7 +126,7 @@ fn a_virtual_host_is_deleted_whole_or_not_at_all_wherever_a_crash_comes() {
         administer(&opened, in_orders(&format!("q{number}")));
     }
     let mut client = Client::new(&opened.broker);
-    client.connection.host = opened.broker.hosts().host("orders");
+    client.connection.enter_host(opened.broker.services().hosts().host("orders").unwrap(), client.now);
     let body = "x".repeat(20_000);
     for number in 0..20 {
         client.publish(&[persistent("", &format!("q{number}"), &body); 5]);
@@ -130,8 +141,8 @@ fn a_virtual_host_is_deleted_whole_or_not_at_all_wherever_a_crash_comes() {
             opened.writer.step();
         }
         let after = open(&disk.crash(seed));
-        let hosts = after.broker.virtual_hosts().len();
-        match (hosts, Source::queues(&*after.broker).iter().map(|queue| queue.ready).sum::<u64>()) {
+        let hosts = after.broker.administration().virtual_hosts().len();
+        match (hosts, after.broker.reports().queues().iter().map(|queue| queue.ready).sum::<u64>()) {
             (2, 100) => whole += 1,
             (1, 0) => gone += 1,
             other => panic!("seed {seed}: {other:?}"),
@@ -145,12 +156,12 @@ fn a_virtual_host_is_deleted_whole_or_not_at_all_wherever_a_crash_comes() {
     administer(&opened, put_host("orders"));
     administer(&opened, in_orders("q0"));
     let mut client = Client::new(&opened.broker);
-    client.connection.host = opened.broker.hosts().host("orders");
+    client.connection.enter_host(opened.broker.services().hosts().host("orders").unwrap(), client.now);
     client.publish(&[persistent("", "q0", "new")]);
     sync(&mut opened);
     for seed in 0..2 {
         let after = open(&filled.crash(seed));
-        let queues = Source::queues(&*after.broker);
+        let queues = after.broker.reports().queues();
         assert_eq!(queues.iter().map(|queue| (&*queue.name, queue.ready)).collect::<Vec<_>>(), [("q0", 1)]);
         opened.broker.checkpoint().unwrap();
         sync(&mut opened);
@@ -203,30 +214,33 @@ fn disk_with(segment: &[u8]) -> Disk {
 fn a_data_folder_of_format_2_opens_whole() {
     let opened = start(&disk_with(FORMAT_2));
     let broker = &opened.broker;
-    let hosts: Vec<_> = broker.virtual_hosts().into_iter().map(|it| (it.name, it.description)).collect();
+    let hosts: Vec<_> =
+        broker.administration().virtual_hosts().into_iter().map(|it| (it.name, it.description)).collect();
     assert_eq!(hosts, [("/".into(), String::new()), ("orders".into(), "of shops".to_owned())]);
-    let ann = broker.log_in("ann", b"1", true).unwrap();
+    let ann = broker.administration().log_in("ann", b"1", true).unwrap();
     assert_eq!(*ann.tags, ["monitoring".to_owned()]);
-    assert!(broker.log_in("bob", b"test12", true).is_ok());
-    assert_eq!(broker.users().len(), 2, "{:?}", broker.users());
+    assert!(broker.administration().log_in("bob", b"test12", true).is_ok());
+    assert_eq!(broker.administration().users().len(), 2, "{:?}", broker.administration().users());
     let permission =
         Permission { configure: "^a".into(), read: String::new(), ..permission("orders", "ann") };
-    assert_eq!(broker.permissions(), [permission]);
-    let may_use = |user| ["/", "orders"].map(|vhost| broker.may_use(&Principal::named(user), &vhost.into()));
+    assert_eq!(broker.administration().permissions(), [permission]);
+    let may_use = |user| {
+        ["/", "orders"].map(|vhost| broker.administration().may_use(&Principal::named(user), &vhost.into()))
+    };
     assert_eq!(may_use("ann"), [false, true], "permissions that were set hold");
     assert_eq!(may_use("bob"), [false, false], "his were taken away");
     // The record of a user as format 2 has it.
     let old = b"\x81\xa4User\x92\xa3cyd\x84\xa4tags\x90\xa4hash\xc0\xa9verifiers\xc0\xa8built_in\xc2";
-    broker.metadata().change_administered(|_, records| records.push(rmp_serde::from_slice(old).unwrap()));
+    broker.services().metadata().record(&[rmp_serde::from_slice(old).unwrap()]);
     assert_eq!(may_use("cyd"), [true, true], "who never had any keeps all");
     administer(&opened, Command::DeletePermission { vhost: "orders".into(), user: "ann".into() });
     assert_eq!(may_use("ann"), [false, false], "who loses the last one has none");
-    let policies = broker.policies();
+    let policies = broker.administration().policies();
     let limits =
         policies.iter().map(|policy| (&*policy.definition.name, policy.definition.limits.max_messages));
     assert_eq!(limits.collect::<Vec<_>>(), [("short", Some(5))]);
-    assert_eq!(Source::bindings(&**broker)[0].binding.key, "nyse.*");
-    let queues = Source::queues(&**broker);
+    assert_eq!(broker.reports().bindings()[0].binding.key, "nyse.*");
+    let queues = broker.reports().queues();
     assert_eq!(queues.iter().map(|queue| (&*queue.name, queue.ready)).collect::<Vec<_>>(), [("stocks", 2)]);
 }
 
@@ -244,7 +258,7 @@ fn a_data_folder_of_format_1_opens_whole_and_goes_on_in_the_next() {
     assert_eq!([format("0000000000000000.segment"), format("0000000000000001.segment")], [1, 4]);
     for opened in [open(&disk.crash(1)), open(&disk.killed())] {
         let mut opened = opened;
-        let hosts = opened.broker.virtual_hosts();
+        let hosts = opened.broker.administration().virtual_hosts();
         assert_eq!(hosts.iter().map(|host| &*host.name).collect::<Vec<_>>(), ["/", "new", "orders"]);
         let mut client = Client::new(&opened.broker);
         client.publish(&[publish("prices", "nyse.csco", "CSCO 21.01")]);

@@ -82,7 +82,7 @@ fn an_auto_delete_delay_begins_anew_at_a_start() {
         let opened = open(&disk.crash(7));
         let mut client = Client::new(&opened.broker);
         let there = |client: &Client| {
-            let host = client.connection.opened_host().unwrap();
+            let host = client.connection.caller().opened_host().unwrap();
             host.topology().queue("q").is_some()
         };
         if used {

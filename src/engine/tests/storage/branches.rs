@@ -104,7 +104,7 @@ fn a_branch_is_accounted_for_the_same_bytes_after_a_start() {
     client.settle(Outcome::Accepted, &got);
     client.branch("t", END).unwrap();
     assert_eq!(told(&mut opened, &mut client, "t", BranchStep::Prepare), Standing::Sound);
-    let bytes = |opened: &Opened| opened.broker.coordinator().branch_reports()[0].bytes;
+    let bytes = |opened: &Opened| opened.broker.services().coordinator().branch_reports()[0].bytes;
     let before = bytes(&opened);
     assert!(before > 0);
     assert_eq!(bytes(&open(&disk.crash(1))), before);

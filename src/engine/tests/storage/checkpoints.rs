@@ -2,7 +2,7 @@
 //! after it.
 
 use super::*;
-use crate::administration::{Administration, Command};
+use crate::administration::Command;
 use crate::tests::administration::{put_host, put_policy, put_user};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -18,7 +18,7 @@ fn interrupt(opened: &Opened) -> Arc<AtomicU64> {
 }
 
 fn queues(opened: &Opened) -> Vec<String> {
-    let reports = crate::management::report::Source::queues(&*opened.broker);
+    let reports = opened.broker.reports().queues();
     reports.iter().map(|queue| format!("{}{}", queue.vhost, queue.name)).collect()
 }
 
@@ -51,7 +51,7 @@ fn what_administrators_change_while_a_checkpoint_begins_is_so_after_a_crash() {
     let mut opened = open(&disk);
     let made = interrupt(&opened);
     let administer = |opened: &mut Opened, command| {
-        opened.broker.administer(command, None).unwrap();
+        opened.broker.administer_now(command).unwrap();
         sync(opened);
     };
     let settings = Box::new(durable());
@@ -60,11 +60,11 @@ fn what_administrators_change_while_a_checkpoint_begins_is_so_after_a_crash() {
         administer(&mut opened, command);
     }
     let after = open(&disk.crash(1));
-    assert_eq!((queues(&after), after.broker.users().len()), (vec!["oldq".to_owned()], 1));
+    assert_eq!((queues(&after), after.broker.administration().users().len()), (vec!["oldq".to_owned()], 1));
     administer(&mut opened, put_policy("short", 7));
-    assert_eq!(open(&disk.crash(2)).broker.policies().len(), 1);
+    assert_eq!(open(&disk.crash(2)).broker.administration().policies().len(), 1);
     administer(&mut opened, Command::DeleteVirtualHost { name: "old".to_owned() });
     let after = open(&disk.crash(3));
-    assert_eq!((queues(&after).len(), after.broker.virtual_hosts().len()), (0, 1));
+    assert_eq!((queues(&after).len(), after.broker.administration().virtual_hosts().len()), (0, 1));
     assert_eq!(made.load(Ordering::Relaxed), 5);
 }

@@ -1,6 +1,5 @@
 //! Tests on a simulated disk: low space, a full disk, and a write backlog.
 
-use crate::management::report::Source;
 use crate::runtime::counters::Counter;
 use crate::tests::*;
 use crate::{LOW_ON_DISK, Opened, Storage};
@@ -102,7 +101,7 @@ fn receive_all(opened: &Opened, client: &mut Client) -> Vec<Delivered> {
 }
 
 fn reasons(broker: &Broker) -> Vec<&'static str> {
-    broker.not_ready().iter().map(|reason| reason.reason).collect()
+    broker.reports().not_ready().iter().map(|reason| reason.reason).collect()
 }
 
 #[test]
@@ -120,7 +119,7 @@ fn little_room_stops_publishers_and_consumers_go_on_until_there_is_more() {
         opened.look();
     }
     assert_eq!((opened.broker.blocked(), reasons(&opened.broker)), (Some(LOW_ON_DISK), vec!["disk_alarm"]));
-    assert!(opened.broker.overview().disk_alarm);
+    assert!(opened.broker.reports().overview().disk_alarm);
     let (_, events) = client.receive();
     assert!(events.contains(&Event::Blocked { reason: LOW_ON_DISK }));
     assert_eq!(confirmed(&events), published, "there was room for all of them");
@@ -135,7 +134,7 @@ fn little_room_stops_publishers_and_consumers_go_on_until_there_is_more() {
     opened.look();
 
     // Room just above the mark is not enough, and room well above it is.
-    let journal = opened.broker.journal().unwrap();
+    let journal = opened.broker.reports().journal().unwrap();
     let more = journal.free_mark - journal.free_bytes;
     disk.set_capacity((2 << 20) + more + 1000);
     opened.look();
@@ -166,7 +165,7 @@ fn a_full_disk_confirms_nothing_loses_nothing_and_goes_on_when_there_is_room() {
     assert_eq!((opened.broker.blocked(), reasons(&opened.broker)), (Some(LOW_ON_DISK), vec!["disk_alarm"]));
     told += confirmed(&client.receive().1);
     assert!(told < published, "what is not on disk is not confirmed");
-    assert!(opened.broker.journal().unwrap().pending_bytes > 0);
+    assert!(opened.broker.reports().journal().unwrap().pending_bytes > 0);
 
     // Consumers get what is in memory, and their settlements are taken.
     let mut consumer = Client::new(&opened.broker);
@@ -187,7 +186,7 @@ fn a_full_disk_confirms_nothing_loses_nothing_and_goes_on_when_there_is_room() {
     let mut again = open(&disk.crash(7), options());
     let mut client = Client::new(&again.broker);
     assert_eq!(client.counts("q").0, published - 5);
-    let journal = again.broker.journal().unwrap();
+    let journal = again.broker.reports().journal().unwrap();
     assert!(journal.recovery_records >= published && journal.durable_position > 0, "{journal:?}");
     assert_eq!(journal.live_records, published - 5);
     let (fewer, syncs) = (journal.sync_seconds.below[0].1, journal.sync_seconds.count);
@@ -213,7 +212,7 @@ fn the_reserve_is_for_what_makes_room_and_consumers_end_the_alarm() {
         assert_eq!(opened.write(), Step::Idle);
         opened.look();
     }
-    assert_eq!(opened.broker.runtime().pressure().disk(), Space::Full);
+    assert_eq!(opened.broker.services().runtime().pressure().disk(), Space::Full);
     client.consume("q", acknowledging(None));
     // Messages that wait in the sockets of paused connections are all that can still come.
     publish_persistent(&mut client, published, 200);
@@ -257,20 +256,24 @@ fn a_connection_that_outpaces_the_disk_is_not_read_until_the_disk_has_caught_up(
     assert_eq!(other.connection.poll_caught_up(&mut context), Poll::Ready(()), "it makes nobody wait");
     other.publish(&[publish("", "q", "transient")]);
     assert_eq!(other.connection.poll_caught_up(&mut context), Poll::Ready(()), "nor does this");
-    assert_eq!(opened.broker.journal().unwrap().waiting_connections, 1);
+    assert_eq!(opened.broker.reports().journal().unwrap().waiting_connections, 1);
     assert_eq!(opened.broker.blocked(), None, "no client is told");
 
     assert!(matches!(opened.writer.step(), Step::Durable(_)));
     assert!(woken.0.load(std::sync::atomic::Ordering::Relaxed));
     opened.write();
     assert_eq!(client.connection.poll_caught_up(&mut context), Poll::Ready(()));
-    assert_eq!(opened.broker.journal().unwrap().waiting_connections, 0);
+    assert_eq!(opened.broker.reports().journal().unwrap().waiting_connections, 0);
     assert_eq!(opened.broker.counters().get(Counter::JournalWaits), 1);
 
     publish_persistent(&mut client, 60, 60);
     assert_eq!(client.connection.poll_caught_up(&mut context), Poll::Pending);
     drop(client);
-    assert_eq!(opened.broker.journal().unwrap().waiting_connections, 0, "who has gone waits no more");
+    assert_eq!(
+        opened.broker.reports().journal().unwrap().waiting_connections,
+        0,
+        "who has gone waits no more"
+    );
 }
 
 #[test]
@@ -286,19 +289,19 @@ fn dead_letters_of_many_that_expire_at_once_wait_for_the_disk() {
         opened.write();
     }
     client.receive();
-    let queue = client.connection.opened_host().unwrap().topology().queue("q").unwrap().id();
+    let queue = client.connection.caller().opened_host().unwrap().topology().queue("q").unwrap().id();
     let limits = Limits {
         message_ttl: Some(1000),
         dead_letter_exchange: Some(String::new()),
         dead_letter_key: Some("graves".to_owned()),
         ..Limits::default()
     };
-    opened.broker.queues().reconfigure(queue, &limits, client.now);
+    opened.broker.services().queues().reconfigure(queue, &limits, client.now);
     let mut now = client.now.after_milliseconds(1000);
     let mut rounds = 0;
     while client.counts_without_walking("graves").0 < MESSAGES {
         while opened.broker.run_due(now).is_some_and(|next| next <= now) || opened.broker.fetch_next(now) {}
-        let store = opened.broker.store().unwrap();
+        let store = opened.broker.services().store().unwrap();
         assert!(!store.is_behind(MESSAGES * BODY as u64 / 2), "too much waits for the disk");
         assert_eq!(opened.write(), Step::Idle);
         now = now.after_milliseconds(10);

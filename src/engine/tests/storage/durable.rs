@@ -1,10 +1,12 @@
 //! Tests that data is on disk before clients are notified. The tests step the journal's writer explicitly.
 
-use crate::management::report::{NotOnDisk, Source};
+use crate::operations::Operation;
+use crate::store::waiting_for_disk::NotOnDisk;
 use crate::tests::*;
 use crate::{Opened, Storage};
 use fairlead_journal::backend::simulated::Disk;
 use fairlead_journal::{Options, Step, Writer};
+use futures_lite::future::block_on;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
 
@@ -115,7 +117,7 @@ fn reports_have_recovered_messages_at_once() {
     client.publish(&[persistent("queue", 1)]);
     step(&mut writer);
     let (broker, _writer) = broker_on(Arc::new(disk.killed()));
-    let reports = crate::management::report::Source::queues(&*broker);
+    let reports = broker.reports().queues();
     assert_eq!(reports.iter().map(|queue| (queue.ready, queue.bytes)).collect::<Vec<_>>(), [(1, 4)]);
 }
 
@@ -161,14 +163,16 @@ fn management_is_told_of_a_purge_when_its_record_is_on_disk() {
     let mut client = client_with(&broker, &mut writer, &["queue"]);
     client.publish(&[persistent("queue", 1)]);
     step(&mut writer);
-    let mut purge = pin!(Source::purge(&*broker, "/", "queue").unwrap().on_disk());
+    let mut purge =
+        pin!(block_on(broker.operations().operate("/", "queue", &Operation::default())).unwrap().on_disk());
     assert_eq!(on_disk(&mut purge), None, "a restart would bring it back");
     step(&mut writer);
     assert_eq!(on_disk(&mut purge), Some(Ok(1)));
 
     client.publish(&[persistent("queue", 2)]);
     step(&mut writer);
-    let mut purge = pin!(Source::purge(&*broker, "/", "queue").unwrap().on_disk());
+    let mut purge =
+        pin!(block_on(broker.operations().operate("/", "queue", &Operation::default())).unwrap().on_disk());
     assert_eq!(on_disk(&mut purge), None);
     drop((client, writer, broker));
     assert_eq!(on_disk(&mut purge), Some(Err(NotOnDisk)), "nobody will ever know");

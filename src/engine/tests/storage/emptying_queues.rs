@@ -14,7 +14,7 @@ fn delete(client: &mut Client, name: &str) -> Option<Event> {
 
 fn there_is(client: &Client, queue: &str) -> bool {
     let connection: &Connection = &client.connection;
-    connection.opened_host().unwrap().topology().queue(queue).is_some()
+    connection.caller().opened_host().unwrap().topology().queue(queue).is_some()
 }
 
 /// A full queue `q`, whose alternate exchange leads to `heir`. A consumer holds its first messages.
@@ -40,7 +40,7 @@ fn testament(opened: &mut Opened) -> (Client, Vec<String>) {
 /// Finish everything that has begun.
 fn rest(opened: &mut Opened) {
     let now = opened.broker.clock().now();
-    while opened.broker.queues().emptying_queues().len() > 0 {
+    while opened.broker.services().queues().emptying_queues().len() > 0 {
         opened.broker.run_due(now);
         sync(opened);
     }
@@ -55,22 +55,22 @@ fn everything_goes_to_the_alternate_exchange_in_its_order_and_the_name_is_free_a
     assert_eq!(delete(&mut client, "q"), None, "it waits for the disk");
     assert!(!there_is(&client, "q"));
     assert!(
-        opened.broker.queues().emptying_queues().have_messages_for("/", "amq.fanout"),
+        opened.broker.services().queues().emptying_queues().have_messages_for("/", "amq.fanout"),
         "not all can be there yet"
     );
-    let used = opened.broker.runtime().memory().used();
+    let used = opened.broker.services().runtime().memory().used();
     assert!(used < 200_000, "{used} bytes are in memory of 1,500 messages");
     let mut other = Client::new(&opened.broker);
     declare(&mut opened, &mut other, "q");
     other.publish(&[persistent("", "q", "of the new queue")]);
     rest(&mut opened);
-    assert!(!opened.broker.queues().emptying_queues().have_messages_for("/", "amq.fanout"));
+    assert!(!opened.broker.services().queues().emptying_queues().have_messages_for("/", "amq.fanout"));
     assert!(drain(&mut opened, "heir") == bodies);
     assert_eq!(drain(&mut opened, "q"), ["of the new queue"]);
-    assert_eq!(opened.broker.queues().load().size(), 2);
+    assert_eq!(opened.broker.services().queues().load().size(), 2);
     sync(&mut opened);
     let opened = open(&disk.crash(1));
-    assert_eq!(opened.broker.queues().load().size(), 2);
+    assert_eq!(opened.broker.services().queues().load().size(), 2);
 }
 
 /// The bodies that exist, each with its number of copies.
@@ -111,13 +111,13 @@ fn a_crash_at_any_moment_of_emptying_loses_nothing() {
             break;
         }
     }
-    assert_eq!(opened.broker.queues().emptying_queues().len(), 0);
+    assert_eq!(opened.broker.services().queues().emptying_queues().len(), 0);
     assert!(moments.len() > 15, "{} moments", moments.len());
     for moment in moments {
         let mut opened = open(&moment);
         let client = Client::new(&opened.broker);
         undone += usize::from(there_is(&client, "q"));
-        half_done += opened.broker.queues().emptying_queues().len();
+        half_done += opened.broker.services().queues().emptying_queues().len();
         drop(client);
         let doubles: usize = found(&mut opened, &bodies).values().map(|times| times - 1).sum();
         assert!(doubles <= 1024, "{doubles} are there twice: more than can have been on their way");

@@ -156,7 +156,11 @@ fn a_queue_longer_than_its_memory_keeps_its_order_and_its_place_after_a_crash() 
         client.publish(&[persistent("", "q", body)]);
     }
     sync(&mut opened);
-    assert!(opened.broker.runtime().memory().used() < 120_000, "{}", opened.broker.runtime().memory().used());
+    assert!(
+        opened.broker.services().runtime().memory().used() < 120_000,
+        "{}",
+        opened.broker.services().runtime().memory().used()
+    );
     assert!(opened.broker.checkpoint().unwrap());
     sync(&mut opened);
     for body in ["behind", "the checkpoint"] {

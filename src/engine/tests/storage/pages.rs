@@ -11,7 +11,7 @@ fn a_queue_in_pages_is_drained_across_crashes_without_loss_or_doubles() {
     let mut opened = open(&disk);
     let mut client = Client::new(&opened.broker);
     let bodies = filled(&mut opened, &mut client, 3000);
-    let held = opened.broker.runtime().memory().used();
+    let held = opened.broker.services().runtime().memory().used();
     assert!(held < 60_000, "{held} bytes for what would be 144,000 of entries alone");
     let mut seen = 0;
     let window = ConsumerSettings { acknowledge: true, window: Some(40), ..ConsumerSettings::default() };
@@ -106,7 +106,7 @@ fn get_purge_and_delete_reach_what_is_in_pages() {
     ask(&mut opened, &mut client, request);
     maintain(&mut opened, &mut client.now);
     let opened = open(&disk.crash(2));
-    assert_eq!(opened.broker.queues().load().size(), 0);
+    assert_eq!(opened.broker.services().queues().load().size(), 0);
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn a_page_that_a_checkpoint_names_outlives_its_queue_until_the_next_checkpoint()
     for seed in 0..2 {
         disk = disk.crash(seed);
         opened = open(&disk);
-        assert_eq!(opened.broker.queues().load().size(), 0);
+        assert_eq!(opened.broker.services().queues().load().size(), 0);
         sync(&mut opened);
         opened.keeper.step().unwrap();
     }

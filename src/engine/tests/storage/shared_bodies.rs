@@ -1,7 +1,6 @@
 //! Tests of messages in several durable queues, whose body is on disk once.
 
 use super::*;
-use crate::management::report::Source;
 use fairlead_kernel::extensions::Extensions;
 use fairlead_kernel::queue::Volume;
 use fairlead_kernel::settings::Order;
@@ -52,12 +51,12 @@ fn a_body_is_written_once_for_all_queues_and_each_has_it_after_a_crash() {
     subscribe(&mut opened, &mut client, &queues);
     let mut bodies = bodies(20, 20_000);
     bodies.push("L".repeat(2_500_000));
-    let before = opened.broker.journal().unwrap().written_bytes;
+    let before = opened.broker.reports().journal().unwrap().written_bytes;
     for body in &bodies {
         client.publish(&[persistent("x", "", body)]);
         sync(&mut opened);
     }
-    let written = opened.broker.journal().unwrap().written_bytes - before;
+    let written = opened.broker.reports().journal().unwrap().written_bytes - before;
     let published: usize = bodies.iter().map(String::len).sum();
     assert!((written as usize) < published * 5 / 4, "{written} bytes are written for {published}");
     let mut disk = disk.crash(3);
@@ -75,7 +74,7 @@ fn a_body_is_written_once_for_all_queues_and_each_has_it_after_a_crash() {
     let mut opened = open(&disk);
     let mut now = opened.broker.clock().now();
     maintain(&mut opened, &mut now);
-    assert_eq!(opened.broker.journal().unwrap().live_records, 0, "all of it can go");
+    assert_eq!(opened.broker.reports().journal().unwrap().live_records, 0, "all of it can go");
 }
 
 #[test]
@@ -92,7 +91,7 @@ fn segments_go_although_some_queue_has_some_of_the_bodies() {
         client.publish(&publishes);
         sync(&mut opened);
     }
-    let held = opened.broker.runtime().memory().used();
+    let held = opened.broker.services().runtime().memory().used();
     assert!(held < 300_000, "{held} bytes for what would be 576,000 of entries alone");
     let mut left = Vec::new();
     for (round, queue) in queues.iter().enumerate() {
@@ -103,14 +102,14 @@ fn segments_go_although_some_queue_has_some_of_the_bodies() {
         disk = disk.crash(round as u64);
         opened = open(&disk);
     }
-    let used = opened.broker.journal().unwrap().used_bytes;
+    let used = opened.broker.reports().journal().unwrap().used_bytes;
     assert!(used <= 3 << 20, "{used} bytes are used: 20 MB went through, and 1 MB is left");
     for (queue, left) in queues.iter().zip(left) {
         assert!(drain(&mut opened, queue) == left, "{queue}");
     }
     let mut now = opened.broker.clock().now();
     maintain(&mut opened, &mut now);
-    assert_eq!(opened.broker.journal().unwrap().live_records, 0, "all of it can go");
+    assert_eq!(opened.broker.reports().journal().unwrap().live_records, 0, "all of it can go");
 }
 
 #[test]
@@ -121,10 +120,10 @@ fn a_transaction_to_several_queues_shares_bodies_too() {
     let queues = names(10);
     subscribe(&mut opened, &mut client, &queues);
     let body = "b".repeat(100_000);
-    let before = opened.broker.journal().unwrap().written_bytes;
+    let before = opened.broker.reports().journal().unwrap().written_bytes;
     client.publish(&[Publish { transacted: true, ..persistent("x", "", &body) }; 3]);
     ask(&mut opened, &mut client, Request::Commit { settlements: Vec::new() });
-    let written = opened.broker.journal().unwrap().written_bytes - before;
+    let written = opened.broker.reports().journal().unwrap().written_bytes - before;
     assert!(written < 330_000, "{written} bytes are written for 300,000");
     let mut opened = open(&disk.crash(4));
     for queue in &queues {
@@ -189,6 +188,7 @@ fn queues_of_all_kinds_have_the_same_messages_and_bytes_after_a_crash() {
     let depths = |opened: &Opened| -> Vec<Volume> {
         opened
             .broker
+            .services()
             .queues()
             .registry()
             .sorted_by_id()

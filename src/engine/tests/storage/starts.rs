@@ -73,7 +73,7 @@ fn after_a_restart_an_unused_queue_expires_and_a_used_one_does_not() {
     let open =
         |disk: &Disk| open_at(disk, declaring(DeclaredHost::default()), Clock::simulated(&hand, 1)).unwrap();
     let names = |opened: &Opened| {
-        let queues = crate::management::report::Source::queues(&*opened.broker);
+        let queues = opened.broker.reports().queues();
         queues.iter().map(|queue| queue.name.to_string()).collect::<Vec<_>>()
     };
     let mut opened = open(&disk);

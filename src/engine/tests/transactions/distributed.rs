@@ -70,9 +70,8 @@ fn moved() -> (Arc<Broker>, Client) {
 }
 
 fn memory_is_that_of_queues(broker: &Broker) {
-    let queues: u64 =
-        crate::management::report::Source::queues(broker).iter().map(|queue| queue.memory).sum();
-    assert_eq!(broker.runtime().memory().used(), queues);
+    let queues: u64 = broker.reports().queues().iter().map(|queue| queue.memory).sum();
+    assert_eq!(broker.services().runtime().memory().used(), queues);
 }
 
 #[test]
@@ -201,12 +200,12 @@ fn a_branch_that_takes_too_long_is_rolled_back_and_one_that_is_prepared_is_not()
     client.branch("nobody asks", START).unwrap();
     client.now = client.now.after(Duration::from_secs(60));
     broker.run_due(client.now);
-    assert_eq!(broker.coordinator().branches().counts(), (2, 1));
+    assert_eq!(broker.services().coordinator().branches().counts(), (2, 1));
     client.now = client.now.after(Duration::from_secs(3600));
     broker.run_due(client.now);
-    assert_eq!(broker.coordinator().branches().counts(), (1, 1), "it is not known for ever");
+    assert_eq!(broker.services().coordinator().branches().counts(), (1, 1), "it is not known for ever");
     assert_eq!(client.branch("prepared", COMMIT), Ok(Standing::Sound));
-    assert_eq!(broker.coordinator().branches().next(), None);
+    assert_eq!(broker.services().coordinator().branches().next(), None);
 }
 
 #[test]

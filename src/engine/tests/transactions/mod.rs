@@ -41,10 +41,7 @@ fn a_rollback_forgets_publishes() {
     client.publish(&[transacted("q", "y")]);
     client.ask(Request::CloseSession { end: SessionEnd::InOrder, unsettled: vec![] }).unwrap();
     assert_eq!(client.counts("q"), (0, 0));
-    assert_eq!(
-        broker.runtime().memory().used(),
-        crate::management::report::Source::queues(&*broker)[0].memory
-    );
+    assert_eq!(broker.services().runtime().memory().used(), broker.reports().queues()[0].memory);
 }
 
 #[test]

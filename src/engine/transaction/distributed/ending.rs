@@ -6,22 +6,20 @@ use crate::queue::TURN;
 use crate::queue::cell::QueueCell;
 use crate::queue::scratch::Scratch;
 use crate::runtime::counters::Counter;
-use crate::session::Connection;
 use crate::topology::virtual_host::VirtualHost;
 use crate::transaction::{Coordinator, EndingTransaction, PreparedParts};
+use fairlead_kernel::Time;
 use fairlead_kernel::branch::{Branch, BranchFault, Next, Standing, Xid};
 use fairlead_kernel::refusal::Refusal;
 use fairlead_kernel::session::Outcome;
-use fairlead_kernel::{SessionId, Time};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How long a rolled back branch is remembered, if its transaction manager does not ask for it.
 const KNOWN_FOR: Duration = Duration::from_secs(TIMEOUT_MOST as u64);
 
-/// The outcome of deliveries whose branch has failed.
-pub(super) const FAILED: Outcome = Outcome::Released { delivered: true };
+/// The outcome that requeues a delivery and counts it as failed.
+pub(crate) const FAILED: Outcome = Outcome::Released { delivered: true };
 
 impl BranchCell {
     /// Take the work of the branch, and the bytes that are counted for it.
@@ -36,90 +34,67 @@ impl BranchCell {
     }
 }
 
-impl Connection {
-    /// Prepare the branch: its queues get their parts, and this is recorded.
-    pub(super) fn prepare_branch(
-        &mut self,
-        session: SessionId,
+impl Coordinator {
+    /// Prepares a branch. `end` routes its work and passes the parts to the queues.
+    pub(crate) fn prepare_branch(
+        &self,
         cell: &Arc<BranchCell>,
         now: Time,
+        end: impl FnOnce(EndingTransaction<'_>) -> Result<PreparedParts, Refusal>,
     ) -> Result<Standing, Refusal> {
         let next = cell.state.lock().branch.prepare()?;
-        match next {
-            Next::Answer(standing) => return Ok(standing),
-            Next::Work => {}
+        if let Next::Answer(standing) = next {
+            return Ok(standing);
         }
-        let work = std::mem::take(&mut cell.state.lock().work);
-        match self.give_to_queues(session, cell, &work, true, now) {
-            Ok(prepared_parts) => {
-                let mut state = cell.state.lock();
-                state.prepared_parts = prepared_parts;
-                state.branch.prepared();
-                self.broker.coordinator().branches().set_deadline(cell, &mut state, None);
-                drop(state);
-                self.broker.counters().add(Counter::BranchesPrepared, 1);
-                Ok(Standing::Sound)
-            }
-            Err(refusal) => {
-                self.broker.coordinator().branch_refused(cell, work, &refusal, now);
-                Ok(Standing::RolledBack)
-            }
-        }
+        let Some(prepared_parts) = self.end_work(cell, true, now, end) else {
+            return Ok(Standing::RolledBack);
+        };
+        let mut state = cell.state.lock();
+        state.prepared_parts = prepared_parts;
+        state.branch.prepared();
+        self.branches.set_deadline(cell, &mut state, None);
+        self.runtime.counters().add(Counter::BranchesPrepared, 1);
+        Ok(Standing::Sound)
     }
 
-    /// Commit the branch, in one phase or as the second of two.
-    pub(super) fn commit_branch(
-        &mut self,
-        session: SessionId,
+    /// Commits a branch that is not prepared. `end` routes its work and commits the parts.
+    pub(crate) fn commit_in_one_phase(
+        &self,
         cell: &Arc<BranchCell>,
-        one_phase: bool,
         now: Time,
+        end: impl FnOnce(EndingTransaction<'_>) -> Result<PreparedParts, Refusal>,
     ) -> Result<Standing, Refusal> {
-        if !one_phase {
-            return self.broker.coordinator().commit_prepared(cell, now);
-        }
         let next = cell.state.lock().branch.commit(true)?;
         let standing = match next {
             Next::Answer(standing) => standing,
-            Next::Work => {
-                let work = std::mem::take(&mut cell.state.lock().work);
-                match self.give_to_queues(session, cell, &work, false, now) {
-                    Ok(prepared_parts) => {
-                        self.broker.coordinator().branch_committed(cell, &prepared_parts);
-                        Standing::Sound
-                    }
-                    Err(refusal) => {
-                        self.broker.coordinator().branch_refused(cell, work, &refusal, now);
-                        Standing::RolledBack
-                    }
-                }
-            }
+            Next::Work => self.end_work(cell, false, now, end).map_or(Standing::RolledBack, |parts| {
+                self.branch_committed(cell, &parts);
+                Standing::Sound
+            }),
         };
-        self.broker.coordinator().branches().forget(cell);
+        self.branches.forget(cell);
         Ok(standing)
     }
 
-    fn give_to_queues(
-        &mut self,
-        session: SessionId,
+    /// Passes the work of a branch to `end`. If that fails, it rolls the branch back and returns `None`.
+    fn end_work(
+        &self,
         cell: &Arc<BranchCell>,
-        work: &BranchWork,
         prepare: bool,
         now: Time,
-    ) -> Result<PreparedParts, Refusal> {
-        let ending = EndingTransaction {
+        end: impl FnOnce(EndingTransaction<'_>) -> Result<PreparedParts, Refusal>,
+    ) -> Option<PreparedParts> {
+        let work = std::mem::take(&mut cell.state.lock().work);
+        let (publishes, settlements) = (&work.waiting_publishes, work.accepted.clone());
+        let ended = end(EndingTransaction {
             number: cell.number,
-            session,
-            waiting_publishes: &work.waiting_publishes,
-            parts: work.accepted.clone(),
+            publishes,
+            settlements,
             prepared: prepare.then_some(cell),
-        };
-        // Returned messages are dropped. Their publisher may have gone.
-        self.end_transaction(ending, &mut Vec::new(), now)
+        });
+        ended.map_err(|refusal| self.branch_refused(cell, work, &refusal, now)).ok()
     }
-}
 
-impl Coordinator {
     /// Commit a prepared branch.
     ///
     /// # Errors
@@ -291,7 +266,7 @@ impl Coordinator {
             state.bytes = bytes;
             state.prepared_parts.cells = queues.into_iter().map(|(queue, _)| (queue.id(), queue)).collect();
         }
-        host.branches.bytes.fetch_add(bytes, Ordering::Relaxed);
+        host.branches().add_bytes(bytes);
         self.runtime.memory_changed(bytes as i64);
         Branches::insert(&mut self.branches.known.lock(), &cell);
     }

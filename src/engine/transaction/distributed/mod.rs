@@ -1,19 +1,19 @@
 //! Branches of distributed transactions, which hold the work of sessions until the transaction manager
 //! decides the outcome.
 //!
-//! A session starts or joins a branch ([`requests`]). Its publishes and accepted deliveries move from the
+//! A session starts or joins a branch ([`membership`]). Its publishes and accepted deliveries move from the
 //! session to the branch ([`work`]). Prepare passes all queues their parts and records the branch, commit
 //! applies the parts, and rollback returns the deliveries ([`ending`]). The timer task rolls back a branch
 //! that is not prepared in time. A prepared branch never times out and survives restarts.
 //! [`fairlead_kernel::branch`] defines the permitted operations in each state.
 
-mod ending;
-mod operator;
-mod requests;
-mod work;
+pub(crate) mod ending;
+pub(crate) mod membership;
+pub(crate) mod operator;
+pub(crate) mod work;
 
 use crate::topology::virtual_host::VirtualHost;
-use crate::transaction::{PreparedParts, SettlementsByQueue, WaitingPublish};
+use crate::transaction::{Coordinator, PreparedParts, SettlementsByQueue, WaitingPublish};
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::Time;
 use fairlead_kernel::branch::{Branch, BranchFault, Member, Xid};
@@ -21,30 +21,12 @@ use fairlead_kernel::refusal::{Bound, Refusal};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 /// Seconds until an open branch is rolled back, unless its client asks for another timeout.
 pub(crate) const TIMEOUT: u32 = 60;
 /// The longest timeout, in seconds. A rolled back branch is also remembered this long.
 pub(crate) const TIMEOUT_MOST: u32 = 3600;
-
-/// What branches take of a virtual host's limits.
-#[derive(Debug, Default)]
-pub(crate) struct BranchUsage {
-    count: AtomicU64,
-    bytes: AtomicU64,
-}
-
-impl BranchUsage {
-    /// Count `bytes` more, if the limit allows it.
-    fn take(&self, bytes: u64, limit: u64) -> Result<(), Refusal> {
-        if self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > limit {
-            self.bytes.fetch_sub(bytes, Ordering::Relaxed);
-            return Err(Refusal::TooMany { bound: Bound::BranchBytes, limit });
-        }
-        Ok(())
-    }
-}
 
 /// A branch as sessions, its transaction manager and the janitor share it.
 #[derive(Debug)]
@@ -123,6 +105,30 @@ impl BranchCell {
         self.state.lock().branch.takes_work()
     }
 
+    /// The timeout in seconds.
+    pub(crate) fn timeout(&self) -> u32 {
+        self.state.lock().timeout
+    }
+
+    /// Restarts the timeout. Zero seconds select the default.
+    pub(crate) fn set_timeout(
+        self: &Arc<Self>,
+        coordinator: &Coordinator,
+        seconds: u32,
+        now: Time,
+    ) -> Result<(), BranchFault> {
+        if seconds > TIMEOUT_MOST {
+            return Err(BranchFault::TimeoutTooLong { limit: TIMEOUT_MOST });
+        }
+        let mut state = self.state.lock();
+        state.timeout = if seconds == 0 { TIMEOUT } else { seconds };
+        let deadline = now.after(Duration::from_secs(state.timeout.into()));
+        if state.branch.takes_work() && coordinator.branches.set_deadline(self, &mut state, Some(deadline)) {
+            coordinator.runtime.janitor().wake();
+        }
+        Ok(())
+    }
+
     fn key(&self) -> BranchKey {
         (Arc::clone(self.host.name()), self.xid.clone())
     }
@@ -147,7 +153,7 @@ impl Branches {
         if known.contains_key(&cell.key()) {
             return Err(BranchFault::Known.into());
         }
-        if host.branches.count.load(Ordering::Relaxed) >= limit {
+        if host.branches().count() >= limit {
             return Err(Refusal::TooMany { bound: Bound::Branches, limit });
         }
         Branches::insert(&mut known, &cell);
@@ -155,7 +161,7 @@ impl Branches {
     }
 
     fn insert(known: &mut BTreeMap<BranchKey, Arc<BranchCell>>, cell: &Arc<BranchCell>) {
-        cell.host.branches.count.fetch_add(1, Ordering::Relaxed);
+        cell.host.branches().add_branch();
         known.insert(cell.key(), Arc::clone(cell));
     }
 
@@ -166,7 +172,7 @@ impl Branches {
         let key = cell.key();
         if known.get(&key).is_some_and(|found| Arc::ptr_eq(found, cell)) {
             known.remove(&key);
-            cell.host.branches.count.fetch_sub(1, Ordering::Relaxed);
+            cell.host.branches().remove_branch();
         }
     }
 

@@ -1,12 +1,25 @@
 //! Operator access to branches: reports, and manual completion of a branch whose transaction manager is lost.
 
 use super::BranchCell;
-use crate::management::report::{BranchEnded, BranchReport};
 use crate::store::recorded_position::with_recorded_position;
+use crate::store::waiting_for_disk::PendingWrite;
 use crate::transaction::Coordinator;
 use fairlead_kernel::branch::{BranchFault, Xid};
 use fairlead_kernel::{Refusal, Time};
 use std::sync::Arc;
+
+/// A prepared branch of a distributed transaction.
+#[derive(Clone, Debug)]
+pub struct BranchReport {
+    /// The virtual host.
+    pub vhost: Arc<str>,
+    /// The branch's id.
+    pub xid: Xid,
+    /// Queues that hold parts of the branch.
+    pub queues: Vec<Arc<str>>,
+    /// Bytes that are counted for the branch.
+    pub bytes: u64,
+}
 
 impl BranchCell {
     fn report(&self) -> BranchReport {
@@ -32,7 +45,7 @@ impl Coordinator {
         xid: &Xid,
         commit: bool,
         now: Time,
-    ) -> Result<BranchEnded, Refusal> {
+    ) -> Result<PendingWrite<()>, Refusal> {
         let host = self.hosts.host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
         let cell = self.branch(&host, xid)?;
         if !cell.state.lock().branch.is_prepared() {
@@ -43,7 +56,6 @@ impl Coordinator {
             false => self.roll_back_branch(&cell, fairlead_kernel::session::Outcome::Returned, now),
         });
         ended?;
-        let waits = recorded.zip(self.store.as_ref());
-        Ok(BranchEnded { on_disk: waits.map(|(position, store)| store.when_durable(position)) })
+        Ok(PendingWrite::new((), self.store.as_ref(), recorded))
     }
 }

@@ -1,0 +1,161 @@
+//! The cached permissions of one connection.
+//!
+//! A request is checked on arrival. A publish is checked when its route is looked up, and only permitted
+//! routes are cached, so there is no per-message cost. A consumer is checked when it starts and after each
+//! permission change.
+
+use super::check;
+use super::{EVERYTHING, NOTHING};
+use crate::access::AccessControl;
+use crate::model::access::{ADMINISTRATOR, Principal};
+use crate::runtime::janitor::NEVER;
+use crate::topology::virtual_host::VirtualHost;
+use fairlead_auth::needs::{Need, Right};
+use fairlead_auth::rights::Rights;
+use fairlead_kernel::{Refusal, Time};
+use std::sync::Arc;
+
+/// What a connection may do.
+#[derive(Clone, Debug)]
+pub(crate) struct Authorization {
+    /// `None` before the login, for the broker itself, and if authentication is disabled.
+    principal: Option<Principal>,
+    rights: Arc<Rights>,
+    /// Whether the user may publish with the `user-id` of another user.
+    impersonates: bool,
+    /// The metadata version from which `rights` were derived.
+    version: u64,
+    /// When the token expires.
+    expires: Time,
+    /// Whether the connection was told to close. It does not regain its rights.
+    is_revoked: bool,
+}
+
+impl Default for Authorization {
+    fn default() -> Authorization {
+        Authorization {
+            principal: None,
+            rights: Arc::clone(&EVERYTHING),
+            impersonates: false,
+            version: 0,
+            expires: NEVER,
+            is_revoked: false,
+        }
+    }
+}
+
+impl Authorization {
+    pub(crate) fn principal(&self) -> Option<&Principal> {
+        self.principal.as_ref()
+    }
+
+    /// Sets the user. The rights follow at the next [`Authorization::renew`].
+    pub(crate) fn set_principal(&mut self, principal: Option<Principal>) {
+        self.principal = principal;
+    }
+
+    /// Takes over the login of another connection, even after a revocation.
+    pub(crate) fn take_login_of(&mut self, other: &Authorization) {
+        self.principal.clone_from(&other.principal);
+        self.is_revoked = false;
+    }
+
+    #[inline]
+    pub(crate) fn allows_everything(&self) -> bool {
+        self.rights.allow_everything()
+    }
+
+    pub(crate) fn allows_any_key(&self, need: &Need<'_>) -> bool {
+        self.rights.allow_any_key(need)
+    }
+
+    /// Whether the user is an administrator, or is not restricted by any permission.
+    pub(crate) fn allows_operations(&self, access: &AccessControl) -> bool {
+        self.principal.as_ref().map_or(self.allows_everything(), |principal| {
+            access.has_tag(principal, ADMINISTRATOR)
+                || (self.allows_everything() && access.is_unrestricted(&principal.name) == Some(true))
+        })
+    }
+
+    pub(crate) fn impersonates(&self) -> bool {
+        self.impersonates
+    }
+
+    pub(crate) fn check(&self, host: Option<&VirtualHost>, needs: &[Need<'_>]) -> Result<(), Refusal> {
+        check(&self.rights, host, needs)
+    }
+
+    #[inline]
+    pub(crate) fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// When the token expires, or [`NEVER`].
+    #[inline]
+    pub(crate) fn expires(&self) -> Time {
+        self.expires
+    }
+
+    /// The user's current rights in a virtual host.
+    pub(crate) fn rights_in(
+        &self,
+        access: &AccessControl,
+        host: &VirtualHost,
+    ) -> Result<Arc<Rights>, Refusal> {
+        let Some(principal) = &self.principal else { return Ok(Arc::clone(&EVERYTHING)) };
+        access.rights(principal, host.name()).ok_or_else(|| Refusal::ForbiddenHost(host.name().to_string()))
+    }
+
+    /// Marks the rights as up to date, so that a change during [`Authorization::renew`] is noticed later.
+    /// Returns false if they are revoked.
+    pub(crate) fn begin_renewal(&mut self, access: &AccessControl) -> bool {
+        (self.version, self.expires) = (access.metadata.version(), NEVER);
+        !self.is_revoked
+    }
+
+    /// Looks up the rights again, and returns whether they have changed. `consumed` names the queues that the
+    /// connection must still be allowed to read. The error is the reason to close the connection.
+    pub(crate) fn renew<'q>(
+        &mut self,
+        access: &AccessControl,
+        host: &VirtualHost,
+        consumed: impl Iterator<Item = &'q str>,
+        now: Time,
+    ) -> Result<bool, String> {
+        let token = self.principal.as_ref().and_then(|principal| principal.token.as_ref());
+        self.expires = token.map_or(NEVER, |token| token.expires);
+        if now >= self.expires {
+            return Err("the token has expired".to_owned());
+        }
+        if token.is_some_and(|token| !access.logins.tokens().is_some_and(|it| it.trusts(token))) {
+            return Err("the token's issuer is no longer trusted".to_owned());
+        }
+        self.impersonates =
+            self.principal.as_ref().is_some_and(|principal| access.has_tag(principal, "impersonator"));
+        let rights = self.rights_in(access, host).map_err(|refusal| refusal.to_string())?;
+        if Arc::ptr_eq(&rights, &self.rights) {
+            return Ok(false);
+        }
+        let needs: Vec<Need<'_>> = consumed.map(|queue| Right::Read.queue(queue)).collect();
+        check(&rights, None, &needs).map_err(|refusal| refusal.to_string())?;
+        self.rights = rights;
+        Ok(true)
+    }
+
+    /// Takes the current rights of the user in `host`, or no rights without a virtual host.
+    pub(crate) fn act_as(
+        &mut self,
+        principal: Option<Principal>,
+        access: &AccessControl,
+        host: Option<&VirtualHost>,
+    ) {
+        self.principal = principal;
+        self.rights =
+            host.and_then(|host| self.rights_in(access, host).ok()).unwrap_or_else(|| Arc::clone(&NOTHING));
+    }
+
+    /// Removes all rights permanently.
+    pub(crate) fn revoke(&mut self) {
+        (self.rights, self.is_revoked, self.expires) = (Arc::clone(&NOTHING), true, NEVER);
+    }
+}

@@ -1,0 +1,132 @@
+//! Decisions about users and their permissions.
+
+use super::{DELETED, Decided, View, outcome, with_change};
+use crate::access::logins::{Logins, is_password};
+use crate::administration::Outcome;
+use crate::administration::check::{PERMISSIONS_MOST, Subject, USERS_MOST};
+use crate::administration::command::Command;
+use crate::administration::fault::{Fault, Thing};
+use crate::model::access::Permission;
+use crate::model::administered::{AdministeredChange, Grants, User};
+use fairlead_auth::scram::Verifiers;
+use fairlead_auth::{PasswordHash, Secret};
+use std::sync::Arc;
+
+/// What is stored of a password.
+pub(crate) struct Credentials {
+    hash: Option<PasswordHash>,
+    verifiers: Option<Arc<Verifiers>>,
+}
+
+impl Credentials {
+    /// The credentials for the secret in a command, if it has a valid one. This takes milliseconds, so it
+    /// precedes the decision and holds no lock.
+    pub(crate) fn for_command(command: &Command, logins: &Logins) -> Option<Credentials> {
+        let Command::PutUser { name, secret: Some(secret), .. } = command else { return None };
+        check_secret(name, secret).ok()?;
+        if let Some(user) = logins.administered_user(name).filter(|user| has_secret(user, secret)) {
+            return Some(Credentials { hash: user.hash, verifiers: user.verifiers.clone() });
+        }
+        Some(match secret {
+            Secret::Hash(PasswordHash::OF_NOTHING) => Credentials { hash: None, verifiers: None },
+            Secret::Hash(hash) => Credentials { hash: Some(*hash), verifiers: None },
+            Secret::Password(password) => {
+                Credentials { hash: None, verifiers: Some(logins.derive_verifiers(name, password)) }
+            }
+        })
+    }
+}
+
+fn check_secret(user: &str, secret: &Secret) -> Result<(), Fault> {
+    match secret {
+        Secret::Password(password) => Subject(Thing::User, user).check_password(password),
+        Secret::Hash(_) => Ok(()),
+    }
+}
+
+/// Whether the user has this password or hash. [`PasswordHash::OF_NOTHING`] stands for no password.
+pub(crate) fn has_secret(user: &User, secret: &Secret) -> bool {
+    match secret {
+        Secret::Hash(hash) => password_hash(user) == Some(*hash),
+        Secret::Password(password) => is_password(user, password),
+    }
+}
+
+/// `None` if the user has a password of which there is no hash in RabbitMQ's form.
+pub(crate) fn password_hash(user: &User) -> Option<PasswordHash> {
+    user.hash.or(user.verifiers.is_none().then_some(PasswordHash::OF_NOTHING))
+}
+
+fn check_not_configured(view: View<'_>, user: &str) -> Result<(), Fault> {
+    if view.settings.authentication.users.contains_key(user) {
+        return Err(Subject(Thing::User, user).belongs_to_configuration());
+    }
+    Ok(())
+}
+
+pub(super) fn put(
+    view: View<'_>,
+    name: &str,
+    (secret, credentials): (Option<&Secret>, Option<&Credentials>),
+    tags: Option<&[String]>,
+) -> Decided {
+    let subject = Subject(Thing::User, name);
+    subject.check_name()?;
+    subject.check_tags(tags.unwrap_or_default())?;
+    secret.map_or(Ok(()), |secret| check_secret(name, secret))?;
+    check_not_configured(view, name)?;
+    let before = view.state.user(view.settings, name).map(|user| &**user);
+    if before.is_none() && view.state.users.size() >= USERS_MOST {
+        return Err(subject.too_many(USERS_MOST));
+    }
+    let mut user = before.cloned().unwrap_or_else(|| User { restricted: true, ..User::default() });
+    if let Some(Credentials { hash, verifiers }) = credentials {
+        (user.hash, user.verifiers) = (*hash, verifiers.clone());
+    }
+    user.tags = tags.map_or(user.tags, Into::into);
+    let outcome = outcome(before, Some(&user));
+    Ok(with_change(
+        outcome,
+        AdministeredChange::User(name.into(), Arc::new(User { built_in: false, ..user })),
+    ))
+}
+
+pub(super) fn delete(view: View<'_>, name: &str) -> Decided {
+    check_not_configured(view, name)?;
+    view.check_user(name)?;
+    Ok((DELETED, vec![AdministeredChange::NoUser(name.into())]))
+}
+
+fn check_permissions_not_configured(view: View<'_>, user: &str) -> Result<(), Fault> {
+    if view.settings.access.permissions.contains_key(user) {
+        return Err(Subject(Thing::Permission, user).belongs_to_configuration());
+    }
+    Ok(())
+}
+
+pub(super) fn put_permission(view: View<'_>, permission: &Permission) -> Decided {
+    let Permission { vhost, user, configure, write, read } = permission;
+    let subject = Subject(Thing::Permission, user);
+    for (field, pattern) in [("configure", configure), ("write", write), ("read", read)] {
+        subject.check_pattern(field, pattern)?;
+    }
+    check_permissions_not_configured(view, user)?;
+    let key = (view.host(vhost)?, user.as_str().into());
+    view.check_user(user)?;
+    let grants = Arc::new(Grants { configure: configure.clone(), write: write.clone(), read: read.clone() });
+    match outcome(view.state.permissions.get(&key), Some(&grants)) {
+        Outcome::Made if view.state.permissions.size() >= PERMISSIONS_MOST => {
+            Err(subject.too_many(PERMISSIONS_MOST))
+        }
+        outcome => Ok(with_change(outcome, AdministeredChange::Permission(key.0, key.1, grants))),
+    }
+}
+
+pub(super) fn delete_permission(view: View<'_>, vhost: &str, user: &str) -> Decided {
+    check_permissions_not_configured(view, user)?;
+    let key = (vhost.into(), user.into());
+    if !view.state.permissions.contains_key(&key) {
+        return Err(Subject(Thing::Permission, user).not_found());
+    }
+    Ok((DELETED, vec![AdministeredChange::NoPermission(key.0, key.1)]))
+}

@@ -1,0 +1,173 @@
+//! A client connection's implementation of the session component's interface.
+
+use super::{Asked, Wait, reply_by_outbox, requests};
+use crate::cluster::PATIENCE;
+use crate::cluster::client::Client;
+use crate::cluster::client::mailbox::Outcome;
+use crate::cluster::client::visits::Visit;
+use crate::cluster::link::wire::{Record, ToGuest};
+use crate::queue::cell::QueueCell;
+use crate::queue::placement::OwnerNode;
+use crate::queue::scratch::{BatchScratch, Scratch};
+use crate::runtime::outbox::Outbox;
+use crate::session::caller::Caller;
+use crate::session::connection::Connection;
+use crate::session::dispatcher::{Dispatcher, Requester};
+use crate::session::publish::batch::Batch;
+use crate::session::table::SessionTable;
+use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::session::{Event, Publish, Request, SessionEnd, Unsettled};
+use fairlead_kernel::{ConnectionId, ConsumerId, Refusal, SessionId, Time};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+impl Dispatcher for Client {
+    fn for_outbox(&self, outbox: &Arc<Outbox>) -> Arc<dyn Dispatcher> {
+        Client::new(&self.cluster, outbox)
+    }
+
+    fn admit(&self, connection: ConnectionId) -> Result<(), Refusal> {
+        self.cluster.admit(connection)
+    }
+
+    fn execute(
+        &self,
+        connection: &mut Connection,
+        session: SessionId,
+        request: Request,
+        now: Time,
+    ) -> Option<Event> {
+        if self.is_waiting() {
+            self.state.lock().behind.push_back((session, request));
+            return None;
+        }
+        let asked = Asked { session, request, until: now.after(PATIENCE) };
+        if requests::follows_publishes(&asked.request)
+            && std::mem::take(&mut self.state.lock().has_relayed)
+            && self.ping_exchange_home()
+        {
+            return self.wait(asked, Wait::Relayed);
+        }
+        self.dispatch(connection, asked, now)
+    }
+
+    fn resume(&self, connection: &mut Connection, now: Time) {
+        let Some(outcome) = self.mailbox.take() else { return };
+        let Some((asked, wait)) = self.state.lock().waiting.take() else { return };
+        reply_by_outbox(connection, |connection| self.go_on(connection, asked, wait, outcome, now));
+        while !self.is_waiting() {
+            let Some((session, request)) = self.state.lock().behind.pop_front() else { break };
+            reply_by_outbox(connection, |connection| self.execute(connection, session, request, now));
+        }
+    }
+
+    fn end(&self, connection: &mut Connection, unsettled: &[Unsettled], end: SessionEnd, now: Time) -> bool {
+        let mut state = self.state.lock();
+        // A flush is answered only when the client reads.
+        let is_flush = |request: &Request| matches!(request, Request::Flush { .. });
+        state.behind.retain(|(_, request)| !is_flush(request));
+        let flushes = state.waiting.as_ref().is_some_and(|(asked, _)| is_flush(&asked.request));
+        drop(state);
+        if flushes {
+            self.mailbox.put(Outcome::Lost);
+        }
+        self.resume(connection, now);
+        if self.is_waiting() {
+            self.cluster.ending.lock().push((connection.take_over(), unsettled.to_vec(), end));
+            connection.caller().services().runtime().janitor().wake();
+            return false;
+        }
+        self.end_visits(connection.caller(), end);
+        if !connection.caller().role().is_forwarded() {
+            let exclusive = self.cluster.exclusive.lock().remove(&connection.id()).unwrap_or_default();
+            let cells = exclusive
+                .into_iter()
+                .filter_map(|id| connection.caller().services().queues().get(id))
+                .collect();
+            connection.declarations().set_exclusive(cells);
+        }
+        true
+    }
+
+    fn forward(&self, sessions: &mut SessionTable, batch: &mut Batch<'_, '_>, lists: &mut BatchScratch) {
+        self.forward_publishes(sessions, batch, lists);
+    }
+
+    fn relay(
+        &self,
+        sessions: &mut SessionTable,
+        indexes: &[u32],
+        batch: &mut Batch<'_, '_>,
+        scratch: &mut Scratch,
+    ) -> bool {
+        let Some((sequencer, host)) = self.cluster.nodes.load().exchange_home().zip(batch.caller.host())
+        else {
+            return false;
+        };
+        // Transacted publishes are routed only in their commit, which has no others.
+        if batch.publishes[indexes[0] as usize].transacted {
+            batch.refuse_all(&Refusal::SeveralNodes);
+        } else {
+            self.relay_publishes(sessions, (sequencer, host), indexes, batch, scratch);
+        }
+        true
+    }
+
+    fn retain_existing(&self, cells: &mut Vec<Arc<QueueCell>>) {
+        let nodes = self.cluster.nodes.load();
+        cells.retain(|cell| !nodes.has_gone(cell));
+    }
+
+    fn check_transaction(&self, publishes: usize, lists: &BatchScratch) -> Result<(), Refusal> {
+        let nodes = self.cluster.nodes.load();
+        if lists.groups.iter().any(|group| !group.cell.is_local() && !nodes.has_gone(&group.cell)) {
+            return Err(Refusal::SeveralNodes);
+        }
+        if publishes > 0 && nodes.is_cut_off() { Err(Unavailable::Majority.into()) } else { Ok(()) }
+    }
+
+    fn publish_in_branch(
+        &self,
+        requester: &mut Requester<'_>,
+        publish: &Publish<'_>,
+    ) -> Result<bool, Refusal> {
+        let (session, publishes) = (publish.session, std::slice::from_ref(publish));
+        if requester.sessions.branch_of(session).is_some_and(|branch| !branch.takes_work()) {
+            return Ok(false);
+        }
+        let Some(node) =
+            self.place_branch(requester, session, |caller| self.reached_by(caller, publishes))?
+        else {
+            return Ok(false);
+        };
+        self.send_transacted(requester, node, session, publishes).map(|()| true)
+    }
+
+    fn grant(&self, connection: ConnectionId, owner: OwnerNode, consumer: ConsumerId, bytes: u64) {
+        self.tell(connection, owner.node, ToGuest::Credit(consumer, bytes));
+    }
+
+    fn has_published(&self) -> bool {
+        !self.state.lock().published_to.is_empty()
+    }
+
+    fn poll_room(&self, connection: ConnectionId, context: &mut Context<'_>) -> Poll<()> {
+        let mut state = self.state.lock();
+        state.published_to.retain(|_, peer| !peer.has_room(connection, true, context.waker()));
+        let has_room = |visit: &Visit| visit.peer.has_room(connection, false, context.waker());
+        if state.published_to.is_empty() && state.visits.values().all(has_room) {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
+    }
+
+    fn begin_leaving(&self, connection: ConnectionId) {
+        for visit in self.state.lock().visits.values() {
+            visit.peer.send(Record::ToGuest(connection, ToGuest::Leave));
+        }
+    }
+
+    fn drop_consumers(&self, caller: &Caller) {
+        self.end_visits(caller, SessionEnd::InOrder);
+    }
+}

@@ -1,0 +1,145 @@
+//! Provides the other components with the implementations for a single broker or for a node. Only this module
+//! knows which of the two the broker is.
+
+use crate::administration::commit::{JournalLog, MetadataLog};
+use crate::cluster::client::Client;
+use crate::cluster::client::mailbox::Mailbox;
+use crate::cluster::link::calls::{Call, Returned};
+use crate::cluster::{Cluster, NodeSettings};
+use crate::management::details::GroupDetails;
+use crate::management::operations::{Operation, RemoteOperations};
+use crate::queue::cell::QueueCell;
+use crate::queue::placement::{NoRemoteQueues, OwnerNode, RemoteQueues};
+use crate::runtime::blocking::BoxFuture;
+use crate::services::Services;
+use crate::session::dispatcher::{Dispatcher, LocalDispatcher};
+use crate::store::recovery::RecoveredQueues;
+use fairlead_cluster_api::Application;
+use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::{Refusal, Time};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a reader waits for fresh statistics before it uses the last ones.
+const FIGURES_PATIENCE: Duration = Duration::from_millis(500);
+
+#[derive(Clone)]
+pub(crate) struct Clustering(Option<Arc<Cluster>>);
+
+impl Clustering {
+    pub(crate) fn single() -> Clustering {
+        Clustering(None)
+    }
+
+    pub(crate) fn node(settings: NodeSettings, recovered: RecoveredQueues) -> Clustering {
+        Clustering(Some(Arc::new(Cluster::new(settings, recovered))))
+    }
+
+    pub(crate) fn remote_queues(&self) -> Arc<dyn RemoteQueues> {
+        match &self.0 {
+            Some(cluster) => Arc::clone(cluster) as _,
+            None => Arc::new(NoRemoteQueues),
+        }
+    }
+
+    pub(crate) fn dispatcher(&self) -> Arc<dyn Dispatcher> {
+        match &self.0 {
+            Some(cluster) => Client::new(cluster, &Arc::default()),
+            None => Arc::new(LocalDispatcher),
+        }
+    }
+
+    pub(crate) fn metadata_log(&self, services: &Arc<Services>) -> Box<dyn MetadataLog> {
+        match self.with(services) {
+            Some(node) => Box::new(node),
+            None => Box::new(JournalLog(Arc::clone(services))),
+        }
+    }
+
+    pub(crate) fn application(&self, services: &Arc<Services>) -> Option<Arc<dyn Application>> {
+        Some(Arc::new(self.with(services)?))
+    }
+
+    fn with(&self, services: &Arc<Services>) -> Option<Node> {
+        Some(Node { services: Arc::clone(services), cluster: self.0.clone()? })
+    }
+
+    pub(crate) fn is_node(&self) -> bool {
+        self.0.is_some()
+    }
+
+    pub(crate) fn has_joined(&self) -> bool {
+        self.0.as_ref().is_none_or(|cluster| cluster.has_joined())
+    }
+
+    pub(crate) async fn joined(&self) {
+        if let Some(cluster) = &self.0 {
+            // The sender lives as long as the cluster, so this cannot fail.
+            let _ = cluster.joined.subscribe().wait_for(|joined| *joined).await;
+        }
+    }
+
+    /// Does the work that is due. Returns when to call again.
+    pub(crate) fn run_due(&self, services: &Services, now: Time) -> Option<Time> {
+        Some(self.0.as_ref()?.run_due(services, now))
+    }
+
+    pub(crate) fn end_run(&self, now: Time) {
+        if let Some(cluster) = &self.0 {
+            cluster.proposals.set_log(None);
+            cluster.end_connections(now);
+        }
+    }
+
+    pub(crate) fn map_hash(&self) -> Option<(u64, u64)> {
+        Some(self.0.as_ref()?.map.lock().hash())
+    }
+
+    pub(crate) async fn figures_caught_up(&self) {
+        let Some(nodes) = self.0.as_ref().map(|cluster| cluster.nodes.load_full()) else { return };
+        let calls: Vec<_> = nodes.peers.values().map(|peer| peer.call(Call::Figures)).collect();
+        let until = tokio::time::Instant::now() + FIGURES_PATIENCE;
+        for call in calls {
+            // If a node does not respond, its last statistics are used.
+            let _ = tokio::time::timeout_at(until, call).await;
+        }
+    }
+
+    /// Without a majority there is nothing to wait for.
+    pub(crate) async fn deletions_known(&self, now: Time) {
+        let Some(cluster) = self.0.as_ref().filter(|it| it.nodes.load().has_majority()) else { return };
+        let mailbox = Arc::new(Mailbox::default());
+        if cluster.proposals.wait_until_known(true, (Arc::clone(&mailbox), now.after_milliseconds(500))) {
+            mailbox.next().await;
+        }
+    }
+
+    async fn call(&self, owner: OwnerNode, call: Call) -> Result<Returned, Refusal> {
+        let peer = self.0.as_ref().ok_or(Unavailable::NotJoined)?.nodes.load().peer(owner.node)?;
+        peer.call(call).await
+    }
+}
+
+impl RemoteOperations for Clustering {
+    fn operate<'a>(
+        &'a self,
+        owner: OwnerNode,
+        queue: &'a QueueCell,
+        operation: &'a Operation,
+    ) -> BoxFuture<'a, Result<u64, Refusal>> {
+        let call = Call::Operate(queue.host.name().to_string(), queue.name.to_string(), operation.clone());
+        Box::pin(async move { Ok(self.call(owner, call).await?.messages) })
+    }
+
+    fn groups<'a>(&'a self, owner: OwnerNode, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>> {
+        let call = Call::Groups(queue.host.name().to_string(), queue.name.to_string());
+        Box::pin(async move { self.call(owner, call).await.ok()?.groups })
+    }
+}
+
+/// A cluster together with the components that it works on. The cluster cannot own them, because the queues
+/// own it.
+pub(crate) struct Node {
+    pub(super) services: Arc<Services>,
+    pub(super) cluster: Arc<Cluster>,
+}

@@ -1,0 +1,102 @@
+//! Runs checkpoints and compaction on the broker's state.
+
+use crate::model::administered::AdministeredState;
+use crate::queue::cell::QueueCell;
+use crate::queue::scratch::Scratch;
+use crate::services::Services;
+use crate::store::checkpoints::Maintenance;
+use crate::store::live_state::LiveState;
+use crate::store::queue_log::Log;
+use crate::store::records::catalogue::{CatalogueItem, durable_items, outlives_restart};
+use crate::topology::virtual_host::VirtualHost;
+use fairlead_kernel::queue::Queue;
+use fairlead_kernel::{QueueId, Time};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often the journal is checked for work that is due.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(crate) struct Running<'a>(&'a Services);
+
+/// `None` without a journal, and until the recovered queues are registered.
+pub(crate) fn maintenance(services: &Services) -> Option<Maintenance<'_, Running<'_>>> {
+    let store = services.store().filter(|_| services.queues().has_its_queues())?;
+    Some(Maintenance::new(store, Running(services)))
+}
+
+/// Maintains the journal until the storage is closed. This blocks its thread.
+pub(crate) fn serve_upkeep(services: &Services) {
+    while services.store().is_some() && !services.queues().read_requests().closed_within(CHECK_INTERVAL) {
+        while let Some(maintenance) = maintenance(services) {
+            let result = maintenance.maintain_storage(services.clock().now());
+            if !result
+                .inspect_err(|error| tracing::error!(%error, "journal maintenance failed"))
+                .unwrap_or(false)
+            {
+                break;
+            }
+        }
+    }
+}
+
+impl Running<'_> {
+    fn items_of(&self, host: &VirtualHost) -> Vec<CatalogueItem> {
+        let queues = self.0.queues();
+        // The topology is read first. A queue that is deleted meanwhile is then found among the emptying
+        // queues.
+        let topology = host.newest_topology();
+        let mut items = durable_items(&topology);
+        if !queues.remote().journal_is_complete() {
+            items.retain(|item| matches!(item, CatalogueItem::Queue(id, ..) if queues.get(*id).is_some_and(|cell| cell.is_local())));
+        }
+        for record in topology.queues().filter(|record| outlives_restart(record.settings())) {
+            let backlog = queues.get(record.id()).and_then(|cell| cell.with_log(|queue, _| queue.backlog()));
+            items.extend(backlog.map(|backlog| CatalogueItem::Backlog(record.id(), Some(backlog))));
+        }
+        let emptying = queues
+            .emptying_queues()
+            .in_host(host.name())
+            .into_iter()
+            .filter(|it| outlives_restart(&it.settings));
+        items
+            .extend(emptying.map(|it| {
+                CatalogueItem::EmptyingQueue(it.cell.id(), Arc::clone(&it.cell.name), it.settings)
+            }));
+        items
+    }
+}
+
+impl LiveState for Running<'_> {
+    type Queue = Arc<QueueCell>;
+
+    fn queues(&self) -> Vec<(QueueId, Self::Queue)> {
+        self.0.queues().registry().sorted_by_id().into_iter().map(|cell| (cell.id(), cell)).collect()
+    }
+
+    fn with_log<R>(&self, queue: &Self::Queue, access: impl FnOnce(&mut Queue, &mut Log) -> R) -> R {
+        queue.with_log(access)
+    }
+
+    fn step(&self, queue: &Self::Queue, now: Time, step: impl FnOnce(&mut Queue, &mut Log)) {
+        Scratch::with(|scratch| queue.enter(self.0.queues(), scratch, now, |q| step(q.queue, q.turn.log)));
+    }
+
+    fn next_numbers(&self) -> (u64, u64) {
+        (self.0.queues().registry().next_id().0, self.0.queues().next_transaction())
+    }
+
+    fn catalogue(&self) -> Vec<(Arc<str>, Vec<CatalogueItem>)> {
+        // A deleted virtual host is still listed for a moment after its deletion is recorded.
+        let hosts = self.0.hosts().load();
+        hosts
+            .values()
+            .filter(|host| !host.is_gone())
+            .map(|host| (Arc::clone(host.name()), self.items_of(host)))
+            .collect()
+    }
+
+    fn administered(&self) -> Arc<AdministeredState> {
+        Arc::clone(&self.0.metadata().load_newest())
+    }
+}

@@ -1,0 +1,5 @@
+//! The work on all components at startup, in the background and at shutdown.
+
+pub(crate) mod maintenance;
+pub(crate) mod shutdown;
+pub(crate) mod startup;

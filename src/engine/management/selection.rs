@@ -1,0 +1,319 @@
+//! Operations on selected messages of a queue: purge them, or move them to another queue or through an
+//! exchange.
+//!
+//! A move selects and reserves messages in one step of the source queue. It then publishes them, locking each
+//! target separately. Finally, the source drops the accepted messages and makes the rejected messages ready
+//! again. A crash during a move can leave a message in both queues. Messages that arrive after the move began
+//! are not moved, even if the move routes back to its source.
+
+use crate::management::details::GroupDetails;
+use crate::management::operations::{Operated, Operation};
+use crate::queue::cell::{LockedQueue, QueueCell};
+use crate::queue::leaving::{Cause, Leaving, Progress};
+use crate::queue::paging::ReadRequest;
+use crate::queue::scratch::Scratch;
+use crate::runtime::blocking::run_blocking;
+use crate::services::Services;
+use crate::store::recorded_position::with_recorded_position;
+use fairlead_kernel::command::{DropReason, NewEntry};
+use fairlead_kernel::message::Message;
+use fairlead_kernel::queue::Moving;
+use fairlead_kernel::refusal::Resource;
+use fairlead_kernel::settings::Destination;
+use fairlead_kernel::{MessageView, Refusal, Sequence, Time};
+use std::sync::Arc;
+
+/// Most messages that one step picks.
+const STEP: u64 = 256;
+/// A move ends early when this many bytes of it wait for other nodes.
+const LEAVING_MOST: u64 = 64 << 20;
+
+/// The target of a move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum MoveTo<'a> {
+    /// A queue.
+    Queue(&'a str),
+    /// The queues to which an exchange sends each message by its own keys. It is fine if there are none.
+    Exchange(&'a str),
+}
+
+/// The messages that an operation is about.
+struct Selection<'a> {
+    /// The most messages to take; `None` takes all.
+    most: Option<u64>,
+    /// Says which messages to take.
+    picks: &'a dyn Fn(&MessageView<'_>) -> bool,
+    /// Changes each message on its way.
+    rewrite: &'a dyn Fn(Arc<Message>) -> Arc<Message>,
+}
+
+/// A walk over the messages that are in a queue when it begins.
+struct Walk<'a> {
+    cell: Arc<QueueCell>,
+    selection: &'a Selection<'a>,
+    now: Time,
+    /// The next sequence to look at; `None` at the end.
+    from: Option<Sequence>,
+    /// The first sequence that came after the walk began.
+    mark: Option<Sequence>,
+    left: u64,
+    /// The position that was read from disk last. If it is needed again, reading it did not help.
+    read: Option<u64>,
+}
+
+impl<'a> Walk<'a> {
+    fn new(cell: Arc<QueueCell>, selection: &'a Selection<'a>, now: Time) -> Walk<'a> {
+        let left = selection.most.unwrap_or(u64::MAX);
+        Walk { cell, selection, now, from: Some(Sequence(0)), mark: None, left, read: None }
+    }
+
+    /// Let `take` have the next messages; it returns how many it took. Returns `None` at the end.
+    fn step<R>(
+        &mut self,
+        services: &Services,
+        take: impl FnOnce(&mut LockedQueue<'_>, &[Sequence]) -> (R, u64),
+    ) -> Option<R> {
+        let from = self.from.filter(|_| self.left > 0)?;
+        let Walk { cell, selection, mark, now, .. } = self;
+        let mut budget = self.left.min(STEP);
+        let (taken, next, read_request) = services.queues().step(cell, *now, |q| {
+            let mark = *mark.get_or_insert(q.queue.next_sequence());
+            let (mut picked, mut next) = q.queue.select(from, |message| {
+                let wanted = budget > 0 && (selection.picks)(message);
+                budget -= u64::from(wanted);
+                wanted
+            });
+            picked.retain(|sequence| *sequence < mark);
+            if budget == 0 {
+                // Messages after the last picked one were looked at, but not taken.
+                next = picked.last().map(|last| Sequence(last.0 + 1));
+            }
+            let taken = take(q, &picked);
+            let read_request = q.queue.next_fetch().map(|fetch| ReadRequest::Messages(vec![fetch]));
+            let read_request = read_request.or_else(|| q.queue.next_page().map(ReadRequest::Page));
+            (taken, next.filter(|next| *next < mark), read_request.filter(|_| picked.is_empty()))
+        });
+
+        let (result, count) = taken;
+        self.left -= count.min(self.left);
+        self.from = next;
+        if let (None, Some(read_request), Some(pager)) = (next, read_request, services.queues().pager()) {
+            let which = match &read_request {
+                ReadRequest::Messages(fetches) => fetches.first().map(|fetch| fetch.position),
+                ReadRequest::Page(page) => Some(*page),
+            };
+            if which != self.read {
+                // The other messages are only on disk. They are read, and looked at again.
+                pager.read_for_queue(&self.cell, &read_request, self.now);
+                (self.from, self.read) = (Some(from), which);
+            }
+        }
+        Some(result)
+    }
+}
+
+/// Executes operations on the queues of this node.
+pub(crate) struct LocalOperations<'a>(pub(crate) &'a Services);
+
+impl LocalOperations<'_> {
+    pub(crate) fn operate(
+        &self,
+        vhost: &str,
+        queue: &str,
+        operation: &Operation,
+    ) -> Result<Operated, Refusal> {
+        let Operation { most, header, to } = operation;
+        let picks = |message: &MessageView<'_>| {
+            header.as_ref().is_none_or(|(name, value)| {
+                self.0
+                    .readers()
+                    .of(message.origin)
+                    .header(message.head, name)
+                    .is_some_and(|found| found.means_same(value))
+            })
+        };
+        let without_trace =
+            |message: Arc<Message>| match self.0.readers().of(message.origin).without_trace(&message.head) {
+                Some(head) => Arc::new(Message { head: head.into(), ..Arc::unwrap_or_clone(message) }),
+                None => message,
+            };
+        let selection = Selection { most: *most, picks: &picks, rewrite: &|message| message };
+        match to {
+            None if most.is_none() && header.is_none() => {
+                let cell = self.find_queue(vhost, queue)?;
+                Ok(self.run(|| self.0.queues().purge_cell(&cell, self.0.clock().now())))
+            }
+            None => self.purge_selected(vhost, queue, &selection),
+            Some(Destination::Queue(name)) => {
+                self.move_selected(vhost, queue, MoveTo::Queue(name), &selection)
+            }
+            Some(Destination::Exchange(name)) => self.move_selected(
+                vhost,
+                queue,
+                MoveTo::Exchange(name),
+                &Selection { rewrite: &without_trace, ..selection },
+            ),
+        }
+    }
+
+    pub(super) fn find_queue(&self, vhost: &str, queue: &str) -> Result<Arc<QueueCell>, Refusal> {
+        let missing = || Refusal::NotFound(Resource::Queue, queue.to_owned());
+        let host = self.0.hosts().host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
+        let id = host.topology().queue(queue).map(|record| record.id()).ok_or_else(missing)?;
+        self.0.queues().get(id).ok_or_else(missing)
+    }
+
+    /// Drop chosen ready messages of a queue, oldest first.
+    fn purge_selected(
+        &self,
+        vhost: &str,
+        queue: &str,
+        selection: &Selection<'_>,
+    ) -> Result<Operated, Refusal> {
+        let mut walk = Walk::new(self.find_queue(vhost, queue)?, selection, self.0.clock().now());
+        let purge = || {
+            let mut purged = 0;
+            while let Some(count) = walk.step(self.0, |q, picked| {
+                // A queue that is gone has no messages.
+                let count = q.queue.purge_selected(picked, &mut q.turn).unwrap_or(0);
+                (count, count)
+            }) {
+                purged += count;
+            }
+            purged
+        };
+        Ok(self.run(purge))
+    }
+
+    /// Move chosen ready messages of a queue, oldest first. The move ends early if a target refuses a
+    /// message.
+    fn move_selected(
+        &self,
+        vhost: &str,
+        queue: &str,
+        to: MoveTo<'_>,
+        selection: &Selection<'_>,
+    ) -> Result<Operated, Refusal> {
+        let source = self.find_queue(vhost, queue)?;
+        match to {
+            MoveTo::Queue(name) => drop(self.find_queue(vhost, name)?),
+            MoveTo::Exchange(name) => {
+                if source.host.topology().exchange(name).is_none() {
+                    return Err(Refusal::NotFound(Resource::Exchange, name.to_owned()));
+                }
+            }
+        }
+        let now = self.0.clock().now();
+        let mut walk = Walk::new(Arc::clone(&source), selection, now);
+        let move_all = || {
+            let mut moved = 0;
+            while let Some(moving) = walk.step(self.0, |q, picked| {
+                let moving = q.queue.move_out(picked, &mut q.turn).unwrap_or_default();
+                let count = moving.len() as u64;
+                (moving, count)
+            }) {
+                let sent = self.publish_moving(&source, &moving, to, selection, now);
+                moved += sent as u64;
+                let is_ahead = self.0.queues().remote().confirms_later()
+                    && source.with_log(|queue, _| queue.leaving().bytes > LEAVING_MOST);
+                if sent < moving.len() || is_ahead {
+                    break;
+                }
+            }
+            moved
+        };
+        Ok(self.run(move_all))
+    }
+
+    /// Publish messages that are moving. Returns how many were taken before one was refused.
+    fn publish_moving(
+        &self,
+        source: &Arc<QueueCell>,
+        moving: &[Moving],
+        to: MoveTo<'_>,
+        selection: &Selection<'_>,
+        now: Time,
+    ) -> usize {
+        Scratch::with(|scratch| {
+            let mut arrived = Vec::new();
+            let taken = moving.iter().position(|one| {
+                let message = (selection.rewrite)(Arc::clone(&one.message));
+                let published = self.publish_one(source, (&message, one), to, scratch, now);
+                arrived.extend((published == Some(true)).then_some(one.sequence));
+                published.is_none()
+            });
+            let (gone, kept) = moving.split_at(taken.unwrap_or(moving.len()));
+            let kept: Vec<_> = kept.iter().map(|one| one.sequence).collect();
+            source.enter(self.0.queues(), scratch, now, |q| {
+                // A source that is gone has no messages to keep.
+                let _ = q.queue.departed(&arrived, DropReason::Moved, &mut q.turn);
+                let _ = q.queue.stay(&kept, &mut q.turn);
+            });
+            self.0.queues().follow_up(scratch, now);
+            gone.len()
+        })
+    }
+
+    /// Publish one message. Returns `None` if a target has refused it, and false if it is on its way to another
+    /// node: then the source drops it later.
+    fn publish_one(
+        &self,
+        source: &Arc<QueueCell>,
+        (message, one): (&Arc<Message>, &Moving),
+        to: MoveTo<'_>,
+        scratch: &mut Scratch,
+        now: Time,
+    ) -> Option<bool> {
+        let cells: Vec<Arc<QueueCell>> = match to {
+            MoveTo::Queue(name) => self.find_queue(source.host.name(), name).into_iter().collect(),
+            MoveTo::Exchange(name) => self.0.queues().queues_reached_internally(
+                &source.host.topology(),
+                name,
+                message,
+                &[],
+                scratch,
+            ),
+        };
+        let priority = match to {
+            MoveTo::Queue(_) => one.priority,
+            MoveTo::Exchange(_) => self.0.readers().of(message.origin).priority(&message.head),
+        };
+        let entry = NewEntry { message: Message::view(message), expires: one.expires, priority };
+        let taken = cells.iter().all(|cell| {
+            let entered =
+                cell.enter(self.0.queues(), scratch, now, |q| q.queue.publish(&mut [entry], &mut q.turn));
+            entered.is_err() || scratch.effects.refused.is_empty()
+        });
+        taken.then(|| {
+            let leaving =
+                Leaving { sequence: one.sequence, cause: Cause::Move, progress: Progress::default() };
+            !self.0.queues().depart(&cells, &entry, Some((Arc::clone(source), leaving)), now)
+        })
+    }
+
+    pub(crate) fn groups(&self, vhost: &str, queue: &str) -> Option<GroupDetails> {
+        let id = self.0.hosts().host(vhost)?.topology().queue(queue)?.id();
+        let cell = self.0.queues().get(id)?;
+        let now = self.0.clock().now();
+        let mut look: Option<GroupDetails> = None;
+        let mut from = Some(Sequence(0));
+        while let Some(next) = from {
+            // Other tasks can use the queue between two steps.
+            from = self.0.queues().step(&cell, now, |q| {
+                let header = q.queue.group_header()?;
+                let look = look.get_or_insert_with(|| GroupDetails {
+                    header: header.to_owned(),
+                    ..GroupDetails::default()
+                });
+                q.queue.count_groups(next, &mut look.groups)
+            });
+        }
+        look
+    }
+
+    /// Runs blocking work that returns a number of messages.
+    fn run(&self, work: impl FnOnce() -> u64) -> Operated {
+        let (messages, recorded) = run_blocking(|| with_recorded_position(work));
+        Operated::new(messages, self.0.store(), recorded)
+    }
+}

@@ -1,0 +1,206 @@
+//! Loads messages that are only in the journal back into their queues.
+//!
+//! A queue step requests its next messages, and the requests are queued here. A blocking thread reads the
+//! messages and passes them to the queue, which delivers them. Unreadable messages are lost, and the loss is
+//! logged.
+
+use crate::queue::Queues;
+use crate::queue::cell::{LockedQueue, QueueCell};
+use crate::queue::scratch::Scratch;
+use crate::runtime::counters::Counter;
+use crate::store::Store;
+use fairlead_kernel::Time;
+use fairlead_kernel::effect::Fetch;
+use parking_lot::{Condvar, Mutex};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Requests of queues for messages on disk.
+#[derive(Debug, Default)]
+pub(crate) struct ReadRequests {
+    /// Rank: leaf.
+    waiting: Mutex<WaitingReads>,
+    added: Condvar,
+    closing: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct WaitingReads {
+    requests: VecDeque<(Arc<QueueCell>, ReadRequest)>,
+    closed: bool,
+}
+
+/// What a queue wants to have read.
+#[derive(Debug)]
+pub(crate) enum ReadRequest {
+    /// These messages.
+    Messages(Vec<Fetch>),
+    /// The entries in that page.
+    Page(u64),
+}
+
+impl ReadRequests {
+    /// Add a request. This has no effect once the store is closed, because nobody reads any more.
+    pub(crate) fn add(&self, cell: Arc<QueueCell>, read_request: ReadRequest) {
+        let mut waiting = self.waiting.lock();
+        if !waiting.closed {
+            waiting.requests.push_back((cell, read_request));
+            self.added.notify_one();
+        }
+    }
+
+    /// Refuse requests from now on, and drop those that wait.
+    pub(crate) fn close(&self) {
+        let requests = {
+            let mut waiting = self.waiting.lock();
+            waiting.closed = true;
+            std::mem::take(&mut waiting.requests)
+        };
+        drop(requests);
+        self.added.notify_all();
+        self.closing.notify_all();
+    }
+
+    /// Whether reading is closed, now or within that time.
+    pub(crate) fn closed_within(&self, time: Duration) -> bool {
+        let mut waiting = self.waiting.lock();
+        let end = Instant::now() + time;
+        while !waiting.closed {
+            if self.closing.wait_until(&mut waiting, end).timed_out() {
+                break;
+            }
+        }
+        waiting.closed
+    }
+
+    fn next(&self) -> Option<(Arc<QueueCell>, ReadRequest)> {
+        self.waiting.lock().requests.pop_front()
+    }
+
+    /// Wait for the next request. Returns `None` once reading is closed.
+    fn wait(&self) -> Option<(Arc<QueueCell>, ReadRequest)> {
+        let mut waiting = self.waiting.lock();
+        loop {
+            if waiting.closed {
+                return None;
+            }
+            if let Some(next) = waiting.requests.pop_front() {
+                return Some(next);
+            }
+            self.added.wait(&mut waiting);
+        }
+    }
+}
+
+/// Reads messages and pages from the journal for the queues that need them.
+pub(crate) struct Pager<'a> {
+    pub(super) store: &'a Store,
+    pub(super) queues: &'a Queues,
+}
+
+impl Pager<'_> {
+    /// Serve queues' requests until the storage is closed. This is for a thread that may block.
+    pub(crate) fn serve_fetches(&self) {
+        while let Some((cell, read_request)) = self.queues.read_requests.wait() {
+            self.read_for_queue(&cell, &read_request, self.queues.runtime.clock().now());
+        }
+    }
+
+    /// Read what a queue has asked for, and give it to the queue. Blocks.
+    pub(crate) fn read_for_queue(&self, cell: &Arc<QueueCell>, read_request: &ReadRequest, now: Time) {
+        match read_request {
+            ReadRequest::Messages(fetches) => self.fetch(cell, fetches, now),
+            ReadRequest::Page(page) => self.fetch_page(cell, *page, now),
+        }
+    }
+
+    fn fetch_page(&self, cell: &Arc<QueueCell>, page: u64, now: Time) {
+        let read = self.store.read_page(page);
+        if let Err(error) = &read {
+            let (queue, vhost) = (&*cell.name, &**cell.host.name());
+            // If somebody else was quicker, the queue knows it.
+            tracing::warn!(error, queue, vhost, "cannot read a page of queue entries");
+        }
+        self.give_to_queue(cell, now, |q| {
+            let read = read.as_ref().ok();
+            if let (Some(read), true) = (read, q.queue.next_page() == Some(page)) {
+                q.turn.log.page_loaded(read);
+            }
+            // If the queue was deleted meanwhile, nobody needs the entries.
+            let _ = q.queue.page_loaded(page, read.map(|read| &*read.entries), &mut q.turn);
+        });
+    }
+
+    /// Take a step that gives a queue what it has asked for, or says that it is lost.
+    fn give_to_queue(&self, cell: &Arc<QueueCell>, now: Time, step: impl FnOnce(&mut LockedQueue<'_>)) {
+        let unreadable = Scratch::with(|scratch| {
+            let unreadable = cell.enter(self.queues, scratch, now, |q| {
+                let unreadable =
+                    |q: &LockedQueue<'_>| q.queue.seldom_counters().map_or(0, |seldom| seldom.unreadable);
+                let before = unreadable(q);
+                step(q);
+                unreadable(q) - before
+            });
+            self.queues.follow_up(scratch, now);
+            unreadable
+        });
+        if unreadable > 0 {
+            self.queues.runtime.counters().add(Counter::MessagesUnreadable, unreadable);
+            let (queue, vhost) = (&*cell.name, &**cell.host.name());
+            tracing::error!(
+                queue,
+                vhost,
+                messages = unreadable,
+                "messages are lost: they cannot be read from disk"
+            );
+        }
+    }
+
+    /// Serve the next request of a queue. Returns false if there is none.
+    pub(crate) fn fetch_next(&self, now: Time) -> bool {
+        let Some((cell, read_request)) = self.queues.read_requests.next() else { return false };
+        self.read_for_queue(&cell, &read_request, now);
+        true
+    }
+
+    fn fetch(&self, cell: &Arc<QueueCell>, fetches: &[Fetch], now: Time) {
+        let lost = self.store.read_messages((cell.host.name(), &cell.name), fetches, |messages| {
+            self.give_to_queue(cell, now, |q| {
+                // If the queue was deleted meanwhile, nobody needs the messages.
+                let _ = q.queue.loaded(messages, &mut q.turn);
+            });
+        });
+        if !lost.is_empty() {
+            self.continue_without(cell, &lost, now);
+        }
+    }
+
+    /// Have the queue go on without messages that cannot be read.
+    pub(crate) fn continue_without(&self, cell: &Arc<QueueCell>, lost: &[Fetch], now: Time) {
+        self.give_to_queue(cell, now, |q| {
+            // If the queue was deleted meanwhile, nobody misses the messages.
+            let _ = q.queue.lost(lost, &mut q.turn);
+        });
+    }
+
+    /// Give a recovered queue its messages, if it cannot work without them. It takes no other step yet.
+    /// Returns the messages that cannot be read.
+    pub(crate) fn load_needed_messages(&self, cell: &Arc<QueueCell>, now: Time) -> Vec<Fetch> {
+        let all: Vec<Fetch> = cell.with_log(|queue, _| {
+            if !queue.needs_messages() {
+                return Vec::new();
+            }
+            let all = queue.stored_within(0..u64::MAX);
+            all.map(|(sequence, position)| Fetch { sequence, position, length: 0 }).collect()
+        });
+        if all.is_empty() {
+            return all;
+        }
+        self.store.read_messages((cell.host.name(), &cell.name), &all, |messages| {
+            Scratch::with(|scratch| {
+                cell.enter(self.queues, scratch, now, |q| q.queue.restore_messages(messages))
+            });
+        })
+    }
+}

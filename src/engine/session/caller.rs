@@ -1,0 +1,249 @@
+//! The identity of a connection's user, and the permission checks and audit lines that depend on it.
+
+use crate::access::authorization::Authorization;
+use crate::access::quota::Quota;
+use crate::connections::{Endpoints, Entry};
+use crate::model::access::ADMINISTRATOR;
+use crate::model::explain::explain;
+use crate::queue::cell::QueueCell;
+use crate::runtime::audit;
+use crate::runtime::events::Actor;
+use crate::runtime::outbox::Outbox;
+use crate::services::Services;
+use crate::session::role::Role;
+use crate::topology::virtual_host::VirtualHost;
+use fairlead_auth::needs;
+use fairlead_auth::needs::{Need, Right};
+use fairlead_journal::Position;
+use fairlead_kernel::refusal::{Bound, Resource};
+use fairlead_kernel::session::{Event, Outcome, Publish, Request, SessionEnd};
+use fairlead_kernel::{ConnectionId, Refusal, SessionId, Time};
+use std::net::{Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+/// Who uses a connection, in which virtual host and with which rights.
+#[derive(Debug)]
+pub struct Caller {
+    pub(super) services: Arc<Services>,
+    pub(super) id: ConnectionId,
+    pub(super) entry: Arc<Entry>,
+    pub(super) role: Role,
+    pub(super) user: Option<Arc<str>>,
+    pub(super) host: Option<Arc<VirtualHost>>,
+    pub(super) authorization: Authorization,
+}
+
+impl Caller {
+    pub(super) fn new(services: &Arc<Services>, entry: Arc<Entry>, role: Role) -> Caller {
+        let (services, authorization) = (Arc::clone(services), Authorization::default());
+        Caller { services, id: entry.id, entry, role, user: None, host: None, authorization }
+    }
+
+    /// A caller without a socket that has all rights. A forwarded connection takes the `id` of its client.
+    pub(crate) fn internal(
+        services: &Arc<Services>,
+        host: Option<Arc<VirtualHost>>,
+        role: Role,
+        id: Option<ConnectionId>,
+    ) -> Caller {
+        let nowhere = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0);
+        let (peer, local) = role.actor().map_or((nowhere, nowhere), |actor| (actor.peer, actor.local));
+        let entry = services
+            .connections()
+            .unlisted(Endpoints { peer, local, loopback: true }, services.clock().now());
+        let user = role.actor().filter(|_| role.is_forwarded()).map(|actor| Arc::clone(&actor.user));
+        Caller { id: id.unwrap_or(entry.id), user, host, ..Caller::new(services, entry, role) }
+    }
+
+    #[inline]
+    pub(crate) fn services(&self) -> &Services {
+        &self.services
+    }
+
+    pub(crate) fn shared_services(&self) -> Arc<Services> {
+        Arc::clone(&self.services)
+    }
+
+    pub(crate) fn id(&self) -> ConnectionId {
+        self.id
+    }
+
+    pub(crate) fn role(&self) -> &Role {
+        &self.role
+    }
+
+    #[inline]
+    pub(crate) fn outbox(&self) -> &Arc<Outbox> {
+        &self.entry.outbox
+    }
+
+    pub(crate) fn host(&self) -> Option<&Arc<VirtualHost>> {
+        self.host.as_ref()
+    }
+
+    /// The virtual host, unless none is open or it was deleted.
+    pub(crate) fn opened_host(&self) -> Result<&Arc<VirtualHost>, Refusal> {
+        match &self.host {
+            Some(host) if host.is_gone() => Err(Refusal::NoVirtualHost(host.name().to_string())),
+            Some(host) => Ok(host),
+            None => Err(Refusal::NoVirtualHost(String::new())),
+        }
+    }
+
+    /// The queue with this name, unless it is exclusive to another connection.
+    pub(crate) fn queue(&self, name: &str) -> Result<Arc<QueueCell>, Refusal> {
+        let id = self.opened_host()?.topology().queue_for(name, self.id)?.id();
+        self.services.queues().get(id).ok_or_else(|| Refusal::NotFound(Resource::Queue, name.to_owned()))
+    }
+
+    /// Like [`Caller::queue`], unless another session owns the queue.
+    pub(super) fn queue_for_session(
+        &self,
+        session: SessionId,
+        name: &str,
+    ) -> Result<Arc<QueueCell>, Refusal> {
+        let cell = self.queue(name)?;
+        if cell.is_owned_by_other((self.id, session)) {
+            Err(Refusal::Locked(name.to_owned()))
+        } else {
+            Ok(cell)
+        }
+    }
+
+    /// The peer of this connection, for events.
+    pub(super) fn own_actor(&self) -> Actor {
+        let Endpoints { peer, local, .. } = self.entry.endpoints;
+        Actor { peer, local, user: self.user.clone().unwrap_or_default() }
+    }
+
+    /// The client that acts through this connection. `None` for the broker itself.
+    pub(crate) fn actor(&self) -> Option<Actor> {
+        if self.role.has_login() { Some(self.own_actor()) } else { self.role.actor().cloned() }
+    }
+
+    /// Whether the client has all rights in its virtual host.
+    pub(crate) fn has_all_rights(&self) -> bool {
+        self.authorization.allows_everything()
+            && !matches!(self.role, Role::Forwarded { is_restricted: true, .. })
+    }
+
+    /// Checks that the user has these permissions.
+    ///
+    /// # Errors
+    /// A permission is missing. The refusal is written to the audit log.
+    pub fn permit(&self, needs: &[Need<'_>]) -> Result<(), Refusal> {
+        self.authorization.check(self.host.as_deref(), needs).map_err(|refusal| self.refused(refusal))
+    }
+
+    /// Checks that the user may run an operation on the whole broker.
+    ///
+    /// # Errors
+    /// The user is restricted by permissions and is not an administrator. The refusal is written to the audit
+    /// log.
+    pub fn permit_operation(&self, what: &str) -> Result<(), Refusal> {
+        if self.authorization.allows_operations(self.services.access()) {
+            return Ok(());
+        }
+        Err(self.refused(Refusal::Forbidden(format!("{what} without the tag {ADMINISTRATOR}"))))
+    }
+
+    /// Checks that the user may publish to an exchange with any routing key.
+    ///
+    /// # Errors
+    /// A topic permission restricts the keys. The refusal is written to the audit log.
+    pub fn permit_any_key(&self, exchange: &str) -> Result<(), Refusal> {
+        let need = Right::Write.exchange(exchange);
+        if self.authorization.allows_any_key(&need) {
+            return Ok(());
+        }
+        Err(self.refused(Refusal::Forbidden(format!("{need} with any key"))))
+    }
+
+    #[inline]
+    pub(super) fn permit_request(&self, request: &Request) -> Result<(), Refusal> {
+        if self.authorization.allows_everything() { Ok(()) } else { self.permit(&needs::of_request(request)) }
+    }
+
+    /// Checks a publish with all its routing keys.
+    pub(super) fn permit_publish(&self, publish: &Publish<'_>) -> Result<(), Refusal> {
+        if self.authorization.allows_everything() {
+            return Ok(());
+        }
+        let message = &publish.message;
+        let reader = self.services.readers().of(message.origin);
+        let extra = if publish.extra_keys { reader.extra_keys(message.head, true) } else { Vec::new() };
+        let mut keys = std::iter::once(message.routing_key).chain(extra.iter().map(String::as_str));
+        keys.try_for_each(|key| self.permit(&[Right::Write.topic(message.exchange, key)]))
+    }
+
+    /// Checks the `user-id` property of a message.
+    pub(super) fn permit_user_id(&self, claimed: &str) -> Result<(), Refusal> {
+        match self.user.as_deref() {
+            Some(user) if user == claimed || self.authorization.impersonates() => Ok(()),
+            user => Err(self.refused(Refusal::UserId {
+                claimed: claimed.to_owned(),
+                user: user.unwrap_or_default().to_owned(),
+            })),
+        }
+    }
+
+    /// Checks that the virtual host is below its `max-bytes`.
+    #[inline]
+    pub(super) fn check_room(&self, quota: &Quota, now: Time) -> Result<(), Refusal> {
+        match (quota.byte_limit(), &self.host) {
+            (Some(limit), Some(host)) if self.services.queues().bytes_in(host, now) >= limit => {
+                Err(self.refused(Refusal::TooMany { bound: Bound::HostBytes, limit }))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Writes a change that raises no event to the audit log.
+    pub fn audit_change(&self, name: &str, what: &str) {
+        if let (Some(by), Some(host)) = (self.actor(), &self.host) {
+            audit::change(&by, host.name(), name, what);
+        }
+    }
+
+    /// Writes a refusal to the audit log, and returns it.
+    pub(super) fn refused(&self, refusal: Refusal) -> Refusal {
+        self.audit_refusal(&explain(&refusal));
+        refusal
+    }
+
+    pub(super) fn audit_refusal(&self, reason: &str) {
+        let by = self.actor().unwrap_or_else(|| self.own_actor());
+        audit::refusal(&by, self.host.as_ref().map_or("", |host| host.name()), &reason);
+    }
+
+    /// Sends an event after all pending deliveries. Only the connection's own task may call this.
+    pub(crate) fn send_later(&self, event: Event) {
+        // The task is running, so it needs no wake-up. A closed outbox needs no event.
+        let _ = self.outbox().send(event);
+    }
+
+    /// Returns the event if the record at `recorded` is on disk. Otherwise the event is sent when it is.
+    pub(crate) fn delay_until_durable(&self, recorded: Option<Position>, event: Event) -> Option<Event> {
+        match (recorded, self.services.store()) {
+            (Some(position), Some(store)) if !store.is_durable(position) && !self.role.is_command() => {
+                store.send_when_durable(self.outbox(), position, event);
+                None
+            }
+            _ => Some(event),
+        }
+    }
+
+    /// How the end of a session counts. During a shutdown, deliveries never count as failed. The queue's node
+    /// cannot know of the shutdown, so the client's node decides this.
+    pub(crate) fn effective_end(&self, end: SessionEnd) -> SessionEnd {
+        if self.services.connections().is_draining() { SessionEnd::InOrder } else { end }
+    }
+
+    /// The outcome of the deliveries that are requeued when a session ends.
+    pub(super) fn outcome_for_end(&self, end: SessionEnd) -> Outcome {
+        match self.effective_end(end) {
+            SessionEnd::Broken => Outcome::Released { delivered: true },
+            SessionEnd::InOrder => Outcome::Returned,
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Stops reading from a publisher while too many records wait for the disk and some of them are its own.
+
+use crate::runtime::counters::Counter;
+use crate::session::caller::Caller;
+use fairlead_journal::Position;
+use std::task::{Context, Poll};
+
+#[derive(Debug, Default)]
+pub(crate) struct WriteBacklog {
+    /// The position of the connection's last record, unless that is known to be on disk.
+    recorded: Option<Position>,
+    is_waiting: bool,
+}
+
+impl WriteBacklog {
+    #[inline]
+    pub(crate) fn add(&mut self, recorded: Option<Position>) {
+        self.recorded = recorded.or(self.recorded);
+    }
+
+    #[inline]
+    pub(crate) fn has_records(&self) -> bool {
+        self.recorded.is_some()
+    }
+
+    /// Ready when the connection may be read.
+    pub(crate) fn poll(&mut self, caller: &Caller, context: &mut Context<'_>) -> Poll<()> {
+        let (Some(recorded), Some(store)) = (self.recorded, caller.services.store()) else {
+            return Poll::Ready(());
+        };
+        let limit = caller.services.runtime().pressure().pending_most();
+        let is_ready = || store.is_durable(recorded) || !store.is_behind(limit);
+        if !is_ready() {
+            store.wake_on_progress(caller.id, context.waker());
+            // A sync may have completed between the first check and the registration.
+            if !is_ready() {
+                if !std::mem::replace(&mut self.is_waiting, true) {
+                    caller.services.counters().add(Counter::JournalWaits, 1);
+                    tracing::debug!(connection = caller.entry.name(), "a publisher waits for the disk");
+                }
+                return Poll::Pending;
+            }
+            store.forget_waker(caller.id);
+        }
+        self.is_waiting = false;
+        self.recorded = self.recorded.filter(|recorded| !store.is_durable(*recorded));
+        Poll::Ready(())
+    }
+
+    /// Cancels the wake-up of a connection that has closed.
+    pub(crate) fn close(&self, caller: &Caller) {
+        if let (Some(store), true) = (caller.services.store(), self.is_waiting) {
+            store.forget_waker(caller.id);
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Enqueues the routed publishes of a batch in local queues.
+
+use crate::queue::scratch::{Scratch, recycle};
+use crate::runtime::counters::Counter;
+use crate::session::publish::batch::Batch;
+use crate::session::publish::routing::route_again;
+use std::sync::Arc;
+
+/// Passes each local queue its group. Returns whether the consumers of some queue cannot keep up.
+pub(super) fn enqueue_groups(batch: &Batch<'_, '_>, scratch: &mut Scratch) -> bool {
+    scratch.batch.order();
+    let (mut from, mut outpaces) = (0, false);
+    for at in 0..scratch.batch.groups.len() {
+        if !scratch.batch.groups[at].cell.is_local() {
+            from += scratch.batch.groups[at].count as usize;
+            continue;
+        }
+        let (cell, to, mut entries) = batch.group_entries(&mut scratch.batch, at, from);
+        let taken = cell.enter(batch.caller.services.queues(), scratch, batch.now, |q| {
+            q.queue.publish(&mut entries, &mut q.turn)
+        });
+        outpaces |= cell.is_behind();
+        let Scratch { batch: lists, effects, .. } = scratch;
+        match taken {
+            Ok(()) => {
+                lists.refused.extend(effects.refused.iter().map(|at| lists.ordered[from + *at as usize]));
+                if let Some(first) = effects.withheld {
+                    let to_delay = lists.ordered[from + first as usize..to].iter();
+                    lists.over_threshold.extend(to_delay.map(|at| (*at, Arc::clone(&cell))));
+                }
+                batch.caller.services.counters().add(
+                    Counter::Enqueued,
+                    (to - from - effects.refused.len() - effects.ignored as usize) as u64,
+                );
+                batch.caller.services.counters().add(Counter::Refused, effects.refused.len() as u64);
+            }
+            Err(_gone) => lists.missed.extend_from_slice(&lists.ordered[from..to]),
+        }
+        scratch.batch.entries = recycle(entries);
+        from = to;
+    }
+    outpaces
+}
+
+/// Routes publishes again whose queues were all deleted between routing and enqueueing.
+#[cold]
+pub(super) fn route_missed(batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
+    for (index, cells) in route_again(batch, scratch) {
+        let mut reached = false;
+        for cell in cells {
+            if !cell.is_local() {
+                // This case is too rare to forward. The publisher gets a nack and sends the message
+                // again.
+                scratch.batch.refused.push(index);
+                reached = true;
+            }
+            let mut entries = [batch.entry(index)];
+            let taken = cell.enter(batch.caller.services.queues(), scratch, batch.now, |q| {
+                q.queue.publish(&mut entries, &mut q.turn)
+            });
+            reached |= taken.is_ok();
+            if taken.is_ok() && !scratch.effects.refused.is_empty() {
+                scratch.batch.refused.push(index);
+            }
+            if taken.is_ok() && scratch.effects.withheld == Some(0) {
+                scratch.batch.over_threshold.push((index, cell));
+            }
+        }
+        if !reached {
+            batch.unroutable(index as usize);
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Finds the queues of a publish in the topology, if the route cache does not have them.
+
+use crate::queue::cell::QueueCell;
+use crate::queue::scratch::Scratch;
+use crate::runtime::blocking::run_blocking;
+use crate::runtime::counters::Counter;
+use crate::session::caller::Caller;
+use crate::session::publish::batch::Batch;
+use crate::topology::exchange_traffic::ExchangeCounters;
+use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::queue::Volume;
+use fairlead_kernel::router::{Routable, STEPS_MAX};
+use fairlead_kernel::session::Publish;
+use fairlead_kernel::topology::RouteMemo;
+use fairlead_kernel::{MessageView, Origin, Refusal};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Steps of routing after which the rest of a batch counts as long work, of some milliseconds. One message
+/// may take [`STEPS_MAX`], and a batch has hundreds.
+const STEPS_AT_ONCE: u64 = 100_000;
+
+/// The queues of a publish, found by the topology.
+pub(crate) struct FoundQueues {
+    pub(crate) cells: Vec<Arc<QueueCell>>,
+    /// Tells how long the answer may be cached.
+    pub(super) memo: Option<RouteMemo>,
+    /// Whether the exchange remembers its messages.
+    pub(crate) remembers: bool,
+}
+
+/// Find the queues of a publish by the topology.
+pub(crate) fn find_queues(
+    publish: &Publish<'_>,
+    batch: &mut Batch<'_, '_>,
+    scratch: &mut Scratch,
+) -> Result<FoundQueues, Refusal> {
+    let (caller, services) = (batch.caller, batch.caller.services());
+    caller.permit_publish(publish)?;
+    let message = &publish.message;
+    if message.exchange.is_empty()
+        && let Some(cell) = services.queues().replies().find(message.routing_key)
+    {
+        services.counters().add(Counter::Replies, 1);
+        return Ok(FoundQueues { cells: vec![cell], memo: None, remembers: false });
+    }
+    let reader = services.readers().of(message.origin);
+    let extra = if publish.extra_keys { reader.extra_keys(message.head, true) } else { Vec::new() };
+    let mut keys = vec![message.routing_key];
+    keys.extend(extra.iter().map(String::as_str));
+    let seed = services.clock().seed();
+    let routable = Routable { keys: &keys, reader, head: message.head, seed };
+    scratch.targets.clear();
+    let mut route = || batch.topology.route(message.exchange, &routable, &mut scratch.targets);
+    let routed = if batch.steps < STEPS_AT_ONCE { route() } else { run_blocking(route) };
+    batch.steps += match &routed {
+        Ok(routed) => routed.steps,
+        Err(Refusal::TooMany { .. }) => STEPS_MAX,
+        Err(_) => 0,
+    };
+    let routed = routed?;
+    let mut cells: Vec<_> =
+        scratch.targets.queues().iter().filter_map(|id| batch.queues.get(id).cloned()).collect();
+    // The topology has a queue that the registry does not have yet, so this answer must not be cached.
+    let complete = cells.len() == scratch.targets.queues().len();
+    let internal = services.queues().internal().get().zip(caller.host());
+    let internal =
+        internal.filter(|(queue, host)| queue.is_addressed(host, message.exchange, message.routing_key));
+    let internal = internal.map(|(queue, _)| {
+        queue.accept_from(caller.id, (caller.own_actor(), caller.authorization.principal().cloned()))
+    });
+    // The internal queue has to hear of each message who sent it.
+    let memo = routed.memo.filter(|_| complete && internal.is_none());
+    cells.extend(internal);
+    Ok(FoundQueues { cells, memo, remembers: routed.remembers })
+}
+
+/// The missed publishes that reached no queue at all, each with its queues by the newest topology.
+pub(crate) fn route_again(
+    batch: &mut Batch<'_, '_>,
+    scratch: &mut Scratch,
+) -> Vec<(u32, Vec<Arc<QueueCell>>)> {
+    let missed = std::mem::take(&mut scratch.batch.missed);
+    let Some(host) = batch.caller.host() else { return Vec::new() };
+    batch.refresh(host);
+    let mut queues_left: BTreeMap<u32, usize> = missed.iter().map(|index| (*index, 0)).collect();
+    for assignment in &scratch.batch.assignments {
+        queues_left.entry(assignment.publish).and_modify(|count| *count += 1);
+    }
+    for index in &missed {
+        queues_left.entry(*index).and_modify(|count| *count -= 1);
+    }
+    queues_left.retain(|_, count| *count == 0);
+    let mut routed = Vec::new();
+    for index in queues_left.into_keys() {
+        let publish = batch.publishes[index as usize];
+        match find_queues(&publish, batch, scratch) {
+            Err(refusal) => batch.refuse(index as usize, refusal),
+            Ok(found) => routed.push((index, found.cells)),
+        }
+    }
+    routed
+}
+
+/// Assigns a publish to the groups of these queues, and counts it at its exchange.
+pub(super) fn place_in_queues(
+    index: usize,
+    cells: &[Arc<QueueCell>],
+    batch: &mut Batch<'_, '_>,
+    scratch: &mut Scratch,
+) -> Option<Arc<ExchangeCounters>> {
+    let counters = count_message(batch.caller, &batch.publishes[index].message, !cells.is_empty());
+    for cell in cells {
+        let group = scratch.batch.group(cell);
+        scratch.batch.place(group, index);
+    }
+    if cells.is_empty() {
+        batch.unroutable(index);
+    }
+    counters
+}
+
+/// Counts one message at its exchange.
+pub(crate) fn count_message(
+    caller: &Caller,
+    message: &MessageView<'_>,
+    is_routed: bool,
+) -> Option<Arc<ExchangeCounters>> {
+    let counters = caller.host()?.exchange_counters(message.exchange);
+    counters
+        .count(Volume { messages: 1, bytes: counted_size(caller.services.readers(), message) }, is_routed);
+    Some(counters)
+}
+
+/// Bytes that a message counts at its exchange: its head and body, unless its protocol counts differently.
+#[inline]
+pub(super) fn counted_size(readers: &HeadReaders, message: &MessageView<'_>) -> u64 {
+    match message.origin {
+        Origin::Amqp091 | Origin::Amqp100 => (message.head.len() + message.body.len()) as u64,
+        Origin::Amqp010 => readers.amqp_0_10.size(message),
+    }
+}

@@ -1,0 +1,185 @@
+//! The first step of a topology change: a pure function from a request to the commands that fulfil it.
+//!
+//! The caller commits the commands, locally or through the cluster, and `queue::apply` applies them. A dry
+//! run uses this step alone.
+
+use crate::model::access::{Holder, Limit};
+use crate::model::administered::AdministeredState;
+use crate::model::settings::Settings;
+use fairlead_kernel::refusal::{BadBinding, Bound, Resource};
+use fairlead_kernel::session::Request;
+use fairlead_kernel::settings::{
+    Argument, Binding, Destination, ExchangeKind, Order, QueueKind, QueueSettings,
+};
+use fairlead_kernel::topology::{QueueDecision, Topology, TopologyCommand};
+use fairlead_kernel::{ConnectionId, QueueId, Refusal, Value};
+use std::borrow::Cow;
+use std::sync::Arc;
+
+/// The result of a decision.
+#[derive(Debug, Default)]
+pub(crate) struct Decision {
+    /// Empty if the topology is already as requested.
+    pub(crate) commands: Vec<TopologyCommand>,
+    /// The queue that a queue declaration has found.
+    pub(crate) existing_queue: Option<QueueId>,
+}
+
+/// Everything that a decision depends on.
+#[derive(Clone, Copy)]
+pub(crate) struct Decider<'a> {
+    pub(crate) vhost: &'a Arc<str>,
+    pub(crate) topology: &'a Topology,
+    pub(crate) settings: &'a Settings,
+    pub(crate) administered: &'a AdministeredState,
+    /// The requesting connection, which may use its own exclusive queues.
+    pub(crate) connection: ConnectionId,
+}
+
+/// Whether a request is decided here. A queue deletion is not, because its conditions depend on the queue's
+/// contents.
+pub(crate) fn is_declaration(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::DeclareExchange { .. }
+            | Request::EnsureExchange { .. }
+            | Request::DeleteExchange { .. }
+            | Request::DeclareQueue { .. }
+            | Request::EnsureQueue { .. }
+            | Request::Bind(_)
+            | Request::BindKey(_)
+            | Request::BindAlone(_)
+            | Request::Unbind(_)
+            | Request::UnbindKey { .. }
+    )
+}
+
+impl Decider<'_> {
+    /// Decides on a request for which [`is_declaration`] is true. `new_id` provides the id for a queue.
+    pub(crate) fn decide(
+        &self,
+        request: &Request,
+        new_id: impl FnOnce() -> QueueId,
+    ) -> Result<Decision, Refusal> {
+        let Decider { topology, connection, .. } = *self;
+        let commands = match request {
+            Request::DeclareQueue { name, settings } => {
+                let settings = settings.as_deref().map(|settings| self.with_default_type(name, settings));
+                return self.within_limit(topology.decide_declare_queue(
+                    name,
+                    settings.as_deref(),
+                    connection,
+                    new_id(),
+                )?);
+            }
+            Request::EnsureQueue { name, settings } => {
+                // Here `exclusive` asks for ownership by the session, which is not part of the topology.
+                let shared = QueueSettings { exclusive: None, ..(**settings).clone() };
+                let settings = self.with_default_type(name, &shared);
+                return self.within_limit(topology.decide_ensure_queue(
+                    name,
+                    &settings,
+                    connection,
+                    new_id(),
+                )?);
+            }
+            Request::DeclareExchange { name, settings } => {
+                Vec::from_iter(topology.decide_declare_exchange(name, settings.as_ref())?)
+            }
+            Request::EnsureExchange { name, settings } => {
+                Vec::from_iter(topology.decide_ensure_exchange(name, settings)?)
+            }
+            Request::DeleteExchange { name, if_unused } => {
+                Vec::from_iter(topology.decide_delete_exchange(name, *if_unused)?)
+            }
+            Request::Bind(binding) => Vec::from_iter(topology.decide_bind(binding, connection)?),
+            Request::BindKey(binding) => Vec::from_iter(self.bind_key(binding)?),
+            Request::BindAlone(binding) => {
+                // The new binding comes first, so that an auto-delete exchange always has one.
+                let others = topology.others_of_key(binding).into_iter().map(TopologyCommand::Unbind);
+                topology.decide_bind(binding, connection)?.into_iter().chain(others).collect()
+            }
+            Request::Unbind(binding) => Vec::from_iter(topology.decide_unbind(binding, connection)?),
+            Request::UnbindKey { source, queue, key } => {
+                topology
+                    .exchange(source)
+                    .ok_or_else(|| Refusal::NotFound(Resource::Exchange, source.clone()))?;
+                topology
+                    .bindings_with(source, queue, key)
+                    .map(|it| TopologyCommand::Unbind(it.to_binding()))
+                    .collect()
+            }
+            _ => Vec::new(),
+        };
+        Ok(Decision { commands, existing_queue: None })
+    }
+
+    /// Adds the virtual host's default queue type to a declaration. An existing classic queue, and a queue
+    /// that cannot be a quorum queue, stay classic.
+    pub(crate) fn with_default_type<'s>(
+        &self,
+        name: &str,
+        settings: &'s QueueSettings,
+    ) -> Cow<'s, QueueSettings> {
+        const TYPE: &str = "x-queue-type";
+        let may_be_quorum = settings.durable
+            && !settings.auto_delete
+            && settings.exclusive.is_none()
+            && settings.order == Order::Fifo;
+        let applies = may_be_quorum
+            && self.administered.hosts.get(self.vhost).is_some_and(|host| host.quorum_by_default)
+            && settings
+                .arguments
+                .iter()
+                .all(|argument| argument.name != TYPE && argument.name != "x-queue-mode")
+            && self.topology.queue(name).is_none_or(|queue| queue.settings().kind == QueueKind::Quorum);
+        if !applies {
+            return Cow::Borrowed(settings);
+        }
+        let mut settings = QueueSettings { kind: QueueKind::Quorum, ..settings.clone() };
+        settings.arguments.push(Argument {
+            name: TYPE.to_owned(),
+            value: Value::Text("quorum".to_owned()),
+            compared: true,
+        });
+        Cow::Owned(settings)
+    }
+
+    /// Refuses a new queue if the virtual host has reached its `max-queues`.
+    fn within_limit(&self, decision: QueueDecision) -> Result<Decision, Refusal> {
+        let command = match decision {
+            QueueDecision::Existing(id) => {
+                return Ok(Decision { commands: Vec::new(), existing_queue: Some(id) });
+            }
+            QueueDecision::Create(command) => command,
+        };
+        let limit = self.administered.limit(
+            self.settings,
+            &Holder::VirtualHost(Arc::clone(self.vhost)),
+            Limit::Queues,
+        );
+        if self.topology.queue_count() as u64 >= limit {
+            return Err(Refusal::TooMany { bound: Bound::Queues, limit });
+        }
+        Ok(Decision { commands: vec![command], existing_queue: None })
+    }
+
+    /// Binds for a protocol that identifies a binding by queue and key only, regardless of its arguments.
+    fn bind_key(&self, binding: &Binding) -> Result<Option<TopologyCommand>, Refusal> {
+        let command = self.topology.decide_bind(binding, self.connection)?;
+        let (Some(_), Destination::Queue(queue)) = (&command, &binding.destination) else {
+            return Ok(command);
+        };
+        if self.topology.bindings_with(&binding.source, queue, &binding.key).next().is_none() {
+            return Ok(command);
+        }
+        if self
+            .topology
+            .exchange(&binding.source)
+            .is_some_and(|it| it.settings().kind == ExchangeKind::Headers)
+        {
+            return Err(Refusal::BadBinding(BadBinding::OtherArguments(binding.key.clone())));
+        }
+        Ok(None)
+    }
+}
