@@ -3,9 +3,9 @@
 //! Each connection's task publishes a [`Description`]. Management reads the latest description without
 //! waiting.
 
-use crate::queue::cell::QueueCell;
+use crate::queue::QueueCell;
 use crate::runtime::outbox::Outbox;
-use crate::topology::virtual_host::VirtualHost;
+use crate::topology::VirtualHost;
 use arc_swap::ArcSwapOption;
 use fairlead_kernel::effect::Slot;
 use fairlead_kernel::refusal::Bound;

@@ -31,25 +31,25 @@ mod transaction;
 #[cfg(test)]
 mod tests;
 
-pub use administration::reload::SettingsError;
+pub use administration::SettingsError;
 pub use broker::Broker;
-pub use broker::open::{OpenError, Opened, Storage};
+pub use broker::{OpenError, Opened, Storage};
 pub use connections::{ConsumerDescription, Description, Endpoints, Entry, SessionDescription, Transactions};
 pub use fairlead_auth as auth;
-pub use management::scan::Scan;
+pub use management::Scan;
 pub use management::{details, operations, report, samples};
-pub use model::explain::explain;
-pub use model::settings::{DeclaredHost, Settings};
-pub use queue::consumers::internal::Addressed;
-pub use queue::consumers::reply_to::REPLY_PREFIX;
-pub use runtime::clock::{Clock, ClockHand};
-pub use runtime::log_limit::LogLimit;
-pub use runtime::memory::LOW_ON_MEMORY;
-pub use runtime::pressure::LOW_ON_DISK;
+pub use model::explain;
+pub use model::{DeclaredHost, Settings};
+pub use queue::Addressed;
+pub use queue::REPLY_PREFIX;
+pub use runtime::LOW_ON_DISK;
+pub use runtime::LOW_ON_MEMORY;
+pub use runtime::LogLimit;
+pub use runtime::{Clock, ClockHand};
 pub use runtime::{counters, events, outbox};
-pub use session::caller::Caller;
-pub use session::connection::Connection;
-pub use session::queries::Queries;
+pub use session::Caller;
+pub use session::Connection;
+pub use session::Queries;
 pub use store::{
     Described, Describer, Detail, Fatal, Interrupt, JOURNAL_FOLDER, Snapshot, SnapshotError, holds_data,
     missing,

@@ -4,8 +4,7 @@
 //! Readers load an immutable snapshot. A change is decided on the newest snapshot, recorded in the journal and then
 //! published.
 
-use crate::model::access::{Holder, Limit};
-use crate::model::administered::{AdministeredChange, AdministeredState};
+use crate::model::{AdministeredChange, AdministeredState, Holder, Limit};
 use crate::runtime::Runtime;
 use crate::store::Store;
 use arc_swap::{ArcSwap, Guard};

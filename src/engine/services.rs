@@ -1,18 +1,14 @@
 //! The components that sessions, administration, management and the cluster share.
 
-use crate::access::AccessControl;
-use crate::access::logins::Logins;
+use crate::access::{AccessControl, Logins};
 use crate::connections::Connections;
 use crate::metadata::Metadata;
-use crate::model::administered::AdministeredState;
-use crate::model::settings::Settings;
-use crate::queue::Queues;
-use crate::queue::placement::RemoteQueues;
-use crate::runtime::Runtime;
-use crate::runtime::clock::Clock;
+use crate::model::{AdministeredState, Settings};
+use crate::queue::{Queues, RemoteQueues};
 use crate::runtime::counters::Counters;
+use crate::runtime::{Clock, Runtime};
 use crate::store::Store;
-use crate::topology::virtual_hosts::VirtualHosts;
+use crate::topology::VirtualHosts;
 use crate::transaction::Coordinator;
 use arc_swap::Guard;
 use fairlead_kernel::message::HeadReaders;

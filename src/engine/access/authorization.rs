@@ -4,12 +4,11 @@
 //! routes are cached, so there is no per-message cost. A consumer is checked when it starts and after each
 //! permission change.
 
-use super::check;
-use super::{EVERYTHING, NOTHING};
+use super::{EVERYTHING, NOTHING, check};
 use crate::access::AccessControl;
-use crate::model::access::{ADMINISTRATOR, Principal};
-use crate::runtime::janitor::NEVER;
-use crate::topology::virtual_host::VirtualHost;
+use crate::model::{ADMINISTRATOR, Principal};
+use crate::runtime::NEVER;
+use crate::topology::VirtualHost;
 use fairlead_auth::needs::{Need, Right};
 use fairlead_auth::rights::Rights;
 use fairlead_kernel::{Refusal, Time};

@@ -6,11 +6,8 @@
 //! that cost only once. A failed login takes the same time whether or not the user exists.
 
 use crate::metadata::Metadata;
-use crate::model::access::{ADMINISTRATOR, Identity, Principal};
-use crate::model::administered::{AdministeredChange, AdministeredState, Basis, User};
-use crate::runtime::Runtime;
-use crate::runtime::blocking::run_blocking;
-use crate::runtime::log_limit::LogLimit;
+use crate::model::{ADMINISTRATOR, AdministeredChange, AdministeredState, Basis, Identity, Principal, User};
+use crate::runtime::{LogLimit, Runtime, run_blocking};
 use fairlead_auth::scram::{KeyCache, Keys, Salt, Verifiers, mac};
 use fairlead_auth::token::TokenVerifier;
 use fairlead_auth::{GUEST, LoginFault, Secret};

@@ -8,17 +8,19 @@
 //! - `authorization`: the permissions of a connection
 //! - `quota`: the resource limits of a connection
 
-pub(crate) mod authorization;
-pub(crate) mod logins;
-pub(crate) mod quota;
+mod authorization;
+mod logins;
+mod quota;
 
-use crate::access::logins::Logins;
+pub(crate) use authorization::Authorization;
+pub(crate) use logins::{Logins, is_password};
+pub(crate) use quota::Quota;
+
 use crate::metadata::Metadata;
-use crate::model::access::TopicPermission;
+use crate::model::TopicPermission;
 use crate::runtime::events::Actor;
 use crate::runtime::{Runtime, audit};
-use crate::topology::virtual_host::VirtualHost;
-use crate::topology::virtual_hosts::VirtualHosts;
+use crate::topology::{VirtualHost, VirtualHosts};
 use fairlead_auth::GUEST;
 use fairlead_auth::failed_logins::FailedLogins;
 use fairlead_auth::needs::Need;
@@ -31,7 +33,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 
-pub use crate::model::access::{DeclaredAccess, Holder, Limit, Principal};
+pub use crate::model::{DeclaredAccess, Holder, Limit, Principal};
 
 /// The most compiled rights that are kept for the next connection.
 const COMPILED_MOST: usize = 4096;

@@ -3,11 +3,9 @@
 
 use crate::access::AccessControl;
 use crate::metadata::Metadata;
-use crate::model::access::{Holder, Limit, NO_LIMIT};
-use crate::runtime::Runtime;
-use crate::runtime::delays::Delayed;
-use crate::topology::usage::Usage;
-use crate::topology::virtual_host::VirtualHost;
+use crate::model::{Holder, Limit, NO_LIMIT};
+use crate::runtime::{Delayed, Runtime};
+use crate::topology::{Usage, VirtualHost};
 use fairlead_kernel::{ConnectionId, Time};
 use std::collections::HashMap;
 use std::sync::Arc;

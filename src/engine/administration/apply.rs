@@ -5,13 +5,12 @@
 //! connections are closed, and its branches and queues are removed one by one. If the process exits before
 //! that is complete, recovery finds the record of the deletion and removes the rest.
 
-use crate::model::administered::{AdministeredChange, AdministeredState};
-use crate::model::settings::Settings;
-use crate::queue::apply::apply_commands;
-use crate::runtime::blocking::run_blocking;
+use crate::model::{AdministeredChange, AdministeredState, Settings};
+use crate::queue::apply_commands;
 use crate::runtime::events::Actor;
+use crate::runtime::run_blocking;
 use crate::services::Services;
-use crate::topology::virtual_host::VirtualHost;
+use crate::topology::VirtualHost;
 use fairlead_kernel::Time;
 use fairlead_kernel::topology::{
     BadPattern, Policy, PolicyDefinition, PolicyKind, Topology, TopologyCommand,

@@ -1,7 +1,7 @@
 //! Validates administrative commands. Every stored field has a size limit.
 
 use crate::administration::fault::{Fault, Thing};
-use crate::model::encoding::encode_compact;
+use crate::model::encode_compact;
 use fairlead_kernel::settings::Limits;
 use fairlead_kernel::topology::{Policy, PolicyDefinition, check_pattern};
 use serde::Serialize;

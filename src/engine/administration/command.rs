@@ -1,6 +1,6 @@
 //! Administrative commands, and the permissions that let non-administrators run some of them.
 
-use crate::model::access::{Holder, Limit, Permission, TopicPermission};
+use crate::model::{Holder, Limit, Permission, TopicPermission};
 use fairlead_auth::needs::{Need, Right};
 use fairlead_auth::{Secret, needs};
 use fairlead_kernel::settings::{Binding, ExchangeSettings, QueueSettings};

@@ -1,6 +1,6 @@
 //! Errors of administrative commands, with messages for the user who sent the command.
 
-use crate::model::explain::explain;
+use crate::model::explain;
 use fairlead_kernel::Refusal;
 use std::fmt;
 

@@ -2,8 +2,7 @@
 
 use crate::administration::decide::users::password_hash;
 use crate::metadata::Metadata;
-use crate::model::access::{Holder, Limit, Permission, TopicPermission};
-use crate::model::administered::{AnnotationKey, Grants, HostMetadata};
+use crate::model::{AnnotationKey, Grants, Holder, HostMetadata, Limit, Permission, TopicPermission};
 use crate::services::Services;
 use fairlead_auth::{PasswordHash, Secret};
 use fairlead_kernel::settings::QueueKind;

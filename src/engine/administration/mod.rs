@@ -11,39 +11,39 @@
 //! - `check`, `fault`: validation and errors
 //! - `listings`: what exists
 
-pub(crate) mod apply;
-pub(crate) mod check;
-pub(crate) mod command;
-pub(crate) mod commit;
-pub(crate) mod decide;
-pub(crate) mod fault;
-pub(crate) mod listings;
-pub(crate) mod reload;
-pub(crate) mod topology_request;
-pub(crate) mod trial;
+mod apply;
+mod check;
+mod command;
+mod commit;
+mod decide;
+mod fault;
+mod listings;
+mod reload;
+mod topology_request;
+mod trial;
 
-pub use crate::model::access::{Identity, Permission, TopicPermission};
-pub use crate::model::administered::AnnotationKey;
-pub use crate::queue::deletion::DeleteIf;
+pub use crate::model::AnnotationKey;
+pub use crate::model::{Identity, Permission, TopicPermission};
+pub use crate::queue::DeleteIf;
+pub(crate) use apply::Applier;
 pub use command::Command;
+pub(crate) use commit::{Decide, JournalLog, MetadataLog};
 pub use fault::{Fault, Thing};
 pub use listings::{PolicyReport, UserReport, VirtualHostReport};
+pub(crate) use reload::Configuration;
+pub use reload::SettingsError;
 pub use trial::Trial;
 
-use crate::administration::commit::MetadataLog;
 use crate::administration::decide::View;
 use crate::administration::decide::users::{Credentials, has_secret};
-use crate::administration::reload::{Configuration, SettingsError};
 use crate::administration::topology_request::TopologyRequest;
-use crate::model::access::{DeclaredAccess, Holder, Limit, Principal};
-use crate::model::settings::Settings;
+use crate::model::{DeclaredAccess, Holder, Limit, Principal, Settings};
 use crate::runtime::counters::Counter;
 use crate::runtime::events::Actor;
 use crate::services::Services;
-use crate::session::Sessions;
-use crate::session::connection::Connection;
-use crate::store::waiting_for_disk::PendingWrite;
-use crate::topology::setting_warnings::MAX_NAMES;
+use crate::session::{Connection, Sessions};
+use crate::store::PendingWrite;
+use crate::topology::MAX_NAMES;
 use fairlead_arguments::compatibility::Place;
 use fairlead_auth::needs::Need;
 use fairlead_auth::{LoginFault, Secret};

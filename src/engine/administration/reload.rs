@@ -11,13 +11,10 @@
 
 use crate::administration::apply::all_policies;
 use crate::administration::commit::MetadataLog;
-use crate::model::explain::explain;
-use crate::model::settings::{DEFAULT_HOST, DeclaredHost, Settings};
-use crate::queue::apply::apply_commands;
+use crate::model::{DEFAULT_HOST, DeclaredHost, Settings, explain};
+use crate::queue::apply_commands;
 use crate::services::Services;
-use crate::topology::decide::Decider;
-use crate::topology::virtual_host::VirtualHost;
-use crate::topology::virtual_hosts::Hosts;
+use crate::topology::{Decider, Hosts, VirtualHost};
 use fairlead_kernel::topology::{BadPattern, QueueDecision, Topology, TopologyCommand};
 use fairlead_kernel::{ConnectionId, Refusal, Time};
 use std::sync::Arc;

@@ -1,21 +1,17 @@
 //! The broker's methods that only forward to a component.
 
-use crate::administration::Administration;
-use crate::administration::reload::SettingsError;
+use crate::administration::{Administration, SettingsError};
 use crate::broker::Broker;
 use crate::connections::Endpoints;
 use crate::lifecycle::{maintenance, shutdown};
+use crate::management::Reports;
 use crate::management::operations::Operations;
-use crate::management::published::Reports;
-use crate::model::settings::Settings;
-use crate::queue::consumers::internal::Addressed;
-use crate::queue::paging::Pager;
-use crate::runtime::clock::Clock;
+use crate::model::Settings;
+use crate::queue::{Addressed, Pager};
 use crate::runtime::counters::Counters;
 use crate::runtime::events::EventSink;
-use crate::runtime::log_limit::LogLimit;
-use crate::session::connection::Connection;
-use crate::session::internal;
+use crate::runtime::{Clock, LogLimit};
+use crate::session::{Connection, internal};
 use crate::store::Interrupt;
 use arc_swap::Guard;
 use fairlead_auth::token::TokenVerifier;

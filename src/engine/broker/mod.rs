@@ -1,20 +1,16 @@
 //! Wires the engine's components together, and runs the timer task.
 
 mod forwarding;
-pub(crate) mod open;
+mod open;
 
-use crate::administration::Administration;
-use crate::administration::reload::SettingsError;
-use crate::cluster::clustering::Clustering;
+pub use open::{OpenError, Opened, Storage};
+
+use crate::administration::{Administration, SettingsError};
+use crate::cluster::Clustering;
+use crate::management::Reports;
 use crate::management::operations::Operations;
-use crate::management::published::Reports;
-use crate::model::administered::AdministeredState;
-use crate::model::settings::Settings;
-use crate::runtime::Runtime;
-use crate::runtime::clock::Clock;
-use crate::runtime::janitor::Janitor;
-use crate::runtime::log_limit::LogLimit;
-use crate::runtime::pressure::Alarms;
+use crate::model::{AdministeredState, Settings};
+use crate::runtime::{Alarms, Clock, Janitor, LogLimit, Runtime};
 use crate::services::Services;
 use crate::session::Sessions;
 use crate::store::Store;

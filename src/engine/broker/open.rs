@@ -1,15 +1,12 @@
 //! Starts a broker from its journal.
 
-use crate::administration::reload::SettingsError;
+use crate::administration::SettingsError;
 use crate::broker::Broker;
-use crate::cluster::NodeSettings;
-use crate::cluster::clustering::Clustering;
-use crate::lifecycle::startup::Startup;
-use crate::model::administered::AdministeredState;
-use crate::model::settings::Settings;
-use crate::store::Fatal;
-use crate::store::recovery::{Recovered, recover};
-use crate::topology::virtual_host::VirtualHost;
+use crate::cluster::{Clustering, NodeSettings};
+use crate::lifecycle::Startup;
+use crate::model::{AdministeredState, Settings};
+use crate::store::{Fatal, Recovered, recover};
+use crate::topology::VirtualHost;
 use fairlead_cluster_api::NodeId;
 use fairlead_journal::{Backend, Keeper, Options, Writer};
 use fairlead_kernel::message::HeadReaders;

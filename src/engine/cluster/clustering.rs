@@ -1,19 +1,18 @@
 //! Provides the other components with the implementations for a single broker or for a node. Only this module
 //! knows which of the two the broker is.
 
-use crate::administration::commit::{JournalLog, MetadataLog};
+use crate::administration::{JournalLog, MetadataLog};
 use crate::cluster::client::Client;
 use crate::cluster::client::mailbox::Mailbox;
 use crate::cluster::link::calls::{Call, Returned};
 use crate::cluster::{Cluster, NodeSettings};
 use crate::management::details::GroupDetails;
 use crate::management::operations::{Operation, RemoteOperations};
-use crate::queue::cell::QueueCell;
-use crate::queue::placement::{NoRemoteQueues, OwnerNode, RemoteQueues};
-use crate::runtime::blocking::BoxFuture;
+use crate::queue::{NoRemoteQueues, OwnerNode, QueueCell, RemoteQueues};
+use crate::runtime::BoxFuture;
 use crate::services::Services;
-use crate::session::dispatcher::{Dispatcher, LocalDispatcher};
-use crate::store::recovery::RecoveredQueues;
+use crate::session::{Dispatcher, LocalDispatcher};
+use crate::store::RecoveredQueues;
 use fairlead_cluster_api::Application;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{Refusal, Time};

@@ -2,8 +2,8 @@
 //! field, so these changes are refused until every member is upgraded.
 
 use super::Cluster;
-use crate::administration::command::Command;
-use crate::model::administered::AdministeredChange;
+use crate::administration::Command;
+use crate::model::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::settings::{Destination, ExchangeKind, Limits};

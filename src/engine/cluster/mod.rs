@@ -12,22 +12,23 @@
 //!
 //! This module has no tasks or sockets: the cluster layer drives it through [`fairlead_cluster_api`].
 
-pub(crate) mod client;
-pub(crate) mod clustering;
-pub(crate) mod departures;
-pub(crate) mod format;
-pub(crate) mod link;
-pub(crate) mod map;
-pub(crate) mod remote_queues;
+mod client;
+mod clustering;
+mod departures;
+mod format;
+mod link;
+mod map;
+mod remote_queues;
+
+pub(crate) use clustering::Clustering;
 
 #[cfg(feature = "fuzzing")]
 pub use link::fuzzing::decode_frame;
 
 use crate::cluster::link::peer::Peer;
-use crate::queue::cell::QueueCell;
-use crate::queue::placement::{OwnerNode, Placement};
+use crate::queue::{OwnerNode, Placement, QueueCell};
 use crate::services::Services;
-use crate::store::recovery::RecoveredQueues;
+use crate::store::RecoveredQueues;
 use arc_swap::ArcSwap;
 use client::Ending;
 use departures::Departures;

@@ -1,14 +1,10 @@
 //! Runs checkpoints and compaction on the broker's state.
 
-use crate::model::administered::AdministeredState;
-use crate::queue::cell::QueueCell;
-use crate::queue::scratch::Scratch;
+use crate::model::AdministeredState;
+use crate::queue::{QueueCell, Scratch};
 use crate::services::Services;
-use crate::store::checkpoints::Maintenance;
-use crate::store::live_state::LiveState;
-use crate::store::queue_log::Log;
-use crate::store::records::catalogue::{CatalogueItem, durable_items, outlives_restart};
-use crate::topology::virtual_host::VirtualHost;
+use crate::store::{CatalogueItem, LiveState, Log, Maintenance, durable_items, outlives_restart};
+use crate::topology::VirtualHost;
 use fairlead_kernel::queue::Queue;
 use fairlead_kernel::{QueueId, Time};
 use std::sync::Arc;

@@ -2,4 +2,6 @@
 
 pub(crate) mod maintenance;
 pub(crate) mod shutdown;
-pub(crate) mod startup;
+mod startup;
+
+pub(crate) use startup::Startup;

@@ -5,7 +5,7 @@
 //! then unsettled and no message is in transit, all redelivery flags are exact, and the journal records that
 //! fact. Otherwise recovery flags all messages as possibly delivered.
 
-use crate::queue::cell::QueueCell;
+use crate::queue::QueueCell;
 use crate::services::Services;
 use fairlead_kernel::command::CommandLog;
 use fairlead_kernel::session::{CloseReason, Outcome};

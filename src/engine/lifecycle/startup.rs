@@ -5,16 +5,11 @@
 //! queues stay paused until the definitions file is applied too. Otherwise a message that expired during the
 //! downtime could leave before its dead-letter exchange or its policy exists.
 
-use crate::queue::cell::QueueCell;
-use crate::queue::deletion::{DeleteIf, EmptyingQueue};
-use crate::queue::scratch::Scratch;
-use crate::runtime::memory::OVERHEAD;
+use crate::queue::{DeleteIf, EmptyingQueue, QueueCell, Scratch};
+use crate::runtime::OVERHEAD;
 use crate::services::Services;
-use crate::store::Store;
-use crate::store::records::prepared_branches::BranchesByNumber;
-use crate::store::recovered_queue::RecoveredQueue;
-use crate::store::recovery::{RecoveredQueues, TransactionOutcome};
-use crate::topology::virtual_host::VirtualHost;
+use crate::store::{BranchesByNumber, RecoveredQueue, RecoveredQueues, Store, TransactionOutcome};
+use crate::topology::VirtualHost;
 use bytes::Bytes;
 use fairlead_kernel::queue::Queue;
 use fairlead_kernel::settings::{Limits, QueueSettings};

@@ -2,7 +2,7 @@
 
 use crate::management::published::Reports;
 use crate::management::report::QueueReport;
-pub use crate::topology::exchange_traffic::ExchangeTraffic;
+pub use crate::topology::ExchangeTraffic;
 use fairlead_kernel::queue::GroupState;
 use fairlead_kernel::settings::{Binding, Destination, ExchangeSettings, MatchMode};
 use fairlead_kernel::topology::{ExchangeRecord, QueueRecord};

@@ -9,8 +9,12 @@
 
 pub mod details;
 pub mod operations;
-pub(crate) mod published;
+mod published;
 pub mod report;
 pub mod samples;
-pub(crate) mod scan;
-pub(crate) mod selection;
+mod scan;
+mod selection;
+
+pub(crate) use published::Reports;
+pub use scan::Scan;
+pub(crate) use selection::LocalOperations;

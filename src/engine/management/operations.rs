@@ -4,13 +4,11 @@
 use crate::connections::Entry;
 use crate::management::details::GroupDetails;
 use crate::management::selection::LocalOperations;
-use crate::queue::cell::QueueCell;
-use crate::queue::placement::{OwnerNode, Placement};
-use crate::runtime::blocking::BoxFuture;
+use crate::queue::{OwnerNode, Placement, QueueCell};
+use crate::runtime::BoxFuture;
 use crate::runtime::counters::Counter;
 use crate::services::Services;
-use crate::store::snapshot::{Snapshot, SnapshotError};
-use crate::store::waiting_for_disk::PendingWrite;
+use crate::store::{PendingWrite, Snapshot, SnapshotError};
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::session::{CloseReason, Event};
 use fairlead_kernel::settings::Destination;

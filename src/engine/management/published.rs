@@ -6,13 +6,12 @@ use crate::management::report::{
     QueueReport, Rates,
 };
 use crate::management::samples::Samples;
-use crate::queue::cell::QueueCell;
-use crate::queue::figures::traffic::TotalTraffic;
+use crate::queue::{QueueCell, TotalTraffic};
 use crate::runtime::counters::Counter;
 use crate::services::Services;
-use crate::store::figures::JournalReport;
-use crate::topology::virtual_host::VirtualHost;
-use crate::transaction::distributed::operator::BranchReport;
+use crate::store::JournalReport;
+use crate::topology::VirtualHost;
+use crate::transaction::BranchReport;
 use fairlead_journal::Space;
 use fairlead_kernel::Time;
 use fairlead_kernel::session::SettlementBounds;

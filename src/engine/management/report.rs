@@ -2,19 +2,19 @@
 //! queue.
 
 use crate::connections::Transactions;
+use crate::runtime::QueueHistory;
 use crate::runtime::counters::Counter;
-use crate::runtime::history::QueueHistory;
-use crate::topology::exchange_traffic::ExchangeTraffic;
+use crate::topology::ExchangeTraffic;
 use fairlead_kernel::ConnectionId;
 use fairlead_kernel::settings::{Binding, ConsumerSettings, ExchangeSettings, QueueSettings};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 pub use crate::management::published::Reports;
-pub use crate::queue::figures::traffic::{TotalTraffic, Traffic};
-pub use crate::store::figures::{Distribution, JournalReport};
-pub use crate::store::waiting_for_disk::{NotOnDisk, PendingWrite};
-pub use crate::transaction::distributed::operator::BranchReport;
+pub use crate::queue::{TotalTraffic, Traffic};
+pub use crate::store::{Distribution, JournalReport};
+pub use crate::store::{NotOnDisk, PendingWrite};
+pub use crate::transaction::BranchReport;
 
 /// Sums over the whole broker.
 #[derive(Clone, Debug, Default)]

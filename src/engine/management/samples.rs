@@ -5,8 +5,8 @@
 //! busy, the shorter their histories are.
 
 use crate::runtime::counters::Counter;
-pub use crate::runtime::history::{History, QueueHistory, RETENTION};
-use crate::runtime::history::{Round, TICK_SECONDS, tick_of};
+pub use crate::runtime::{History, QueueHistory, RETENTION};
+use crate::runtime::{Round, TICK_SECONDS, tick_of};
 use crate::services::Services;
 use fairlead_kernel::{ConnectionId, Time};
 use parking_lot::Mutex;

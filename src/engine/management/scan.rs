@@ -1,9 +1,9 @@
 //! Reads the ready messages of a queue without an effect on it. Messages on disk are read for the scan only, so the queue's
 //! memory stays as it is.
 
-use crate::queue::cell::QueueCell;
+use crate::queue::QueueCell;
 use crate::services::Services;
-use crate::session::connection::Connection;
+use crate::session::Connection;
 use fairlead_kernel::effect::Fetch;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::{Ahead, Cursor, SavedMessage, Seen};

@@ -8,13 +8,10 @@
 
 use crate::management::details::GroupDetails;
 use crate::management::operations::{Operated, Operation};
-use crate::queue::cell::{LockedQueue, QueueCell};
-use crate::queue::leaving::{Cause, Leaving, Progress};
-use crate::queue::paging::ReadRequest;
-use crate::queue::scratch::Scratch;
-use crate::runtime::blocking::run_blocking;
+use crate::queue::{Cause, Leaving, LockedQueue, Progress, QueueCell, ReadRequest, Scratch};
+use crate::runtime::run_blocking;
 use crate::services::Services;
-use crate::store::recorded_position::with_recorded_position;
+use crate::store::with_recorded_position;
 use fairlead_kernel::command::{DropReason, NewEntry};
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::Moving;

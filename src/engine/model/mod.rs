@@ -1,7 +1,16 @@
 //! Plain data that all components share: the settings, and the state that administrators create.
 
-pub(crate) mod access;
-pub(crate) mod administered;
-pub(crate) mod encoding;
-pub(crate) mod explain;
-pub(crate) mod settings;
+mod access;
+mod administered;
+mod encoding;
+mod explain;
+mod settings;
+
+pub(crate) use access::{ADMINISTRATOR, NO_LIMIT};
+pub use access::{DeclaredAccess, Holder, Identity, Limit, Permission, Principal, TopicPermission};
+pub use administered::AnnotationKey;
+pub(crate) use administered::{AdministeredChange, AdministeredState, Basis, Grants, HostMetadata, User};
+pub(crate) use encoding::{FieldKeys, encode_compact, encode_into, encode_named};
+pub use explain::explain;
+pub(crate) use settings::DEFAULT_HOST;
+pub use settings::{DeclaredHost, Settings};

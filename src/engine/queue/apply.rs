@@ -3,7 +3,7 @@
 
 use crate::queue::Queues;
 use crate::queue::scratch::Scratch;
-use crate::topology::virtual_host::{Change, TopologyPair, VirtualHost};
+use crate::topology::{Change, TopologyPair, VirtualHost};
 use fairlead_kernel::Time;
 use fairlead_kernel::topology::TopologyCommand;
 use std::collections::BTreeSet;

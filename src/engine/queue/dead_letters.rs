@@ -14,7 +14,7 @@ use crate::queue::cell::QueueCell;
 use crate::queue::leaving::{Cause, Leaving, Progress, conclude};
 use crate::queue::scratch::Scratch;
 use crate::runtime::counters::Counter;
-use crate::store::shared_bodies::with_shared_bodies;
+use crate::store::with_shared_bodies;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::effect::DeadLetter;
 use fairlead_kernel::message::Message;

@@ -3,7 +3,7 @@
 use super::cell::QueueCell;
 use super::leaving::Leaving;
 use crate::runtime::Runtime;
-use crate::topology::virtual_host::Change;
+use crate::topology::Change;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::topology::TopologyCommand;

@@ -4,7 +4,7 @@
 //! Queues report the change in their memory usage once per batch. If usage crosses a watermark, the timer
 //! task announces it, so that notifications are ordered.
 
-use crate::model::settings::Settings;
+use crate::model::Settings;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 /// The reason given to clients, as RabbitMQ words it.

@@ -2,29 +2,38 @@
 //! and timers.
 
 pub(crate) mod audit;
-pub(crate) mod blocking;
-pub(crate) mod clock;
+mod blocking;
+mod clock;
 pub mod counters;
-pub(crate) mod delays;
+mod delays;
 pub mod events;
-pub(crate) mod history;
-pub(crate) mod janitor;
-pub(crate) mod log_limit;
-pub(crate) mod memory;
+mod history;
+mod janitor;
+mod log_limit;
+mod memory;
 pub mod outbox;
-pub(crate) mod pressure;
+mod pressure;
 
-use crate::model::settings::Settings;
+pub(crate) use blocking::{BoxFuture, run_blocking};
+pub use clock::{Clock, ClockHand};
+pub(crate) use delays::Delayed;
+pub use history::{History, QueueHistory, RETENTION};
+pub(crate) use history::{Round, TICK_SECONDS, tick_of};
+pub(crate) use janitor::{Deadline, Janitor, NEVER};
+pub use log_limit::LogLimit;
+pub use memory::LOW_ON_MEMORY;
+pub(crate) use memory::{Memory, OVERHEAD};
+pub(crate) use pressure::Alarms;
+pub use pressure::LOW_ON_DISK;
+
+use crate::model::Settings;
 use crate::runtime::counters::Counters;
-use crate::runtime::delays::{Delayed, Delays};
+use crate::runtime::delays::Delays;
 use crate::runtime::events::{BrokerEvent, Events};
-use crate::runtime::memory::Memory;
 use crate::runtime::pressure::Pressure;
 use arc_swap::{ArcSwap, Guard};
-use clock::Clock;
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::{ConnectionId, Time};
-use janitor::Janitor;
 use std::sync::Arc;
 
 /// The services that every component uses: time, settings, counters, events, memory accounting and the timer task.

@@ -1,17 +1,15 @@
 //! The identity of a connection's user, and the permission checks and audit lines that depend on it.
 
-use crate::access::authorization::Authorization;
-use crate::access::quota::Quota;
+use crate::access::{Authorization, Quota};
 use crate::connections::{Endpoints, Entry};
-use crate::model::access::ADMINISTRATOR;
-use crate::model::explain::explain;
-use crate::queue::cell::QueueCell;
+use crate::model::{ADMINISTRATOR, explain};
+use crate::queue::QueueCell;
 use crate::runtime::audit;
 use crate::runtime::events::Actor;
 use crate::runtime::outbox::Outbox;
 use crate::services::Services;
 use crate::session::role::Role;
-use crate::topology::virtual_host::VirtualHost;
+use crate::topology::VirtualHost;
 use fairlead_auth::needs;
 use fairlead_auth::needs::{Need, Right};
 use fairlead_journal::Position;

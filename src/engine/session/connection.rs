@@ -1,14 +1,13 @@
 //! The interface through which a protocol adapter uses the engine. `requests` executes its requests.
 
 use super::output;
-use crate::access::quota::Quota;
+use crate::access::Quota;
 use crate::connections::{ConsumerDescription, Description, Entry, Transactions};
-use crate::model::explain::explain;
-use crate::runtime::audit;
+use crate::model::explain;
 use crate::runtime::counters::Counter;
 use crate::runtime::events::{Actor, BrokerEvent};
-use crate::runtime::janitor::NEVER;
 use crate::runtime::outbox::TakenEvents;
+use crate::runtime::{NEVER, audit};
 use crate::session::arriving::Arriving;
 use crate::session::caller::Caller;
 use crate::session::consume::held_requeues::HeldRequeues;
@@ -22,7 +21,7 @@ use crate::session::queries::Queries;
 use crate::session::requests::Answer;
 use crate::session::role::Role;
 use crate::session::table::SessionTable;
-use crate::topology::virtual_host::VirtualHost;
+use crate::topology::VirtualHost;
 use fairlead_kernel::session::{
     CloseReason, Delivery, Event, Outcome, Properties, Publish, Reply, SessionEnd, Unsettled,
 };

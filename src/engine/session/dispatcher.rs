@@ -1,8 +1,6 @@
 //! The interface that decides where the requests and publishes of a connection are executed.
 
-use crate::queue::cell::QueueCell;
-use crate::queue::placement::OwnerNode;
-use crate::queue::scratch::{BatchScratch, Scratch};
+use crate::queue::{BatchScratch, OwnerNode, QueueCell, Scratch};
 use crate::runtime::outbox::Outbox;
 use crate::session::caller::Caller;
 use crate::session::connection::Connection;

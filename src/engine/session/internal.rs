@@ -1,7 +1,6 @@
 //! Messages that the broker itself publishes, such as management events. They are routed like a client's.
 
-use crate::queue::cell::QueueCell;
-use crate::queue::scratch::Scratch;
+use crate::queue::{QueueCell, Scratch};
 use crate::runtime::counters::Counter;
 use crate::services::Services;
 use fairlead_kernel::Time;

@@ -4,12 +4,10 @@
 //! throttled, including successful ones. This slows down guessing, but a client at that address can still log
 //! in with the correct password.
 
-use crate::model::access::{Holder, Limit, Principal};
-use crate::model::explain::explain;
-use crate::runtime::audit;
+use crate::model::{Holder, Limit, Principal, explain};
 use crate::runtime::counters::Counter;
-use crate::runtime::delays::Delayed;
 use crate::runtime::events::{Actor, BrokerEvent};
+use crate::runtime::{Delayed, audit};
 use crate::session::arriving::Arriving;
 use crate::session::caller::Caller;
 use crate::session::requests::Answer;

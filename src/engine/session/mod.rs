@@ -9,33 +9,42 @@
 //! - `dispatcher`: the interface through which a cluster takes over requests
 //! - `internal`: messages that the broker itself publishes
 
-pub(crate) mod arriving;
-pub(crate) mod caller;
-pub(crate) mod connection;
-pub(crate) mod consume;
-pub(crate) mod declarations;
-pub(crate) mod dispatcher;
+mod arriving;
+mod caller;
+mod connection;
+mod consume;
+mod declarations;
+mod dispatcher;
 pub(crate) mod internal;
-pub(crate) mod login;
-pub(crate) mod output;
-pub(crate) mod publish;
-pub(crate) mod queries;
-pub(crate) mod requests;
-pub(crate) mod role;
-pub(crate) mod table;
-pub(crate) mod transactions;
+mod login;
+mod output;
+mod publish;
+mod queries;
+mod requests;
+mod role;
+mod table;
+mod transactions;
+
+pub use caller::Caller;
+pub use connection::Connection;
+pub(crate) use consume::subscriptions::Consumer;
+pub(crate) use declarations::Effect;
+pub(crate) use dispatcher::{Dispatcher, LocalDispatcher, Requester};
+pub(crate) use publish::RoutedTargets;
+pub(crate) use publish::batch::Batch;
+pub(crate) use publish::routing::{FoundQueues, count_message, find_queues};
+pub use queries::Queries;
+pub(crate) use requests::{Answer, concerns_durable_state};
+pub(crate) use role::Role;
+pub(crate) use table::{Session, SessionTable};
 
 use crate::connections::Endpoints;
-use crate::model::access::Principal;
-use crate::queue::consumers::internal::{Addressed, INTERNAL_BYTES, INTERNAL_MESSAGES, InternalQueue};
+use crate::model::Principal;
+use crate::queue::{Addressed, INTERNAL_BYTES, INTERNAL_MESSAGES, InternalQueue};
 use crate::runtime::counters::Counter;
 use crate::runtime::events::Actor;
 use crate::services::Services;
-use crate::session::caller::Caller;
-use crate::session::connection::Connection;
-use crate::session::dispatcher::Dispatcher;
-use crate::session::role::Role;
-use crate::topology::virtual_host::VirtualHost;
+use crate::topology::VirtualHost;
 use fairlead_kernel::session::{Event, Transport};
 use fairlead_kernel::settings::{ConsumerSettings, Limits, Overflow};
 use fairlead_kernel::{ConsumerId, Refusal, SessionId, Time};

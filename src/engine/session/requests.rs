@@ -2,7 +2,7 @@
 //! the connection.
 
 use super::output;
-use crate::queue::deletion::DeleteIf;
+use crate::queue::DeleteIf;
 use crate::runtime::counters::Counter;
 use crate::runtime::outbox::TakenEvents;
 use crate::session::connection::Connection;
@@ -16,8 +16,8 @@ use crate::session::dispatcher::Requester;
 use crate::session::login::Authenticator;
 use crate::session::publish::Publishing;
 use crate::session::transactions::Transacting;
-use crate::store::recorded_position::with_recorded_position;
-use crate::transaction::distributed::ending::FAILED;
+use crate::store::with_recorded_position;
+use crate::transaction::FAILED;
 use fairlead_journal::Position;
 use fairlead_kernel::session::{Event, Outcome, Reply, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{Refusal, SessionId, Time};

@@ -1,13 +1,10 @@
 //! The open sessions of a connection.
 
 use crate::connections::Transactions;
-use crate::queue::cell::QueueCell;
-use crate::queue::consumers::session_window::SessionWindow;
+use crate::queue::{QueueCell, SessionWindow};
 use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
-use crate::transaction::BufferedPublishes;
-use crate::transaction::distributed::BranchCell;
-use crate::transaction::distributed::membership::SessionBranches;
+use crate::transaction::{BranchCell, BufferedPublishes, SessionBranches};
 use fairlead_kernel::session::Outcome;
 use fairlead_kernel::{QueueId, SessionId, Time};
 use std::sync::Arc;

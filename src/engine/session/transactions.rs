@@ -1,6 +1,6 @@
 //! Ends a session's transactions, and executes its requests about branches of distributed transactions.
 
-use crate::queue::scratch::{Scratch, recycle};
+use crate::queue::{Scratch, recycle};
 use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
 use crate::session::consume::settle::{Settler, count_consumed};
@@ -9,10 +9,10 @@ use crate::session::publish::Publishing;
 use crate::session::publish::batch::Batch;
 use crate::session::publish::routing::route_again;
 use crate::session::requests::Answer;
-use crate::store::recorded_position::with_recorded_position;
-use crate::transaction::distributed::BranchCell;
-use crate::transaction::distributed::ending::FAILED;
-use crate::transaction::{EndingTransaction, PreparedParts, QueueSettlements, SettlementsByQueue};
+use crate::store::with_recorded_position;
+use crate::transaction::{
+    BranchCell, EndingTransaction, FAILED, PreparedParts, QueueSettlements, SettlementsByQueue,
+};
 use fairlead_kernel::branch::{BranchFault, BranchStep, Xid};
 use fairlead_kernel::queue::Volume;
 use fairlead_kernel::session::{Event, Outcome, Publish, Reply, Unsettled};

@@ -8,8 +8,7 @@
 use super::compaction::Compactor;
 use super::queue_log::Log;
 use super::{ADMINISTERED, CATALOGUE, Store, message_records};
-use crate::model::encoding::encode_named;
-use crate::model::settings::DEFAULT_HOST;
+use crate::model::{DEFAULT_HOST, encode_named};
 use crate::store::live_state::LiveState;
 use crate::store::records::catalogue::CatalogueItem;
 use crate::store::records::entries;

@@ -1,6 +1,6 @@
 //! The interface through which checkpoints and compaction reach the running broker.
 
-use crate::model::administered::AdministeredState;
+use crate::model::AdministeredState;
 use crate::store::queue_log::Log;
 use crate::store::records::catalogue::CatalogueItem;
 use fairlead_kernel::queue::Queue;

@@ -12,28 +12,37 @@
 //! - `snapshot`: copies of a running broker's data
 //! - `figures`: journal statistics for operators
 
-pub(crate) mod checkpoints;
-pub(crate) mod compaction;
-pub(crate) mod figures;
-pub(crate) mod live_state;
-pub(crate) mod queue_log;
-pub(crate) mod reading;
-pub(crate) mod recorded_position;
-pub(crate) mod records;
-pub(crate) mod recovered_queue;
-pub(crate) mod recovery;
-pub(crate) mod shared_bodies;
-pub(crate) mod snapshot;
-pub(crate) mod waiting_for_disk;
+mod checkpoints;
+mod compaction;
+mod figures;
+mod live_state;
+mod queue_log;
+mod reading;
+mod recorded_position;
+mod records;
+mod recovered_queue;
+mod recovery;
+mod shared_bodies;
+mod snapshot;
+mod waiting_for_disk;
 
+pub(crate) use checkpoints::Maintenance;
+pub use figures::{Distribution, JournalReport};
+pub(crate) use live_state::LiveState;
+pub(crate) use queue_log::Log;
+pub(crate) use recorded_position::{recorded_so_far, with_recorded_position};
+pub(crate) use records::catalogue::{CatalogueItem, durable_items, outlives_restart};
 pub use records::describe::{Described, Describer, Detail};
+pub(crate) use records::prepared_branches::BranchesByNumber;
+pub(crate) use recovered_queue::RecoveredQueue;
+pub(crate) use recovery::{Recovered, RecoveredQueues, TransactionOutcome, recover};
 pub use recovery::{holds_data, missing};
+pub(crate) use shared_bodies::with_shared_bodies;
 pub use snapshot::{Snapshot, SnapshotError};
+pub use waiting_for_disk::{NotOnDisk, PendingWrite};
 
-use crate::model::encoding::encode_named;
-use crate::model::settings::DEFAULT_HOST;
+use crate::model::{DEFAULT_HOST, encode_named};
 use crate::runtime::outbox::Outbox;
-use crate::store::records::catalogue::outlives_restart;
 use compaction::EmptyingSegments;
 use fairlead_cluster_api::NodeId;
 use fairlead_journal::{Events, Journal, Need, Part, Position, ReadError, Record, Space, StreamId};

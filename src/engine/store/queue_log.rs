@@ -5,7 +5,7 @@
 
 use super::shared_bodies::SHARE_FROM;
 use super::{Store, kind, shared_bodies};
-use crate::runtime::memory::Memory;
+use crate::runtime::Memory;
 use crate::store::records::entries::Page;
 use crate::store::records::message;
 use crate::store::records::message::{BodyAt, WHOLE_BODY};

@@ -5,7 +5,7 @@
 //! `recovered_queue` applies the records of queues.
 
 use super::recovered_queue::{RecoveredQueue, release, release_stored_page, unknown};
-use crate::model::administered::{AdministeredChange, AdministeredState};
+use crate::model::{AdministeredChange, AdministeredState};
 use crate::store::checkpoints::EVERY;
 use crate::store::records::catalogue::{CatalogueItem, HostCatalogue};
 use crate::store::records::entries::SavedItem;

@@ -1,7 +1,7 @@
 //! Tests of dead letters: targets, rounds and cycle detection.
 
 use super::*;
-use crate::queue::scratch::Scratch;
+use crate::queue::Scratch;
 use crate::runtime::counters::Counter;
 use fairlead_kernel::settings::{Limits, Overflow};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Tests of events: the sink is notified before the client receives its response.
 
 use super::*;
-use crate::cluster::clustering::Clustering;
+use crate::cluster::Clustering;
 use crate::runtime::events::{BrokerEvent, Crossing, EventSink};
 use crate::{Clock, ClockHand};
 use fairlead_kernel::extensions::{Alerts, Extensions, Hysteresis, Marks};

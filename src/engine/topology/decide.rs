@@ -3,9 +3,7 @@
 //! The caller commits the commands, locally or through the cluster, and `queue::apply` applies them. A dry
 //! run uses this step alone.
 
-use crate::model::access::{Holder, Limit};
-use crate::model::administered::AdministeredState;
-use crate::model::settings::Settings;
+use crate::model::{AdministeredState, Holder, Limit, Settings};
 use fairlead_kernel::refusal::{BadBinding, Bound, Resource};
 use fairlead_kernel::session::Request;
 use fairlead_kernel::settings::{

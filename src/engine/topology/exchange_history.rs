@@ -9,7 +9,7 @@
 //! A history is dropped with its exchange and is not persistent: after a restart, numbering starts at 1. In a
 //! cluster, the sequencer node holds all histories.
 
-use crate::runtime::memory::OVERHEAD;
+use crate::runtime::OVERHEAD;
 use crate::topology::virtual_host::VirtualHost;
 use fairlead_kernel::Time;
 use fairlead_kernel::command::NewEntry;

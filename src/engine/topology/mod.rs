@@ -7,11 +7,20 @@
 //! - `skipped_policies`: names for which a policy's pattern has exceeded its step limit
 //! - `setting_warnings`: warnings about settings without an effect
 
-pub(crate) mod decide;
-pub(crate) mod exchange_history;
-pub(crate) mod exchange_traffic;
-pub(crate) mod setting_warnings;
-pub(crate) mod skipped_policies;
-pub(crate) mod usage;
-pub(crate) mod virtual_host;
-pub(crate) mod virtual_hosts;
+mod decide;
+mod exchange_history;
+mod exchange_traffic;
+mod setting_warnings;
+mod skipped_policies;
+mod usage;
+mod virtual_host;
+mod virtual_hosts;
+
+pub(crate) use decide::{Decider, Decision, is_declaration};
+pub(crate) use exchange_history::LockedHistories;
+pub(crate) use exchange_traffic::ExchangeCounters;
+pub use exchange_traffic::ExchangeTraffic;
+pub(crate) use setting_warnings::MAX_NAMES;
+pub(crate) use usage::Usage;
+pub(crate) use virtual_host::{Change, TopologyPair, VirtualHost};
+pub(crate) use virtual_hosts::{Hosts, VirtualHosts};

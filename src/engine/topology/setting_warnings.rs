@@ -1,6 +1,6 @@
 //! Warnings about arguments, policy keys and tags that are accepted and have no effect.
 
-use crate::runtime::log_limit::LogLimit;
+use crate::runtime::LogLimit;
 use fairlead_arguments::compatibility::Place;
 use fairlead_arguments::{is_kept_as_given, queue_argument};
 use fairlead_kernel::Time;

@@ -4,7 +4,7 @@
 //! the writer's lock. Its command is applied, and recorded if it is durable, and the result is published
 //! before the lock is released.
 
-use crate::model::access::Holder;
+use crate::model::Holder;
 use crate::store::Store;
 use crate::topology::exchange_history::ExchangeHistories;
 use crate::topology::exchange_traffic::TrafficByExchange;

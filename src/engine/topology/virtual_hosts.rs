@@ -1,9 +1,8 @@
 //! The set of virtual hosts.
 
 use super::virtual_host::VirtualHost;
-use crate::runtime::Runtime;
-use crate::runtime::blocking::run_blocking;
 use crate::runtime::events::BrokerEvent;
+use crate::runtime::{Runtime, run_blocking};
 use crate::store::Store;
 use crate::topology::setting_warnings::SettingWarnings;
 use arc_swap::{ArcSwap, Guard};

@@ -5,18 +5,19 @@
 //! parts, so recovery applies either all parts or none. A branch of a distributed transaction (`distributed`)
 //! may leave its parts with the queues until its transaction manager decides the outcome.
 
-pub(crate) mod distributed;
+mod distributed;
+
+pub(crate) use distributed::BranchCell;
+pub(crate) use distributed::ending::FAILED;
+pub(crate) use distributed::membership::SessionBranches;
+pub use distributed::operator::BranchReport;
 
 use self::distributed::Branches;
-use crate::queue::Queues;
-use crate::queue::cell::QueueCell;
-use crate::queue::scratch::Scratch;
-use crate::runtime::Runtime;
+use crate::queue::{QueueCell, Queues, Scratch};
 use crate::runtime::counters::Counter;
-use crate::runtime::memory::OVERHEAD;
+use crate::runtime::{OVERHEAD, Runtime};
 use crate::store::Store;
-use crate::topology::virtual_hosts::VirtualHosts;
-use crate::transaction::distributed::BranchCell;
+use crate::topology::VirtualHosts;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::{Delivered, QueueError, Volume};

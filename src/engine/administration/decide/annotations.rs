@@ -5,7 +5,7 @@ use super::{Decided, View};
 use crate::administration::Outcome;
 use crate::administration::check::Subject;
 use crate::administration::fault::Thing;
-use crate::model::administered::{AdministeredChange, AnnotationKey};
+use crate::model::{AdministeredChange, AnnotationKey};
 use std::sync::Arc;
 
 const MAX_ANNOTATIONS: usize = 1_000_000;

@@ -3,8 +3,7 @@
 use super::{DELETED, Decided, View, outcome};
 use crate::administration::check::{HOSTS_MOST, Subject};
 use crate::administration::fault::{Fault, Thing};
-use crate::model::administered::{AdministeredChange, HostMetadata};
-use crate::model::settings::DEFAULT_HOST;
+use crate::model::{AdministeredChange, DEFAULT_HOST, HostMetadata};
 use fairlead_kernel::QueueId;
 use fairlead_kernel::settings::QueueKind;
 

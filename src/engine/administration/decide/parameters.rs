@@ -4,7 +4,7 @@ use super::{Decided, View, outcome, with_change};
 use crate::administration::Outcome;
 use crate::administration::check::Subject;
 use crate::administration::fault::Thing;
-use crate::model::administered::AdministeredChange;
+use crate::model::AdministeredChange;
 
 const MAX_PARAMETERS: usize = 256;
 const MAX_VALUE_BYTES: usize = 16 << 10;

@@ -4,7 +4,7 @@ use super::{DELETED, Decided, View, outcome, with_change};
 use crate::administration::Outcome;
 use crate::administration::check::{POLICIES_MOST, Subject};
 use crate::administration::fault::{Fault, Thing};
-use crate::model::administered::AdministeredChange;
+use crate::model::AdministeredChange;
 use fairlead_kernel::topology::{PolicyDefinition, PolicyKind};
 use std::sync::Arc;
 

@@ -4,8 +4,7 @@ use super::{Decided, View, outcome, with_change};
 use crate::administration::Outcome;
 use crate::administration::check::{PERMISSIONS_MOST, Subject};
 use crate::administration::fault::Thing;
-use crate::model::access::{Holder, Limit, TopicPermission};
-use crate::model::administered::AdministeredChange;
+use crate::model::{AdministeredChange, Holder, Limit, TopicPermission};
 use fairlead_auth::rights::expand;
 
 /// The most topic permissions of a user in a virtual host.

@@ -1,13 +1,12 @@
 //! Decisions about users and their permissions.
 
 use super::{DELETED, Decided, View, outcome, with_change};
-use crate::access::logins::{Logins, is_password};
+use crate::access::{Logins, is_password};
 use crate::administration::Outcome;
 use crate::administration::check::{PERMISSIONS_MOST, Subject, USERS_MOST};
 use crate::administration::command::Command;
 use crate::administration::fault::{Fault, Thing};
-use crate::model::access::Permission;
-use crate::model::administered::{AdministeredChange, Grants, User};
+use crate::model::{AdministeredChange, Grants, Permission, User};
 use fairlead_auth::scram::Verifiers;
 use fairlead_auth::{PasswordHash, Secret};
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! The mailbox in which a connection receives the outcome of its pending operation.
 
 use crate::runtime::outbox::Outbox;
-use crate::session::requests::Answer;
-use crate::topology::virtual_host::TopologyPair;
+use crate::session::Answer;
+use crate::topology::TopologyPair;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::effect::{DeliveryBatch, Slot};
 use fairlead_kernel::session::{CloseReason, Event, Reply};

@@ -13,10 +13,7 @@
 use super::Cluster;
 use crate::cluster::link::peer::Peer;
 use crate::runtime::outbox::Outbox;
-use crate::session::connection::Connection;
-use crate::session::declarations::Effect;
-use crate::session::dispatcher::Dispatcher;
-use crate::session::requests::Answer;
+use crate::session::{Answer, Connection, Dispatcher, Effect};
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::refusal::Unavailable;

@@ -8,17 +8,15 @@ use crate::cluster::link::Fate;
 use crate::cluster::link::peer::Unconfirmed;
 use crate::cluster::link::wire::Record;
 use crate::cluster::{Nodes, owner_of};
-use crate::queue::scratch::{BatchScratch, Scratch};
+use crate::queue::{BatchScratch, Scratch};
 use crate::runtime::counters::Counter;
 use crate::runtime::outbox::Outbox;
 use crate::services::Services;
-use crate::session::dispatcher::Dispatcher;
-use crate::session::publish::RoutedTargets;
-use crate::session::publish::batch::Batch;
-use crate::session::publish::routing::{FoundQueues, count_message, find_queues};
-use crate::session::table::SessionTable;
-use crate::store::recorded_position::recorded_so_far;
-use crate::topology::virtual_host::VirtualHost;
+use crate::session::{
+    Batch, Dispatcher, FoundQueues, RoutedTargets, SessionTable, count_message, find_queues,
+};
+use crate::store::recorded_so_far;
+use crate::topology::VirtualHost;
 use fairlead_cluster_api::{LinkEnd, NodeId};
 use fairlead_journal::Position;
 use fairlead_kernel::session::{Event, Publish};

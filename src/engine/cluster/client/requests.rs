@@ -6,9 +6,8 @@
 use super::mailbox::Outcome;
 use super::{Asked, Client, Wait};
 use crate::cluster::{PATIENCE, owner_of};
-use crate::session::connection::Connection;
-use crate::session::requests::Answer;
-use crate::store::records::catalogue::outlives_restart;
+use crate::session::{Answer, Connection};
+use crate::store::outlives_restart;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::effect::Slot;
 use fairlead_kernel::refusal::Unavailable;

@@ -7,12 +7,8 @@
 use super::{Asked, Client};
 use crate::cluster::link::wire::{Record, ToGuest};
 use crate::cluster::owner_of;
-use crate::queue::scratch::Scratch;
-use crate::session::caller::Caller;
-use crate::session::connection::Connection;
-use crate::session::dispatcher::Requester;
-use crate::session::publish::batch::Batch;
-use crate::session::requests::Answer;
+use crate::queue::Scratch;
+use crate::session::{Answer, Batch, Caller, Connection, Requester};
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::branch::{BranchFault, BranchStep, Standing};
 use fairlead_kernel::session::{Event, Outcome, Publish, Reply, Request, Unsettled};

@@ -2,9 +2,9 @@
 
 use super::wire::Record;
 use crate::cluster::link::peer::Peer;
+use crate::management::LocalOperations;
 use crate::management::details::GroupDetails;
 use crate::management::operations::{Operated, Operation};
-use crate::management::selection::LocalOperations;
 use crate::services::Services;
 use fairlead_kernel::{QueueId, Refusal, Time};
 use serde::{Deserialize, Serialize};

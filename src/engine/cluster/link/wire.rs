@@ -6,12 +6,10 @@
 
 use super::calls::{Call, Returned};
 use crate::cluster::format::SECOND_FORMAT;
-use crate::model::encoding::{FieldKeys, encode_into};
-use crate::queue::cell::QueueCell;
-use crate::queue::figures::traffic::TotalTraffic;
+use crate::model::{FieldKeys, encode_into};
+use crate::queue::{QueueCell, TotalTraffic};
 use crate::runtime::events::Actor;
-use crate::session::publish::RoutedTargets;
-use crate::session::requests::Answer;
+use crate::session::{Answer, RoutedTargets};
 use bytes::{BufMut, BytesMut};
 use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::branch::Xid;

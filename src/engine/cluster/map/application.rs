@@ -3,7 +3,7 @@
 use super::Map;
 use crate::cluster::clustering::Node;
 use crate::cluster::link::OpenLink;
-use crate::lifecycle::startup::Startup;
+use crate::lifecycle::Startup;
 use fairlead_cluster_api::{Agreed, AgreedLog, Application, Link, NodeId, RunId, Unreadable};
 use fairlead_kernel::session::{CloseReason, Event};
 use std::sync::Arc;

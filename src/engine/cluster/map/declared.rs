@@ -1,16 +1,12 @@
 //! Proposals that come from the configuration and from administrators.
 
 use super::{Change, Proposal};
-use crate::administration::Outcome;
-use crate::administration::command::Command;
-use crate::administration::commit::{Decide, MetadataLog};
-use crate::administration::fault::Fault;
-use crate::administration::reload::Configuration;
+use crate::administration::{Command, Configuration, Decide, Fault, MetadataLog, Outcome};
 use crate::cluster::client::mailbox;
 use crate::cluster::client::mailbox::Mailbox;
 use crate::cluster::clustering::Node;
 use crate::cluster::{Cluster, PATIENCE};
-use crate::runtime::blocking::BoxFuture;
+use crate::runtime::BoxFuture;
 use crate::runtime::events::Actor;
 use crate::services::Services;
 use fairlead_kernel::refusal::Unavailable;

@@ -5,17 +5,15 @@
 //! first, and removed from the metadata afterwards.
 
 use super::{Change, Map, Proposal};
-use crate::administration::apply::Applier;
+use crate::administration::Applier;
 use crate::cluster::Cluster;
-use crate::model::settings::DEFAULT_HOST;
-use crate::queue::apply::{send_last_message, update_queues};
-use crate::queue::cell::QueueCell;
-use crate::queue::consumers::reply_to::REPLY_PREFIX;
-use crate::queue::deletion::DeleteIf;
-use crate::queue::placement::{OwnerNode, RemoteQueues};
+use crate::model::DEFAULT_HOST;
+use crate::queue::{
+    DeleteIf, OwnerNode, QueueCell, REPLY_PREFIX, RemoteQueues, send_last_message, update_queues,
+};
 use crate::services::Services;
-use crate::store::records::catalogue::outlives_restart;
-use crate::topology::virtual_host::{TopologyPair, VirtualHost};
+use crate::store::outlives_restart;
+use crate::topology::{TopologyPair, VirtualHost};
 use fairlead_kernel::QueueId;
 use fairlead_kernel::topology::{QueueRecord, Topology, TopologyCommand, TopologySnapshot};
 use std::sync::Arc;

@@ -18,9 +18,8 @@ pub(crate) mod proposals;
 mod tests;
 
 use crate::cluster::format::SECOND_FORMAT;
-use crate::model::administered::{AdministeredChange, AdministeredState};
-use crate::model::encoding::encode_named;
-use crate::store::records::catalogue::outlives_restart;
+use crate::model::{AdministeredChange, AdministeredState, encode_named};
+use crate::store::outlives_restart;
 use fairlead_cluster_api::{Agreed, FIRST_FORMAT, NodeId, RunId, Unreadable};
 use fairlead_kernel::QueueId;
 use fairlead_kernel::settings::Destination;

@@ -2,7 +2,7 @@
 
 use super::Proposal;
 use crate::cluster::client::mailbox::{Mailbox, Outcome};
-use crate::topology::virtual_host::TopologyPair;
+use crate::topology::TopologyPair;
 use fairlead_cluster_api::AgreedLog;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{Refusal, Time};

@@ -3,10 +3,10 @@
 //! The queue is outside the topology. Routing adds it to the targets of a message whose exchange and key
 //! address the internal connection, which is its only consumer.
 
-use crate::model::access::Principal;
+use crate::model::Principal;
 use crate::queue::cell::QueueCell;
 use crate::runtime::events::Actor;
-use crate::topology::virtual_host::VirtualHost;
+use crate::topology::VirtualHost;
 use fairlead_kernel::ConnectionId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@
 
 pub(crate) mod traffic;
 
-use crate::runtime::history::QueueHistory;
+use crate::runtime::QueueHistory;
 use fairlead_kernel::effect::Slot;
 use fairlead_kernel::queue::{Counters, Queue, SeldomCounters, Volume};
 use parking_lot::Mutex;

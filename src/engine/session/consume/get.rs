@@ -1,7 +1,6 @@
 //! Fetches a single message without a consumer.
 
-use crate::queue::cell::LockedQueue;
-use crate::queue::paging::ReadRequest;
+use crate::queue::{LockedQueue, ReadRequest};
 use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
 use fairlead_kernel::queue::Got;

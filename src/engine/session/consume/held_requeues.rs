@@ -4,7 +4,7 @@
 //! never seen those messages, so they must not use up a delivery limit. A requeue to a queue with such a limit is
 //! therefore held until the connection's next request or publish, or for a few milliseconds.
 
-use crate::runtime::delays::Delayed;
+use crate::runtime::Delayed;
 use crate::session::caller::Caller;
 use crate::session::consume::subscriptions::Subscriptions;
 use fairlead_kernel::session::{Outcome, Request, Unsettled};

@@ -4,7 +4,7 @@
 //! their unsettled messages in one step. As a result, no message passes from one closing consumer to another,
 //! and the remaining consumers receive all messages in order.
 
-use crate::queue::cell::QueueCell;
+use crate::queue::QueueCell;
 use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
 use crate::session::consume::settle::sort_by_queue;

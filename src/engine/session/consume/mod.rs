@@ -6,9 +6,7 @@ pub(crate) mod leaving;
 pub(crate) mod settle;
 pub(crate) mod subscriptions;
 
-use crate::queue::cell::{LockedQueue, QueueCell};
-use crate::queue::consumers::reply_to::{REPLY_BYTES, REPLY_PREFIX};
-use crate::queue::consumers::session_window::SessionWindow;
+use crate::queue::{LockedQueue, QueueCell, REPLY_BYTES, REPLY_PREFIX, SessionWindow};
 use crate::runtime::events::BrokerEvent;
 use crate::session::caller::Caller;
 use crate::session::consume::subscriptions::Subscriptions;

@@ -1,13 +1,12 @@
 //! Applies settlements. They are grouped by queue, each queue is locked once, and session windows are
 //! reopened afterwards.
 
-use crate::queue::cell::QueueCell;
+use crate::queue::QueueCell;
 use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
 use crate::session::consume::subscriptions::Subscriptions;
 use crate::session::table::SessionTable;
-use crate::transaction::distributed::ending::FAILED;
-use crate::transaction::{QueueSettlements, SettlementsByQueue};
+use crate::transaction::{FAILED, QueueSettlements, SettlementsByQueue};
 use fairlead_kernel::session::{Outcome, Unsettled};
 use fairlead_kernel::{QueueId, SessionId, Time};
 use std::sync::Arc;

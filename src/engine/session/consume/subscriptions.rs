@@ -1,9 +1,7 @@
 //! The consumers of a connection, and their credit.
 
 use crate::connections::ConsumerDescription;
-use crate::queue::Queues;
-use crate::queue::cell::QueueCell;
-use crate::queue::placement::Placement;
+use crate::queue::{Placement, QueueCell, Queues};
 use crate::runtime::events::BrokerEvent;
 use crate::session::caller::Caller;
 use crate::session::consume::leaving::stop_serving;

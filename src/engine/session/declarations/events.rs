@@ -2,7 +2,7 @@
 
 use crate::runtime::events::{Actor, BrokerEvent, Disposition};
 use crate::session::caller::Caller;
-use crate::topology::virtual_host::{TopologyPair, VirtualHost};
+use crate::topology::{TopologyPair, VirtualHost};
 use fairlead_arguments::compatibility::Place;
 use fairlead_kernel::Time;
 use fairlead_kernel::session::Request;

@@ -7,16 +7,12 @@
 
 mod events;
 
-use crate::queue::Queues;
-use crate::queue::apply::apply_commands;
-use crate::queue::cell::QueueCell;
-use crate::queue::deletion::DeleteIf;
+use crate::queue::{DeleteIf, QueueCell, Queues, apply_commands};
 use crate::runtime::events::Disposition;
 use crate::session::caller::Caller;
 use crate::session::requests::Answer;
 use crate::session::table::SessionTable;
-use crate::topology::decide::{Decider, Decision};
-use crate::topology::virtual_host::TopologyPair;
+use crate::topology::{Decider, Decision, TopologyPair};
 use events::TopologyEvents;
 use fairlead_arguments::compatibility::Place;
 use fairlead_kernel::refusal::Resource;

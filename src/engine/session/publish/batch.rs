@@ -1,11 +1,9 @@
 //! A batch of publishes that is being enqueued, and the returns for messages that no queue accepted.
 
-use crate::queue::cell::QueueCell;
-use crate::queue::registry::QueueMap;
-use crate::queue::scratch::{BatchScratch, Group, recycle};
+use crate::queue::{BatchScratch, Group, QueueCell, QueueMap, recycle};
 use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
-use crate::topology::virtual_host::VirtualHost;
+use crate::topology::VirtualHost;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::session::{Event, Publish};

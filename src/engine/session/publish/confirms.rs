@@ -6,8 +6,7 @@
 //! acknowledgement is also on disk. The confirms of a batch therefore also wait for the records of the
 //! settlements that follow the batch.
 
-use crate::queue::delayed_confirms::{ConfirmsToDelay, add_confirm_to_delay, queues_to_wait_for};
-use crate::queue::scratch::BatchScratch;
+use crate::queue::{BatchScratch, ConfirmsToDelay, add_confirm_to_delay, queues_to_wait_for};
 use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
 use crate::session::publish::batch::Batch;

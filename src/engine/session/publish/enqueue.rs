@@ -1,6 +1,6 @@
 //! Enqueues the routed publishes of a batch in local queues.
 
-use crate::queue::scratch::{Scratch, recycle};
+use crate::queue::{Scratch, recycle};
 use crate::runtime::counters::Counter;
 use crate::session::publish::batch::Batch;
 use crate::session::publish::routing::route_again;

@@ -3,8 +3,8 @@
 //! A lookup tries the route of the previous message, then one slot of a hash table. The topology determines
 //! whether a cached route is still valid. The table grows only for connections that use many keys.
 
-use crate::queue::cell::QueueCell;
-use crate::topology::exchange_traffic::ExchangeCounters;
+use crate::queue::QueueCell;
+use crate::topology::ExchangeCounters;
 use fairlead_kernel::queue::Volume;
 use fairlead_kernel::topology::{RouteMemo, Topology};
 use std::sync::Arc;

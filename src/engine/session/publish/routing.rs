@@ -1,12 +1,11 @@
 //! Finds the queues of a publish in the topology, if the route cache does not have them.
 
-use crate::queue::cell::QueueCell;
-use crate::queue::scratch::Scratch;
-use crate::runtime::blocking::run_blocking;
+use crate::queue::{QueueCell, Scratch};
 use crate::runtime::counters::Counter;
+use crate::runtime::run_blocking;
 use crate::session::caller::Caller;
 use crate::session::publish::batch::Batch;
-use crate::topology::exchange_traffic::ExchangeCounters;
+use crate::topology::ExchangeCounters;
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::Volume;
 use fairlead_kernel::router::{Routable, STEPS_MAX};

@@ -4,8 +4,7 @@
 //! They have their own stream, with one MessagePack record per change. A checkpoint saves the records that
 //! rebuild the current state from scratch, with many records per part.
 
-use crate::model::administered::{AdministeredChange, AdministeredState};
-use crate::model::encoding::encode_named;
+use crate::model::{AdministeredChange, AdministeredState, encode_named};
 use crate::store::{ADMINISTERED, Store, kind};
 use fairlead_journal::{Need, Part, Rejected};
 use std::sync::atomic::Ordering;

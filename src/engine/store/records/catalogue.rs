@@ -3,7 +3,7 @@
 //! A topology change is recorded as its effects on durable objects, including side effects. Replay therefore
 //! needs no topology rules, which could depend on transient objects that no longer exist.
 
-use crate::model::encoding::encode_compact;
+use crate::model::encode_compact;
 use fairlead_kernel::QueueId;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::queue::Backlog;

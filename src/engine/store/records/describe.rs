@@ -5,7 +5,7 @@ use super::catalogue::CatalogueItem;
 use super::entries;
 use super::fields::Fields;
 use super::message::StoredMessage;
-use crate::model::administered::AdministeredChange;
+use crate::model::AdministeredChange;
 use crate::store::{ADMINISTERED, CATALOGUE, kind};
 use fairlead_journal::{Stored, StreamId};
 use fairlead_kernel::settings::{Binding, Destination};

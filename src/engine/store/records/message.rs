@@ -15,7 +15,7 @@
 //! bytes. Bit 3: the message is not persistent.
 
 use super::fields::{Fields, word};
-use crate::model::encoding::encode_named;
+use crate::model::encode_named;
 use bytes::Bytes;
 use fairlead_journal::{Position, ReadError};
 use fairlead_kernel::command::NewEntry;

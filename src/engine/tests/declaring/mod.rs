@@ -4,7 +4,7 @@ pub(crate) mod bindings;
 pub(crate) mod owned;
 
 use super::*;
-use crate::session::declarations::Effect;
+use crate::session::Effect;
 use fairlead_kernel::refusal::BadBinding;
 use fairlead_kernel::settings::{Binding, ExchangeKind, ExchangeSettings, Limits};
 use fairlead_kernel::topology::TopologyCommand;

@@ -1,7 +1,7 @@
 //! Tests that data is on disk before clients are notified. The tests step the journal's writer explicitly.
 
 use crate::operations::Operation;
-use crate::store::waiting_for_disk::NotOnDisk;
+use crate::store::NotOnDisk;
 use crate::tests::*;
 use crate::{Opened, Storage};
 use fairlead_journal::backend::simulated::Disk;

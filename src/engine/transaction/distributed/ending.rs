@@ -2,11 +2,9 @@
 //! restores prepared branches during recovery.
 
 use super::{BranchCell, BranchWork, Branches, TIMEOUT_MOST};
-use crate::queue::TURN;
-use crate::queue::cell::QueueCell;
-use crate::queue::scratch::Scratch;
+use crate::queue::{QueueCell, Scratch, TURN};
 use crate::runtime::counters::Counter;
-use crate::topology::virtual_host::VirtualHost;
+use crate::topology::VirtualHost;
 use crate::transaction::{Coordinator, EndingTransaction, PreparedParts};
 use fairlead_kernel::Time;
 use fairlead_kernel::branch::{Branch, BranchFault, Next, Standing, Xid};

@@ -1,6 +1,6 @@
 //! The branches that a session works on or has suspended.
 
-use crate::topology::virtual_host::VirtualHost;
+use crate::topology::VirtualHost;
 use crate::transaction::Coordinator;
 use crate::transaction::distributed::BranchCell;
 use crate::transaction::distributed::ending::FAILED;

@@ -12,7 +12,7 @@ pub(crate) mod membership;
 pub(crate) mod operator;
 pub(crate) mod work;
 
-use crate::topology::virtual_host::VirtualHost;
+use crate::topology::VirtualHost;
 use crate::transaction::{Coordinator, PreparedParts, SettlementsByQueue, WaitingPublish};
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::Time;

@@ -1,8 +1,7 @@
 //! Operator access to branches: reports, and manual completion of a branch whose transaction manager is lost.
 
 use super::BranchCell;
-use crate::store::recorded_position::with_recorded_position;
-use crate::store::waiting_for_disk::PendingWrite;
+use crate::store::{PendingWrite, with_recorded_position};
 use crate::transaction::Coordinator;
 use fairlead_kernel::branch::{BranchFault, Xid};
 use fairlead_kernel::{Refusal, Time};

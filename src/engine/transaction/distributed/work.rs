@@ -2,9 +2,9 @@
 
 use super::ending::FAILED;
 use super::{BranchCell, BranchWork};
-use crate::queue::cell::QueueCell;
+use crate::queue::QueueCell;
+use crate::runtime::OVERHEAD;
 use crate::runtime::counters::Counter;
-use crate::runtime::memory::OVERHEAD;
 use crate::transaction::{Coordinator, QueueSettlements, WaitingPublish, buffered_size};
 use fairlead_kernel::queue::Delivered;
 use fairlead_kernel::refusal::{Bound, Refusal};
