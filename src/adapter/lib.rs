@@ -3,6 +3,10 @@
 //! An adapter is a state machine over bytes. It has no socket, no clock and no access to the engine. The driver feeds it
 //! input and engine events, and collects its publishes, requests and output.
 
+mod timers;
+
+pub use timers::Timers;
+
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::session::{

@@ -59,7 +59,9 @@ impl Connection {
             (Phase::AwaitTuneOk(phase), Control::ConnectionTuneOk(control)) => {
                 let next = phase.tune_ok(control, &self.config)?;
                 self.frame_max = next.tuned().frame_max;
-                self.timers.set_heartbeat(next.tuned().heartbeat);
+                self.timers.set_heartbeat(next.tuned().heartbeat, 1);
+                // The first interval starts now, and other frames do not count as heartbeats.
+                self.timers.sent();
                 self.phase = Phase::AwaitOpen(next);
             }
             (Phase::AwaitOpen(phase), Control::ConnectionOpen(control)) => {

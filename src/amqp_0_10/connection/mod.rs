@@ -49,6 +49,7 @@ use crate::handshake::{
     AwaitLoginResult, AwaitOpen, AwaitSecureOk, AwaitStartOk, AwaitTuneOk, AwaitVirtualHost, Opened,
 };
 use crate::session::{Sent, Session};
+use fairlead_adapter::Timers;
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::output::Output;
@@ -57,7 +58,6 @@ use outgoing::delivery_template::DeliveryTemplate;
 use replies::PendingReply;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use timers::Timers;
 
 /// While this many bytes of replies are not taken, no more frames are handled. A frame of twenty bytes can
 /// ask for thousands of queue arguments, and a read buffer holds thousands of such frames.

@@ -5,6 +5,7 @@ use super::closing::ClosingMessage;
 use super::{Connection, Phase};
 use crate::channel::{Mode, Settled, State};
 use crate::codec::frame::encode_method;
+use crate::connection::timers::postpone_acknowledgements;
 use crate::error::{Fault, ProtocolError, forced_closure, of_refusal};
 use crate::spec::{ReplyCode, basic, connection};
 use fairlead_kernel::ids::{ConsumerId, SessionId, Time};
@@ -98,7 +99,7 @@ impl Connection {
     fn unblock(&mut self, now: Time) {
         self.flow.blocked = None;
         if std::mem::take(&mut self.flow.stalled) {
-            self.timers.postpone_acknowledgements(self.config.acknowledgement_timeout);
+            postpone_acknowledgements(&mut self.timers, self.config.acknowledgement_timeout);
         }
         self.timers.received(now);
         if std::mem::take(&mut self.flow.notified) && self.is_open() {

@@ -75,7 +75,8 @@ impl Connection {
             (Phase::AwaitTuneOk(phase), Method::ConnectionTuneOk(method)) => {
                 let next = phase.tune_ok(method, &self.config)?;
                 self.frame_max = next.tuned().frame_max;
-                self.timers.set_heartbeat(next.tuned().heartbeat);
+                // Two heartbeats per interval, so that one reaches the peer in time. Spec: clause 4.2.7 "Heartbeat Frames".
+                self.timers.set_heartbeat(next.tuned().heartbeat, 2);
                 self.phase = Phase::AwaitOpen(next);
             }
             (Phase::AwaitOpen(phase), Method::ConnectionOpen(method)) => {

@@ -46,6 +46,7 @@ use crate::codec::frame::encode_method;
 use crate::handshake::{AwaitLoginResult, AwaitOpen, AwaitStartOk, AwaitTuneOk, AwaitVirtualHost, Opened};
 use crate::translate::names::{NameKey, Names};
 use closing::Ending;
+use fairlead_adapter::Timers;
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{OwnedPublish, Request, SessionEnd, Transport, Unsettled};
@@ -54,7 +55,6 @@ use replies::PendingReply;
 use shutdown::Shutdown;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use timers::Timers;
 
 /// An AMQP 0-9-1 connection, after its protocol header.
 ///

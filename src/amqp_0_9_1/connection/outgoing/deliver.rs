@@ -9,6 +9,7 @@ use crate::codec::frame::{
 };
 use crate::connection::Connection;
 use crate::connection::replies::OnReply;
+use crate::connection::timers::watch_acknowledgements;
 use crate::spec::{CLASS_BASIC, FRAME_END, FRAME_METHOD, ReplyCode, basic};
 use crate::translate::{fitting_head, foreign_head, needs_rewriting};
 use bytes::Bytes;
@@ -81,7 +82,7 @@ impl Connection {
             None => None,
         };
         if delivery.acknowledge {
-            self.timers.watch_acknowledgements(self.config.acknowledgement_timeout);
+            watch_acknowledgements(&mut self.timers, self.config.acknowledgement_timeout);
         }
         let tag = next_tag(&mut channel.unsettled, delivery, now);
         let count = visible_delivery_count(delivery);
