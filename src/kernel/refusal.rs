@@ -87,7 +87,7 @@ pub enum Bound {
 }
 
 /// Why a request was refused. Nothing has changed.
-#[derive(Clone, Debug, PartialEq, thiserror::Error, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Refusal {
     /// There is no such queue or exchange.
     #[error("no {0} '{1}'")]

@@ -35,6 +35,7 @@ pub(crate) use consumers::session_window::SessionWindow;
 pub(crate) use delayed_confirms::{ConfirmsToDelay, add_confirm_to_delay, queues_to_wait_for};
 pub use deletion::DeleteIf;
 pub(crate) use deletion::EmptyingQueue;
+pub(crate) use figures::Figures;
 pub use figures::traffic::{TotalTraffic, Traffic};
 pub(crate) use leaving::{Cause, Leaving, Progress, conclude};
 pub(crate) use paging::{Pager, ReadRequest};

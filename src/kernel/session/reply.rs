@@ -6,7 +6,7 @@ use crate::settings::{ExchangeSettings, QueueSettings};
 use serde::{Deserialize, Serialize};
 
 /// The answer to a [`Request`](super::Request) that was not refused.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
     /// Done.
     Done,

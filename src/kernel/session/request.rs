@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// A request of a session. The answer is [`Event::Reply`](super::Event::Reply), unless the text of a request
 /// says otherwise.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Request {
     /// Check who connects. The answer is for session 0.
     Authenticate {
@@ -114,8 +114,8 @@ pub enum Request {
         if_unused: bool,
         /// Delete the queue only if it has no ready messages.
         if_empty: bool,
-        /// Delete the queue only if it has no messages in any state, and no part of a transaction. Cluster format 2.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        /// Delete the queue only if it has no messages in any state, and no part of a transaction. Cluster
+        /// format 2.
         if_drained: bool,
     },
     /// Drop the ready messages of a queue.

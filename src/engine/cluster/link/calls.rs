@@ -2,6 +2,7 @@
 
 use super::wire::Record;
 use crate::cluster::link::peer::Peer;
+use crate::cluster::link::statistics::Statistics;
 use crate::management::LocalOperations;
 use crate::management::details::GroupDetails;
 use crate::management::operations::{Operated, Operation};
@@ -93,13 +94,13 @@ impl Peer {
         for cell in queues.values().filter(|cell| cell.is_local()) {
             let version = cell.figures.version();
             if sent.versions.insert(cell.id(), version) != Some(version) {
-                changed.push((cell.id(), cell.figures.values()));
+                changed.push((cell.id(), Statistics::of(&cell.figures)));
             }
         }
         if sent.versions.len() > 2 * queues.size() {
             sent.versions.retain(|id, _| queues.contains_key(id));
         }
-        changed.sort_unstable();
+        changed.sort_unstable_by_key(|(id, _)| *id);
         self.send(Record::Figures(
             changed,
             Box::new(services.queues().deleted_queue_traffic().deleted_traffic()),
@@ -107,9 +108,9 @@ impl Peer {
     }
 }
 
-pub(super) fn take_figures(services: &Services, figures: &[(QueueId, Vec<u64>)]) {
+pub(super) fn take_figures(services: &Services, figures: &[(QueueId, Statistics)]) {
     let queues = services.queues().load();
     for (id, values) in figures {
-        queues.get(id).filter(|cell| !cell.is_local()).inspect(|cell| cell.figures.set_values(values));
+        queues.get(id).filter(|cell| !cell.is_local()).inspect(|cell| values.store_in(&cell.figures));
     }
 }

@@ -1,15 +1,16 @@
 //! The link to another node. It carries all traffic of a connection with that node, in order.
 //!
-//! - `wire`, `frames`: records, and the frames that carry them
+//! - `wire`, `forms`, `statistics`, `frames`: records, their contents, and the frames that carry them
 //! - `peer`: the sending end, which all tasks use
 //! - `guest`: forwarded connections of the other node's clients
 //! - `intake`: publishes that the other node has routed or relayed
-//! - `calls`: operator requests and queue statistics
+//! - `calls`: operator requests, and the exchange of queue statistics
 //!
 //! This file implements the receiving end, which the cluster layer drives.
 
 pub(crate) mod calls;
-pub(crate) mod frames;
+pub(crate) mod forms;
+mod frames;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 #[cfg(test)]
@@ -17,6 +18,7 @@ mod golden;
 pub(crate) mod guest;
 pub(crate) mod intake;
 pub(crate) mod peer;
+mod statistics;
 pub(crate) mod wire;
 
 use crate::cluster::Cluster;

@@ -4,23 +4,23 @@
 //! [`Record`] in MessagePack. Messages have their own encoding, which is read without copying. Times are sent
 //! as remaining durations, because the clocks of nodes differ.
 
-use super::calls::{Call, Returned};
+use bytes::{BufMut, BytesMut};
 use crate::cluster::format::SECOND_FORMAT;
+use crate::cluster::link::statistics::Statistics;
 use crate::model::{FieldKeys, encode_into};
 use crate::queue::{QueueCell, TotalTraffic};
 use crate::runtime::events::Actor;
 use crate::session::{Answer, RoutedTargets};
-use bytes::{BufMut, BytesMut};
 use fairlead_cluster_api::Unreadable;
+use fairlead_kernel::{ConnectionId, ConsumerId, MessageView, Origin, QueueId, Refusal, Sequence, SessionId, Time};
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::effect::{Run, Slot};
 use fairlead_kernel::message::{Body, Message, Overlay};
 use fairlead_kernel::session::{Delivery, Publish, Request, SessionEnd};
-use fairlead_kernel::{
-    ConnectionId, ConsumerId, MessageView, Origin, QueueId, Refusal, Sequence, SessionId, Time,
-};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use super::calls::Call;
+use super::forms::{AnswerForm, CallResult, CallResultForm, RefusalForm, RequestForm};
 
 /// What one node tells another.
 #[derive(Debug, Serialize, Deserialize)]
@@ -45,10 +45,10 @@ pub(crate) enum Record {
     ToGuest(ConnectionId, ToGuest),
     FromGuest(ConnectionId, FromGuest),
     /// The figures of the sender's queues that have changed, and the traffic of its deleted queues.
-    Figures(Vec<(QueueId, Vec<u64>)>, Box<TotalTraffic>),
+    Figures(Vec<(QueueId, Statistics)>, Box<TotalTraffic>),
     /// An operator's request, with its number.
     Call(u64, Call),
-    Return(u64, Result<Returned, Refusal>),
+    Return(u64, #[serde(with = "CallResultForm")] CallResult),
     /// Route the record's publishes in that virtual host. The receiver is the home of their exchanges.
     Relay(Arc<str>),
     /// Answer with a `Pong`, behind all that earlier records and changes of the map have made the receiver send.
@@ -69,6 +69,7 @@ pub(crate) enum ToGuest {
     /// Carry out a request. A queue that does not exist may be created only with `create`.
     Request {
         session: SessionId,
+        #[serde(with = "RequestForm")]
         request: Request,
         create: bool,
     },
@@ -87,7 +88,7 @@ pub(crate) enum ToGuest {
 /// What a guest tells its client's node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum FromGuest {
-    Reply(SessionId, Answer),
+    Reply(SessionId, #[serde(with = "AnswerForm")] Answer),
     /// The request's queue is not on this node any more.
     Again,
     /// The slot of the consumer that the next reply is about.
@@ -98,7 +99,7 @@ pub(crate) enum FromGuest {
     Returned(SessionId),
     Cancelled(SessionId, ConsumerId),
     /// The guest has ended for this reason.
-    Failed(Refusal),
+    Failed(#[serde(with = "RefusalForm")] Refusal),
 }
 
 /// Append a record. `write` writes its messages. Returns their bytes.

@@ -35,12 +35,12 @@ pub(crate) struct Figures {
     pub(crate) depth: Depth,
     /// What a start has found, less what it has counted as published since. Added to what entered, it gives
     /// all messages that ever were in the queue.
-    recovered: Depth,
+    pub(crate) recovered: Depth,
     pub(crate) entered_bytes: AtomicU64,
     pub(crate) unconsumed: UnconsumedCounters,
     pub(crate) rare: RareCounters,
     /// Which consumers are served: [`ALL_SERVED`], [`NONE_SERVED`], or the slot index of the only one.
-    served: AtomicU64,
+    pub(crate) served: AtomicU64,
     /// How often the figures were published.
     version: AtomicU64,
     /// Only sampling and reports take this lock. Rank: leaf.
@@ -154,35 +154,6 @@ impl Figures {
         self.version.load(Ordering::Acquire)
     }
 
-    /// The figures that other nodes get. New ones go to the end.
-    fn shared(&self) -> impl Iterator<Item = &AtomicU64> {
-        let Figures { unconsumed: left, rare, .. } = self;
-        let held = [&self.ready, &self.ready_bytes, &self.unsettled, &self.unsettled_bytes, &self.consumers];
-        let sent =
-            [&self.published, &self.delivered, &self.to_acknowledge, &self.accepted, &self.redelivered];
-        let more = [&self.memory, &self.returned, &self.entered_bytes, &left.exhausted, &left.dead_lettered];
-        let dropped = [&left.rejected, &left.purged, &left.refused, &left.expired, &left.displaced];
-        let volumes = [&self.depth, &self.recovered, &rare.transacted_in, &rare.transacted_out];
-        let volumes = volumes.into_iter().flat_map(|volume| [&volume.messages, &volume.bytes]);
-        let rare = [&rare.replaced, &rare.moved, &rare.browsed, &rare.acquired, &self.served];
-        [held, sent, more, dropped]
-            .into_iter()
-            .flatten()
-            .chain(volumes)
-            .chain(rare)
-            .chain([&self.unstored_bytes])
-    }
-
-    /// The figures for the queue's proxies.
-    pub(crate) fn values(&self) -> Vec<u64> {
-        self.shared().map(|figure| figure.load(Ordering::Relaxed)).collect()
-    }
-
-    /// Take the figures of the queue whose proxy this is.
-    pub(crate) fn set_values(&self, values: &[u64]) {
-        self.shared().zip(values).for_each(|(figure, value)| figure.store(*value, Ordering::Relaxed));
-    }
-
     /// Note that a start has found the queue's present contents.
     pub(crate) fn note_recovered(&self, queue: &Queue) {
         let (depth, published) = (queue.depth(), queue.counters().published);
@@ -205,32 +176,5 @@ impl Figures {
     pub(crate) fn serves(&self, slot: Slot) -> bool {
         let served = self.served.load(Ordering::Relaxed);
         served == ALL_SERVED || served == slot.index() as u64
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// `Record::Figures` sends the statistics as a bare list, so their order is part of the cluster format.
-    #[test]
-    fn statistics_keep_their_positions_on_a_link() {
-        let all = Figures::default();
-        all.set_values(&Vec::from_iter(1..100));
-        let (left, rare) = (&all.unconsumed, &all.rare);
-        let format_1 = [
-            &[&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers][..],
-            &[&all.published, &all.delivered, &all.to_acknowledge, &all.accepted, &all.redelivered],
-            &[&all.memory, &all.returned, &all.entered_bytes, &left.exhausted, &left.dead_lettered],
-            &[&left.rejected, &left.purged, &left.refused, &left.expired, &left.displaced],
-            &[&all.depth.messages, &all.depth.bytes, &all.recovered.messages, &all.recovered.bytes],
-            &[&rare.transacted_in.messages, &rare.transacted_in.bytes],
-            &[&rare.transacted_out.messages, &rare.transacted_out.bytes],
-            &[&rare.replaced, &rare.moved, &rare.browsed, &rare.acquired, &all.served],
-        ];
-        let found: Vec<u64> = format_1.concat().iter().map(|value| value.load(Ordering::Relaxed)).collect();
-        assert_eq!(found, Vec::from_iter(1..=33));
-        assert_eq!(all.values()[..33], found);
-        assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34, "added by format 2");
     }
 }

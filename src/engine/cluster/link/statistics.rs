@@ -1,0 +1,62 @@
+//! The wire form of a queue's statistics.
+
+use crate::queue::Figures;
+use serde::{Deserialize, Serialize};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The values in the order of [`fields`]. A reader ignores values that it does not know, and keeps those that
+/// the sender does not have.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Statistics(Vec<u64>);
+
+impl Statistics {
+    pub(super) fn of(figures: &Figures) -> Statistics {
+        Statistics(fields(figures).map(|field| field.load(Ordering::Relaxed)).collect())
+    }
+
+    /// Updates the statistics of the queue's proxy.
+    pub(super) fn store_in(&self, figures: &Figures) {
+        fields(figures).zip(&self.0).for_each(|(field, value)| field.store(*value, Ordering::Relaxed));
+    }
+}
+
+/// The statistics that other nodes receive. Add new ones at the end.
+fn fields(all: &Figures) -> impl Iterator<Item = &AtomicU64> {
+    let Figures { unconsumed: left, rare, .. } = all;
+    let held = [&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers];
+    let sent = [&all.published, &all.delivered, &all.to_acknowledge, &all.accepted, &all.redelivered];
+    let more = [&all.memory, &all.returned, &all.entered_bytes, &left.exhausted, &left.dead_lettered];
+    let dropped = [&left.rejected, &left.purged, &left.refused, &left.expired, &left.displaced];
+    let volumes = [&all.depth, &all.recovered, &rare.transacted_in, &rare.transacted_out];
+    let volumes = volumes.into_iter().flat_map(|volume| [&volume.messages, &volume.bytes]);
+    let rare = [&rare.replaced, &rare.moved, &rare.browsed, &rare.acquired, &all.served];
+    [held, sent, more, dropped].into_iter().flatten().chain(volumes).chain(rare).chain([&all.unstored_bytes])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `Record::Figures` sends the statistics as a bare list, so their order is part of the cluster format.
+    #[test]
+    fn statistics_keep_their_positions_on_a_link() {
+        let all = Figures::default();
+        Statistics(Vec::from_iter(1..100)).store_in(&all);
+        let (left, rare) = (&all.unconsumed, &all.rare);
+        let format_1 = [
+            &[&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers][..],
+            &[&all.published, &all.delivered, &all.to_acknowledge, &all.accepted, &all.redelivered],
+            &[&all.memory, &all.returned, &all.entered_bytes, &left.exhausted, &left.dead_lettered],
+            &[&left.rejected, &left.purged, &left.refused, &left.expired, &left.displaced],
+            &[&all.depth.messages, &all.depth.bytes, &all.recovered.messages, &all.recovered.bytes],
+            &[&rare.transacted_in.messages, &rare.transacted_in.bytes],
+            &[&rare.transacted_out.messages, &rare.transacted_out.bytes],
+            &[&rare.replaced, &rare.moved, &rare.browsed, &rare.acquired, &all.served],
+        ];
+        let found: Vec<u64> = format_1.concat().iter().map(|value| value.load(Ordering::Relaxed)).collect();
+        assert_eq!(found, Vec::from_iter(1..=33));
+        assert_eq!(Statistics::of(&all).0[..33], found);
+        assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34, "added by format 2");
+    }
+}
