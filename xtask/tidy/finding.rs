@@ -5,7 +5,7 @@ use std::fmt;
 /// The rules, by the names that `exceptions.txt` uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// Which crate may use which.
+    /// Which crate, or which component of the engine, may use which.
     Arrow,
     /// An exception that is not understood or not needed.
     Exception,

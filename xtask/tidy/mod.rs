@@ -9,6 +9,7 @@ mod exceptions;
 mod files;
 mod finding;
 mod folders;
+mod layers;
 mod links;
 mod source;
 mod words;
@@ -81,5 +82,6 @@ fn check(texts: &[Text], paths: &[String], crates: &[arrows::Crate]) -> Vec<Find
     findings.extend(folders::check(paths));
     let table = texts.iter().find(|text| text.path == arrows::PAGE).map_or("", |text| &text.text);
     findings.extend(arrows::check(table, crates));
+    findings.extend(layers::check(table, texts));
     findings
 }
