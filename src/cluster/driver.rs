@@ -9,7 +9,7 @@ use crate::log::proposer::RunLog;
 use crate::net::conversation::Outgoing;
 use crate::net::messages::{Heartbeat, Report};
 use crate::state::{Shared, State, Stopping};
-use crate::{LinkEnd, RunId, format, link, net, rollback, status};
+use crate::{LinkEnd, NodeId, RunId, format, link, net, rollback, status};
 
 const TICK: Duration = Duration::from_millis(200);
 /// How often the log says what this node waits for, and repeats a warning.
@@ -118,13 +118,13 @@ fn send_heartbeats(shared: &Shared, state: &mut State, known: u64) {
 }
 
 /// The node and the incarnation of an open link whose peer has exited.
-fn gone_link(state: &State) -> Option<(u64, u32)> {
+fn gone_link(state: &State) -> Option<(NodeId, RunId)> {
     let gone = state.other_runs().filter(|(node, member)| state.is_gone(*node, member));
     gone.map(|(node, member)| (node, member.run)).find(|(_, run)| state.links.contains_key(run))
 }
 
 /// A run begins when it can serve: with a lease, and without runs whose end is under way.
-fn run_to_begin(shared: &Shared, state: &State) -> Option<u32> {
+fn run_to_begin(shared: &Shared, state: &State) -> Option<RunId> {
     let own = state.own(shared.process).filter(|own| own.running && state.run.is_none())?;
     let ready = state.stopping == Stopping::No
         && !rollback::is_own_copy_old(state)
@@ -150,10 +150,10 @@ fn tell_application(shared: &Arc<Shared>, known: u64) {
             state.run = Some(run);
             (state.own_log.has_served, state.own_log.last_change) = (true, (state.applied, state.now));
         });
-        shared.published.run.store(run, Ordering::Release);
-        application.begin(RunId(run), Arc::new(RunLog { shared: Arc::downgrade(shared), run }));
+        shared.published.run.store(run.0, Ordering::Release);
+        application.begin(run, Arc::new(RunLog { shared: Arc::downgrade(shared), run }));
         links.into_iter().for_each(link::LinkTask::spawn);
-        tracing::info!(run, "this node has joined the cluster");
+        tracing::info!(run = run.0, "this node has joined the cluster");
     }
     let is_news = shared.lock().known < known;
     if is_news {

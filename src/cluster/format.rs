@@ -3,8 +3,8 @@
 //! Each handshake reports the peer's newest format. When all members offer a newer format than the cluster
 //! has, any node proposes to raise it. Nodes that offer only older formats are refused from then on.
 
-use crate::MAX_NODES;
 use crate::state::{Shared, State};
+use crate::{MAX_NODES, NodeId};
 
 /// The first format with `Report` messages and attested log positions.
 pub const WITH_REPORTS: u32 = 2;
@@ -16,7 +16,7 @@ pub fn offered(shared: &Shared, state: &State) -> (u32, u32) {
 }
 
 /// Records the newest format of a node that has proved the secret.
-pub fn note_offer(state: &mut State, node: u64, newest: u32) {
+pub fn note_offer(state: &mut State, node: NodeId, newest: u32) {
     if state.offered_formats.len() >= 2 * MAX_NODES {
         let State { offered_formats, roster, .. } = state;
         offered_formats.retain(|node, _| roster.members.contains_key(node));
@@ -24,7 +24,7 @@ pub fn note_offer(state: &mut State, node: u64, newest: u32) {
     state.offered_formats.insert(node, newest);
 }
 
-fn newest_of(shared: &Shared, state: &State, node: u64) -> u32 {
+fn newest_of(shared: &Shared, state: &State, node: NodeId) -> u32 {
     let own = *shared.options.formats.end();
     if node == state.id { own } else { state.offered_formats.get(&node).map_or(0, |newest| own.min(*newest)) }
 }

@@ -8,16 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_consensus::{codec, unless};
+use fairlead_consensus::unless;
 use tokio::sync::Notify;
 
+use crate::ids::codec_with_ids;
 use crate::log::roster::{Command, Contact};
 use crate::net::dial::{MAX_PAUSE, MIN_PAUSE, pause};
 use crate::net::handshake::{self, Hello, Purpose};
 use crate::net::messages::{Reply, Request};
 use crate::net::{Failure, conversation, printable};
 use crate::state::{Shared, State};
-use crate::{Error, MAX_NODES};
+use crate::{Error, MAX_NODES, NodeId};
 
 /// How long an answer counts.
 const ANSWER_LASTS: Duration = Duration::from_secs(2);
@@ -27,19 +28,19 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Charter {
     pub cluster: u64,
-    pub founders: BTreeMap<u64, Contact>,
+    pub founders: BTreeMap<NodeId, Contact>,
 }
 
-codec!(struct Charter { cluster, founders });
+codec_with_ids!(struct Charter { cluster, founders });
 
 /// Who a node is, as its disk has it.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Identity {
     New {
-        id: u64,
+        id: NodeId,
     },
     Member {
-        id: u64,
+        id: NodeId,
         name: String,
         charter: Charter,
     },
@@ -47,7 +48,7 @@ pub enum Identity {
     OldCopy,
 }
 
-codec!(enum Identity { 0 => New { id }, 1 => Member { id, name, charter }, 2 => OldCopy });
+codec_with_ids!(enum Identity { 0 => New { id }, 1 => Member { id, name, charter }, 2 => OldCopy });
 
 #[derive(Default)]
 pub struct Founding {
@@ -62,7 +63,7 @@ pub struct Founding {
 #[derive(Default)]
 pub struct Candidate {
     /// Who answers at its address.
-    pub found: Option<(u64, Contact)>,
+    pub found: Option<(NodeId, Contact)>,
     /// When it last agreed to found a cluster with this node.
     agreed: Option<Duration>,
     /// Whether it had a cluster when it last answered.

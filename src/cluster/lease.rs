@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use fairlead_consensus::codec;
 
+use crate::NodeId;
 use crate::state::State;
 
 /// How long a grant runs, from when its holder sent the heartbeat that it answers.
@@ -94,8 +95,8 @@ pub fn micros(time: Duration) -> u64 {
 
 /// Until when this node may route. It is for ever if no majority can do without it.
 pub fn end(state: &State) -> u64 {
-    let until = |node| match state.peers.get(&node) {
-        _ if node == state.id => u64::MAX,
+    let until = |node| match state.peers.get(&NodeId(node)) {
+        _ if NodeId(node) == state.id => u64::MAX,
         Some(peer) => peer.process.held.until,
         None => 0,
     };
@@ -128,8 +129,8 @@ pub fn applied_by_all(state: &State) -> u64 {
 
 /// The index that this node and all that may route have applied.
 pub fn known_everywhere(state: &State) -> u64 {
-    let by_majority = state.applied_members.majority(|node| match state.peers.get(&node) {
-        _ if node == state.id => cleared(state),
+    let by_majority = state.applied_members.majority(|node| match state.peers.get(&NodeId(node)) {
+        _ if NodeId(node) == state.id => cleared(state),
         Some(peer) if is_settled(state) => peer.process.heartbeat.cleared,
         Some(_) | None => 0,
     });

@@ -6,6 +6,7 @@
 //! - `state`: the state shared by a node's tasks, which wait for conditions on it.
 //! - `founding`: bootstrap and joining.
 //! - `format`: upgrades of the cluster format.
+//! - `ids`: the encoding of node and run ids.
 //! - `rollback`: detects a node that runs on an old copy of its data directory.
 //! - `driver`, `lease`: heartbeats and leases.
 //! - `log`: proposes and applies Raft log entries.
@@ -15,6 +16,7 @@
 mod driver;
 mod format;
 mod founding;
+mod ids;
 mod lease;
 mod link;
 mod log;

@@ -14,7 +14,7 @@ use crate::log::host::LogHost;
 use crate::log::{forget, leader, proposer};
 use crate::net::messages::Request;
 use crate::state::{Shared, State, Stopping};
-use crate::{Error, LinkEnd, NodeId, Options, Parts, Status, driver, link, net, rollback, status};
+use crate::{Error, LinkEnd, NodeId, Options, Parts, RunId, Status, driver, link, net, rollback, status};
 
 const FLUSH_WITHIN: Duration = Duration::from_millis(1500);
 const END_RUN_WITHIN: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
     let scope = Scope::new(Arc::clone(&runtime), fatal);
     let opened = Store::open(backend, options.journal.clone(), Arc::clone(&scope)).map_err(storage)?;
     let (id, charter) = match opened.store.identity().map(Identity::decode).transpose().map_err(storage)? {
-        None => (runtime.random().max(1), None),
+        None => (NodeId(runtime.random().max(1)), None),
         Some(Identity::New { id }) => (id, None),
         Some(Identity::Member { id, name, charter }) if name == options.name => (id, Some(charter)),
         Some(Identity::OldCopy) => return Err(Error::Refused(rollback::old_copy(&options.name))),
@@ -56,7 +56,7 @@ pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
             )));
         }
     };
-    application.check_identity(NodeId(id), charter.is_some()).map_err(Error::Refused)?;
+    application.check_identity(id, charter.is_some()).map_err(Error::Refused)?;
     let first_term = opened.store.vote().map_or(0, |(term, _)| term);
     let mut state = State { id, first_term, ..State::default() };
     state.own_log.end_at_startup = opened.store.end();
@@ -111,8 +111,8 @@ async fn take_part(shared: &Arc<Shared>, charter: Option<Charter>) -> Result<(),
     let mut founders: Vec<_> =
         charter.founders.iter().map(|(node, contact)| (&contact.name, *node)).collect();
     founders.sort();
-    let founders = founders.into_iter().take(leader::MAX_VOTERS).map(|(_, node)| node).collect();
-    let options = GroupOptions { id, founders, snapshot_every: shared.options.snapshot_every };
+    let founders = founders.into_iter().take(leader::MAX_VOTERS).map(|(_, node)| node.0).collect();
+    let options = GroupOptions { id: id.0, founders, snapshot_every: shared.options.snapshot_every };
     let group = Group::start(options, Arc::clone(store), Arc::new(LogHost(Arc::clone(shared)))).await?;
     shared.group.get_or_init(|| group.clone());
     if was_member {
@@ -157,10 +157,10 @@ impl Node {
             leave(shared).await;
         }
         shared.scope.stop();
-        shared.published.run.store(0, Ordering::Release);
+        shared.published.run.store(RunId::NONE.0, Ordering::Release);
         let _turn = shared.turn.lock();
         shared.lock().run = None;
-        let peers: Vec<u32> = shared.lock().links.keys().copied().collect();
+        let peers: Vec<RunId> = shared.lock().links.keys().copied().collect();
         peers.into_iter().for_each(|peer| link::close(shared, peer, LinkEnd::Lost));
         shared.store.close();
     }
@@ -178,8 +178,8 @@ async fn leave(shared: &Arc<Shared>) {
     };
     shared.runtime.within(END_RUN_WITHIN, shared.until(ended)).await;
     // Nobody waits for a node that has said goodbye, so it must not route.
-    shared.published.run.store(0, Ordering::Release);
-    let peers: Vec<u64> = shared.lock().peers.keys().copied().collect();
+    shared.published.run.store(RunId::NONE.0, Ordering::Release);
+    let peers: Vec<NodeId> = shared.lock().peers.keys().copied().collect();
     let goodbyes = peers.into_iter().map(|node| net::dial::call(shared, node, Request::Goodbye));
     shared.runtime.within(GOODBYE_WITHIN, futures::future::join_all(goodbyes)).await;
 }

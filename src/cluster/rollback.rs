@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use fairlead_consensus::codec::Codec;
 
+use crate::NodeId;
 use crate::format::WITH_REPORTS;
 use crate::founding::Identity;
 use crate::log::roster::Command;
@@ -38,7 +39,7 @@ pub fn old_copy(name: &str) -> String {
 }
 
 /// The index that a node's log must reach at every later startup.
-pub fn required_log_end(state: &State, node: u64) -> u64 {
+pub fn required_log_end(state: &State, node: NodeId) -> u64 {
     state.roster.attested(node).max(state.peers.get(&node).map_or(0, |peer| peer.durable))
 }
 

@@ -21,14 +21,14 @@ use crate::log::roster::{Command, Contact, Member, Roster};
 use crate::net::conversation::Outgoing;
 use crate::net::messages::{Heartbeat, Report};
 use crate::rollback::OwnLog;
-use crate::{Application, CommitTimes, Options, Transport};
+use crate::{Application, CommitTimes, NodeId, Options, RunId, Transport};
 
 /// The most warnings in one period of reports.
 const MAX_WARNINGS: usize = 20;
 
 pub struct Shared {
     pub options: Options,
-    pub id: u64,
+    pub id: NodeId,
     /// The epoch of the journal above 32 random bits: a later process of a node has a higher number.
     pub process: u64,
     pub runtime: Arc<dyn Runtime>,
@@ -50,7 +50,7 @@ pub struct Published {
     /// The last index that the application was given, or is being given.
     pub applying: AtomicU64,
     pub applied: AtomicU64,
-    /// This node's run, or 0.
+    /// The integer of this node's `RunId`, or of `RunId::NONE`.
     pub run: AtomicU32,
     /// The end of the lease in microseconds of the runtime's clock.
     pub lease: AtomicU64,
@@ -58,7 +58,7 @@ pub struct Published {
 
 #[derive(Default)]
 pub struct State {
-    pub id: u64,
+    pub id: NodeId,
     /// The time when this was locked.
     pub now: Duration,
     pub charter: Option<Charter>,
@@ -71,17 +71,17 @@ pub struct State {
     pub view: View,
     /// The term on the disk when this process began. It leads only in later ones.
     pub first_term: u64,
-    pub peers: BTreeMap<u64, Peer>,
+    pub peers: BTreeMap<NodeId, Peer>,
     /// The newest format that each node has offered in a handshake with this process.
-    pub offered_formats: BTreeMap<u64, u32>,
+    pub offered_formats: BTreeMap<NodeId, u32>,
     pub own_log: OwnLog,
     /// The run that the application was told of.
-    pub run: Option<u32>,
+    pub run: Option<RunId>,
     /// By the peer's run.
-    pub links: BTreeMap<u32, Arc<LinkHandle>>,
+    pub links: BTreeMap<RunId, Arc<LinkHandle>>,
     pub proposals: VecDeque<Proposal>,
     /// Nodes to admit or forget. Each is proposed once; who wants it asks again.
-    pub requests: BTreeMap<u64, Command>,
+    pub requests: BTreeMap<NodeId, Command>,
     pub known: u64,
     /// Since when this node runs and sees a majority. Only then does the silence of a peer mean something.
     pub watching_since: Duration,
@@ -109,9 +109,9 @@ pub struct Peer {
     /// Makes that task dial now.
     pub redial: Arc<Notify>,
     /// The peer's highest incarnation whose address has refused a connection since the peer was last heard.
-    pub refused_run: u32,
+    pub refused_run: RunId,
     /// The peer's incarnation that this node's application was told has ended, before the log said so.
-    pub unlinked_run: Option<u32>,
+    pub unlinked_run: Option<RunId>,
     /// The highest index that the peer has reported as committed and on its disk.
     pub durable: u64,
     /// When it was last heard, or its run began.
@@ -139,7 +139,7 @@ pub struct Process {
     /// The last report that was sent over the connection.
     pub sent_report: Report,
     /// The members that the peer does not hear. `None` if its format has no reports.
-    pub unheard: Option<BTreeSet<u64>>,
+    pub unheard: Option<BTreeSet<NodeId>>,
     pub given: Given,
     pub held: Held,
 }
@@ -198,27 +198,28 @@ impl Shared {
 
 impl State {
     /// Whether a node is this one, or was heard lately.
-    pub fn sees(&self, node: u64) -> bool {
+    pub fn sees(&self, node: NodeId) -> bool {
         let heard = self.peers.get(&node).and_then(|peer| peer.process.heard);
         node == self.id || heard.is_some_and(|heard| self.now < heard + LEASE)
     }
 
-    pub fn connection(&self, node: u64) -> Option<&mpsc::Sender<Outgoing>> {
+    pub fn connection(&self, node: NodeId) -> Option<&mpsc::Sender<Outgoing>> {
         self.peers.get(&node)?.process.connection.as_ref().filter(|sender| !sender.is_closed())
     }
 
     pub fn has_majority(&self) -> bool {
-        self.view.members.majority(|node| self.sees(node))
+        self.view.members.majority(|node| self.sees(NodeId(node)))
     }
 
     pub fn leads(&self) -> bool {
-        self.view.leader == Some(self.id)
+        self.view.leader == Some(self.id.0)
     }
 
     /// The leader, if the process that was elected is in sight.
-    pub fn leader(&self) -> Option<u64> {
+    pub fn leader(&self) -> Option<NodeId> {
         let restarted = |peer: &Peer| peer.process.heartbeat.first_term >= self.view.term;
-        self.view.leader.filter(|leader| self.sees(*leader) && !self.peers.get(leader).is_some_and(restarted))
+        let leader = self.view.leader.map(NodeId);
+        leader.filter(|leader| self.sees(*leader) && !self.peers.get(leader).is_some_and(restarted))
     }
 
     /// This node in the roster, if its last run is of that process.
@@ -227,9 +228,9 @@ impl State {
     }
 
     /// Whether the process of another member's last incarnation counts as exited.
-    pub fn is_gone(&self, node: u64, member: &Member) -> bool {
+    pub fn is_gone(&self, node: NodeId, member: &Member) -> bool {
         self.peers.get(&node).is_some_and(|Peer { refused_run, process, .. }| {
-            member.run == 0
+            member.run == RunId::NONE
                 || (*refused_run >= member.run && self.confirms_refusal(node))
                 || process.number > member.process
                 || (process.number == member.process && process.said_goodbye)
@@ -238,12 +239,12 @@ impl State {
 
     /// Whether a refused connection means that the node has exited. A firewall also refuses connections, so a majority
     /// has to miss the node. Without a majority in sight, this node's own evidence is all there is.
-    fn confirms_refusal(&self, node: u64) -> bool {
+    fn confirms_refusal(&self, node: NodeId) -> bool {
         let misses = |voter| {
             let unheard = self.peers.get(&voter).and_then(|peer| peer.process.unheard.as_ref());
             voter != node && self.sees(voter) && unheard.is_none_or(|unheard| unheard.contains(&node))
         };
-        !self.has_majority() || self.view.members.majority(misses)
+        !self.has_majority() || self.view.members.majority(|voter| misses(NodeId(voter)))
     }
 
     /// Whether this node has closed its link to an incarnation that has turned out to be alive. The application has
@@ -257,7 +258,7 @@ impl State {
     }
 
     /// The other members that have a run.
-    pub fn other_runs(&self) -> impl Iterator<Item = (u64, &Member)> {
+    pub fn other_runs(&self) -> impl Iterator<Item = (NodeId, &Member)> {
         let members = self.roster.members.iter().map(|(node, member)| (*node, member));
         members.filter(|(node, member)| member.running && *node != self.id)
     }

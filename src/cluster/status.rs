@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use serde::{Deserialize, Serialize};
 
+use crate::NodeId;
 use crate::lease;
 use crate::log::roster::{MAX_RUN, Member};
 use crate::state::{Shared, State};
@@ -155,7 +156,7 @@ pub(crate) fn of(shared: &Shared) -> Status {
     let leader = state.leader().and_then(|leader| state.roster.members.get(&leader));
     Status {
         name: shared.options.name.clone(),
-        id: hex(shared.id),
+        id: hex(shared.id.0),
         cluster: state.charter.as_ref().map(|charter| hex(charter.cluster)),
         phase: match (&state.charter, state.run) {
             _ if stopped => Phase::Stopped,
@@ -164,7 +165,7 @@ pub(crate) fn of(shared: &Shared) -> Status {
             (Some(_), Some(_)) => Phase::Running,
         },
         waiting_for: waiting_for(shared, state),
-        run: state.run,
+        run: state.run.map(|run| run.0),
         leader: leader.map(|member| member.contact.name.clone()),
         term: vote.map_or(0, |(term, _)| term),
         vote: vote.map(|(_, node)| hex(node)),
@@ -207,13 +208,13 @@ fn nodes(shared: &Shared, state: &State) -> Vec<NodeStatus> {
     nodes.into_values().collect()
 }
 
-fn of_member(shared: &Shared, state: &State, node: u64, member: &Member) -> NodeStatus {
+fn of_member(shared: &Shared, state: &State, node: NodeId, member: &Member) -> NodeStatus {
     let peer = state.peers.get(&node);
     let running =
         if node == state.id { state.run.is_some() } else { member.running && !state.is_gone(node, member) };
     NodeStatus {
         name: member.contact.name.clone(),
-        id: Some(hex(node)),
+        id: Some(hex(node.0)),
         address: shared.route(&member.contact).address,
         state: match (state.sees(node), running) {
             (true, true) => NodeState::Up,
@@ -221,8 +222,8 @@ fn of_member(shared: &Shared, state: &State, node: u64, member: &Member) -> Node
             (false, true) => NodeState::Silent,
             (false, false) => NodeState::Down,
         },
-        voter: state.view.members.is_voter(node),
-        run: running.then_some(member.run),
+        voter: state.view.members.is_voter(node.0),
+        run: running.then_some(member.run.0),
         applied: peer.map_or(state.applied, |peer| peer.process.heartbeat.applied),
         format: peer.map_or(Some(*shared.options.formats.end()), |peer| peer.process.format),
         linked: state.links.get(&member.run).is_some_and(|link| link.connected.load(Ordering::Acquire)),
@@ -245,7 +246,7 @@ pub(crate) fn waiting_for(shared: &Shared, state: &State) -> Option<String> {
     let missing: Vec<String> = nodes(shared, state).into_iter().filter_map(describe).collect();
     Some(match &state.charter {
         _ if state.roster.last_run == MAX_RUN => {
-            format!("an incarnation number, but the cluster has used all {MAX_RUN}")
+            format!("an incarnation number, but the cluster has used all {}", MAX_RUN.0)
         }
         None if missing.is_empty() => "the node whose name sorts first to bootstrap the cluster".into(),
         Some(_) if missing.is_empty() => "the cluster to commit its new incarnation".into(),

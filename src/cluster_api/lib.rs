@@ -12,14 +12,17 @@ use std::task::{Context, Poll};
 pub const FIRST_FORMAT: u32 = 1;
 
 /// A node, for as long as it has its disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
 
 /// One life of one node. The log gives the numbers: they begin at 1, rise, and stay below 2^23.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RunId(pub u32);
 
 impl RunId {
+    /// Stands for no run, and sorts before every run. This is the default.
+    pub const NONE: RunId = RunId(0);
+
     /// The first number that this run gives to a queue, a connection or a transaction.
     #[must_use]
     pub fn first_number(self) -> u64 {

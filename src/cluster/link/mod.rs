@@ -13,17 +13,18 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use fairlead_consensus::codec::Codec;
-use fairlead_consensus::{codec, unless};
+use fairlead_consensus::unless;
 use futures::future::{AbortHandle, AbortRegistration, Abortable};
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
+use crate::ids::codec_with_ids;
 use crate::net::dial::{self, MAX_PAUSE, MIN_PAUSE};
 use crate::net::handshake::{self, Hello, Purpose, TIME_LIMIT};
 use crate::net::{Failure, printable};
 use crate::state::Shared;
-use crate::{Application, Link, LinkEnd, RunId, Stream};
+use crate::{Application, Link, LinkEnd, NodeId, RunId, Stream};
 use pump::Pump;
 use window::Window;
 
@@ -36,19 +37,19 @@ pub struct Traffic {
 
 /// The first message of each side.
 pub struct Resume {
-    pub from: u32,
-    pub to: u32,
+    pub from: RunId,
+    pub to: RunId,
     pub generation: u64,
     pub received: u64,
 }
 
-codec!(struct Resume { from, to, generation, received });
+codec_with_ids!(struct Resume { from, to, generation, received });
 
 type Connection = (Box<dyn Stream>, Resume);
 
 /// The link to one run, as other tasks see it.
 pub struct LinkHandle {
-    node: u64,
+    node: NodeId,
     name: String,
     /// The application's end, unless it is closed. Locked during each call, so that none comes after `close`.
     gate: Mutex<Option<Arc<dyn Link>>>,
@@ -89,8 +90,14 @@ impl LinkTask {
 }
 
 /// Open the link to a run. The caller has the application's turn.
-pub fn open(shared: &Arc<Shared>, application: &dyn Application, own: u32, node: u64, peer: u32) -> LinkTask {
-    let gate = Mutex::new(Some(application.open_link(RunId(peer))));
+pub fn open(
+    shared: &Arc<Shared>,
+    application: &dyn Application,
+    own: RunId,
+    node: NodeId,
+    peer: RunId,
+) -> LinkTask {
+    let gate = Mutex::new(Some(application.open_link(peer)));
     let ((accepted, receiver), (task, abort)) = (mpsc::channel(2), AbortHandle::new_pair());
     let mut state = shared.lock();
     let (name, traffic) = state
@@ -118,12 +125,12 @@ pub fn open(shared: &Arc<Shared>, application: &dyn Application, own: u32, node:
 }
 
 /// Close the link to a run for good. The caller has the application's turn.
-pub fn close(shared: &Shared, peer: u32, end: LinkEnd) {
+pub fn close(shared: &Shared, peer: RunId, end: LinkEnd) {
     let Some(handle) = shared.lock().links.remove(&peer) else { return };
     handle.task.abort();
     handle.close(end);
     if end == LinkEnd::PeerEnded {
-        tracing::info!(run = peer, "the incarnation of node {} has ended", handle.name);
+        tracing::info!(run = peer.0, "the incarnation of node {} has ended", handle.name);
     }
 }
 
@@ -142,8 +149,8 @@ struct Session {
     shared: Arc<Shared>,
     handle: Arc<LinkHandle>,
     traffic: Arc<Traffic>,
-    own: u32,
-    peer: u32,
+    own: RunId,
+    peer: RunId,
     generation: u64,
     window: Window,
     /// The number of frames that the application has got.
@@ -245,7 +252,7 @@ impl Session {
         if !self.is_open() {
             let application = self.shared.turn.lock();
             if !self.handle.task.is_aborted() {
-                let link = application.open_link(RunId(self.peer));
+                let link = application.open_link(self.peer);
                 *self.handle.gate.lock() = Some(link);
             }
         }

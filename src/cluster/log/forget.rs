@@ -6,9 +6,9 @@ use std::time::Duration;
 use fairlead_consensus::codec::Codec;
 
 use super::roster::Command;
-use crate::Error;
 use crate::lease::LEASE;
 use crate::state::{Shared, State};
+use crate::{Error, NodeId};
 
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
@@ -32,6 +32,7 @@ async fn remove(shared: &Shared, name: &str, lost: bool) -> Result<(), Error> {
     let forced = decide(shared, &mut shared.lock(), node, name, lost)?;
     if let Some((term, nodes)) = forced {
         let entry = nodes.iter().map(|node| Command::Forget { node: *node }).collect::<Vec<_>>().encode();
+        let nodes = nodes.iter().map(|node| node.0).collect();
         group.remove_lost(term, nodes, entry).await.map_err(|error| Error::Refused(error.to_string()))?;
     }
     while shared.lock().roster.members.contains_key(&node) {
@@ -39,7 +40,7 @@ async fn remove(shared: &Shared, name: &str, lost: bool) -> Result<(), Error> {
         let done = shared.until(|state| state.roster.forgotten.contains(&node));
         shared.runtime.within(Duration::from_secs(1), done).await;
     }
-    shared.until(|state| !state.applied_members.nodes.contains(&node)).await;
+    shared.until(|state| !state.applied_members.nodes.contains(&node.0)).await;
     tracing::warn!("removed node {name} from the cluster");
     Ok(())
 }
@@ -48,10 +49,10 @@ async fn remove(shared: &Shared, name: &str, lost: bool) -> Result<(), Error> {
 fn decide(
     shared: &Shared,
     state: &mut State,
-    node: u64,
+    node: NodeId,
     name: &str,
     lost: bool,
-) -> Result<Option<(u64, BTreeSet<u64>)>, Error> {
+) -> Result<Option<(u64, BTreeSet<NodeId>)>, Error> {
     let refuse = |reason| Err(Error::Refused(reason));
     if state.sees(node) {
         return refuse(format!("{name} is running; stop it first, and send the request to another node"));
@@ -88,6 +89,6 @@ fn decide(
         }
         term = term.max(heartbeat.term);
     }
-    let all = state.peers.keys().chain(&state.view.members.nodes);
-    Ok(Some((term.saturating_add(1), all.copied().filter(|id| !state.sees(*id)).collect())))
+    let all = state.peers.keys().copied().chain(state.view.members.nodes.iter().copied().map(NodeId));
+    Ok(Some((term.saturating_add(1), all.filter(|id| !state.sees(*id)).collect())))
 }

@@ -16,7 +16,7 @@ use crate::{Agreed, Application, LinkEnd, NodeId, RunId, link, net};
 pub struct LogHost(pub Arc<Shared>);
 
 impl LogHost {
-    fn run_began(&self, application: &dyn Application, node: u64, run: u32) {
+    fn run_began(&self, application: &dyn Application, node: NodeId, run: RunId) {
         let mut state = self.0.lock();
         state.update_peers();
         let (now, own) = (state.now, state.run);
@@ -27,25 +27,25 @@ impl LogHost {
         drop(state);
         if let Some(own) = own {
             link::open(&self.0, application, own, node, run).spawn();
-            tracing::info!(run, "node {name} has joined the cluster");
+            tracing::info!(run = run.0, "node {name} has joined the cluster");
         }
     }
 
     /// Links are closed before the application hears of the end, so that no frame comes after it.
-    fn run_ends(&self, run: u32) {
+    fn run_ends(&self, run: RunId) {
         let mut state = self.0.lock();
         if state.run.take_if(|own| *own == run).is_none() {
             drop(state);
             return link::close(&self.0, run, LinkEnd::PeerEnded);
         }
-        self.0.published.run.store(0, Ordering::Release);
+        self.0.published.run.store(RunId::NONE.0, Ordering::Release);
         state.proposals.clear();
         state.peers.values_mut().for_each(|peer| peer.unlinked_run = None);
         let (peers, stopping) = (state.links.keys().copied().collect::<Vec<_>>(), state.stopping);
         drop(state);
         peers.into_iter().for_each(|peer| link::close(&self.0, peer, LinkEnd::Lost));
         if stopping == Stopping::No {
-            tracing::warn!(run, "the cluster has declared this node down; it will rejoin");
+            tracing::warn!(run = run.0, "the cluster has declared this node down; it will rejoin");
         }
     }
 
@@ -87,7 +87,7 @@ impl Host for LogHost {
             self.0.lock().roster.apply(command, &mut list);
             for agreed in list.drain(..) {
                 match agreed {
-                    Agreed::RunEnded(RunId(run)) => self.run_ends(run),
+                    Agreed::RunEnded(run) => self.run_ends(run),
                     Agreed::FormatRaised(format) => {
                         self.check_format(format)?;
                         tracing::info!(
@@ -98,7 +98,7 @@ impl Host for LogHost {
                     Agreed::RunBegan(..) | Agreed::NodeForgotten(_) | Agreed::Change(..) => {}
                 }
                 application.apply(index, agreed).map_err(|error| error.0)?;
-                if let Agreed::RunBegan(RunId(run), NodeId(node), _) = agreed {
+                if let Agreed::RunBegan(run, node, _) = agreed {
                     self.run_began(&**application, node, run);
                 }
             }
@@ -146,19 +146,20 @@ impl Host for LogHost {
     fn set_view(&self, view: View) {
         let (term, leader) = (view.term, view.leader);
         let before = self.0.change(|state| std::mem::replace(&mut state.view, view));
-        if leader == Some(self.0.id) && before.leader != leader {
+        if leader == Some(self.0.id.0) && before.leader != leader {
             tracing::info!(term, "this node is now the cluster leader");
         }
     }
 
     fn reaches(&self, node: u64) -> bool {
-        self.0.lock().connection(node).is_some()
+        self.0.lock().connection(NodeId(node)).is_some()
     }
 
     fn call(&self, node: u64, request: Bytes) -> Boxed<Option<Bytes>> {
         let shared = Arc::clone(&self.0);
         Box::pin(async move {
-            let Reply::Raft(answer) = net::dial::call(&shared, node, Request::Raft(request)).await? else {
+            let Reply::Raft(answer) = net::dial::call(&shared, NodeId(node), Request::Raft(request)).await?
+            else {
                 return None;
             };
             Some(answer)

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fairlead_consensus::{Group, Members, unless};
 
+use crate::NodeId;
 use crate::state::{Shared, State, Stopping};
 
 pub const MAX_VOTERS: usize = 5;
@@ -49,11 +50,11 @@ fn is_best_candidate(shared: &Shared, state: &State) -> bool {
         |node| state.peers.get(&node).filter(|_| state.sees(node)).map(|peer| peer.process.heartbeat);
     let would_vote = |node| state.connection(node).and(heartbeat(node)).is_some_and(|beat| beat.leaderless);
     let own = (shared.store.last(), state.id);
-    let is_better = |node: &u64| heartbeat(*node).is_some_and(|beat| (beat.last_entry, *node) > own);
+    let is_better = |node| heartbeat(node).is_some_and(|beat| (beat.last_entry, node) > own);
     state.stopping == Stopping::No
-        && members.is_voter(state.id)
-        && members.majority(|node| node == state.id || would_vote(node))
-        && !members.voters.iter().flatten().any(is_better)
+        && members.is_voter(state.id.0)
+        && members.majority(|node| NodeId(node) == state.id || would_vote(NodeId(node)))
+        && !members.voters.iter().flatten().copied().map(NodeId).any(is_better)
 }
 
 /// As the leader, make the members of the group those of the roster.
@@ -66,18 +67,19 @@ pub async fn follow_roster(shared: Arc<Shared>, group: Group) {
     }
 }
 
+/// The arguments of `Group::change_members`, if the group differs from the roster.
 fn wanted_members(state: &State) -> Option<(Members, BTreeSet<u64>, BTreeSet<u64>)> {
     let members = &state.view.members;
     if !state.leads() || *members != state.applied_members {
         return None;
     }
-    let nodes: BTreeSet<u64> = state.roster.members.keys().copied().collect();
+    let nodes: BTreeSet<u64> = state.roster.members.keys().map(|node| node.0).collect();
     let mut voters = members.voters.last()? & &nodes;
     // A learner becomes a voter when it has caught up.
     for (node, _) in state.other_runs().filter(|(node, _)| state.sees(*node)) {
         let applied = state.peers.get(&node).map_or(0, |peer| peer.process.heartbeat.applied);
         if voters.len() < MAX_VOTERS && members.voters.len() == 1 && applied >= members.index {
-            voters.insert(node);
+            voters.insert(node.0);
         }
     }
     let differ = nodes != members.nodes || members.voters != std::slice::from_ref(&voters);

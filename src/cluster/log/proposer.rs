@@ -15,7 +15,7 @@ use super::roster::{Command, MAX_RUN};
 use crate::lease::micros;
 use crate::net::messages::{Reply, Request};
 use crate::state::{Shared, State, Stopping};
-use crate::{AgreedLog, format, net, rollback};
+use crate::{AgreedLog, NodeId, RunId, format, net, rollback};
 
 /// An entry takes no further change when it has so many bytes.
 const ENTRY_BYTES: usize = 32 << 10;
@@ -33,7 +33,7 @@ pub struct Proposal {
 /// The log as one run sees it.
 pub struct RunLog {
     pub shared: Weak<Shared>,
-    pub run: u32,
+    pub run: RunId,
 }
 
 impl AgreedLog for RunLog {
@@ -49,7 +49,7 @@ impl AgreedLog for RunLog {
     fn is_cut_off(&self) -> bool {
         self.shared.upgrade().is_none_or(|shared| {
             let lease = shared.published.lease.load(Ordering::Acquire);
-            shared.published.run.load(Ordering::Acquire) != self.run
+            shared.published.run.load(Ordering::Acquire) != self.run.0
                 || (lease != u64::MAX && lease <= micros(shared.runtime.now()))
         })
     }
@@ -70,7 +70,7 @@ pub async fn run(shared: Arc<Shared>, group: Group) {
             })
             .await;
         let entry = commands.encode();
-        let replaced = shared.until(|state| (state.view.leader, state.view.term) != (Some(leader), term));
+        let replaced = shared.until(|state| (state.view.leader, state.view.term) != (Some(leader.0), term));
         let applied = unless(submit(&shared, &group, leader, entry.clone()), replaced).await.flatten();
         // An entry that changes nothing must not fill the log.
         if applied.is_some() && std::mem::replace(&mut before, entry.clone()) != entry {
@@ -82,7 +82,7 @@ pub async fn run(shared: Arc<Shared>, group: Group) {
     }
 }
 
-async fn submit(shared: &Arc<Shared>, group: &Group, leader: u64, entry: Bytes) -> Option<()> {
+async fn submit(shared: &Arc<Shared>, group: &Group, leader: NodeId, entry: Bytes) -> Option<()> {
     if leader == shared.id {
         return group.propose(entry).await.ok().map(drop);
     }
@@ -108,7 +108,7 @@ fn wanted(shared: &Shared, state: &mut State) -> Vec<Command> {
     let own = state.own(shared.process);
     let Some(run) = own.filter(|own| own.running).map(|own| own.run) else {
         if state.stopping == Stopping::No && state.roster.last_run < MAX_RUN {
-            let after = own.map_or(0, |own| own.run);
+            let after = own.map_or(RunId::NONE, |own| own.run);
             commands.push(Command::Begin {
                 node: shared.id,
                 process: shared.process,

@@ -10,9 +10,10 @@ use bytes::Bytes;
 use fairlead_consensus::codec;
 use fairlead_consensus::codec::Codec;
 
+use crate::ids::{Field, codec_with_ids};
 use crate::{Agreed, FIRST_FORMAT, MAX_NODES, NodeId, RunId};
 
-pub const MAX_RUN: u32 = (1 << 23) - 1;
+pub const MAX_RUN: RunId = RunId((1 << 23) - 1);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contact {
@@ -29,24 +30,24 @@ impl fmt::Display for Contact {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     Admit {
-        node: u64,
+        node: NodeId,
         contact: Contact,
     },
     Forget {
-        node: u64,
+        node: NodeId,
     },
     /// `after` is the node's last run, as far as it knows.
     Begin {
-        node: u64,
+        node: NodeId,
         process: u64,
-        after: u32,
+        after: RunId,
         contact: Contact,
     },
     End {
-        run: u32,
+        run: RunId,
     },
     Change {
-        run: u32,
+        run: RunId,
         number: u64,
         change: Bytes,
     },
@@ -56,7 +57,7 @@ pub enum Command {
     },
     /// The node has the log up to this index on its disk. Format 2.
     Attest {
-        node: u64,
+        node: NodeId,
         index: u64,
     },
 }
@@ -64,8 +65,8 @@ pub enum Command {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
     pub contact: Contact,
-    /// Its last run, or 0.
-    pub run: u32,
+    /// Its last run, or `RunId::NONE`.
+    pub run: RunId,
     pub running: bool,
     /// The process of that run.
     pub process: u64,
@@ -75,9 +76,9 @@ pub struct Member {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roster {
-    pub members: BTreeMap<u64, Member>,
-    pub forgotten: BTreeSet<u64>,
-    pub last_run: u32,
+    pub members: BTreeMap<NodeId, Member>,
+    pub forgotten: BTreeSet<NodeId>,
+    pub last_run: RunId,
     /// `None` in format 1.
     pub raised: Option<Raised>,
 }
@@ -87,7 +88,7 @@ pub struct Roster {
 pub struct Raised {
     pub format: u32,
     /// The last index that each member has attested.
-    pub attested: BTreeMap<u64, u64>,
+    pub attested: BTreeMap<NodeId, u64>,
 }
 
 /// It has a tag, so that another format can follow.
@@ -118,22 +119,24 @@ impl Snapshot {
 /// `raised` is encoded beside the roster, by `Snapshot::Second`.
 impl Codec for Roster {
     fn put(&self, out: &mut Vec<u8>) {
-        self.members.put(out);
-        self.forgotten.put(out);
-        self.last_run.put(out);
+        self.members.put_field(out);
+        self.forgotten.put_field(out);
+        self.last_run.put_field(out);
     }
 
     fn get(input: &mut Bytes) -> Result<Self, fairlead_consensus::Error> {
-        let ((members, forgotten), last_run) = Codec::get(input)?;
+        let members = Field::get_field(input)?;
+        let forgotten = Field::get_field(input)?;
+        let last_run = Field::get_field(input)?;
         Ok(Roster { members, forgotten, last_run, raised: None })
     }
 }
 
 codec!(struct Contact { name, address });
-codec!(struct Member { contact, run, running, process, changes });
-codec!(struct Raised { format, attested });
+codec_with_ids!(struct Member { contact, run, running, process, changes });
+codec_with_ids!(struct Raised { format, attested });
 codec!(enum Snapshot { 0 => First { roster, application }, 1 => Second { roster, raised, application } });
-codec!(enum Command {
+codec_with_ids!(enum Command {
     0 => Admit { node, contact },
     1 => Forget { node },
     2 => Begin { node, process, after, contact },
@@ -145,7 +148,7 @@ codec!(enum Command {
 
 impl Member {
     fn end(&mut self) -> Option<Agreed<'static>> {
-        std::mem::take(&mut self.running).then_some(Agreed::RunEnded(RunId(self.run)))
+        std::mem::take(&mut self.running).then_some(Agreed::RunEnded(self.run))
     }
 }
 
@@ -154,23 +157,23 @@ impl Roster {
         self.raised.as_ref().map_or(FIRST_FORMAT, |raised| raised.format)
     }
 
-    pub fn attested(&self, node: u64) -> u64 {
+    pub fn attested(&self, node: NodeId) -> u64 {
         self.raised.as_ref().and_then(|raised| raised.attested.get(&node).copied()).unwrap_or(0)
     }
 
-    pub fn find(&self, name: &str) -> Option<u64> {
+    pub fn find(&self, name: &str) -> Option<NodeId> {
         self.members.iter().find(|(_, member)| member.contact.name == name).map(|(node, _)| *node)
     }
 
-    pub fn is_running(&self, run: u32) -> bool {
+    pub fn is_running(&self, run: RunId) -> bool {
         self.members.values().any(|member| member.running && member.run == run)
     }
 
-    fn running(&mut self, run: u32) -> Option<&mut Member> {
+    fn running(&mut self, run: RunId) -> Option<&mut Member> {
         self.members.values_mut().find(|member| member.running && member.run == run)
     }
 
-    pub fn admit(&mut self, node: u64, contact: &Contact) {
+    pub fn admit(&mut self, node: NodeId, contact: &Contact) {
         if self.find(&contact.name).is_none()
             && !self.forgotten.contains(&node)
             && self.members.len() < MAX_NODES
@@ -188,7 +191,7 @@ impl Roster {
                     self.forgotten.insert(*node);
                     self.raised.as_mut().map(|raised| raised.attested.remove(node));
                     agreed.extend(member.end());
-                    agreed.push(Agreed::NodeForgotten(NodeId(*node)));
+                    agreed.push(Agreed::NodeForgotten(*node));
                 }
             }
             Command::Begin { node, process, after, contact } => {
@@ -196,7 +199,7 @@ impl Roster {
                 let again = *process == member.process && *after == member.run;
                 if (*process > member.process || again) && self.last_run < MAX_RUN {
                     agreed.extend(member.end());
-                    self.last_run += 1;
+                    self.last_run.0 += 1;
                     let run = self.last_run;
                     *member = Member {
                         contact: contact.clone(),
@@ -205,7 +208,7 @@ impl Roster {
                         process: *process,
                         changes: 0,
                     };
-                    agreed.push(Agreed::RunBegan(RunId(run), NodeId(*node), &contact.name));
+                    agreed.push(Agreed::RunBegan(run, *node, &contact.name));
                 }
             }
             Command::RaiseFormat { format } => {
@@ -224,7 +227,7 @@ impl Roster {
             Command::Change { run, number, change } => {
                 if let Some(member) = self.running(*run).filter(|member| member.changes + 1 == *number) {
                     member.changes = *number;
-                    agreed.push(Agreed::Change(RunId(*run), *number, change));
+                    agreed.push(Agreed::Change(*run, *number, change));
                 }
             }
         }

@@ -21,7 +21,7 @@ use super::messages::{Heartbeat, Message, Reply, Report, Request};
 use super::{Failure, KEEP_ALIVE, MAX_SILENT_PERIODS, printable};
 use crate::log::roster::Command;
 use crate::state::{Peer, Shared};
-use crate::{Stream, founding};
+use crate::{RunId, Stream, founding};
 
 /// The most requests that wait to be sent, or to be answered.
 pub const MAX_REQUESTS: usize = 64;
@@ -228,7 +228,7 @@ impl<'a> Conversation<'a> {
                 return;
             }
             (peer.process.heartbeat, peer.process.heard) = (heartbeat, Some(now));
-            (peer.last_sign, peer.lost, peer.refused_run) = (now, false, 0);
+            (peer.last_sign, peer.lost, peer.refused_run) = (now, false, RunId::NONE);
             if let Some(grant) = heartbeat.grant {
                 peer.process.held.add(grant);
             }

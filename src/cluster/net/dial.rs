@@ -9,8 +9,8 @@ use super::Failure;
 use super::conversation::{self, Conversation, MAX_REQUESTS, Outgoing};
 use super::handshake::{self, Hello, Purpose};
 use super::messages::{Reply, Request};
-use crate::Stream;
 use crate::state::{Shared, State};
+use crate::{NodeId, RunId, Stream};
 
 pub const MIN_PAUSE: Duration = Duration::from_millis(5);
 pub const MAX_PAUSE: Duration = Duration::from_millis(500);
@@ -32,18 +32,18 @@ pub fn dial_new_peers(shared: &Arc<Shared>, state: &mut State) {
 
 pub async fn connect(
     shared: &Shared,
-    node: u64,
+    node: NodeId,
     purpose: Purpose,
 ) -> Result<(Box<dyn Stream>, Hello), Failure> {
     let contact = shared.lock().peers.get(&node).map(|peer| shared.route(&peer.contact));
     handshake::dial(shared, &contact.ok_or(Failure::Silent)?, Some(node), purpose).await
 }
 
-async fn keep_connected(shared: Arc<Shared>, node: u64, redial: Arc<Notify>) {
+async fn keep_connected(shared: Arc<Shared>, node: NodeId, redial: Arc<Notify>) {
     let mut wait = MIN_PAUSE;
     loop {
         // A refusal says nothing about a run that begins after the attempt.
-        let run = shared.lock().roster.members.get(&node).map_or(0, |member| member.run);
+        let run = shared.lock().roster.members.get(&node).map_or(RunId::NONE, |member| member.run);
         let began = shared.runtime.now();
         let (failure, was_connected) = match connect(&shared, node, Purpose::Control).await {
             Ok((stream, hello)) => (talk(&shared, stream, &hello).await, true),
@@ -82,13 +82,13 @@ async fn talk(shared: &Arc<Shared>, stream: Box<dyn Stream>, hello: &Hello) -> F
         }
     });
     if let Some(group) = shared.group.get() {
-        shared.runtime.within(MAX_PAUSE, group.reached(hello.id)).await;
+        shared.runtime.within(MAX_PAUSE, group.reached(hello.id.0)).await;
     }
     Conversation::new(shared, stream, hello, Some(queue)).run().await
 }
 
 /// Ask a peer. There is no reply without a connection, or when it breaks.
-pub async fn call(shared: &Arc<Shared>, node: u64, request: Request) -> Option<Reply> {
+pub async fn call(shared: &Arc<Shared>, node: NodeId, request: Request) -> Option<Reply> {
     let connection = shared.lock().connection(node).cloned()?;
     if matches!(&request, Request::Raft(bytes) | Request::Propose(bytes) if bytes.len() > MAX_SHORT_REQUEST) {
         drop(connection);

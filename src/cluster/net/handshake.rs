@@ -14,10 +14,11 @@ use sha2::Sha256;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{Failure, printable};
+use crate::ids::Field;
 use crate::log::roster::Contact;
 use crate::options::is_name;
 use crate::state::{Process, Shared, State};
-use crate::{DialError, MAX_NODES, Stream, format, rollback};
+use crate::{DialError, MAX_NODES, NodeId, Stream, format, rollback};
 
 const MAGIC: &[u8; 8] = b"FAIRLEAD";
 /// The most bytes in a message of the handshake.
@@ -42,7 +43,7 @@ pub struct Hello {
     pub formats: (u32, u32),
     pub challenge: (u64, u64),
     pub contact: Contact,
-    pub id: u64,
+    pub id: NodeId,
     pub process: u64,
     pub cluster: Option<u64>,
     /// In seconds.
@@ -69,14 +70,16 @@ impl Codec for Hello {
     fn put(&self, out: &mut Vec<u8>) {
         (self.formats, self.challenge).put(out);
         self.contact.put(out);
-        ((self.id, self.process), (self.cluster, self.wall_clock)).put(out);
+        self.id.put_field(out);
+        (self.process, (self.cluster, self.wall_clock)).put(out);
         self.purpose.put(out);
         self.log_end.inspect(|index| index.put(out));
     }
 
     fn get(input: &mut Bytes) -> Result<Self, fairlead_consensus::Error> {
         let ((formats, challenge), contact) = Codec::get(input)?;
-        let ((id, process), (cluster, wall_clock)) = Codec::get(input)?;
+        let id = NodeId::get_field(input)?;
+        let (process, (cluster, wall_clock)) = Codec::get(input)?;
         let purpose = Codec::get(input)?;
         let log_end = if input.is_empty() { None } else { Some(Codec::get(input)?) };
         Ok(Hello { formats, challenge, contact, id, process, cluster, wall_clock, purpose, log_end })
@@ -186,7 +189,7 @@ fn sign(mac: Hmac<Sha256>) -> Bytes {
 pub async fn dial(
     shared: &Shared,
     to: &Contact,
-    id: Option<u64>,
+    id: Option<NodeId>,
     purpose: Purpose,
 ) -> Result<(Box<dyn Stream>, Hello), Failure> {
     let mut stream = match shared.runtime.within(DIAL_WITHIN, shared.transport.dial(&to.address)).await {

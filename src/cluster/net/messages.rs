@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use fairlead_consensus::codec;
 
+use crate::NodeId;
 use crate::founding::Charter;
+use crate::ids::codec_with_ids;
 use crate::lease::Grant;
 
 pub enum Message {
@@ -22,7 +24,7 @@ pub struct Report {
     /// The last index that is committed and on the sender's disk.
     pub durable: u64,
     /// The members that the sender has not heard lately.
-    pub unheard: BTreeSet<u64>,
+    pub unheard: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -63,7 +65,7 @@ pub enum Reply {
 }
 
 codec!(enum Message { 0 => Alive, 1 => Heartbeat(heartbeat), 2 => Request(id, request), 3 => Reply(id, reply), 4 => Report(report) });
-codec!(struct Report { durable, unheard });
+codec_with_ids!(struct Report { durable, unheard });
 codec!(struct Heartbeat { sent, applied, cleared, known, grant, term, first_term, last_entry, leaderless });
 codec!(enum Request { 0 => Introduce(names), 1 => Raft(request), 2 => Propose(entry), 3 => Goodbye });
 codec!(enum Reply {

@@ -12,6 +12,7 @@ use crate::link::window::{ASK, DATA, Header};
 use crate::log::roster::{Command, Contact, Member, Raised, Roster, Snapshot};
 use crate::net::handshake::{Hello, Purpose, Verdict};
 use crate::net::messages::{Heartbeat, Message, Reply, Report, Request};
+use crate::{NodeId, RunId};
 
 const ONE: &str = "0000000000000001";
 const TWO: &str = "0000000000000002";
@@ -25,27 +26,32 @@ fn check<T: Codec + Debug + PartialEq>(value: T, golden: String) {
 #[test]
 fn stored_bytes_never_change() {
     let contact = || Contact { name: "a".into(), address: "b".into() };
-    check(Command::Admit { node: 1, contact: contact() }, format!("00 {ONE} {CONTACT}"));
-    check(Command::Forget { node: 1 }, format!("01 {ONE}"));
+    check(Command::Admit { node: NodeId(1), contact: contact() }, format!("00 {ONE} {CONTACT}"));
+    check(Command::Forget { node: NodeId(1) }, format!("01 {ONE}"));
     check(
-        Command::Begin { node: 1, process: 2, after: 3, contact: contact() },
+        Command::Begin { node: NodeId(1), process: 2, after: RunId(3), contact: contact() },
         format!("02 {ONE} {TWO} 00000003 {CONTACT}"),
     );
-    check(vec![Command::End { run: 3 }], "00000001 03 00000003".into());
+    check(vec![Command::End { run: RunId(3) }], "00000001 03 00000003".into());
     check(
-        Command::Change { run: 3, number: 1, change: "c".into() },
+        Command::Change { run: RunId(3), number: 1, change: "c".into() },
         format!("04 00000003 {ONE} 00000001 63"),
     );
 
-    let charter = Charter { cluster: 2, founders: [(1, contact())].into() };
-    check(Identity::New { id: 1 }, format!("00 {ONE}"));
+    let charter = Charter { cluster: 2, founders: [(NodeId(1), contact())].into() };
+    check(Identity::New { id: NodeId(1) }, format!("00 {ONE}"));
     check(
-        Identity::Member { id: 1, name: "a".into(), charter },
+        Identity::Member { id: NodeId(1), name: "a".into(), charter },
         format!("01 {ONE} 00000001 61 {TWO} 00000001 {ONE} {CONTACT}"),
     );
 
-    let member = Member { contact: contact(), run: 3, running: true, process: 2, changes: 1 };
-    let roster = Roster { members: [(1, member)].into(), forgotten: [2].into(), last_run: 4, raised: None };
+    let member = Member { contact: contact(), run: RunId(3), running: true, process: 2, changes: 1 };
+    let roster = Roster {
+        members: [(NodeId(1), member)].into(),
+        forgotten: [NodeId(2)].into(),
+        last_run: RunId(4),
+        raised: None,
+    };
     check(
         Snapshot::First { roster, application: "c".into() },
         format!("00 00000001 {ONE} {CONTACT} 00000003 01 {TWO} {ONE} 00000001 {TWO} 00000004 00000001 63"),
@@ -72,7 +78,7 @@ fn the_handshake_keeps_its_bytes() {
             log_end: None,
             challenge: (3, 4),
             contact: Contact { name: "a".into(), address: "b".into() },
-            id: 5,
+            id: NodeId(5),
             process: 6,
             cluster: Some(7),
             wall_clock: 8,
@@ -125,7 +131,7 @@ fn control_messages_keep_their_bytes() {
 #[test]
 fn the_framing_of_a_link_keeps_its_bytes() {
     check_sent(
-        Resume { from: 3, to: 4, generation: 1, received: 2 },
+        Resume { from: RunId(3), to: RunId(4), generation: 1, received: 2 },
         &format!("00000003 00000004 {ONE} {TWO}"),
     );
     let Header { flags, index, received } =
@@ -136,13 +142,13 @@ fn the_framing_of_a_link_keeps_its_bytes() {
 #[test]
 fn the_additions_of_format_2_keep_their_bytes() {
     check(Command::RaiseFormat { format: 2 }, "05 00000002".into());
-    check(Command::Attest { node: 1, index: 2 }, format!("06 {ONE} {TWO}"));
+    check(Command::Attest { node: NodeId(1), index: 2 }, format!("06 {ONE} {TWO}"));
     check(Identity::OldCopy, "02".into());
-    let raised = Some(Raised { format: 2, attested: [(1, 2)].into() });
+    let raised = Some(Raised { format: 2, attested: [(NodeId(1), 2)].into() });
     check(
         Snapshot::new(Roster { raised, ..Roster::default() }, "c".into()),
         format!("01 00000000 00000000 00000000 00000002 00000001 {ONE} {TWO} 00000001 63"),
     );
-    let report = Report { durable: 1, unheard: [2].into() };
+    let report = Report { durable: 1, unheard: [NodeId(2)].into() };
     check_sent(Message::Report(report), &format!("04 {ONE} 00000001 {TWO}"));
 }

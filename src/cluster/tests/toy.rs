@@ -19,13 +19,13 @@ pub struct Toy(pub Arc<Mutex<Memory>>);
 #[derive(Default)]
 pub struct Memory {
     /// The number of changes of each run that has not ended.
-    pub runs: BTreeMap<u32, u64>,
+    pub runs: BTreeMap<RunId, u64>,
     /// With their indexes.
     pub changes: Vec<(u64, Bytes)>,
     pub forgotten: usize,
     pub restores: usize,
     pub known: u64,
-    pub run: u32,
+    pub run: RunId,
     pub log: Option<Arc<dyn AgreedLog>>,
     proposed: u64,
     pub links: Vec<End>,
@@ -33,7 +33,7 @@ pub struct Memory {
 
 #[derive(Default)]
 pub struct End {
-    pub peer: u32,
+    pub peer: RunId,
     pub waiting: VecDeque<Bytes>,
     pub received: Vec<Bytes>,
     pub closed: Option<LinkEnd>,
@@ -71,7 +71,7 @@ impl Memory {
         self.links.iter().map(|end| end.closed).collect()
     }
 
-    fn linked(&self) -> BTreeSet<u32> {
+    fn linked(&self) -> BTreeSet<RunId> {
         self.links.iter().filter(|end| end.closed.is_none()).map(|end| end.peer).collect()
     }
 }
@@ -80,9 +80,9 @@ impl Application for Toy {
     fn apply(&self, index: u64, agreed: Agreed<'_>) -> Result<(), Unreadable> {
         let mut memory = self.0.lock();
         match agreed {
-            Agreed::RunBegan(run, ..) => assert!(memory.runs.insert(run.0, 0).is_none()),
+            Agreed::RunBegan(run, ..) => assert!(memory.runs.insert(run, 0).is_none()),
             Agreed::RunEnded(run) => {
-                assert!(memory.runs.remove(&run.0).is_some() && !memory.linked().contains(&run.0))
+                assert!(memory.runs.remove(&run).is_some() && !memory.linked().contains(&run))
             }
             Agreed::NodeForgotten(_) => memory.forgotten += 1,
             Agreed::FormatRaised(_) => {}
@@ -90,7 +90,7 @@ impl Application for Toy {
                 return Err(Unreadable(NONSENSE.into()));
             }
             Agreed::Change(run, number, change) => {
-                assert_eq!(memory.runs.insert(run.0, number), Some(number - 1));
+                assert_eq!(memory.runs.insert(run, number), Some(number - 1));
                 memory.changes.push((index, Bytes::copy_from_slice(change)));
             }
         }
@@ -99,21 +99,24 @@ impl Application for Toy {
 
     fn snapshot(&self) -> Vec<u8> {
         let memory = self.0.lock();
-        (memory.runs.clone(), memory.changes.clone()).encode().into()
+        let runs: BTreeMap<_, _> = memory.runs.iter().map(|(run, changes)| (run.0, *changes)).collect();
+        (runs, memory.changes.clone()).encode().into()
     }
 
     fn restore(&self, snapshot: &[u8]) -> Result<(), Unreadable> {
         let memory = &mut *self.0.lock();
-        (memory.runs, memory.changes) = Codec::decode(Bytes::copy_from_slice(snapshot)).unwrap();
+        let (runs, changes): (BTreeMap<_, _>, _) = Codec::decode(Bytes::copy_from_slice(snapshot)).unwrap();
+        memory.runs = runs.into_iter().map(|(run, changes)| (RunId(run), changes)).collect();
+        memory.changes = changes;
         memory.restores += 1;
         Ok(())
     }
 
     fn begin(&self, run: RunId, log: Arc<dyn AgreedLog>) {
         let memory = &mut *self.0.lock();
-        assert!(memory.runs.contains_key(&run.0) && !memory.runs.contains_key(&memory.run));
-        assert!(memory.runs.keys().filter(|other| **other != run.0).eq(&memory.linked()));
-        (memory.run, memory.log, memory.proposed) = (run.0, Some(log), 0);
+        assert!(memory.runs.contains_key(&run) && !memory.runs.contains_key(&memory.run));
+        assert!(memory.runs.keys().filter(|other| **other != run).eq(&memory.linked()));
+        (memory.run, memory.log, memory.proposed) = (run, Some(log), 0);
     }
 
     fn known_everywhere(&self, index: u64) {
@@ -122,9 +125,9 @@ impl Application for Toy {
 
     fn open_link(&self, peer: RunId) -> Arc<dyn Link> {
         let mut memory = self.0.lock();
-        assert!(memory.runs.contains_key(&peer.0));
-        assert!(memory.links.iter().all(|end| end.peer != peer.0 || end.closed == Some(LinkEnd::Lost)));
-        memory.links.push(End { peer: peer.0, ..End::default() });
+        assert!(memory.runs.contains_key(&peer));
+        assert!(memory.links.iter().all(|end| end.peer != peer || end.closed == Some(LinkEnd::Lost)));
+        memory.links.push(End { peer, ..End::default() });
         Arc::new(ToyLink(self.clone(), memory.links.len() - 1))
     }
 }

@@ -258,7 +258,7 @@ impl World {
             assert!(
                 toy.is_cut_off() || toy.changes.len() >= answered,
                 "run {} routes by an old map",
-                toy.run
+                toy.run.0
             );
         }
     }
