@@ -11,7 +11,6 @@ use std::time::Duration;
 use fairlead_consensus::unless;
 use tokio::sync::Notify;
 
-use crate::ids::codec_with_ids;
 use crate::log::roster::{Command, Contact};
 use crate::net::dial::{MAX_PAUSE, MIN_PAUSE, pause};
 use crate::net::handshake::{self, Hello, Purpose};
@@ -19,6 +18,7 @@ use crate::net::messages::{Reply, Request};
 use crate::net::{Failure, conversation, printable};
 use crate::state::{Shared, State};
 use crate::{Error, MAX_NODES, NodeId};
+use fairlead_consensus::codec;
 
 /// How long an answer counts.
 const ANSWER_LASTS: Duration = Duration::from_secs(2);
@@ -31,7 +31,7 @@ pub struct Charter {
     pub founders: BTreeMap<NodeId, Contact>,
 }
 
-codec_with_ids!(struct Charter { cluster, founders });
+codec!(struct Charter { cluster, founders });
 
 /// Who a node is, as its disk has it.
 #[derive(Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub enum Identity {
     OldCopy,
 }
 
-codec_with_ids!(enum Identity { 0 => New { id }, 1 => Member { id, name, charter }, 2 => OldCopy });
+codec!(enum Identity { 0 => New { id }, 1 => Member { id, name, charter }, 2 => OldCopy });
 
 #[derive(Default)]
 pub struct Founding {

@@ -16,7 +16,6 @@
 mod driver;
 mod format;
 mod founding;
-mod ids;
 mod lease;
 mod link;
 mod log;

@@ -6,6 +6,7 @@
 
 pub mod codec;
 mod group;
+mod ids;
 mod raft;
 mod runtime;
 mod scope;

@@ -19,12 +19,12 @@ use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use crate::ids::codec_with_ids;
 use crate::net::dial::{self, MAX_PAUSE, MIN_PAUSE};
 use crate::net::handshake::{self, Hello, Purpose, TIME_LIMIT};
 use crate::net::{Failure, printable};
 use crate::state::Shared;
 use crate::{Application, Link, LinkEnd, NodeId, RunId, Stream};
+use fairlead_consensus::codec;
 use pump::Pump;
 use window::Window;
 
@@ -43,7 +43,7 @@ pub struct Resume {
     pub received: u64,
 }
 
-codec_with_ids!(struct Resume { from, to, generation, received });
+codec!(struct Resume { from, to, generation, received });
 
 type Connection = (Box<dyn Stream>, Resume);
 

@@ -7,11 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
-use fairlead_consensus::codec;
 use fairlead_consensus::codec::Codec;
 
-use crate::ids::{Field, codec_with_ids};
 use crate::{Agreed, FIRST_FORMAT, MAX_NODES, NodeId, RunId};
+use fairlead_consensus::codec;
 
 pub const MAX_RUN: RunId = RunId((1 << 23) - 1);
 
@@ -119,24 +118,24 @@ impl Snapshot {
 /// `raised` is encoded beside the roster, by `Snapshot::Second`.
 impl Codec for Roster {
     fn put(&self, out: &mut Vec<u8>) {
-        self.members.put_field(out);
-        self.forgotten.put_field(out);
-        self.last_run.put_field(out);
+        self.members.put(out);
+        self.forgotten.put(out);
+        self.last_run.put(out);
     }
 
     fn get(input: &mut Bytes) -> Result<Self, fairlead_consensus::Error> {
-        let members = Field::get_field(input)?;
-        let forgotten = Field::get_field(input)?;
-        let last_run = Field::get_field(input)?;
+        let members = Codec::get(input)?;
+        let forgotten = Codec::get(input)?;
+        let last_run = Codec::get(input)?;
         Ok(Roster { members, forgotten, last_run, raised: None })
     }
 }
 
 codec!(struct Contact { name, address });
-codec_with_ids!(struct Member { contact, run, running, process, changes });
-codec_with_ids!(struct Raised { format, attested });
+codec!(struct Member { contact, run, running, process, changes });
+codec!(struct Raised { format, attested });
 codec!(enum Snapshot { 0 => First { roster, application }, 1 => Second { roster, raised, application } });
-codec_with_ids!(enum Command {
+codec!(enum Command {
     0 => Admit { node, contact },
     1 => Forget { node },
     2 => Begin { node, process, after, contact },

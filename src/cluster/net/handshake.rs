@@ -14,7 +14,6 @@ use sha2::Sha256;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{Failure, printable};
-use crate::ids::Field;
 use crate::log::roster::Contact;
 use crate::options::is_name;
 use crate::state::{Process, Shared, State};
@@ -70,7 +69,7 @@ impl Codec for Hello {
     fn put(&self, out: &mut Vec<u8>) {
         (self.formats, self.challenge).put(out);
         self.contact.put(out);
-        self.id.put_field(out);
+        self.id.put(out);
         (self.process, (self.cluster, self.wall_clock)).put(out);
         self.purpose.put(out);
         self.log_end.inspect(|index| index.put(out));
@@ -78,7 +77,7 @@ impl Codec for Hello {
 
     fn get(input: &mut Bytes) -> Result<Self, fairlead_consensus::Error> {
         let ((formats, challenge), contact) = Codec::get(input)?;
-        let id = NodeId::get_field(input)?;
+        let id = NodeId::get(input)?;
         let (process, (cluster, wall_clock)) = Codec::get(input)?;
         let purpose = Codec::get(input)?;
         let log_end = if input.is_empty() { None } else { Some(Codec::get(input)?) };

@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use fairlead_consensus::codec;
 
 use crate::NodeId;
 use crate::founding::Charter;
-use crate::ids::codec_with_ids;
 use crate::lease::Grant;
+use fairlead_consensus::codec;
 
 pub enum Message {
     Alive,
@@ -65,7 +64,7 @@ pub enum Reply {
 }
 
 codec!(enum Message { 0 => Alive, 1 => Heartbeat(heartbeat), 2 => Request(id, request), 3 => Reply(id, reply), 4 => Report(report) });
-codec_with_ids!(struct Report { durable, unheard });
+codec!(struct Report { durable, unheard });
 codec!(struct Heartbeat { sent, applied, cleared, known, grant, term, first_term, last_entry, leaderless });
 codec!(enum Request { 0 => Introduce(names), 1 => Raft(request), 2 => Propose(entry), 3 => Goodbye });
 codec!(enum Reply {
