@@ -11,6 +11,7 @@
 //! - `check`, `fault`: validation and errors
 //! - `listings`: what exists
 
+use crate::store::await_with_recorded_position;
 mod apply;
 mod check;
 mod command;
@@ -216,12 +217,16 @@ impl Administration {
     pub async fn administer(&self, command: Command, by: Option<Actor>) -> Result<Done, Fault> {
         let services = self.services();
         self.log.check_available().map_err(Fault::Unavailable)?;
-        let outcome = match TopologyRequest::of(&command) {
-            Some(request) => request.execute(&self.sessions, by).await?,
-            None => self.change_metadata(command, by.as_ref()).await?,
+        let execute = async {
+            match TopologyRequest::of(&command) {
+                Some(request) => request.execute(&self.sessions, by).await,
+                None => self.change_metadata(command, by.as_ref()).await,
+            }
         };
+        let (outcome, recorded) = await_with_recorded_position(execute).await;
         // Even if nothing has changed, another command may have made the same change and not be on disk yet.
-        Ok(Done::new(outcome, services.store(), services.store().map(|store| store.last_change())))
+        let last_change = services.store().map(|store| store.last_change());
+        Ok(Done::new(outcome?, services.store(), recorded.max(last_change)))
     }
 
     /// All virtual hosts, by name.

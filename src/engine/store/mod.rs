@@ -30,7 +30,7 @@ pub(crate) use checkpoints::Maintenance;
 pub use figures::{Distribution, JournalReport};
 pub(crate) use live_state::LiveState;
 pub(crate) use queue_log::Log;
-pub(crate) use recorded_position::{recorded_so_far, with_recorded_position};
+pub(crate) use recorded_position::{await_with_recorded_position, recorded_so_far, with_recorded_position};
 pub(crate) use records::catalogue::{CatalogueItem, durable_items, outlives_restart};
 pub use records::describe::{Described, Describer, Detail};
 pub(crate) use records::prepared_branches::BranchesByNumber;

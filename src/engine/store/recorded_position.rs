@@ -31,3 +31,16 @@ pub(crate) fn with_recorded_position<R>(f: impl FnOnce() -> R) -> (R, Option<Pos
 pub(crate) fn recorded_so_far() -> Option<Position> {
     LAST.get()
 }
+
+/// Like [`with_recorded_position`], for a future, which may continue on another thread.
+pub(crate) async fn await_with_recorded_position<R>(
+    future: impl Future<Output = R>,
+) -> (R, Option<Position>) {
+    let (mut future, mut last) = (std::pin::pin!(future), None);
+    std::future::poll_fn(|context| {
+        let (polled, recorded) = with_recorded_position(|| future.as_mut().poll(context));
+        last = last.max(recorded);
+        polled.map(|result| (result, last))
+    })
+    .await
+}

@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// Carries out a command. One that has begun is finished and logged even if its client goes away meanwhile.
 pub(crate) async fn carry_out(state: &AppState, command: Command, by: Actor) -> Result<Outcome, Fault> {
     let administration = Arc::clone(&state.administration);
-    let done = tokio::task::spawn_blocking(move || administer(&*administration, command, Some(&by)));
+    let done = tokio::task::spawn_blocking(move || administer(&administration, command, Some(&by)));
     let done = done.await.map_err(|_| Fault::Ending)??;
     Ok(done.on_disk().await?)
 }
@@ -33,7 +33,7 @@ pub(crate) async fn carry_out_all(state: &AppState, commands: Vec<Command>, by: 
         commands.iter().try_for_each(|command| trial.try_out(command).map(drop))?;
         commands
             .into_iter()
-            .try_fold(None, |_, command| administer(&*administration, command, Some(&by)).map(Some))
+            .try_fold(None, |_, command| administer(&administration, command, Some(&by)).map(Some))
     });
     if let Some(last) = last.await.map_err(|_| Fault::Ending)?? {
         last.on_disk().await?;

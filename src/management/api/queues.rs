@@ -162,20 +162,21 @@ pub(crate) async fn purge(
     Path((vhost, name)): Path<(String, String)>,
 ) -> Answer<Json<Purged>> {
     let by = caller.permit_purge(&state, &vhost, &name)?;
-    let purged =
-        state.broker.operations().operate(&vhost, &name, &Operation::default()).await.map_err(|refusal| {
-            match refusal {
-                Refusal::NotFound(Resource::Queue, _) => {
-                    Fault::NoQueue { vhost: vhost.clone(), name: name.clone() }
-                }
-                Refusal::NoVirtualHost(vhost) => Fault::NoVirtualHost(vhost),
-                other => Fault::Refused(other),
+    // The audit line must be written even if the client disconnects while the purge is in progress.
+    let purge = tokio::spawn(async move {
+        let purged = state.broker.operations().operate(&vhost, &name, &Operation::default()).await;
+        let purged = purged.map_err(|refusal| match refusal {
+            Refusal::NotFound(Resource::Queue, _) => {
+                Fault::NoQueue { vhost: vhost.clone(), name: name.clone() }
             }
-        });
-    let messages = purged?.on_disk().await?;
-    let (peer, user) = (by.peer, &*by.user);
-    info!(target: "audit", audit = "change", %peer, user, vhost, queue = name, messages, "queue purged over HTTP");
-    Ok(Json(Purged { messages }))
+            Refusal::NoVirtualHost(vhost) => Fault::NoVirtualHost(vhost),
+            other => Fault::Refused(other),
+        })?;
+        let (messages, peer, user) = (purged.on_disk().await?, by.peer, &*by.user);
+        info!(target: "audit", audit = "change", %peer, user, vhost, queue = name, messages, "queue purged over HTTP");
+        Ok(Json(Purged { messages }))
+    });
+    purge.await.map_err(|_| Fault::Ending)?
 }
 
 /// Lists the bindings that lead to a queue.

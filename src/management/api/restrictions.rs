@@ -132,7 +132,7 @@ pub(crate) async fn user_limits(
     paging: Paging,
 ) -> Answer<List<HeldLimits>> {
     named.check(&state)?;
-    let of_users = limits(&*state.administration)
+    let of_users = limits(&state.administration)
         .into_iter()
         .filter(|(holder, _)| matches!(holder, Holder::User(name) if fits(named.name.as_ref(), name)));
     paging.list(
@@ -148,7 +148,7 @@ pub(crate) async fn host_limits(
     visible: Visible,
     paging: Paging,
 ) -> Answer<List<HeldLimits>> {
-    let of_hosts = limits(&*state.administration)
+    let of_hosts = limits(&state.administration)
         .into_iter()
         .filter(|(holder, _)| matches!(holder, Holder::VirtualHost(_)));
     let of_hosts = visible.of(of_hosts.collect(), |(host, _)| host.name());

@@ -115,7 +115,7 @@ pub(crate) async fn all(
     _: Administrator,
     paging: Paging,
 ) -> Answer<List<User>> {
-    let limits = limits(&*state.administration);
+    let limits = limits(&state.administration);
     paging.list(&state.administration.users(), |user| &user.name, |one| User::new(one, &limits))
 }
 
@@ -130,7 +130,7 @@ pub(crate) async fn one(
     _: Administrator,
     Path(name): Path<String>,
 ) -> Answer<Json<User>> {
-    Ok(Json(User::new(&find(&state, &name)?, &limits(&*state.administration))))
+    Ok(Json(User::new(&find(&state, &name)?, &limits(&state.administration))))
 }
 
 /// Creates or changes a user.
@@ -197,7 +197,7 @@ pub(crate) async fn without_permissions(
     _: Administrator,
     paging: Paging,
 ) -> Answer<List<User>> {
-    let administration = &*state.administration;
+    let administration = &state.administration;
     let permitted: BTreeSet<String> = administration.permissions().into_iter().map(|it| it.user).collect();
     // A user whom nothing restricts has no permissions either. A script that tidies up must not find them here.
     let is_free = |name: &Arc<str>| {

@@ -142,7 +142,7 @@ pub(crate) async fn show(
     }
     let (peer, user) = (by.peer, &*by.user);
     tracing::info!(target: "audit", audit = "change", %peer, user, vhost, "definitions exported over HTTP");
-    export::export(&*state.source, &*state.administration, vhost.as_deref()).map(Json)
+    export::export(&state.source, &state.administration, vhost.as_deref()).map(Json)
 }
 
 // Unknown parameters are rejected, because a misspelled `dry_run` must not start an import.
@@ -182,8 +182,8 @@ pub(crate) async fn take(
         body.reserve(file::text_bytes(file))?;
         let text = file::text(file)?;
         let definitions = Definitions::parse(&text, vhost.as_ref().map(|Path(vhost)| vhost.as_str()))?;
-        let plan = Plan::new(&*administration, &definitions, &mut body)?;
-        let last = if dry_run { None } else { plan.carry_out(&*administration, &definitions, Some(&by))? };
+        let plan = Plan::new(&administration, &definitions, &mut body)?;
+        let last = if dry_run { None } else { plan.carry_out(&administration, &definitions, Some(&by))? };
         Ok::<_, Fault>((plan.report, last))
     };
     let (imported, last) = tokio::task::spawn_blocking(work).await.map_err(|_| Fault::Ending)??;

@@ -88,7 +88,7 @@ fn list(administration: &Administration) -> Vec<Parameter> {
 
 fn find(state: &AppState, Named { component, vhost, name }: &Named) -> Result<Parameter, Fault> {
     check_vhost(state, vhost)?;
-    let mut all = list(&*state.administration).into_iter();
+    let mut all = list(&state.administration).into_iter();
     all.find(|it| it.component == Some(component) && it.vhost.as_deref() == Some(vhost) && it.name == *name)
         .ok_or_else(|| not_found(name))
 }
@@ -100,7 +100,7 @@ pub(crate) async fn all(
     Path(named): Path<Named>,
     paging: Paging,
 ) -> Answer<List<Parameter>> {
-    let mut all = visible.of(list(&*state.administration), |it| it.vhost.as_deref().unwrap_or_default());
+    let mut all = visible.of(list(&state.administration), |it| it.vhost.as_deref().unwrap_or_default());
     all.retain(|it| named.component.is_empty() || it.component == Some(&named.component));
     paging.list(&all, |it| &it.name, Parameter::clone)
 }

@@ -4,23 +4,25 @@
 //! [`Record`] in MessagePack. Messages have their own encoding, which is read without copying. Times are sent
 //! as remaining durations, because the clocks of nodes differ.
 
-use bytes::{BufMut, BytesMut};
+use super::calls::Call;
+use super::forms::{AnswerForm, CallResult, CallResultForm, RefusalForm, RequestForm};
 use crate::cluster::format::SECOND_FORMAT;
 use crate::cluster::link::statistics::Statistics;
 use crate::model::{FieldKeys, encode_into};
 use crate::queue::{QueueCell, TotalTraffic};
 use crate::runtime::events::Actor;
 use crate::session::{Answer, RoutedTargets};
+use bytes::{BufMut, BytesMut};
 use fairlead_cluster_api::Unreadable;
-use fairlead_kernel::{ConnectionId, ConsumerId, MessageView, Origin, QueueId, Refusal, Sequence, SessionId, Time};
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::effect::{Run, Slot};
 use fairlead_kernel::message::{Body, Message, Overlay};
 use fairlead_kernel::session::{Delivery, Publish, Request, SessionEnd};
+use fairlead_kernel::{
+    ConnectionId, ConsumerId, MessageView, Origin, QueueId, Refusal, Sequence, SessionId, Time,
+};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use super::calls::Call;
-use super::forms::{AnswerForm, CallResult, CallResultForm, RefusalForm, RequestForm};
 
 /// What one node tells another.
 #[derive(Debug, Serialize, Deserialize)]

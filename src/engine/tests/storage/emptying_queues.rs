@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::Connection;
+use crate::administration::{Command, DeleteIf};
 use std::collections::BTreeMap;
+use std::task::{Context, Waker};
 
 const MESSAGES: usize = 1500;
 
@@ -127,4 +129,27 @@ fn a_crash_at_any_moment_of_emptying_loses_nothing() {
     }
     assert!(undone > 0 && half_done > 5, "{undone} before, and {half_done} in the middle of it");
     assert!(found(&mut opened, &bodies).values().all(|times| *times == 1));
+}
+
+#[test]
+fn an_administrator_waits_for_the_messages_that_a_transient_queue_reroutes() {
+    let disk = Disk::new(32, 1 << 30);
+    let mut opened = open(&disk);
+    let mut client = Client::new(&opened.broker);
+    declare(&mut opened, &mut client, "heir");
+    ask(&mut opened, &mut client, Request::Bind(binding("amq.fanout", "heir", "")));
+    client
+        .declare("q", QueueSettings { alternate: Some("amq.fanout".to_owned()), ..QueueSettings::default() })
+        .unwrap();
+    client.publish(&[persistent("", "q", "rerouted")]);
+    sync(&mut opened);
+
+    let command =
+        Command::DeleteQueue { vhost: "/".to_owned(), name: "q".to_owned(), conditions: DeleteIf::ALWAYS };
+    let mut done = opened.broker.administer_now(command).unwrap();
+    let mut poll = || done.poll_on_disk(&mut Context::from_waker(Waker::noop()));
+    assert!(poll().is_pending());
+    sync(&mut opened);
+    assert!(poll().is_ready());
+    assert_eq!(drain(&mut open(&disk.crash(1)), "heir"), ["rerouted"]);
 }
