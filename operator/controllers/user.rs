@@ -108,7 +108,8 @@ impl Declared for User {
                 "this User lists no permissions, so it has full access to every virtual host: set spec.access to All or None",
             ),
             (None, EffectiveAccess::None) => Some(
-                "this User has no access because its permissions were removed, but it would get full access on a new volume: set spec.access to None",
+                "this User has no access because its permissions were removed, but it would get full \
+                 access if the broker's volume were replaced: set spec.access to None",
             ),
             (_, EffectiveAccess::Adopted) => Some(
                 "this user already existed in the broker, so it keeps the permissions that the spec does not list; deleting this User does not delete the login",

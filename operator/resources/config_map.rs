@@ -96,7 +96,7 @@ fn refuse_own(spec: &BrokerClusterSpec) -> Result<(), Error> {
         Some(value) if value.as_bool() != Some(true) && spec.tls.is_none() => Err(invalid(
             "authentication.plain_without_tls",
             value,
-            "true unless spec.tls is set, because the operator logs in with a password",
+            "true, because the operator logs in with a password and spec.tls is not set",
         )),
         _ => Ok(()),
     }

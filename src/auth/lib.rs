@@ -46,7 +46,9 @@ pub enum LoginFault {
     WrongSecret,
     /// SCRAM needs data that only the password gives, and the user has not logged in with it by another
     /// mechanism yet.
-    #[error("only a hash of the password is known: SCRAM works after the first login by PLAIN or AMQPLAIN")]
+    #[error(
+        "the user has no SCRAM credentials yet, only a password hash: log in once with PLAIN or AMQPLAIN"
+    )]
     HashOnly,
     /// A SCRAM login has failed at one of its steps.
     #[error(transparent)]
@@ -55,7 +57,7 @@ pub enum LoginFault {
     #[error("the client sent a SASL response without a challenge")]
     NotBegun,
     /// EXTERNAL came without a certificate that names a user.
-    #[error("the client has no certificate with the name that tls.user_from selects")]
+    #[error("the client sent no certificate, or its certificate lacks the field that tls.user_from names")]
     NoCertificate,
     /// A token is not valid.
     #[error("the token is not valid: {0}")]

@@ -195,7 +195,8 @@ impl Exchange {
             Some(("r", _)) => return Err(ScramFault::OtherExchange("nonce")),
             _ => return Err(ScramFault::Malformed("no nonce")),
         }
-        let proof = BASE64.decode(proof).map_err(|_| ScramFault::Malformed("a proof that is no base64"))?;
+        let proof =
+            BASE64.decode(proof).map_err(|_| ScramFault::Malformed("the proof is not valid base64"))?;
         let message = format!("{},{},{without_proof}", self.client_first_bare, self.server_first);
         let signature = match self.hash {
             ScramHash::Sha1 => verify::<Sha1>(keys, message.as_bytes(), &proof),
@@ -219,7 +220,7 @@ fn user_name(escaped: &str) -> Result<String, ScramFault> {
         let (sign, rest) = match (part.strip_prefix("2C"), part.strip_prefix("3D")) {
             (Some(rest), _) => (',', rest),
             (None, Some(rest)) => ('=', rest),
-            (None, None) => return Err(ScramFault::Malformed("an equals sign in the user name")),
+            (None, None) => return Err(ScramFault::Malformed("the user name contains an unescaped '='")),
         };
         name.push(sign);
         name.push_str(rest);

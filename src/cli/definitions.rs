@@ -49,7 +49,7 @@ impl Definitions {
             Definitions::Export { file, vhost } => {
                 let all = api.get(&path(vhost.as_deref()))?;
                 for lacking in all["incomplete"].as_array().into_iter().flatten() {
-                    eprintln!("warning: the export lacks {lacking}");
+                    eprintln!("warning: the export does not include {lacking}");
                 }
                 let text = format!("{all:#}\n");
                 if file == Path::new("-") { Ok(text) } else { save(file, &text).map(|()| String::new()) }
@@ -89,7 +89,7 @@ fn in_words(imported: &Value, dry_run: bool) -> String {
         ("made", if dry_run { "would create" } else { "created" }),
         ("changed", if dry_run { "would change" } else { "changed" }),
         ("differing", "differs, left unchanged:"),
-        ("left_out", "skipped unsupported"),
+        ("left_out", "not applied:"),
     ];
     let mut text = String::new();
     for (list, word) in lists {
@@ -117,6 +117,6 @@ mod tests {
             "unchanged": 3,
         });
         assert!(in_words(&imported, true).starts_with("would create queue 'a?b' in virtual host '/'\n"));
-        assert!(in_words(&imported, false).ends_with("skipped unsupported parameters 'up'\n3 unchanged\n"));
+        assert!(in_words(&imported, false).ends_with("not applied: parameters 'up'\n3 unchanged\n"));
     }
 }

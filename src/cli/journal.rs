@@ -376,7 +376,7 @@ fn snapshot(folder: &Path, target: &Target, json: bool, out: &mut impl Write) ->
         answer = api.get(PATH)?;
     }
     if answer["folder"].as_str().map(Path::new) != Some(&folder) {
-        return Err(api.unexpected("the progress of this snapshot was expected").into());
+        return Err(api.unexpected("the response describes a different snapshot").into());
     }
     match (answer["state"].as_str(), answer["position"].as_u64()) {
         (Some("done"), Some(_)) if json => writeln!(out, "{answer}")?,
@@ -386,7 +386,7 @@ fn snapshot(folder: &Path, target: &Target, json: bool, out: &mut impl Write) ->
         (Some("failed"), _) => {
             return Err(Failure::Snapshot(answer["reason"].as_str().unwrap_or_default().to_owned()));
         }
-        _ => return Err(api.unexpected("the progress of a snapshot was expected").into()),
+        _ => return Err(api.unexpected("the response has no valid snapshot state").into()),
     }
     Ok(0)
 }

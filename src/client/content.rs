@@ -30,12 +30,12 @@ impl ContentProgress {
             Payload::Method(_) if self.left == 0 => Ok(false),
             Payload::Heartbeat => Ok(false),
             Payload::Header { .. } | Payload::Method(_) => Err(Error::Unexpected {
-                found: "another content or method".into(),
-                expected: "the rest of a body",
+                found: "a content header or method frame".into(),
+                expected: "the rest of a message body",
             }),
             Payload::Body(part) => Err(Error::Unexpected {
                 found: format!("{} bytes of body", part.len()),
-                expected: "what the content header announced",
+                expected: "the body size given in the content header",
             }),
         }
     }

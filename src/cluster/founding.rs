@@ -173,7 +173,7 @@ pub fn answer(shared: &Shared, state: &mut State, from: &Hello, names: &BTreeSet
                 state
                     .requests
                     .insert(from.id, Command::Admit { node: from.id, contact: from.contact.clone() });
-                Reply::NotYet(format!("a majority of its cluster has yet to admit {name}"))
+                Reply::NotYet(format!("it is waiting for a majority of its cluster to admit {name}"))
             }
         };
     }
@@ -190,7 +190,7 @@ pub fn answer(shared: &Shared, state: &mut State, from: &Hello, names: &BTreeSet
     match founding.peers.get(name).and_then(|peer| peer.found.as_ref()) {
         Some((id, _)) if *id == from.id => Reply::NoCluster { without: founding.without.clone() },
         Some(_) => Reply::Refused(handshake::same_name(name)),
-        None => Reply::NotYet(format!("it has not reached {name}")),
+        None => Reply::NotYet(format!("it has not connected to {name} yet")),
     }
 }
 

@@ -248,8 +248,10 @@ pub(crate) fn waiting_for(shared: &Shared, state: &State) -> Option<String> {
         _ if state.roster.last_run == MAX_RUN => {
             format!("an incarnation number, but the cluster has used all {}", MAX_RUN.0)
         }
-        None if missing.is_empty() => "the node whose name sorts first to bootstrap the cluster".into(),
-        Some(_) if missing.is_empty() => "the cluster to commit its new incarnation".into(),
+        None if missing.is_empty() => {
+            "the cluster to be bootstrapped by the node whose name sorts first".into()
+        }
+        Some(_) if missing.is_empty() => "the cluster to commit this node's new incarnation".into(),
         None | Some(_) => missing.join(", "),
     })
 }

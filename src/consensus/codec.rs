@@ -35,7 +35,9 @@ pub trait Codec: Sized {
         let value = Self::get(&mut input)?;
         match input.len() {
             0 => Ok(value),
-            left => Err(Error::Malformed(format!("{left} trailing bytes; expected none"))),
+            left => Err(Error::Malformed(format!(
+                "a cluster message or record has {left} unexpected trailing bytes"
+            ))),
         }
     }
 }
@@ -89,7 +91,10 @@ macro_rules! codec {
 }
 
 fn too_short(input: &Bytes, wanted: usize) -> Error {
-    Error::Malformed(format!("{} bytes are left; expected {wanted}", input.len()))
+    Error::Malformed(format!(
+        "a cluster message or record is truncated: {} bytes are left, expected {wanted}",
+        input.len()
+    ))
 }
 
 macro_rules! numbers {
@@ -150,7 +155,7 @@ impl Codec for String {
 
     fn get(input: &mut Bytes) -> Result<Self, Error> {
         Self::from_utf8(Bytes::get(input)?.to_vec())
-            .map_err(|_| Error::Malformed("a string is not UTF-8".into()))
+            .map_err(|_| Error::Malformed("a string in a cluster message or record is not UTF-8".into()))
     }
 }
 

@@ -48,7 +48,10 @@ impl PemFile {
         let mut store = RootCertStore::empty();
         for (number, certificate) in (1..).zip(self.certificates()?) {
             store.add(certificate).map_err(|_| {
-                self.refused(format!("has a malformed certificate (number {number})"), CERTIFICATES)
+                self.refused(
+                    format!("has a malformed certificate (number {number} in the file)"),
+                    CERTIFICATES,
+                )
             })?;
         }
         Ok(store)

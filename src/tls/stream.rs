@@ -76,7 +76,7 @@ impl Stream {
     pub fn allow_before_login(&mut self, bytes: usize) {
         if let Kind::Tls(tls) = &mut self.0 {
             let raw = bytes.saturating_add(LOGIN_OVERHEAD).max(LOGIN_BYTES);
-            tls.limit = Some(InputLimit::new(raw, "before its login"));
+            tls.limit = Some(InputLimit::new(raw, "before logging in"));
         }
     }
 

@@ -57,7 +57,7 @@ impl Verifier {
             let error = |fault: String| TokenError { issuer: issuer.issuer.clone(), fault };
             issuer.check().map_err(error)?;
             if verifier.issuers().any(|it| it.issuer == issuer.issuer && it.audience == issuer.audience) {
-                return Err(error("it is listed twice with the same audience: expected once".into()));
+                return Err(error("it is configured twice with the same audience: remove one entry".into()));
             }
             let has_same_keys = |old: &Issuer| {
                 (&old.issuer, &old.keys, &old.algorithms)

@@ -7,7 +7,7 @@ pub enum DecodeError {
     #[error("a value is truncated")]
     Truncated,
     /// Bytes are left after the last field.
-    #[error("{0} bytes after the last field")]
+    #[error("{0} unexpected bytes after the last field")]
     TrailingBytes(usize),
     /// A text is not UTF-8.
     #[error("a string is not UTF-8")]

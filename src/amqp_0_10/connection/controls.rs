@@ -54,7 +54,7 @@ impl Connection {
                 }
             }
             other if is_connection_control(other) => {
-                let text = format!("{} on an open connection", other.name());
+                let text = format!("{} is not allowed after the connection is open", other.name());
                 return Err(ProtocolError::connection(CloseCode::FRAMING_ERROR, text));
             }
             other => return self.session_control(channel, other, now),

@@ -71,7 +71,7 @@ impl Connection {
             }
             (phase, control) => {
                 self.phase = phase;
-                let text = format!("{} where another control was expected", control.name());
+                let text = format!("unexpected {} at this step of the connection handshake", control.name());
                 return Err(ProtocolError::connection(CloseCode::FRAMING_ERROR, text));
             }
         }

@@ -136,9 +136,9 @@ impl Session {
     pub(crate) fn check_excess(&self, replay_bytes: u64) -> Result<(), Fault> {
         let answers = self.replay.as_ref().map_or(0, |replay| replay.bare_bytes());
         let text = if self.outgoing.is_abused() {
-            "sequence sets repeatedly name transfers that need no further action"
+            "the client sent too many redundant acknowledgements for the same transfers"
         } else if answers > replay_bytes {
-            "responses that the peer has not completed exceed the session's replay buffer"
+            "the session's replay buffer is full of responses that the client has not marked as completed"
         } else {
             return Ok(());
         };

@@ -184,7 +184,7 @@ fn node_name(value: &Value) -> Parsed<String> {
 
 fn peer(name: &str, value: &Value) -> Parsed<String> {
     if !is_name(name, 63) {
-        return Err(format!("the key {name:?}, expected {NAME}"));
+        return Err(format!("invalid node name {name:?}, expected {NAME}"));
     }
     let can_be_dialled = |address: &String| match address.parse::<SocketAddr>() {
         Ok(address) => address.port() != 0 && !address.ip().is_unspecified(),

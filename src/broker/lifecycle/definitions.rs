@@ -43,7 +43,7 @@ pub(super) fn import(file: &Path, broker: &Broker, node: &str) -> Result<(), Sta
             tracing::warn!(what, "existing object differs from the definitions; left unchanged");
         }
         for what in imported.left_out {
-            tracing::warn!(what, "unsupported item in the definitions; skipped");
+            tracing::warn!(what, "an item in the definitions is not supported and was not applied");
         }
         Ok(())
     })

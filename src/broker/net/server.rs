@@ -143,7 +143,7 @@ impl Service {
             }
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionReset => {
                 // Many health checks end like this.
-                tracing::debug!(%peer, "reset before its protocol header");
+                tracing::debug!(%peer, "connection reset before its protocol header");
                 return;
             }
             Ok(Err(error)) => {
@@ -251,7 +251,7 @@ impl Service {
         match &sniffed {
             Sniffed::Amqp091 | Sniffed::Amqp010 => {}
             Sniffed::Closed => {
-                tracing::debug!(%peer, "closed before its protocol header");
+                tracing::debug!(%peer, "connection closed before its protocol header");
                 return Ok(None);
             }
             Sniffed::Other(sent) => {

@@ -255,7 +255,8 @@ impl Connection {
     ) -> Result<Answer, Error> {
         let number = self.call(session, name, command).await?;
         let answer = self.state(session)?.outgoing.take_answer(number);
-        answer.ok_or_else(|| Error::Unexpected { found: format!("no result of {name}"), expected: "one" })
+        answer
+            .ok_or_else(|| Error::Unexpected { found: format!("no result for {name}"), expected: "a result" })
     }
 
     /// Waits until a command is complete.

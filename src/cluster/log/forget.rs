@@ -78,8 +78,8 @@ fn decide(
         // A silent node may have agreed on entries that this one would replace.
         if !state.sees(*id) && !peer.lost {
             return refuse(format!(
-                "{other} is also unreachable; restart it, or forget it with --lost on this node, which \
-                 removes both nodes"
+                "{other} is also unreachable; restart it, or remove both nodes by running \
+                 `fairlead ctl cluster forget {other} --lost` against this node"
             ));
         }
         if state.sees(*id) && (heartbeat.last_entry > shared.store.last()) {

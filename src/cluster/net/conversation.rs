@@ -206,7 +206,7 @@ impl<'a> Conversation<'a> {
             }
             Message::Heartbeat(_) | Message::Report(_) | Message::Request(..) => {
                 return Err(Failure::Rejected(
-                    "it has sent a message that belongs on another connection".into(),
+                    "it has sent a message type that is not valid on this connection".into(),
                 ));
             }
         }

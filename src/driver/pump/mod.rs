@@ -193,9 +193,9 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         }
         moved |= self.write(context, now)?;
         if timeouts_apply && self.unread_due().is_some_and(|due| due <= now) {
-            self.driver
-                .status
-                .set_end_reason(|| "the client has read nothing within timeouts.unread".to_owned());
+            self.driver.status.set_end_reason(|| {
+                "the client did not read from its socket within timeouts.unread".to_owned()
+            });
             return Poll::Ready(Ok(Turn::End(TurnEnd::Unread)));
         }
         if moved {

@@ -210,7 +210,7 @@ impl Queues {
             (letter.alternate.as_deref().unwrap_or(&letter.message.exchange), &*letter.message.routing_key);
         let fate = if letter.taken_by.is_some() { "stays in its queue" } else { "is dropped" };
         let cause = if is_cycle {
-            "it would circulate in a dead-letter cycle"
+            "routing it would create a dead-letter cycle"
         } else {
             "its exchange routes it to no queue"
         };

@@ -189,7 +189,11 @@ impl Queues {
                     now,
                 );
                 if let (false, Ok(messages)) = (if_unused, deleted) {
-                    tracing::info!(queue = &*cell.name, messages, "queue deleted itself at its limit");
+                    tracing::info!(
+                        queue = &*cell.name,
+                        messages,
+                        "queue deleted: it reached its limit, and its overflow policy is self-destruct"
+                    );
                 }
             }
         }

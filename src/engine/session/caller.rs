@@ -142,7 +142,8 @@ impl Caller {
         if self.authorization.allows_operations(self.services.access()) {
             return Ok(());
         }
-        Err(self.refused(Refusal::Forbidden(format!("{what} without the tag {ADMINISTRATOR}"))))
+        Err(self
+            .refused(Refusal::Forbidden(format!("{what}, which requires the user tag '{ADMINISTRATOR}',"))))
     }
 
     /// Checks that the user may publish to an exchange with any routing key.
@@ -154,7 +155,8 @@ impl Caller {
         if self.authorization.allows_any_key(&need) {
             return Ok(());
         }
-        Err(self.refused(Refusal::Forbidden(format!("{need} with any key"))))
+        Err(self
+            .refused(Refusal::Forbidden(format!("{need}, which this operation needs for all routing keys,"))))
     }
 
     #[inline]

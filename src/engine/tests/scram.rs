@@ -92,7 +92,7 @@ fn malformed_messages_are_refused() {
         ("n,,m=x,n=a,r=b", ScramFault::NotSupported("extension")),
         ("n,a=c,n=a,r=b", ScramFault::NotSupported("login on behalf of another user")),
         ("n,,n=,r=b", ScramFault::Malformed("no user name")),
-        ("n,,n=a=b,r=b", ScramFault::Malformed("an equals sign in the user name")),
+        ("n,,n=a=b,r=b", ScramFault::Malformed("the user name contains an unescaped '='")),
         ("n,,n=a", ScramFault::Malformed("no nonce")),
     ] {
         assert_eq!(begin(first).err(), Some(fault), "{first}");
@@ -107,7 +107,7 @@ fn malformed_messages_are_refused() {
         (format!("c=biws,{nonce},p=AA=="), ScramFault::OtherExchange("GS2 header")),
         (format!("c={binding},r=abc,p=AA=="), ScramFault::OtherExchange("nonce")),
         (format!("c={binding},p=AA=="), ScramFault::Malformed("no nonce")),
-        (format!("c={binding},{nonce},p=*"), ScramFault::Malformed("a proof that is no base64")),
+        (format!("c={binding},{nonce},p=*"), ScramFault::Malformed("the proof is not valid base64")),
     ] {
         assert_eq!(exchange.finish(last.as_bytes(), &keys), Err(fault), "{last}");
     }

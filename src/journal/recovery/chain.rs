@@ -39,7 +39,7 @@ impl FoundSegment {
         if length >= self.header.size {
             return Ok(());
         }
-        let expected = format!("{} bytes in the file", self.header.size);
+        let expected = format!("a file size of {} bytes", self.header.size);
         Err(Error::Corrupt { file: self.name.clone(), offset: length, expected })
     }
 }
@@ -152,7 +152,7 @@ impl Chain {
             return Ok(Root::default());
         }
         let (_, record) = self.read_record(position, Class::Root)?;
-        let damaged = || self.corrupt(position, "a checkpoint's root");
+        let damaged = || self.corrupt(position, "a checkpoint's root record");
         let parts = Root::decode_record(&record).ok_or_else(damaged)?;
         let mut bytes = Vec::new();
         for part in &parts {

@@ -172,7 +172,7 @@ impl Parser<'_> {
         while self.takes_operator(Operator::Comma) {
             list.push(self.signed()?);
         }
-        self.demand(&Token::Operator(Operator::Close), ", or )")?;
+        self.demand(&Token::Operator(Operator::Close), "a comma or )")?;
         Ok(list)
     }
 

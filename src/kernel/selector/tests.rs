@@ -192,7 +192,7 @@ fn errors_name_their_place() {
         ("i BETWEEN 1 OR 2", "character 13: expected AND"),
         ("i IN 1", "character 6: expected ("),
         ("i IN ()", "character 7: expected a name or a value"),
-        ("i IN (1 2)", "character 9: expected , or )"),
+        ("i IN (1 2)", "character 9: expected a comma or )"),
         ("t LIKE u", "character 8: expected a pattern between quotes"),
         ("t LIKE 'x' ESCAPE 'ab'", "character 19: expected one character between quotes"),
         ("t LIKE 'x' ESCAPE ''", "character 19: expected one character between quotes"),

@@ -176,7 +176,9 @@ pub(crate) struct Found {
 
 impl FromFields for Found {
     fn read(fields: &Fields) -> Result<Self, Fault> {
-        let missing = || Fault::Body("without is missing or empty, expected a list of node names".to_owned());
+        let missing = || {
+            Fault::Body("the field 'without' is missing or empty, expected a list of node names".to_owned())
+        };
         Ok(Found { without: fields.words("without")?.filter(|names| !names.is_empty()).ok_or_else(missing)? })
     }
 }

@@ -195,7 +195,7 @@ impl<'t> Definitions<'t> {
                 Ok(())
             });
             if found.len() >= MAX_LISTED && count > 0 {
-                found.push(format!("all {count} objects of {section}"));
+                found.push(format!("all {count} objects in section '{section}'"));
             }
         }
         found
@@ -374,14 +374,15 @@ impl Reader {
         self.left_out.extend(unknown.iter().map(|key| format!("{key} of {of}")));
         let mut policy = NewPolicy::read(fields)?.with_known_keys(kind, name)?;
         if let Some(keys) = remove_idle_keys(&mut policy) {
-            self.left_out.push(format!("the keys for {keys} of {of}, which does not apply to {keys}"));
+            self.left_out
+                .push(format!("the keys for {keys} of {of}, because the policy does not apply to {keys}"));
         }
         let planned = policy
             .other_keys
             .iter()
             .filter(|(key, _)| compatibility::Place::PolicyKey.warning(key).is_some());
         self.left_out
-            .extend(planned.map(|(key, _)| format!("{key} of {of}, which is stored and has no effect")));
+            .extend(planned.map(|(key, _)| format!("{key} of {of} (the key is stored but has no effect)")));
         self.commands.push(match kind {
             PolicyKind::Regular => Command::PutPolicy { vhost, policy },
             PolicyKind::Operator => Command::PutOperatorPolicy { vhost, policy },

@@ -97,7 +97,7 @@ pub(crate) async fn not_critical(State(state): State<AppState>) -> Check {
     match &state.options.cluster {
         None => Check { reason: Some("single node cluster".to_owned()), ..Check::passed() },
         Some(cluster) if cluster.is_critical() => {
-            Check::failed("the cluster has no majority without this node")
+            Check::failed("the cluster would lose its majority if this node stopped")
         }
         Some(_) => Check::passed(),
     }

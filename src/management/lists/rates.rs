@@ -60,7 +60,8 @@ impl Sampling {
     pub(crate) fn check_limit(&self) -> Result<(), Fault> {
         if self.count.get() > MAX_SAMPLES {
             return Err(Fault::Address(format!(
-                "the response would have more than {MAX_SAMPLES} samples, expected a page, fewer columns or a shorter age"
+                "the response would have more than {MAX_SAMPLES} samples: use pagination, select fewer \
+                 columns or request a shorter history"
             )));
         }
         Ok(())
@@ -179,6 +180,6 @@ mod tests {
         let (_, details) = Figures::new(&sampling, [7], &history).get(Kind::Data, &[0]);
         assert!(sampling.check_limit().is_ok());
         assert_eq!(serde_json::to_value(details).unwrap()["samples"][0]["sample"], 7);
-        assert!(sampling.check_limit().unwrap_err().to_string().contains("expected a page"));
+        assert!(sampling.check_limit().unwrap_err().to_string().contains("use pagination"));
     }
 }

@@ -194,7 +194,7 @@ impl Listing {
         let length = message.body.len();
         if length.min(self.options.truncate) > ANSWER_BYTES {
             return Err(Fault::Body(format!(
-                "a message has {length} bytes, expected truncate to be at most {ANSWER_BYTES}"
+                "a message of {length} bytes is too large to return: set truncate to at most {ANSWER_BYTES}"
             )));
         }
         let mut body = Vec::new();
@@ -253,7 +253,8 @@ pub(crate) async fn browse(request: QueueRequest<Browse>) -> Result<Json<Browsed
     let Some(mut scan) = Scan::open(&session.connection, &queue, selector.clone())? else {
         if is_paged || after.is_some() {
             return Err(Fault::Body(
-                "paged and after are only supported on the node that owns the queue".to_owned(),
+                "the fields 'paged' and 'after' are only supported on the node that owns the queue"
+                    .to_owned(),
             )
             .into());
         }
@@ -279,7 +280,7 @@ pub(crate) async fn browse(request: QueueRequest<Browse>) -> Result<Json<Browsed
     }
     if next.is_some() && listing.room() > 0 {
         return Err(Failure::Unavailable(format!(
-            "searching the queue took more than {} s: use paged and after",
+            "searching the queue took more than {} s: read it in pages with 'paged' and 'after'",
             limit.as_secs()
         )));
     }

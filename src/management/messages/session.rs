@@ -218,7 +218,9 @@ impl Session {
     pub(super) async fn publish(&mut self, publishes: &mut [Publish<'_>]) -> Result<Published, Failure> {
         let caught_up =
             timeout_at(self.deadline, poll_fn(|context| self.connection.poll_caught_up(context))).await;
-        caught_up.map_err(|_| too_late("the publish rate limit or the disk did not allow publishing"))?;
+        caught_up.map_err(|_| {
+            too_late("publishing was paused by the rate limit or a slow disk and did not resume")
+        })?;
         if let Some(reason) = self.connection.blocked() {
             return Err(Failure::Unavailable(format!("publishers are blocked: the broker is {reason}")));
         }

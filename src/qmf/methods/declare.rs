@@ -120,7 +120,9 @@ impl AgentTask {
     async fn delete_exchange(&mut self, name: &str, if_unused: bool) -> Result<(), Fault> {
         let name = name.to_owned();
         if self.ask(Request::IsAlternate { name: name.clone() }).await? == Reply::IsAlternate(true) {
-            return Err(Fault::failed(format!("exchange '{name}' is an alternate exchange")));
+            return Err(Fault::failed(format!(
+                "cannot delete exchange '{name}': it is in use as an alternate exchange"
+            )));
         }
         self.ask(Request::DeleteExchange { name, if_unused }).await?;
         Ok(())

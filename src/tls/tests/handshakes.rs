@@ -243,11 +243,11 @@ async fn what_comes_before_the_login_is_bounded() {
     let large = authority.client(Some(authority.sign("ann", padded(8000))));
     let (mut server, mut client) = meet(&acceptor, &large, "broker").await.unwrap();
     pass(&mut client, &mut server, LOGIN_BYTES - 22, 8).await.unwrap();
-    assert_fault(pass(&mut client, &mut server, 1, 8).await, "too much data before its login");
+    assert_fault(pass(&mut client, &mut server, 1, 8).await, "too much data before logging in");
     let (mut server, mut client) = meet(&acceptor, &large, "broker").await.unwrap();
     server.allow_before_login(1 << 20);
     pass(&mut client, &mut server, 1 << 20, 65_536).await.unwrap();
-    assert_fault(pass(&mut client, &mut server, 4096, 8).await, "too much data before its login");
+    assert_fault(pass(&mut client, &mut server, 4096, 8).await, "too much data before logging in");
 
     let endless_hello = [&[22, 3, 1, 0, 4, 1, 0, 255, 255][..], &[22, 3, 1, 0, 1, 0].repeat(2000)].concat();
     for (bytes, expected) in [

@@ -124,6 +124,6 @@ fn kubernetes_speaks_only_for_service_accounts_and_only_with_its_own_keys() {
         scopes: vec![],
     };
     assert_eq!(verify(&cluster, user), Ok(expected));
-    assert_eq!(verify(&cluster, "admin"), Err("the token is not that of a service account".into()));
+    assert_eq!(verify(&cluster, "admin"), Err("the token does not belong to a service account".into()));
     assert_eq!(verify(&shop, user), Err("the token's signature is wrong".into()));
 }

@@ -234,4 +234,4 @@ def test_what_ten_thousand_busy_queues_cost(node, api, capsys):
     with capsys.disabled():
         print("", *(f"{name}: {figure}" for name, figure in lines.items()), sep="\n")
     assert grown < 5e6 and 13 <= kept < 40, "histories have stopped growing, and still cover a minute"
-    assert "expected a page" in api.refused(400, "GET", f"queues?{SAMPLES}")
+    assert "use pagination" in api.refused(400, "GET", f"queues?{SAMPLES}")

@@ -140,7 +140,9 @@ def test_a_publish_breaks_a_cycle(node):
     assert [death["count"] for death in properties.headers["x-death"]] == [5, 5]
 
 
-@pytest.mark.parametrize(("target", "cause"), [("lonely", "it would circulate"), ("nowhere", "routes it to no queue")])
+@pytest.mark.parametrize(
+    ("target", "cause"), [("lonely", "would create a dead-letter cycle"), ("nowhere", "routes it to no queue")]
+)
 def test_a_dropped_dead_letter_is_logged_with_its_queue(node, target, cause):
     channel = node.channel()
     channel.queue_declare("lonely", arguments={"x-message-ttl": 1, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": target})

@@ -33,7 +33,9 @@ impl Connection {
     pub(super) fn dtx_select(&mut self, context: CommandContext) -> CommandResult {
         let Some(session) = self.sessions.get_mut(&context.channel) else { return Ok(Progress::Complete) };
         if session.transaction.is_some() {
-            return Err(invalid("the session has selected local transactions"));
+            return Err(invalid(
+                "cannot select distributed transactions: the session already uses tx.select",
+            ));
         }
         session.selects_branches = true;
         Ok(Progress::Complete)
@@ -47,7 +49,7 @@ impl Connection {
     fn check_selected(&self, context: CommandContext) -> Result<(), Fault> {
         match self.sessions.get(&context.channel) {
             Some(session) if !session.selects_branches => {
-                Err(invalid("the session has not selected distributed transactions"))
+                Err(invalid("the session has not enabled distributed transactions with dtx.select"))
             }
             _ => Ok(()),
         }

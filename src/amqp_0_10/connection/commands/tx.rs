@@ -7,14 +7,14 @@ use crate::spec::execution::ErrorCode;
 use fairlead_kernel::session::{Outcome, Request};
 
 fn not_selected() -> Fault {
-    Fault::new(ErrorCode::COMMAND_INVALID, "the session has not selected transactions")
+    Fault::new(ErrorCode::COMMAND_INVALID, "the session has not enabled transactions with tx.select")
 }
 
 impl Connection {
     pub(super) fn tx_select(&mut self, context: CommandContext) -> CommandResult {
         let Some(session) = self.sessions.get_mut(&context.channel) else { return Ok(Progress::Complete) };
         if session.selects_branches {
-            let text = "the session has selected distributed transactions";
+            let text = "cannot select local transactions: the session already uses dtx.select";
             return Err(Fault::new(ErrorCode::COMMAND_INVALID, text));
         }
         session.transaction.get_or_insert_default();

@@ -39,7 +39,7 @@ impl Connection {
         if !self.is_open() {
             return match self.phase {
                 Phase::AwaitCloseOk | Phase::Closed => Ok(()),
-                _ => Err(framing("a command before the connection is open")),
+                _ => Err(framing("received a command before the connection was open")),
             };
         }
         self.command_frame(&frame, batch)

@@ -33,19 +33,25 @@ pub(crate) fn read(item: &Section, of: ItemKind) -> Option<Vec<(String, Value)>>
     })?;
     let has = |wanted: &str| arguments.iter().any(|(name, _)| name == wanted);
     if of == ItemKind::Queue && has("x-dead-letter-routing-key") && !has("x-dead-letter-exchange") {
-        item.fault("arguments", "x-dead-letter-routing-key without x-dead-letter-exchange, expected both");
+        item.fault(
+            "arguments",
+            "x-dead-letter-routing-key is set without x-dead-letter-exchange, expected both",
+        );
         return None;
     }
     let is_quorum =
         |(name, value): &(String, Value)| name == "x-queue-type" && value.as_bytes() == Some(b"quorum");
     if of == ItemKind::Queue && has("x-delivery-limit") && !arguments.iter().any(is_quorum) {
-        let text =
-            "x-delivery-limit without x-queue-type: quorum, expected both, or a policy with delivery-limit";
+        let text = "x-delivery-limit requires a quorum queue: set x-queue-type to quorum, \
+                    or use a policy with delivery-limit";
         item.fault("arguments", text);
         return None;
     }
     if of == ItemKind::Queue && has("x-last-value-key") && has("x-max-priority") {
-        item.fault("arguments", "x-last-value-key together with x-max-priority, expected one of them");
+        item.fault(
+            "arguments",
+            "x-last-value-key and x-max-priority are both set, expected only one of them",
+        );
         return None;
     }
     Some(arguments)

@@ -75,8 +75,10 @@ fn arguments_are_checked_by_their_meaning() {
             "broker.yaml:4:33: topology.queues[0].arguments.x-max-length: the string \"many\", expected a whole number from 0 to 9223372036854775807",
             "broker.yaml:4:55: topology.queues[0].arguments.x-max-priority: the number 256, expected a whole number from 0 to 255",
             "broker.yaml:5:43: topology.queues[1].arguments.x-queue-type: the string \"stream\", expected one of classic, quorum, undefined",
-            "broker.yaml:6:28: topology.queues[2].arguments: x-dead-letter-routing-key without x-dead-letter-exchange, expected both",
-            "broker.yaml:7:28: topology.queues[3].arguments: x-delivery-limit without x-queue-type: quorum, expected both, or a policy with delivery-limit",
+            "broker.yaml:6:28: topology.queues[2].arguments: x-dead-letter-routing-key is set without \
+             x-dead-letter-exchange, expected both",
+            "broker.yaml:7:28: topology.queues[3].arguments: x-delivery-limit requires a quorum queue: \
+             set x-queue-type to quorum, or use a policy with delivery-limit",
             "broker.yaml:8:71: topology.exchanges[0].arguments.alternate-exchange: the number 5, expected a string: put it in quotes",
             "broker.yaml:9:73: topology.bindings[0].arguments.x-match: the string \"some\", expected one of all, any, all-with-x, any-with-x",
         ],

@@ -18,7 +18,11 @@ pub(super) fn set(view: View<'_>, changes: &[(AnnotationKey, Option<Arc<str>>)])
     for (key, value) in changes {
         let subject = Subject(Thing::Annotation, &key.name);
         let parts = [&key.topic, &key.vhost, &key.name].into_iter().chain(value);
-        subject.check_length("the longest part", parts.map(|it| it.len()).max().unwrap_or(0), MAX_BYTES)?;
+        subject.check_length(
+            "the longest name or value",
+            parts.map(|it| it.len()).max().unwrap_or(0),
+            MAX_BYTES,
+        )?;
         count += usize::from(value.is_some() && !annotations.contains_key(key));
         if count > MAX_ANNOTATIONS {
             return Err(subject.too_many(MAX_ANNOTATIONS));

@@ -36,7 +36,10 @@ impl WriteBacklog {
             if !is_ready() {
                 if !std::mem::replace(&mut self.is_waiting, true) {
                     caller.services.counters().add(Counter::JournalWaits, 1);
-                    tracing::debug!(connection = caller.entry.name(), "a publisher waits for the disk");
+                    tracing::debug!(
+                        connection = caller.entry.name(),
+                        "publisher paused until the journal's write backlog shrinks"
+                    );
                 }
                 return Poll::Pending;
             }
