@@ -166,25 +166,25 @@ impl<'a> Alarms<'a> {
     fn log_memory(&self, alarm: bool, now: Time) {
         self.runtime.counters().add(Counter::MemoryAlarms, alarm.into());
         let Some(withheld) = self.runtime.pressure().lines.pass(now) else { return };
-        let (used, threshold) = (self.runtime.memory().used(), self.runtime.memory().stop_above());
+        let (used, mark) = (self.runtime.memory().used(), self.runtime.memory().stop_above());
         if alarm {
-            tracing::warn!(used, threshold, withheld, "memory alarm: publishers are blocked");
+            tracing::warn!(used, mark, withheld, "memory alarm: publishers are blocked");
         } else {
-            tracing::info!(used, threshold, withheld, "memory alarm cleared: publishers are unblocked");
+            tracing::info!(used, mark, withheld, "memory alarm cleared: publishers are unblocked");
         }
     }
 
     fn log_disk(&self, before: Space, space: Space) {
-        let (free, threshold) = self.free_and_threshold;
+        let (free, mark) = self.free_and_threshold;
         if before == Space::Enough {
             self.runtime.counters().add(Counter::DiskAlarms, 1);
         }
         match space {
-            Space::Enough => tracing::info!(free, threshold, "disk alarm cleared: publishers are unblocked"),
-            Space::Low => tracing::warn!(free, threshold, "disk alarm: publishers are blocked"),
+            Space::Enough => tracing::info!(free, mark, "disk alarm cleared: publishers are unblocked"),
+            Space::Low => tracing::warn!(free, mark, "disk alarm: publishers are blocked"),
             Space::Full => tracing::warn!(
                 free,
-                threshold,
+                mark,
                 "the disk is full: publishers are blocked; writes resume when space is available"
             ),
         }
