@@ -5,6 +5,7 @@ use crate::broker::Broker;
 use crate::cluster::{Clustering, NodeSettings};
 use crate::lifecycle::Startup;
 use crate::model::{AdministeredState, Settings};
+use crate::runtime::Clock;
 use crate::store::{Fatal, Recovered, recover};
 use crate::topology::VirtualHost;
 use fairlead_cluster_api::NodeId;
@@ -21,7 +22,7 @@ pub struct Storage {
     /// The journal's options.
     pub options: Options,
     /// The broker's clock.
-    pub clock: crate::Clock,
+    pub clock: Clock,
     /// Called when nothing can be written any more. The process then has to end, and say why.
     pub fatal: Fatal,
 }
