@@ -315,7 +315,7 @@ fn too_many(bound: Bound, limit: u64, vhost: &str, user: &str) -> (ReplyCode, St
             format!("limit of distributed transactions in vhost '{vhost}' ({limit}) is reached"),
         ),
         Bound::Transaction => {
-            (Code::PreconditionFailed, format!("transaction holds more than the limit of {limit}"))
+            (Code::PreconditionFailed, format!("transaction holds more than the limit of {limit} bytes"))
         }
     }
 }

@@ -7,8 +7,8 @@
 use super::mailbox::Outcome;
 use super::requests::declares_exclusive;
 use super::{Asked, Client, Wait};
+use crate::cluster::map::Proposal;
 use crate::cluster::map::proposals::Waiter;
-use crate::cluster::map::{Change, Proposal};
 use crate::session::{Answer, Connection, Effect, concerns_durable_state};
 use crate::topology::{Decision, is_declaration};
 use fairlead_kernel::Time;
@@ -102,10 +102,7 @@ impl Client {
         if declares_exclusive(&asked.request) == Some(true) && !connection.caller().role().is_forwarded() {
             cluster.exclusive.lock().entry(connection.id()).or_default();
         }
-        let mut proposal = Proposal::new(basis, Change::Topology(Arc::clone(host.name()), commands));
-        if let Request::BindAlone(binding) = &asked.request {
-            proposal.read_bindings_of(host.name(), &binding.source);
-        }
+        let proposal = Proposal::for_request(basis, Arc::clone(host.name()), &asked.request, commands);
         cluster.proposals.propose(&proposal, Some(self.waiter(&asked)));
         self.wait(asked, Wait::Proposal)
     }

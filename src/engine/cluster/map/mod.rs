@@ -10,6 +10,7 @@
 //! - `follow`: applies metadata changes to the running broker
 //! - `declared`: proposals from the configuration and from administrators
 
+use fairlead_kernel::session::Request;
 mod application;
 mod declared;
 mod follow;
@@ -87,9 +88,19 @@ impl Proposal {
         Proposal { reads: BTreeSet::new(), ..Proposal::new(0, change) }
     }
 
-    /// Note that the decision has looked at all bindings of an exchange.
-    pub(crate) fn read_bindings_of(&mut self, host: &str, exchange: &str) {
-        self.reads.insert(part(&[host, "bindings", exchange]));
+    /// The proposal for the commands that a client's request was decided to need.
+    pub(crate) fn for_request(
+        basis: u64,
+        host: Arc<str>,
+        request: &Request,
+        commands: Vec<TopologyCommand>,
+    ) -> Proposal {
+        let mut proposal = Proposal::new(basis, Change::Topology(Arc::clone(&host), commands));
+        if let Request::BindAlone(binding) = request {
+            // The decision has looked at all bindings of the exchange.
+            proposal.reads.insert(part(&[&host, "bindings", &binding.source]));
+        }
+        proposal
     }
 }
 

@@ -8,6 +8,7 @@ use crate::tests::transactions::distributed::{COMMIT, END, START, step, xid};
 use crate::tests::with_password;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::branch::{BranchFault, BranchStep, Standing, Xid};
+use fairlead_kernel::settings::QueueKind;
 
 fn transacted<'a>(key: &'a str, body: &'a str) -> Publish<'a> {
     Publish { transacted: true, ..persistent("", key, body) }
@@ -318,4 +319,38 @@ fn a_restricted_user_sees_and_ends_only_their_own_branches_also_after_a_crash() 
     assert_eq!(other.ask(Request::RecoverBranches), Ok(Reply::Branches(Vec::new())));
     assert!(matches!(other.ask(step("t", BranchStep::RollBack)), Err(Refusal::Forbidden(_))));
     assert_eq!(in_doubt(&opened), [xid("t")]);
+}
+
+/// A prepared branch that publishes one message, which is not marked persistent, to the quorum queue `q`.
+fn prepare_for_quorum_queue(opened: &mut Opened) -> Client {
+    let mut client = Client::new(&opened.broker);
+    let settings = Some(Box::new(QueueSettings { kind: QueueKind::Quorum, ..durable() }));
+    ask(opened, &mut client, Request::DeclareQueue { name: "q".to_owned(), settings });
+    client.branch("t", START).unwrap();
+    client.publish(&[Publish { transacted: true, ..publish("", "q", "kept") }]);
+    client.branch("t", END).unwrap();
+    assert_eq!(told(opened, &mut client, "t", BranchStep::Prepare), Standing::Sound);
+    client
+}
+
+#[test]
+fn a_quorum_queue_stores_every_message_of_a_prepared_branch() {
+    let disk = Disk::new(41, 1 << 30);
+    let _client = prepare_for_quorum_queue(&mut open(&disk));
+    let disk = disk.crash(1);
+    let mut opened = open(&disk);
+    let mut client = Client::new(&opened.broker);
+    assert_eq!(told(&mut opened, &mut client, "t", COMMIT), Standing::Sound);
+    assert_eq!(drain(&mut open(&disk.crash(2)), "q"), ["kept"]);
+}
+
+#[test]
+fn a_queue_with_a_part_of_a_prepared_branch_is_not_drained() {
+    let mut opened = open(&Disk::new(42, 1 << 30));
+    let mut client = prepare_for_quorum_queue(&mut opened);
+    let delete =
+        || Request::DeleteQueue { name: "q".to_owned(), if_unused: false, if_empty: false, if_drained: true };
+    assert_eq!(client.ask(delete()), Err(Refusal::NotEmpty("q".to_owned())));
+    told(&mut opened, &mut client, "t", BranchStep::RollBack);
+    assert_eq!(ask(&mut opened, &mut client, delete()), Reply::Removed { messages: 0 });
 }

@@ -1,5 +1,7 @@
 //! Unit tests of the cluster metadata: stale proposals, ended incarnations, snapshots and the stored format.
 
+mod races;
+
 use super::*;
 use crate::tests::formats::{check, samples};
 use fairlead_kernel::settings::QueueSettings;
