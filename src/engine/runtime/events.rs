@@ -1,6 +1,6 @@
 //! Broker events, delivered as they happen to the sink that management has installed.
 //!
-//! The thread that performed an operation calls [`Broker::emit`](crate::Broker) with no lock held, before the
+//! The thread that performed an operation calls `Runtime::emit` with no lock held, before the
 //! client receives its response. Without an [`EventSink`], the call costs one pointer check, and the event is
 //! not built.
 //!
@@ -259,7 +259,7 @@ impl Events {
         self.sink.get().is_some()
     }
 
-    /// Raise an event, as [`Broker::emit`](crate::Broker) says.
+    /// Raise an event, as `Runtime::emit` says.
     #[inline]
     pub(crate) fn emit(&self, clock: &Clock, event: impl FnOnce() -> BrokerEvent) {
         if let Some(sink) = self.sink.get() {
