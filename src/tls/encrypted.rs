@@ -154,7 +154,9 @@ impl Encrypted {
             self.session.read_tls(&mut records).map_err(|error| error.to_string())?;
             let state = self.session.process_new_packets();
             let mut reader = self.session.reader();
+            let mut has_plaintext = false;
             while let Ok(chunk @ [_, ..]) = reader.fill_buf() {
+                has_plaintext = true;
                 let (length, fitting) = (chunk.len(), chunk.len().min(out.remaining_mut()));
                 out.put_slice(&chunk[..fitting]);
                 self.plaintext.put_slice(&chunk[fitting..]);
@@ -162,6 +164,9 @@ impl Encrypted {
             }
             if state.map_err(describe)?.peer_has_closed() {
                 self.end = Some(Ok(()));
+            } else if has_plaintext && records.is_empty() {
+                // rustls shrinks its buffer only when it next reads, so a silent peer would keep that of its last record.
+                let _ = self.session.read_tls(&mut NoInput);
             }
         }
         Ok(())
@@ -204,6 +209,15 @@ impl Encrypted {
         self.session.send_close_notify();
         self.flush(Some(context))?;
         from_poll(Pin::new(&mut self.socket).poll_shutdown(context))
+    }
+}
+
+/// A reader that never has data. An empty slice would signal the end of the stream instead.
+struct NoInput;
+
+impl Read for NoInput {
+    fn read(&mut self, _buffer: &mut [u8]) -> io::Result<usize> {
+        Err(ErrorKind::WouldBlock.into())
     }
 }
 
