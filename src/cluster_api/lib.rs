@@ -3,7 +3,10 @@
 //! The cluster layer knows nodes, the Raft log and links, and nothing of queues. The engine knows nothing of
 //! consensus or sockets. The layer holds none of its locks while it calls the engine.
 
+pub mod replication;
+
 use bytes::Bytes;
+use replication::Replication;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -64,6 +67,23 @@ pub trait Application: Send + Sync {
     /// # Errors
     /// The data belongs to another node or to a single broker. The node must not start.
     fn check_identity(&self, _node: NodeId, _is_member: bool) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Provides the means to run replicas of queue groups. This is the second call.
+    fn set_replication(&self, _replication: Arc<dyn Replication>) {}
+
+    /// A number that grows with everything that the application has on disk. If it is lower after a restart, the node
+    /// runs on an old copy of its data directory. This may be called at any time, and takes no lock.
+    fn durable_position(&self) -> u64 {
+        0
+    }
+
+    /// Checks that removing a node leaves every queue group with a majority.
+    ///
+    /// # Errors
+    /// It does not. The text names the affected queues.
+    fn check_removal(&self, _node: NodeId) -> Result<(), String> {
         Ok(())
     }
 
