@@ -92,6 +92,9 @@ cluster:
     authorities: ""
   # How long a node may be unresponsive before it is declared down and its transient queues are deleted; 3 s to 1 h.
   node_timeout: 15 s
+  # Which new queues are replicated once the cluster has three or more nodes: durable (all durable queues that are not
+  # exclusive), quorum (only quorum queues) or none. Existing queues keep their placement.
+  replicate: none
   # For tests only: the node that owns all shared queues declared through this node. If empty, this node owns them.
   place: ""
 

@@ -200,6 +200,9 @@ pub enum Unavailable {
     /// The named feature needs a newer cluster format than the cluster has.
     #[error("{0} needs cluster format 2; upgrade the nodes that `fairlead ctl cluster status` names")]
     Format(String),
+    /// The replicas of a queue have no leader.
+    #[error("the queue has no leader: a majority of its replicas is down or cannot be reached")]
+    Leader,
 }
 
 /// The name of an exchange's kind or of a flag. The alias keeps serde from borrowing it.

@@ -2,8 +2,9 @@
 
 use crate::config::yaml::node::Value;
 use crate::config::yaml::section::Section;
-use crate::config::yaml::values::{Parsed, address, duration, text, unexpected};
+use crate::config::yaml::values::{Parsed, address, choice, duration, text, unexpected};
 use fairlead_cluster::MAX_NODES;
+use fairlead_engine::cluster::Replicate;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -30,6 +31,8 @@ pub struct Cluster {
     pub node_timeout: Duration,
     /// The node for all shared queues that are declared here.
     pub place: Option<String>,
+    /// Which new queues are replicated.
+    pub replicate: Replicate,
 }
 
 /// The files for TLS between nodes, in PEM.
@@ -68,9 +71,12 @@ impl Cluster {
         let node_timeout =
             section.required("node_timeout", duration(Duration::from_secs(3)..=Duration::from_secs(3600)));
         let place = section.optional("place", node_name).filter(|name| !name.is_empty());
+        let kinds =
+            [("durable", Replicate::Durable), ("quorum", Replicate::Quorum), ("none", Replicate::None)];
+        let replicate = section.optional("replicate", choice(&kinds)).unwrap_or_default();
         let (name, listen, peers) = (name?, listen?, BTreeMap::from_iter(peers?));
         if !name.is_empty() {
-            return Some(Cluster { name, listen, peers, secret_file, tls, node_timeout, place });
+            return Some(Cluster { name, listen, peers, secret_file, tls, node_timeout, place, replicate });
         }
         let given = [
             ("peers", !peers.is_empty()),

@@ -55,7 +55,12 @@ pub fn open(
     let opened = match &config.cluster {
         None => Broker::open(settings, readers, storage),
         Some(cluster) => {
-            Broker::open_node(settings, readers, storage, NodeSettings { place: cluster.place.clone() })
+            let node = NodeSettings {
+                place: cluster.place.clone(),
+                replicate: cluster.replicate,
+                node_timeout: Some(cluster.node_timeout),
+            };
+            Broker::open_node(settings, readers, storage, node)
         }
     };
     let opened = opened.map_err(|error| match error {

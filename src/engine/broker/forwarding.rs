@@ -284,6 +284,18 @@ impl Broker {
     pub async fn deletions_known(&self) {
         self.clustering.deletions_known(self.clock().now()).await;
     }
+
+    /// Sets the addresses at which clients can reach this node. The other nodes learn them.
+    pub fn advertise(&self, addresses: Vec<String>) {
+        self.clustering.advertise(addresses);
+    }
+
+    /// The advertised addresses of this node and of the nodes that it is linked to. `None` for a single
+    /// broker.
+    #[must_use]
+    pub fn node_addresses(&self) -> Option<tokio::sync::watch::Receiver<crate::cluster::NodeAddresses>> {
+        self.clustering.addresses()
+    }
 }
 
 impl SettlementBounds for Broker {

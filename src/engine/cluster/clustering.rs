@@ -2,13 +2,14 @@
 //! knows which of the two the broker is.
 
 use crate::administration::{JournalLog, MetadataLog};
+use crate::cluster::NodeAddresses;
 use crate::cluster::client::Client;
 use crate::cluster::client::mailbox::Mailbox;
 use crate::cluster::link::calls::{Call, Returned};
 use crate::cluster::{Cluster, NodeSettings};
 use crate::management::details::GroupDetails;
 use crate::management::operations::{Operation, RemoteOperations};
-use crate::queue::{NoRemoteQueues, OwnerNode, QueueCell, RemoteQueues};
+use crate::queue::{NoRemoteQueues, Owner, QueueCell, RemoteQueues};
 use crate::runtime::BoxFuture;
 use crate::services::Services;
 use crate::session::{Dispatcher, LocalDispatcher};
@@ -18,6 +19,7 @@ use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{Refusal, Time};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// How long a reader waits for fresh statistics before it uses the last ones.
 const FIGURES_PATIENCE: Duration = Duration::from_millis(500);
@@ -90,13 +92,21 @@ impl Clustering {
         }
     }
 
+    pub(crate) fn advertise(&self, addresses: Vec<String>) {
+        self.0.iter().for_each(|cluster| cluster.addresses.set_own(addresses.clone()));
+    }
+
+    pub(crate) fn addresses(&self) -> Option<watch::Receiver<NodeAddresses>> {
+        Some(self.0.as_ref()?.addresses.subscribe())
+    }
+
     pub(crate) fn map_hash(&self) -> Option<(u64, u64)> {
         Some(self.0.as_ref()?.map.lock().hash())
     }
 
     pub(crate) async fn figures_caught_up(&self) {
         let Some(nodes) = self.0.as_ref().map(|cluster| cluster.nodes.load_full()) else { return };
-        let calls: Vec<_> = nodes.peers.values().map(|peer| peer.call(Call::Figures)).collect();
+        let calls: Vec<_> = nodes.node_peers().map(|peer| peer.call(Call::Figures)).collect();
         let until = tokio::time::Instant::now() + FIGURES_PATIENCE;
         for call in calls {
             // If a node does not respond, its last statistics are used.
@@ -113,8 +123,8 @@ impl Clustering {
         }
     }
 
-    async fn call(&self, owner: OwnerNode, call: Call) -> Result<Returned, Refusal> {
-        let peer = self.0.as_ref().ok_or(Unavailable::NotJoined)?.nodes.load().peer(owner.node)?;
+    async fn call(&self, owner: Owner, call: Call) -> Result<Returned, Refusal> {
+        let peer = self.0.as_ref().ok_or(Unavailable::NotJoined)?.nodes.load().peer(owner.place)?;
         peer.call(call).await
     }
 }
@@ -122,7 +132,7 @@ impl Clustering {
 impl RemoteOperations for Clustering {
     fn operate<'a>(
         &'a self,
-        owner: OwnerNode,
+        owner: Owner,
         queue: &'a QueueCell,
         operation: &'a Operation,
     ) -> BoxFuture<'a, Result<u64, Refusal>> {
@@ -130,7 +140,7 @@ impl RemoteOperations for Clustering {
         Box::pin(async move { Ok(self.call(owner, call).await?.messages) })
     }
 
-    fn groups<'a>(&'a self, owner: OwnerNode, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>> {
+    fn groups<'a>(&'a self, owner: Owner, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>> {
         let call = Call::Groups(queue.host.name().to_string(), queue.name.to_string());
         Box::pin(async move { self.call(owner, call).await.ok()?.groups })
     }

@@ -10,10 +10,10 @@ use super::link::Fate;
 use super::link::wire::{Record, time_left};
 use crate::cluster::link::peer::{Peer, Unconfirmed};
 use crate::cluster::owner_of;
+use crate::queue::Place;
 use crate::queue::{Leaving, QueueCell, Scratch, conclude};
 use crate::runtime::Runtime;
 use crate::services::Services;
-use fairlead_cluster_api::NodeId;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::session::Publish;
@@ -27,12 +27,12 @@ const WAITING_MOST: usize = 65_536;
 
 /// Messages that wait for each node. Rank: above a peer.
 #[derive(Default)]
-pub(super) struct Departures(Mutex<BTreeMap<NodeId, VecDeque<Departure>>>);
+pub(super) struct Departures(Mutex<BTreeMap<Place, VecDeque<Departure>>>);
 
 /// A message on its way to queues of one node.
 #[derive(Debug)]
 pub(crate) struct Departure {
-    node: NodeId,
+    node: Place,
     targets: Vec<Arc<QueueCell>>,
     message: Arc<Message>,
     expires: Time,
@@ -101,9 +101,9 @@ impl Cluster {
         let must_arrive = source.as_ref().is_some_and(|(_, leaving)| leaving.must_arrive());
         let is_retried = source.as_ref().is_some_and(|(_, leaving)| leaving.progress.taken_by.is_some());
         // A confirm covers all queues of its record. A message that may be sent again needs one for each target.
-        let mut groups: BTreeMap<(NodeId, Option<QueueId>), Vec<Arc<QueueCell>>> = BTreeMap::new();
+        let mut groups: BTreeMap<(Place, Option<QueueId>), Vec<Arc<QueueCell>>> = BTreeMap::new();
         for (cell, home) in targets.iter().filter_map(|cell| Some((cell, owner_of(cell)?))) {
-            groups.entry((home.node, is_retried.then(|| cell.id()))).or_default().push(Arc::clone(cell));
+            groups.entry((home.place, is_retried.then(|| cell.id()))).or_default().push(Arc::clone(cell));
         }
         let (count, nodes) = (groups.len(), self.nodes.load());
         let sources = std::iter::repeat_n(source.map(|source| Arc::new(Mutex::new(source))), count);

@@ -13,6 +13,9 @@ use std::collections::BTreeSet;
 /// The format from which link records carry field names, and implicit metadata changes count as writes.
 pub(crate) const SECOND_FORMAT: u32 = 2;
 
+/// The format that adds replicated queues, and the alarms and addresses of nodes.
+pub(crate) const THIRD_FORMAT: u32 = 3;
+
 fn is_new_exchange(command: &TopologyCommand) -> bool {
     matches!(command, TopologyCommand::DeclareExchange { settings, .. }
         if matches!(settings.kind, ExchangeKind::ModulusHash | ExchangeKind::JmsTopic))

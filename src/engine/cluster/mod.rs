@@ -6,27 +6,37 @@
 //! - `map`: the cluster metadata, and how changes are proposed and applied
 //! - `link`: traffic between two nodes, and forwarded connections
 //! - `client`: requests, publishes and transactions of this node's clients
+//! - `group`: replicated queues
 //! - `departures`: messages that the broker itself sends to other nodes, such as dead letters
+//! - `addresses`: where clients can reach the nodes
 //! - `format`: features that are unavailable until all nodes are upgraded
 //! - `clustering`, `remote_queues`: the cluster's implementations of the other components' interfaces
 //!
 //! This module has no tasks or sockets: the cluster layer drives it through [`fairlead_cluster_api`].
 
+use crate::model::group_of;
+use crate::queue::Place;
+use addresses::Addresses;
+use group::Groups;
+mod addresses;
 mod client;
 mod clustering;
 mod departures;
 mod format;
+mod group;
 mod link;
 mod map;
 mod remote_queues;
 
+pub use addresses::NodeAddresses;
 pub(crate) use clustering::Clustering;
+pub use group::Replicate;
 
 #[cfg(feature = "fuzzing")]
 pub use link::fuzzing::decode_frame;
 
 use crate::cluster::link::peer::Peer;
-use crate::queue::{OwnerNode, Placement, QueueCell};
+use crate::queue::{Owner, Placement, QueueCell};
 use crate::services::Services;
 use crate::store::RecoveredQueues;
 use arc_swap::ArcSwap;
@@ -59,6 +69,10 @@ const TICK: u64 = 100;
 pub struct NodeSettings {
     /// The node on which this node's clients declare their shared queues; `None` is this one.
     pub place: Option<String>,
+    /// Which new queues are replicated.
+    pub replicate: Replicate,
+    /// How long publishes wait for a group without a leader. `None` is the default of 15 s.
+    pub node_timeout: Option<Duration>,
 }
 
 /// The state of a broker that is a node.
@@ -69,6 +83,8 @@ pub(crate) struct Cluster {
     pub(crate) nodes: ArcSwap<Nodes>,
     pub(crate) proposals: Proposals,
     departures: Departures,
+    groups: Groups,
+    addresses: Addresses,
     /// The queues of the journal, until the first run begins. Before that they would lack policies and exchanges.
     recovered: Mutex<Option<RecoveredQueues>>,
     /// Whether the broker has its queues, and follows the map.
@@ -100,15 +116,21 @@ pub(crate) struct Nodes {
     /// The oldest run that has not ended.
     oldest_run: Option<RunId>,
     names: BTreeMap<NodeId, Arc<str>>,
-    peers: BTreeMap<NodeId, Arc<Peer>>,
+    /// The open links to other nodes, and the links to all groups.
+    peers: BTreeMap<Place, Arc<Peer>>,
     /// The last run of each node that is known to have ended, even if the map does not say so yet.
     ended: BTreeMap<NodeId, RunId>,
 }
 
 impl Nodes {
-    /// The other node on which a queue lives or has lived. That is the one that has numbered it.
-    pub(crate) fn home_of(&self, queue: QueueId) -> Option<NodeId> {
-        self.other_node_of(RunId::of_number(queue.0))
+    /// The group or the other node in which a queue lives or has lived. The queue's id names it.
+    pub(crate) fn home_of(&self, queue: QueueId) -> Option<Place> {
+        group_of(queue).map(Place::Group).or_else(|| self.other_node_of(RunId::of_number(queue.0)))
+    }
+
+    /// The open links to other nodes.
+    fn node_peers(&self) -> impl Iterator<Item = &Arc<Peer>> {
+        self.peers.values().filter(|peer| matches!(peer.place, Place::Node(_)))
     }
 
     /// The sequencer, if that is another node. It is the node with the oldest incarnation, and routes for all exchanges
@@ -118,25 +140,28 @@ impl Nodes {
     /// publishes to the sequencer, which confirms them when all queues have confirmed. The sequencer returns credit only
     /// while it receives credit from the queues' owner nodes. With a single sequencer, two nodes never wait for each
     /// other's credit in this way.
-    fn exchange_home(&self) -> Option<NodeId> {
+    fn exchange_home(&self) -> Option<Place> {
         self.other_node_of(self.oldest_run?)
     }
 
-    fn other_node_of(&self, run: RunId) -> Option<NodeId> {
-        self.runs.get(&run).copied().filter(|node| Some(*node) != self.own)
+    fn other_node_of(&self, run: RunId) -> Option<Place> {
+        self.runs.get(&run).copied().filter(|node| Some(*node) != self.own).map(Place::Node)
     }
 
-    fn peer(&self, node: NodeId) -> Result<Arc<Peer>, Refusal> {
-        self.peers.get(&node).cloned().ok_or_else(|| self.away(node))
+    fn peer(&self, place: Place) -> Result<Arc<Peer>, Refusal> {
+        self.peers.get(&place).cloned().ok_or_else(|| self.away(place))
     }
 
-    fn away(&self, node: NodeId) -> Refusal {
+    fn away(&self, place: Place) -> Refusal {
+        let Place::Node(node) = place else { return Unavailable::Leader.into() };
         Unavailable::Node(self.names.get(&node).map(ToString::to_string).unwrap_or_default()).into()
     }
 
     /// Whether a proxy's queue has gone with its run.
     fn has_gone(&self, cell: &QueueCell) -> bool {
-        let Placement::Node(OwnerNode { node, durable: false }) = cell.placement() else { return false };
+        let Placement::Remote(Owner { place: Place::Node(node), durable: false }) = cell.placement() else {
+            return false;
+        };
         let ended = self.ended.get(&node);
         ended.is_some_and(|ended| RunId::of_number(cell.id().0) <= *ended)
     }
@@ -158,6 +183,8 @@ impl Cluster {
             nodes: ArcSwap::default(),
             proposals: Proposals::default(),
             departures: Departures::default(),
+            groups: Groups::default(),
+            addresses: Addresses::default(),
             recovered: Mutex::new(Some(recovered)),
             following: AtomicBool::new(false),
             joined: watch::Sender::new(false),
@@ -212,16 +239,17 @@ impl Cluster {
         let nodes = self.nodes.load();
         self.proposals.release(nodes.is_cut_off(), now);
         self.propose_declarations(services);
-        nodes.peers.values().for_each(|peer| peer.run_due(services, now));
+        nodes.node_peers().for_each(|peer| peer.run_due(services, now));
+        self.addresses.exchange(&nodes);
         self.send_departures(services, now);
         now.after_milliseconds(if self.end_connections(now) { TICK } else { 2 })
     }
 }
 
-/// The other node that stores a queue, if it is not local.
-fn owner_of(cell: &QueueCell) -> Option<OwnerNode> {
+/// The group or the other node that stores a queue, if it is not local.
+fn owner_of(cell: &QueueCell) -> Option<Owner> {
     match cell.placement() {
         Placement::Local => None,
-        Placement::Node(owner) => Some(owner),
+        Placement::Remote(owner) => Some(owner),
     }
 }

@@ -4,6 +4,7 @@ use super::Cluster;
 use super::departures::{Source, as_publish};
 use super::link::wire::Record;
 use crate::cluster::owner_of;
+use crate::queue::{Owner, Place};
 use crate::queue::{Placement, QueueCell, RemoteQueues};
 use crate::runtime::Runtime;
 use crate::topology::Change;
@@ -19,8 +20,10 @@ impl RemoteQueues for Cluster {
 
     fn owner_name(&self, placement: Placement) -> Option<Arc<str>> {
         match placement {
-            Placement::Local => None,
-            Placement::Node(owner) => self.nodes.load().names.get(&owner.node).cloned(),
+            Placement::Remote(Owner { place: Place::Node(node), .. }) => {
+                self.nodes.load().names.get(&node).cloned()
+            }
+            Placement::Local | Placement::Remote(_) => None,
         }
     }
 
@@ -62,7 +65,7 @@ impl RemoteQueues for Cluster {
     fn forward_last_message(&self, targets: &[Arc<QueueCell>], entry: &NewEntry<'_>, now: Time) {
         for peer in self.nodes.load().peers.values().filter(|peer| !peer.is_far_behind()) {
             let mut there = targets.to_vec();
-            there.retain(|cell| owner_of(cell).is_some_and(|home| home.node == peer.node));
+            there.retain(|cell| owner_of(cell).is_some_and(|home| home.place == peer.place));
             if !there.is_empty() {
                 peer.publish([(as_publish(entry, now), None)].into_iter(), Record::publish_one(&there));
             }

@@ -4,7 +4,7 @@
 use crate::connections::Entry;
 use crate::management::details::GroupDetails;
 use crate::management::selection::LocalOperations;
-use crate::queue::{OwnerNode, Placement, QueueCell};
+use crate::queue::{Owner, Placement, QueueCell};
 use crate::runtime::BoxFuture;
 use crate::runtime::counters::Counter;
 use crate::services::Services;
@@ -35,12 +35,12 @@ pub type Operated = PendingWrite<u64>;
 pub(crate) trait RemoteOperations: Send + Sync {
     fn operate<'a>(
         &'a self,
-        owner: OwnerNode,
+        owner: Owner,
         queue: &'a QueueCell,
         operation: &'a Operation,
     ) -> BoxFuture<'a, Result<u64, Refusal>>;
 
-    fn groups<'a>(&'a self, owner: OwnerNode, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>>;
+    fn groups<'a>(&'a self, owner: Owner, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>>;
 }
 
 /// Executes operators' actions. Those on queues work for the queues of any node.
@@ -69,7 +69,7 @@ impl Operations {
         let cell = local.find_queue(vhost, queue)?;
         match cell.placement() {
             Placement::Local => local.operate(vhost, queue, operation),
-            Placement::Node(owner) => {
+            Placement::Remote(owner) => {
                 Ok(Operated::new(self.remote.operate(owner, &cell, operation).await?, None, None))
             }
         }
@@ -81,7 +81,7 @@ impl Operations {
         let cell = local.find_queue(vhost, queue).ok()?;
         match cell.placement() {
             Placement::Local => local.groups(vhost, queue),
-            Placement::Node(owner) => self.remote.groups(owner, &cell).await,
+            Placement::Remote(owner) => self.remote.groups(owner, &cell).await,
         }
     }
 

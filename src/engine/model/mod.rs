@@ -4,6 +4,7 @@ mod access;
 mod administered;
 mod encoding;
 mod explain;
+mod replicated_id;
 mod settings;
 
 pub(crate) use access::{ADMINISTRATOR, NO_LIMIT};
@@ -14,3 +15,5 @@ pub(crate) use encoding::{FieldKeys, encode_compact, encode_into, encode_named};
 pub use explain::explain;
 pub(crate) use settings::DEFAULT_HOST;
 pub use settings::{DeclaredHost, Settings};
+
+pub(crate) use replicated_id::{MAX_GROUPS, group_of, replicated_id};

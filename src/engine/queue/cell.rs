@@ -11,7 +11,7 @@ use crate::queue::consumers::session_window::SessionWindows;
 use crate::queue::delayed_confirms::{DelayedConfirms, WAITING_MOST, release_confirms};
 use crate::queue::figures::Figures;
 use crate::queue::paging::ReadRequest;
-use crate::queue::placement::{OwnerNode, Placement};
+use crate::queue::placement::{Owner, Placement};
 use crate::queue::scratch::{KEEP, Scratch};
 use crate::runtime::Deadline;
 use crate::runtime::counters::Counter;
@@ -136,12 +136,12 @@ impl QueueCell {
         queues: &Queues,
         (id, name): (QueueId, Arc<str>),
         host: &Arc<VirtualHost>,
-        owner: OwnerNode,
+        owner: Owner,
     ) -> Arc<QueueCell> {
         let (settings, now) = (QueueSettings::default(), Time(0));
         let queue = Queue::new(id, name, &settings, &settings.limits, *queues.runtime.readers(), now);
         let cell = Arc::new(QueueCell {
-            placement: Placement::Node(owner),
+            placement: Placement::Remote(owner),
             ..QueueCell::new(queue, Log::Memory, Arc::clone(host))
         });
         // This cannot fail: the queue is new.

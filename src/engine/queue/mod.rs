@@ -39,8 +39,8 @@ pub(crate) use figures::Figures;
 pub use figures::traffic::{TotalTraffic, Traffic};
 pub(crate) use leaving::{Cause, Leaving, Progress, conclude};
 pub(crate) use paging::{Pager, ReadRequest};
-pub(crate) use placement::{NoRemoteQueues, OwnerNode, Placement, RemoteQueues};
-pub(crate) use registry::QueueMap;
+pub(crate) use placement::{NoRemoteQueues, Owner, Place, Placement, RemoteQueues};
+pub(crate) use registry::{QueueMap, QueueRegistry};
 pub(crate) use scratch::{BatchScratch, Group, KEEP, Scratch, recycle};
 
 use crate::queue::consumers::acknowledgement_timeouts::AcknowledgementTimeouts;
@@ -62,7 +62,6 @@ use fairlead_kernel::settings::{Limits, QueueSettings};
 use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{QueueId, Time};
 use parking_lot::Mutex;
-use registry::QueueRegistry;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -80,6 +79,8 @@ pub(crate) struct Queues {
     hosts: Arc<VirtualHosts>,
     remote: Arc<dyn RemoteQueues>,
     registry: QueueRegistry,
+    /// The queues of the groups that this node leads. `registry` has proxies with the same ids.
+    led: QueueRegistry,
     acknowledgement_timeouts: AcknowledgementTimeouts,
     /// Deleted queues whose messages are still on their way to an alternate exchange.
     emptying_queues: EmptyingQueues,
@@ -110,6 +111,7 @@ impl Queues {
             hosts: Arc::clone(hosts),
             remote,
             registry: QueueRegistry::default(),
+            led: QueueRegistry::default(),
             acknowledgement_timeouts: AcknowledgementTimeouts::default(),
             emptying_queues: EmptyingQueues::default(),
             dead_letter_queues: Mutex::default(),
@@ -126,6 +128,16 @@ impl Queues {
     #[inline]
     pub(crate) fn registry(&self) -> &QueueRegistry {
         &self.registry
+    }
+
+    #[inline]
+    pub(crate) fn led(&self) -> &QueueRegistry {
+        &self.led
+    }
+
+    /// The cell that has a queue's messages if this node stores or leads the queue, and otherwise its proxy.
+    pub(crate) fn serving(&self, id: QueueId) -> Option<Arc<QueueCell>> {
+        self.led.get(id).or_else(|| self.registry.get(id))
     }
 
     #[inline]
@@ -397,7 +409,7 @@ impl Queues {
         }
         for _ in 0..TURN {
             let Some(id) = self.runtime.janitor().due(now) else { return has_dead_letters };
-            let Some(cell) = self.get(id).or_else(|| self.replies.get_by_id(id)) else { continue };
+            let Some(cell) = self.serving(id).or_else(|| self.replies.get_by_id(id)) else { continue };
             Janitor::clear(&cell.deadline);
             // A deleted queue has nothing to do.
             let _ = self.step(&cell, now, |q| q.queue.tick(&mut q.turn));

@@ -5,9 +5,11 @@ use super::leaving::Leaving;
 use crate::runtime::Runtime;
 use crate::topology::Change;
 use fairlead_cluster_api::NodeId;
+use fairlead_cluster_api::replication::GroupId;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::topology::TopologyCommand;
 use fairlead_kernel::{QueueId, Time};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// Where a queue's messages are stored.
@@ -15,15 +17,23 @@ use std::sync::Arc;
 pub(crate) enum Placement {
     /// In this broker.
     Local,
-    /// On one other node. The cell here is a proxy, which has statistics but no messages.
-    Node(OwnerNode),
+    /// On another node, or in a group. The cell here is a proxy, which has statistics but no messages.
+    Remote(Owner),
 }
 
-/// The other node that stores a queue.
+/// What stores queues, other than this broker itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Place {
+    Node(NodeId),
+    /// Clients reach a group through a link even if their own node leads it.
+    Group(GroupId),
+}
+
+/// The place that stores the queue of a proxy.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OwnerNode {
-    pub(crate) node: NodeId,
-    /// Whether the queue survives a restart of that node.
+pub(crate) struct Owner {
+    pub(crate) place: Place,
+    /// Whether the queue survives a restart of its node.
     pub(crate) durable: bool,
 }
 

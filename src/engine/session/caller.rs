@@ -4,6 +4,7 @@ use crate::access::{Authorization, Quota};
 use crate::connections::{Endpoints, Entry};
 use crate::model::{ADMINISTRATOR, explain};
 use crate::queue::QueueCell;
+use crate::queue::QueueRegistry;
 use crate::runtime::audit;
 use crate::runtime::events::Actor;
 use crate::runtime::outbox::Outbox;
@@ -13,6 +14,7 @@ use crate::topology::VirtualHost;
 use fairlead_auth::needs;
 use fairlead_auth::needs::{Need, Right};
 use fairlead_journal::Position;
+use fairlead_kernel::QueueId;
 use fairlead_kernel::refusal::{Bound, Resource};
 use fairlead_kernel::session::{Event, Outcome, Publish, Request, SessionEnd};
 use fairlead_kernel::{ConnectionId, Refusal, SessionId, Time};
@@ -88,10 +90,22 @@ impl Caller {
         }
     }
 
+    /// The cells that this caller works on. In a group, these are the leader's queues instead of their proxies.
+    #[inline]
+    pub(crate) fn registry(&self) -> &QueueRegistry {
+        let queues = self.services.queues();
+        if self.role.group().is_some() { queues.led() } else { queues.registry() }
+    }
+
+    /// Whether this caller settles the deliveries of a queue itself, instead of forwarding the settlements.
+    pub(super) fn settles(&self, queue: QueueId) -> bool {
+        self.role.group().is_some() || self.services.queues().remote().is_local(queue)
+    }
+
     /// The queue with this name, unless it is exclusive to another connection.
     pub(crate) fn queue(&self, name: &str) -> Result<Arc<QueueCell>, Refusal> {
         let id = self.opened_host()?.topology().queue_for(name, self.id)?.id();
-        self.services.queues().get(id).ok_or_else(|| Refusal::NotFound(Resource::Queue, name.to_owned()))
+        self.registry().get(id).ok_or_else(|| Refusal::NotFound(Resource::Queue, name.to_owned()))
     }
 
     /// Like [`Caller::queue`], unless another session owns the queue.

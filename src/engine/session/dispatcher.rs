@@ -1,6 +1,6 @@
 //! The interface that decides where the requests and publishes of a connection are executed.
 
-use crate::queue::{BatchScratch, OwnerNode, QueueCell, Scratch};
+use crate::queue::{BatchScratch, Owner, QueueCell, Scratch};
 use crate::runtime::outbox::Outbox;
 use crate::session::caller::Caller;
 use crate::session::connection::Connection;
@@ -73,7 +73,7 @@ pub(crate) trait Dispatcher: std::fmt::Debug + Send + Sync {
     }
 
     /// Returns credit to a consumer of another node's queue.
-    fn grant(&self, _connection: ConnectionId, _owner: OwnerNode, _consumer: ConsumerId, _bytes: u64) {}
+    fn grant(&self, _connection: ConnectionId, _owner: Owner, _consumer: ConsumerId, _bytes: u64) {}
 
     /// Whether the connection has published to a node that may have no capacity left.
     fn has_published(&self) -> bool {

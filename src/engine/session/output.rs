@@ -52,7 +52,7 @@ pub(super) fn unsent_deliveries(
     let mut unsent = Vec::new();
     let mut add = |delivery: &Delivery<'_>| {
         let Delivery { session, queue, sequence, consumer, .. } = *delivery;
-        if delivery.acknowledge && selects(session) && caller.services.queues().remote().is_local(queue) {
+        if delivery.acknowledge && selects(session) && caller.settles(queue) {
             unsent.push(Unsettled { queue, sequence, consumer });
         }
     };

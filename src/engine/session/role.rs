@@ -1,6 +1,7 @@
 //! The roles that an engine connection can have.
 
 use crate::runtime::events::Actor;
+use fairlead_cluster_api::replication::GroupId;
 
 /// The purpose of a [`Connection`](crate::Connection). It decides who counts the connection and whose rights apply.
 #[derive(Debug)]
@@ -19,6 +20,8 @@ pub(crate) enum Role {
         actor: Option<Actor>,
         /// Whether the client lacks some rights.
         is_restricted: bool,
+        /// The group whose queues the client uses. `None` means this node's own queues.
+        group: Option<GroupId>,
     },
 }
 
@@ -35,6 +38,12 @@ impl Role {
     /// Whether the connection has a logged-in user of its own, whose rights can change.
     pub(crate) fn has_login(&self) -> bool {
         matches!(self, Role::Client | Role::Unlisted)
+    }
+
+    /// The group that a forwarded connection works in.
+    #[inline]
+    pub(crate) fn group(&self) -> Option<GroupId> {
+        if let Role::Forwarded { group, .. } = self { *group } else { None }
     }
 
     pub(crate) fn is_command(&self) -> bool {

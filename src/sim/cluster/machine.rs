@@ -141,7 +141,7 @@ impl Machine {
         let virtual_hosts = Vec::from_iter((plan.exchange == NUMBERING).then(host_with_numbering));
         let settings = Settings { authentication, queue_memory, virtual_hosts, ..Settings::default() };
         let readers = HeadReaders { amqp_0_9_1: &Heads, amqp_0_10: &Heads };
-        let node = NodeSettings { place: plan.place.map(|node| node.to_string()) };
+        let node = NodeSettings { place: plan.place.map(|node| node.to_string()), ..NodeSettings::default() };
         let opened =
             Broker::open_node(settings, readers, storage, node).map_err(|error| failed(error.to_string()))?;
         let engine = Arc::new(WatchedEngine {

@@ -9,11 +9,13 @@ use super::requests::declares_exclusive;
 use super::{Asked, Client, Wait};
 use crate::cluster::map::Proposal;
 use crate::cluster::map::proposals::Waiter;
+use crate::model::group_of;
 use crate::session::{Answer, Connection, Effect, concerns_durable_state};
 use crate::topology::{Decision, is_declaration};
 use fairlead_kernel::Time;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Reply, Request};
+use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::topology::Topology;
 use std::sync::Arc;
 
@@ -84,7 +86,7 @@ impl Client {
             }
             Ok((host, decision))
         });
-        let (host, commands) = match decided {
+        let (host, mut commands) = match decided {
             Err(refusal) => return reply(connection, &asked, Err(refusal), true),
             Ok((host, Decision { commands, .. })) if !commands.is_empty() => (host, commands),
             // The metadata of a node that is cut off may be outdated, so it cannot show that there is nothing
@@ -102,6 +104,7 @@ impl Client {
         if declares_exclusive(&asked.request) == Some(true) && !connection.caller().role().is_forwarded() {
             cluster.exclusive.lock().entry(connection.id()).or_default();
         }
+        cluster.place_queues(&cluster.nodes.load(), &mut commands);
         let proposal = Proposal::for_request(basis, Arc::clone(host.name()), &asked.request, commands);
         cluster.proposals.propose(&proposal, Some(self.waiter(&asked)));
         self.wait(asked, Wait::Proposal)
@@ -115,10 +118,28 @@ impl Client {
         effect: &Effect,
         now: Time,
     ) -> Option<Event> {
+        if let (Request::EnsureQueue { name, settings }, Effect::Changed((_, after))) =
+            (&asked.request, effect)
+            && settings.exclusive.is_some()
+            && after.queue(name).is_some_and(|queue| group_of(queue.id()).is_some())
+        {
+            // The group's leader keeps track of the session that owns the queue, so it gets the request too.
+            let settings = Box::new(QueueSettings { exclusive: None, ..(**settings).clone() });
+            let shared = Request::EnsureQueue { name: name.clone(), settings };
+            return match connection.declarations().complete(asked.session, &shared, effect, now) {
+                Ok(_) => self.dispatch(connection, asked, now),
+                Err(refusal) => asked.reply(Err(refusal)),
+            };
+        }
         // The queue is being deleted, or has just been declared on another node.
         let Some(answer) =
             connection.declarations().complete(asked.session, &asked.request, effect, now).transpose()
         else {
+            if connection.caller().role().group().is_some() {
+                // The leader holds the repeated request until the queue has left the metadata.
+                self.state.lock().moved_away = true;
+                return None;
+            }
             return self.wait_for_map(asked);
         };
         let waits = match effect {

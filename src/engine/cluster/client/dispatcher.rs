@@ -6,7 +6,7 @@ use crate::cluster::client::Client;
 use crate::cluster::client::mailbox::Outcome;
 use crate::cluster::client::visits::Visit;
 use crate::cluster::link::wire::{Record, ToGuest};
-use crate::queue::{BatchScratch, OwnerNode, QueueCell, Scratch};
+use crate::queue::{BatchScratch, Owner, QueueCell, Scratch};
 use crate::runtime::outbox::Outbox;
 use crate::session::{Batch, Caller, Connection, Dispatcher, Requester, SessionTable};
 use fairlead_kernel::refusal::Unavailable;
@@ -136,8 +136,8 @@ impl Dispatcher for Client {
         self.send_transacted(requester, node, session, publishes).map(|()| true)
     }
 
-    fn grant(&self, connection: ConnectionId, owner: OwnerNode, consumer: ConsumerId, bytes: u64) {
-        self.tell(connection, owner.node, ToGuest::Credit(consumer, bytes));
+    fn grant(&self, connection: ConnectionId, owner: Owner, consumer: ConsumerId, bytes: u64) {
+        self.tell(connection, owner.place, ToGuest::Credit(consumer, bytes));
     }
 
     fn has_published(&self) -> bool {

@@ -1,9 +1,9 @@
 //! The mailbox in which a connection receives the outcome of its pending operation.
 
+use crate::queue::Place;
 use crate::runtime::outbox::Outbox;
 use crate::session::Answer;
 use crate::topology::TopologyPair;
-use fairlead_cluster_api::NodeId;
 use fairlead_kernel::effect::{DeliveryBatch, Slot};
 use fairlead_kernel::session::{CloseReason, Event, Reply};
 use fairlead_kernel::{Refusal, SessionId};
@@ -39,9 +39,9 @@ pub(crate) struct Mailbox {
 struct State {
     outcome: Option<Outcome>,
     /// The node whose answer is outstanding, and whether that goes straight to the client.
-    asked: Option<(NodeId, bool)>,
+    asked: Option<(Place, bool)>,
     /// Sessions that may have consumers, deliveries, owned queues or branches on other nodes.
-    holding: BTreeSet<(NodeId, SessionId)>,
+    holding: BTreeSet<(Place, SessionId)>,
     /// Whether some of that is lost.
     broken: bool,
 }
@@ -73,7 +73,7 @@ impl Mailbox {
     }
 
     /// Note that a node is asked. With `direct`, its reply keeps its place among that node's deliveries.
-    pub(super) fn expect(&self, node: NodeId, direct: bool) {
+    pub(super) fn expect(&self, node: Place, direct: bool) {
         self.state.lock().asked = Some((node, direct));
     }
 
@@ -97,11 +97,11 @@ impl Mailbox {
         self.outbox.send(event).into_iter().flatten().for_each(std::task::Waker::wake);
     }
 
-    pub(super) fn hold(&self, node: NodeId, session: SessionId) {
+    pub(super) fn hold(&self, node: Place, session: SessionId) {
         self.state.lock().holding.insert((node, session));
     }
 
-    pub(super) fn let_go(&self, node: NodeId, session: SessionId) {
+    pub(super) fn let_go(&self, node: Place, session: SessionId) {
         self.state.lock().holding.remove(&(node, session));
     }
 
@@ -111,7 +111,7 @@ impl Mailbox {
 
     /// Note that the guest on a node has ended. If it held something, the client has to connect again, as it would
     /// if it had been connected to that node.
-    pub(crate) fn lose(&self, node: NodeId, why: &Refusal) {
+    pub(crate) fn lose(&self, node: Place, why: &Refusal) {
         let mut state = self.state.lock();
         let breaks = !state.broken && state.holding.iter().any(|(holder, _)| *holder == node);
         state.broken |= breaks;

@@ -12,9 +12,9 @@
 
 use super::Cluster;
 use crate::cluster::link::peer::Peer;
+use crate::queue::Place;
 use crate::runtime::outbox::Outbox;
 use crate::session::{Answer, Connection, Dispatcher, Effect};
-use fairlead_cluster_api::NodeId;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Request, SessionEnd, Unsettled};
@@ -45,13 +45,13 @@ struct State {
     waiting: Option<(Asked, Wait)>,
     behind: VecDeque<(SessionId, Request)>,
 
-    visits: BTreeMap<NodeId, Visit>,
+    visits: BTreeMap<Place, Visit>,
     /// Peers that the connection has published to since they last had room.
-    published_to: BTreeMap<NodeId, Arc<Peer>>,
+    published_to: BTreeMap<Place, Arc<Peer>>,
     /// Whether the home of exchanges may not have routed all publishes of the connection yet.
     has_relayed: bool,
     /// The sessions that work on a branch on another node.
-    branches: BTreeMap<SessionId, (NodeId, Xid)>,
+    branches: BTreeMap<SessionId, (Place, Xid)>,
     /// For a guest: whether its request may create a queue.
     may_create: bool,
     /// For a guest: whether its request's queue is not here any more.
@@ -77,9 +77,11 @@ enum Wait {
     /// That every node knows what this answer says, or that a new binding has brought its exchange's last message.
     Known(Answer),
     /// The answer of that node, which goes straight to the client.
-    Node(NodeId),
+    Node(Place),
     /// The answer of the last of these nodes. They are asked in turn, and their answers are joined to this one.
-    Round(Vec<NodeId>, Answer),
+    Round(Vec<Place>, Answer),
+    /// The answer of a task.
+    Task,
 }
 
 /// A connection that ends when its last requests are done.
@@ -106,6 +108,17 @@ impl Client {
         None
     }
 
+    /// Answers a request with the result of a task, which goes on even if the client disconnects.
+    fn wait_for_task(
+        &self,
+        asked: Asked,
+        task: impl Future<Output = Answer> + Send + 'static,
+    ) -> Option<Event> {
+        let mailbox = Arc::clone(&self.mailbox);
+        self.cluster.groups.spawn(Box::pin(async move { mailbox.put(Outcome::Answered(task.await)) }));
+        self.wait(asked, Wait::Task)
+    }
+
     /// Have the mailbox told when the home of exchanges has caught up with this node, and what it has sent has come.
     /// Returns false if there is nobody to wait for.
     fn ping_exchange_home(&self) -> bool {
@@ -129,6 +142,7 @@ impl Client {
             (Wait::Round(nodes, so_far), outcome) => {
                 self.go_on_in_round(connection, asked, nodes, so_far, outcome)
             }
+            (Wait::Task, Outcome::Answered(answer)) => asked.reply(answer),
             (Wait::Relayed, _) => self.execute(connection, asked.session, asked.request, now),
             (Wait::Known(answer), outcome) => {
                 changes::reply(connection, &asked, answer, !matches!(outcome, Outcome::NoMajority))
@@ -139,7 +153,7 @@ impl Client {
             (Wait::Proposal | Wait::Map, Outcome::Agreed(_) | Outcome::Again) if now < asked.until => {
                 self.dispatch(connection, asked, now)
             }
-            (Wait::Proposal | Wait::Map, _) => asked.reply(Err(Unavailable::Majority.into())),
+            (Wait::Proposal | Wait::Map | Wait::Task, _) => asked.reply(Err(Unavailable::Majority.into())),
         }
     }
 

@@ -8,6 +8,7 @@ use crate::cluster::link::Fate;
 use crate::cluster::link::peer::Unconfirmed;
 use crate::cluster::link::wire::Record;
 use crate::cluster::{Nodes, owner_of};
+use crate::queue::Place;
 use crate::queue::{BatchScratch, Scratch};
 use crate::runtime::counters::Counter;
 use crate::runtime::outbox::Outbox;
@@ -17,7 +18,7 @@ use crate::session::{
 };
 use crate::store::recorded_so_far;
 use crate::topology::VirtualHost;
-use fairlead_cluster_api::{LinkEnd, NodeId};
+use fairlead_cluster_api::LinkEnd;
 use fairlead_journal::Position;
 use fairlead_kernel::session::{Event, Publish};
 use fairlead_kernel::{QueueId, Refusal, SessionId, Time};
@@ -106,13 +107,13 @@ impl Share<'_> {
     }
 }
 
-fn shares<'a>(lists: &'a BatchScratch, publishes: usize, nodes: &Nodes) -> BTreeMap<NodeId, Share<'a>> {
+fn shares<'a>(lists: &'a BatchScratch, publishes: usize, nodes: &Nodes) -> BTreeMap<Place, Share<'a>> {
     let (mut shares, mut rest) = (BTreeMap::new(), lists.ordered.as_slice());
     for group in &lists.groups {
         let indexes = rest.split_off(..group.count as usize).unwrap_or_default();
         let Some(home) = owner_of(&group.cell).filter(|_| !nodes.has_gone(&group.cell)) else { continue };
         let share = shares
-            .entry(home.node)
+            .entry(home.place)
             .or_insert_with(|| Share { queues: Vec::new(), durable: vec![None; publishes] });
         share.queues.push((group.cell.id(), indexes));
         indexes.iter().for_each(|index| *share.durable[*index as usize].get_or_insert(false) |= home.durable);
@@ -181,7 +182,7 @@ impl Client {
     pub(crate) fn relay_publishes(
         &self,
         sessions: &mut SessionTable,
-        (home, host): (NodeId, &VirtualHost),
+        (home, host): (Place, &VirtualHost),
         indexes: &[u32],
         batch: &mut Batch<'_, '_>,
         scratch: &mut Scratch,
@@ -233,7 +234,7 @@ impl Client {
     fn send_publishes<'m>(
         &self,
         services: &Services,
-        node: NodeId,
+        node: Place,
         publishes: impl Iterator<Item = (Publish<'m>, Option<Unconfirmed>)>,
         record: Record,
         now: Time,

@@ -6,9 +6,9 @@
 use super::mailbox::Outcome;
 use super::{Asked, Client, Wait};
 use crate::cluster::{PATIENCE, owner_of};
+use crate::queue::Place;
 use crate::session::{Answer, Connection};
 use crate::store::outlives_restart;
-use fairlead_cluster_api::NodeId;
 use fairlead_kernel::effect::Slot;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Reply, Request, Unsettled};
@@ -79,10 +79,10 @@ impl Client {
                     connection.subscriptions().get(consumer).and_then(|consumer| owner_of(consumer.cell()))
                 {
                     if let Request::Grant { .. } = asked.request {
-                        self.tell_request(connection, home.node, session, asked.request);
+                        self.tell_request(connection, home.place, session, asked.request);
                         return None;
                     }
-                    return self.forward_request(connection, asked, home.node, false);
+                    return self.forward_request(connection, asked, home.place, false);
                 }
             }
             Request::SetSessionWindow { .. } => {
@@ -98,7 +98,7 @@ impl Client {
             // Only its home knows a deleted queue whose messages are still leaving.
             Request::IsAlternate { ref name } => {
                 let (nodes, here) = (
-                    self.cluster.nodes.load().peers.keys().copied().collect(),
+                    self.cluster.nodes.load().node_peers().map(|peer| peer.place).collect(),
                     connection.queries().is_alternate(name),
                 );
                 return self.ask_in_turn(connection, asked, nodes, here);
@@ -121,13 +121,19 @@ impl Client {
         };
         let queue = queue_of(&asked.request).and_then(|name| host.topology().queue(name).cloned());
         let home = queue.as_ref().and_then(|queue| nodes.home_of(queue.id()));
-        if connection.caller().role().is_forwarded()
-            && (home.is_some() || (queue.is_none() && !self.state.lock().may_create))
-        {
+        let role = connection.caller().role();
+        let is_here = || {
+            if queue.is_some() {
+                home == role.group().map(Place::Group)
+            } else {
+                self.state.lock().may_create
+            }
+        };
+        if role.is_forwarded() && !is_here() {
             self.state.lock().moved_away = true;
             return None;
         }
-        match (queue, home, &self.cluster.settings.place) {
+        match (queue, home.filter(|_| !role.is_forwarded()), &self.cluster.settings.place) {
             (Some(queue), Some(node), _) => {
                 if !nodes.peers.contains_key(&node)
                     && !outlives_restart(queue.settings())
@@ -163,7 +169,9 @@ impl Client {
             {
                 match nodes.names.iter().find(|(_, name)| ***name == **place) {
                     Some((node, _)) if Some(*node) == nodes.own => {}
-                    Some((node, _)) => return self.forward_request(connection, asked, *node, true),
+                    Some((node, _)) => {
+                        return self.forward_request(connection, asked, Place::Node(*node), true);
+                    }
                     None => return asked.reply(Err(Unavailable::Node(place.clone()).into())),
                 }
             }
@@ -177,7 +185,7 @@ impl Client {
         &self,
         connection: &mut Connection,
         asked: Asked,
-        node: NodeId,
+        node: Place,
         create: bool,
     ) -> Option<Event> {
         if let Request::Unsubscribe { consumer } = asked.request {
@@ -192,7 +200,7 @@ impl Client {
         &self,
         connection: &mut Connection,
         asked: Asked,
-        node: NodeId,
+        node: Place,
         outcome: Outcome,
         now: Time,
     ) -> Option<Event> {
@@ -234,7 +242,7 @@ impl Client {
         &self,
         connection: &mut Connection,
         asked: Asked,
-        nodes: Vec<NodeId>,
+        nodes: Vec<Place>,
         so_far: Answer,
     ) -> Option<Event> {
         let Some(node) = nodes.last() else { return asked.reply(so_far) };
@@ -246,7 +254,7 @@ impl Client {
         &self,
         connection: &mut Connection,
         asked: Asked,
-        mut nodes: Vec<NodeId>,
+        mut nodes: Vec<Place>,
         so_far: Answer,
         outcome: Outcome,
     ) -> Option<Event> {
@@ -280,7 +288,7 @@ impl Client {
     }
 
     /// Deliveries by the node of their queue; `None` is this one.
-    pub(super) fn by_node(&self, deliveries: &[Unsettled]) -> BTreeMap<Option<NodeId>, Vec<Unsettled>> {
+    pub(super) fn by_node(&self, deliveries: &[Unsettled]) -> BTreeMap<Option<Place>, Vec<Unsettled>> {
         let (nodes, mut by_node) = (self.cluster.nodes.load(), BTreeMap::<_, Vec<_>>::new());
         for of_queue in deliveries.chunk_by(|left, right| left.queue == right.queue) {
             by_node.entry(nodes.home_of(of_queue[0].queue)).or_default().extend_from_slice(of_queue);

@@ -7,16 +7,16 @@
 use super::{Asked, Client};
 use crate::cluster::link::wire::{Record, ToGuest};
 use crate::cluster::owner_of;
+use crate::queue::Place;
 use crate::queue::Scratch;
 use crate::session::{Answer, Batch, Caller, Connection, Requester};
-use fairlead_cluster_api::NodeId;
 use fairlead_kernel::branch::{BranchFault, BranchStep, Standing};
 use fairlead_kernel::session::{Event, Outcome, Publish, Reply, Request, Unsettled};
 use fairlead_kernel::{Refusal, SessionId, Time};
 use std::collections::BTreeSet;
 
 /// The nodes that some work touches; `None` is this one.
-type Touched = BTreeSet<Option<NodeId>>;
+type Touched = BTreeSet<Option<Place>>;
 
 /// Whether an answer says that its node does not have the branch.
 fn is_elsewhere(answer: &Answer) -> bool {
@@ -33,7 +33,7 @@ impl Client {
         if let Some(mut batch) = Batch::new(caller, publishes, caller.services().clock().now(), &mut events) {
             for publish in publishes {
                 let found = Scratch::with(|scratch| self.find_existing_queues(publish, &mut batch, scratch))?;
-                touched.extend(found.cells.iter().map(|cell| owner_of(cell).map(|owner| owner.node)));
+                touched.extend(found.cells.iter().map(|cell| owner_of(cell).map(|owner| owner.place)));
                 if found.remembers {
                     touched.insert(nodes.exchange_home());
                 }
@@ -45,7 +45,7 @@ impl Client {
     pub(super) fn send_transacted(
         &self,
         requester: &Requester<'_>,
-        node: NodeId,
+        node: Place,
         session: SessionId,
         publishes: &[Publish<'_>],
     ) -> Result<(), Refusal> {
@@ -106,7 +106,7 @@ impl Client {
         requester: &mut Requester<'_>,
         session: SessionId,
         touched: impl FnOnce(&Caller) -> Result<Touched, Refusal>,
-    ) -> Result<Option<NodeId>, Refusal> {
+    ) -> Result<Option<Place>, Refusal> {
         self.follow_branch(requester, session)?;
         let present = self.state.lock().branches.get(&session).map(|(node, _)| *node);
         if requester.caller.role().is_forwarded()
@@ -135,7 +135,7 @@ impl Client {
         &self,
         requester: &mut Requester<'_>,
         session: SessionId,
-        node: NodeId,
+        node: Place,
     ) -> Result<(), Refusal> {
         let (peer, id) = (self.visit(requester, node, session)?, requester.caller.id());
         self.mailbox.hold(node, session);
@@ -152,7 +152,8 @@ impl Client {
 
     pub(super) fn branch_step(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
         let nodes = self.cluster.nodes.load();
-        let others = nodes.names.keys().copied().filter(|node| Some(*node) != nodes.own).collect();
+        let others =
+            nodes.names.keys().copied().filter(|node| Some(*node) != nodes.own).map(Place::Node).collect();
         let Request::Branch { xid, step } = &asked.request else {
             let here = connection.queries().recover_branches();
             return self.ask_in_turn(connection, asked, others, here);
@@ -181,8 +182,8 @@ impl Client {
     pub(super) fn join_branch_answers(
         &self,
         asked: &Asked,
-        node: NodeId,
-        left: &mut Vec<NodeId>,
+        node: Place,
+        left: &mut Vec<Place>,
         so_far: Answer,
         answer: Answer,
     ) -> Answer {

@@ -5,8 +5,8 @@ use super::requests::declares_exclusive;
 use super::{Asked, Client};
 use crate::cluster::link::peer::Peer;
 use crate::cluster::link::wire::{Record, ToGuest};
+use crate::queue::Place;
 use crate::session::{Caller, Connection, Requester, Session};
-use fairlead_cluster_api::NodeId;
 use fairlead_kernel::branch::BranchStep;
 use fairlead_kernel::session::{Request, SessionEnd};
 use fairlead_kernel::{ConnectionId, Refusal, SessionId};
@@ -35,7 +35,7 @@ impl Client {
     pub(super) fn visit(
         &self,
         requester: &Requester<'_>,
-        node: NodeId,
+        node: Place,
         session: SessionId,
     ) -> Result<Arc<Peer>, Refusal> {
         let (id, nodes) = (requester.caller.id(), self.cluster.nodes.load());
@@ -71,7 +71,7 @@ impl Client {
     pub(super) fn ask(
         &self,
         connection: &mut Connection,
-        node: NodeId,
+        node: Place,
         asked: &Asked,
         create: bool,
         direct: bool,
@@ -93,14 +93,14 @@ impl Client {
     pub(super) fn tell_request(
         &self,
         connection: &Connection,
-        node: NodeId,
+        node: Place,
         session: SessionId,
         request: Request,
     ) {
         self.tell(connection.id(), node, ToGuest::Request { session, request, create: false });
     }
 
-    pub(super) fn tell(&self, connection: ConnectionId, node: NodeId, message: ToGuest) {
+    pub(super) fn tell(&self, connection: ConnectionId, node: Place, message: ToGuest) {
         self.state
             .lock()
             .visits
@@ -109,7 +109,7 @@ impl Client {
     }
 
     /// The nodes whose guests know a session.
-    pub(super) fn visited_by(&self, session: SessionId) -> Vec<NodeId> {
+    pub(super) fn visited_by(&self, session: SessionId) -> Vec<Place> {
         let state = self.state.lock();
         state
             .visits
@@ -120,7 +120,7 @@ impl Client {
     }
 
     /// Note that a session has ended on a node.
-    pub(super) fn end_visit_of(&self, node: NodeId, session: SessionId) {
+    pub(super) fn end_visit_of(&self, node: Place, session: SessionId) {
         self.mailbox.let_go(node, session);
         let mut state = self.state.lock();
         state.branches.remove(&session);

@@ -32,10 +32,10 @@ pub(crate) struct Returned {
 
 /// Operations whose results wait for the disk, with the numbers of their calls.
 #[derive(Default)]
-pub(super) struct PendingReturns(Vec<(u64, Operated)>);
+pub(in crate::cluster) struct PendingReturns(Vec<(u64, Operated)>);
 
 impl PendingReturns {
-    pub(super) fn call(&mut self, services: &Services, peer: &Peer, number: u64, call: Call) {
+    pub(in crate::cluster) fn call(&mut self, services: &Services, peer: &Peer, number: u64, call: Call) {
         let result = match call {
             Call::Figures => {
                 peer.send_figures(services);
@@ -58,7 +58,7 @@ impl PendingReturns {
         peer.send(Record::Return(number, result));
     }
 
-    pub(super) fn poll(&mut self, peer: &Peer, context: &mut Context<'_>) {
+    pub(in crate::cluster) fn poll(&mut self, peer: &Peer, context: &mut Context<'_>) {
         self.0.retain_mut(|(number, operated)| {
             let Poll::Ready(result) = operated.poll_on_disk(context) else { return true };
             let result = result.map(|messages| Returned { messages, groups: None });
@@ -70,7 +70,7 @@ impl PendingReturns {
 
 /// What a peer knows of this node's queues.
 #[derive(Debug, Default)]
-pub(super) struct SentFigures {
+pub(in crate::cluster) struct SentFigures {
     /// The version of each queue's figures.
     versions: HashMap<QueueId, u64>,
     next: Time,
@@ -108,7 +108,7 @@ impl Peer {
     }
 }
 
-pub(super) fn take_figures(services: &Services, figures: &[(QueueId, Statistics)]) {
+pub(in crate::cluster) fn take_figures(services: &Services, figures: &[(QueueId, Statistics)]) {
     let queues = services.queues().load();
     for (id, values) in figures {
         queues.get(id).filter(|cell| !cell.is_local()).inspect(|cell| values.store_in(&cell.figures));

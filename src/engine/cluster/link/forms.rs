@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Request", rename = "Request")]
-pub(super) enum RequestForm {
+pub(in crate::cluster) enum RequestForm {
     Authenticate {
         mechanism: Mechanism,
         user: String,
@@ -150,7 +150,7 @@ pub(super) enum RequestForm {
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Reply", rename = "Reply")]
-pub(super) enum ReplyForm {
+pub(in crate::cluster) enum ReplyForm {
     Done,
     Challenge { message: Vec<u8> },
     Authenticated { user: String },
@@ -170,7 +170,7 @@ pub(super) enum ReplyForm {
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Refusal", rename = "Refusal")]
-pub(super) enum RefusalForm {
+pub(in crate::cluster) enum RefusalForm {
     NotFound(Resource, String),
     Inequivalent { resource: Resource, name: String, difference: Difference },
     Locked(String),
@@ -198,16 +198,16 @@ pub(super) enum RefusalForm {
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Answer", rename = "Result")]
-pub(super) enum AnswerForm {
+pub(in crate::cluster) enum AnswerForm {
     Ok(#[serde(with = "ReplyForm")] Reply),
     Err(#[serde(with = "RefusalForm")] Refusal),
 }
 
-pub(super) type CallResult = Result<Returned, Refusal>;
+pub(in crate::cluster) type CallResult = Result<Returned, Refusal>;
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "CallResult", rename = "Result")]
-pub(super) enum CallResultForm {
+pub(in crate::cluster) enum CallResultForm {
     Ok(Returned),
     Err(#[serde(with = "RefusalForm")] Refusal),
 }

@@ -12,9 +12,9 @@ const COPY_BELOW: usize = 32 << 10;
 const BUFFERS: usize = 32;
 
 #[derive(Debug, Default)]
-pub(super) struct Frames {
+pub(in crate::cluster) struct Frames {
     /// The cluster format in which records are written.
-    pub(super) format: u32,
+    pub(in crate::cluster) format: u32,
     open: BytesMut,
     full: VecDeque<Bytes>,
     full_bytes: usize,
@@ -26,7 +26,7 @@ pub(super) struct Frames {
 
 impl Frames {
     /// Append a record. Returns the bytes of its messages.
-    pub(super) fn write<'m>(&mut self, write: impl FnOnce(&mut Writer<'_, 'm>) -> Record) -> u64 {
+    pub(in crate::cluster) fn write<'m>(&mut self, write: impl FnOnce(&mut Writer<'_, 'm>) -> Record) -> u64 {
         let bytes = write_record(&mut self.open, self.format, write);
         if self.open.len() >= FRAME {
             let frame = self.cut();
@@ -37,11 +37,11 @@ impl Frames {
     }
 
     /// Bytes in frames that are complete.
-    pub(super) fn full_bytes(&self) -> usize {
+    pub(in crate::cluster) fn full_bytes(&self) -> usize {
         self.full_bytes
     }
 
-    pub(super) fn take(&mut self) -> Option<Bytes> {
+    pub(in crate::cluster) fn take(&mut self) -> Option<Bytes> {
         let full = self.full.pop_front().inspect(|frame| self.full_bytes -= frame.len());
         full.or_else(|| (!self.open.is_empty()).then(|| self.cut()))
     }
@@ -64,7 +64,7 @@ impl Frames {
     }
 
     /// Give up memory that only a busy link needs.
-    pub(super) fn rest(&mut self) {
+    pub(in crate::cluster) fn rest(&mut self) {
         if !std::mem::take(&mut self.busy) {
             self.used.clear();
         }

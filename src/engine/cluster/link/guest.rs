@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
 
-pub(super) struct Guest {
+pub(in crate::cluster) struct Guest {
     connection: Connection,
     client: Arc<Client>,
     peer: Arc<Peer>,
@@ -39,7 +39,7 @@ impl Wake for Ready {
 }
 
 impl Guest {
-    pub(super) fn new(
+    pub(in crate::cluster) fn new(
         services: &Arc<Services>,
         cluster: &Arc<Cluster>,
         peer: &Arc<Peer>,
@@ -61,7 +61,7 @@ impl Guest {
         }
     }
 
-    pub(super) fn take(
+    pub(in crate::cluster) fn take(
         &mut self,
         message: ToGuest,
         messages: Reader<'_>,
@@ -165,7 +165,7 @@ impl Guest {
     }
 
     /// Send all that waits in the outbox. The consumers' windows bound that.
-    pub(super) fn send(&mut self, now: Time) {
+    pub(in crate::cluster) fn send(&mut self, now: Time) {
         while !self.ended && self.connection.poll_filled(&mut Context::from_waker(&self.waker)).is_ready() {
             match self.connection.next_event() {
                 Some(event) => self.send_event(event),
@@ -224,11 +224,11 @@ impl Guest {
         self.peer.send(Record::FromGuest(self.connection.id(), message));
     }
 
-    pub(super) fn leave(&mut self) {
+    pub(in crate::cluster) fn leave(&mut self) {
         self.connection.begin_leaving();
     }
 
-    pub(super) fn end(&mut self, end: SessionEnd, now: Time) {
+    pub(in crate::cluster) fn end(&mut self, end: SessionEnd, now: Time) {
         self.ended = true;
         let held = self.take_held(SessionId(0), SessionId(u16::MAX));
         self.connection.end(&held, end, now);

@@ -14,6 +14,7 @@ use crate::model::DEFAULT_HOST;
 use crate::services::Services;
 use crate::session::{Caller, Connection, Role, RoutedTargets};
 use fairlead_cluster_api::Unreadable;
+use fairlead_cluster_api::replication::GroupId;
 use fairlead_kernel::session::{Event, Publish};
 use fairlead_kernel::{SessionId, Time};
 use std::sync::Arc;
@@ -21,30 +22,34 @@ use std::task::Context;
 
 /// How the publishes of a record find their queues.
 #[derive(Clone, Copy)]
-pub(super) enum Routing<'a> {
+pub(in crate::cluster) enum Routing<'a> {
     /// The other node has found these.
     Done(&'a RoutedTargets),
     /// This node routes them in that virtual host.
     In(&'a str),
 }
 
-pub(super) struct Intake {
+pub(in crate::cluster) struct Intake {
     connection: Connection,
     /// Bytes for which the other node has not got credit back.
     taken: u64,
 }
 
 impl Intake {
-    pub(super) fn new(services: &Arc<Services>, cluster: &Arc<Cluster>) -> Intake {
+    pub(in crate::cluster) fn new(
+        services: &Arc<Services>,
+        cluster: &Arc<Cluster>,
+        group: Option<GroupId>,
+    ) -> Intake {
         // For publishes that are routed already, any virtual host will do.
-        let role = Role::Forwarded { actor: None, is_restricted: false };
+        let role = Role::Forwarded { actor: None, is_restricted: false, group };
         let caller = Caller::internal(services, services.hosts().host(DEFAULT_HOST), role, None);
         let client = Client::new(cluster, caller.outbox());
         let connection = Connection::new(caller, client);
         Intake { connection, taken: 0 }
     }
 
-    pub(super) fn publish(
+    pub(in crate::cluster) fn publish(
         &mut self,
         peer: &Peer,
         messages: Reader<'_>,
@@ -100,7 +105,7 @@ impl Intake {
     }
 
     /// Send late confirms, and credit. After an alarm, the janitor has this called again.
-    pub(super) fn poll(&mut self, peer: &Peer, context: &mut Context<'_>) {
+    pub(in crate::cluster) fn poll(&mut self, peer: &Peer, context: &mut Context<'_>) {
         while self.connection.poll_filled(context).is_ready() {
             self.connection.next_event().inspect(|event| send_confirm(peer, event));
         }

@@ -3,12 +3,14 @@
 
 use super::calls::{Call, Returned, SentFigures};
 use super::frames::Frames;
+use super::wire::Alarm;
 use super::wire::{Record, Writer};
+use crate::cluster::addresses::LinkAddresses;
 use crate::cluster::client::mailbox::Mailbox;
 use crate::cluster::client::publish::Confirm;
 use crate::cluster::departures::Departure;
+use crate::queue::Place;
 use bytes::Bytes;
-use fairlead_cluster_api::NodeId;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::{ConnectionId, Refusal};
@@ -20,7 +22,7 @@ use std::task::{Context, Poll, Waker};
 use tokio::sync::oneshot;
 
 /// Bytes of publishes that may be on their way to a peer. A connection that sends more is not read.
-pub(super) const CREDIT: u64 = 4 << 20;
+pub(in crate::cluster) const CREDIT: u64 = 4 << 20;
 /// Each connection can send one batch beyond the credit. At this many bytes all publishers are stopped.
 const FAR_BEHIND: u64 = 256 << 20;
 /// While this many bytes of any kind wait to be sent, the peer's clients on this node are not read.
@@ -37,43 +39,49 @@ pub(crate) enum Unconfirmed {
 /// The sending end of a link.
 #[derive(Debug)]
 pub(crate) struct Peer {
-    pub(crate) node: NodeId,
+    pub(crate) place: Place,
     name: Arc<str>,
     /// `None` when the link is closed. Rank: leaf.
     state: Mutex<Option<PeerState>>,
     /// Bytes of publishes for which the peer has not made room again.
     owed: AtomicU64,
     /// Rank: above `state`.
-    pub(super) figures: Mutex<SentFigures>,
+    pub(in crate::cluster) figures: Mutex<SentFigures>,
+    /// Rank: above `state`.
+    pub(in crate::cluster) addresses: Mutex<LinkAddresses>,
+    /// The node that blocks publishes to this place, and why. Rank: leaf.
+    alarm: Mutex<Option<(Arc<str>, Alarm)>>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct PeerState {
-    pub(super) frames: Frames,
+pub(in crate::cluster) struct PeerState {
+    pub(in crate::cluster) frames: Frames,
     /// The task that sends the frames.
     sender: Option<Waker>,
     /// The last number that a publish or a call got.
     number: u64,
-    pub(super) unconfirmed: BTreeMap<u64, Unconfirmed>,
-    pub(super) calls: BTreeMap<u64, oneshot::Sender<Result<Returned, Refusal>>>,
+    pub(in crate::cluster) unconfirmed: BTreeMap<u64, Unconfirmed>,
+    pub(in crate::cluster) calls: BTreeMap<u64, oneshot::Sender<Result<Returned, Refusal>>>,
     /// This node's connections that have a guest there.
-    pub(super) clients: BTreeMap<ConnectionId, Arc<Mailbox>>,
+    pub(in crate::cluster) clients: BTreeMap<ConnectionId, Arc<Mailbox>>,
     /// Connections that are not read until there is room.
-    pub(super) paused: BTreeMap<ConnectionId, Waker>,
+    pub(in crate::cluster) paused: BTreeMap<ConnectionId, Waker>,
     /// Guests of the peer's clients that have something to send.
-    pub(super) ready: VecDeque<ConnectionId>,
+    pub(in crate::cluster) ready: VecDeque<ConnectionId>,
     /// Who waits for each ping that is not answered.
-    pub(super) pings: VecDeque<Arc<Mailbox>>,
+    pub(in crate::cluster) pings: VecDeque<Arc<Mailbox>>,
 }
 
 impl Peer {
-    pub(super) fn new(node: NodeId, name: Arc<str>) -> Peer {
+    pub(in crate::cluster) fn new(place: Place, name: Arc<str>) -> Peer {
         Peer {
-            node,
+            place,
             name,
             state: Mutex::new(Some(PeerState::default())),
             owed: AtomicU64::new(0),
             figures: Mutex::default(),
+            addresses: Mutex::default(),
+            alarm: Mutex::default(),
         }
     }
 
@@ -84,22 +92,36 @@ impl Peer {
 
     /// The refusal for what needs this peer when its link is closed.
     pub(crate) fn away(&self) -> Refusal {
-        Unavailable::Node(self.name.to_string()).into()
+        match self.place {
+            Place::Node(_) => Unavailable::Node(self.name.to_string()).into(),
+            Place::Group(_) => Unavailable::Leader.into(),
+        }
+    }
+
+    /// The name of the node whose alarm blocks publishes to this place, and the alarm.
+    pub(crate) fn alarm(&self) -> Option<(Arc<str>, Alarm)> {
+        self.alarm.lock().clone()
+    }
+
+    pub(crate) fn set_alarm(&self, alarm: Option<(Arc<str>, Alarm)>) {
+        if std::mem::replace(&mut *self.alarm.lock(), alarm.clone()) != alarm {
+            self.make_room(0);
+        }
     }
 
     /// Use the state, unless the link is closed.
-    pub(super) fn with<R>(&self, look: impl FnOnce(&mut PeerState) -> R) -> Option<R> {
+    pub(in crate::cluster) fn with<R>(&self, look: impl FnOnce(&mut PeerState) -> R) -> Option<R> {
         self.state.lock().as_mut().map(look)
     }
 
     /// Change the state unless the link is closed, and wake the task that sends.
-    pub(super) fn wake_with<R>(&self, change: impl FnOnce(&mut PeerState) -> R) -> Option<R> {
+    pub(in crate::cluster) fn wake_with<R>(&self, change: impl FnOnce(&mut PeerState) -> R) -> Option<R> {
         let (result, sender) = self.with(|state| (change(state), state.sender.take()))?;
         sender.into_iter().for_each(Waker::wake);
         Some(result)
     }
 
-    pub(super) fn close(&self) -> Option<PeerState> {
+    pub(in crate::cluster) fn close(&self) -> Option<PeerState> {
         self.state.lock().take()
     }
 
@@ -150,14 +172,27 @@ impl Peer {
     }
 
     /// Send a call now. The future has its result.
-    pub(crate) fn call(&self, call: Call) -> impl Future<Output = Result<Returned, Refusal>> {
+    pub(crate) fn call(&self, call: Call) -> impl Future<Output = Result<Returned, Refusal>> + use<> {
+        self.call_with(call, &[])
+    }
+
+    /// Like [`Peer::call`], for a call that carries messages.
+    pub(crate) fn call_with(
+        &self,
+        call: Call,
+        publishes: &[Publish<'_>],
+    ) -> impl Future<Output = Result<Returned, Refusal>> + use<> {
         let (sender, returned) = oneshot::channel();
         self.wake_with(|state| {
             state.number += 1;
             state.calls.insert(state.number, sender);
-            state.frames.write(|_| Record::Call(state.number, call));
+            state.frames.write(|writer| {
+                publishes.iter().for_each(|publish| writer.publish(publish));
+                Record::Call(state.number, call)
+            });
         });
-        async { returned.await.unwrap_or_else(|_| Err(self.away())) }
+        let away = self.away();
+        async { returned.await.unwrap_or(Err(away)) }
     }
 
     /// Have what a connection's guest says put into its mailbox.
@@ -194,14 +229,14 @@ impl Peer {
     }
 
     /// Take credit for publishes back, and wake the connections that wait.
-    pub(super) fn make_room(&self, bytes: u64) {
+    pub(in crate::cluster) fn make_room(&self, bytes: u64) {
         self.owed.fetch_sub(bytes.min(self.owed.load(Ordering::Relaxed)), Ordering::Relaxed);
         let paused = self.with(|state| std::mem::take(&mut state.paused));
         paused.unwrap_or_default().into_values().for_each(Waker::wake);
     }
 
     /// The next frame; `None` if there is none, but a guest is ready.
-    pub(super) fn poll_frame(&self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
+    pub(in crate::cluster) fn poll_frame(&self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let mut was_full = false;
         let polled = self.with(|state| {
             was_full = state.frames.full_bytes() >= UNSENT;

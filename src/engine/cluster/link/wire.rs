@@ -7,6 +7,7 @@
 use super::calls::Call;
 use super::forms::{AnswerForm, CallResult, CallResultForm, RefusalForm, RequestForm};
 use crate::cluster::format::SECOND_FORMAT;
+use crate::cluster::group::GroupMessage;
 use crate::cluster::link::statistics::Statistics;
 use crate::model::{FieldKeys, encode_into};
 use crate::queue::{QueueCell, TotalTraffic};
@@ -14,6 +15,7 @@ use crate::runtime::events::Actor;
 use crate::session::{Answer, RoutedTargets};
 use bytes::{BufMut, BytesMut};
 use fairlead_cluster_api::Unreadable;
+use fairlead_cluster_api::replication::GroupId;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::effect::{Run, Slot};
 use fairlead_kernel::message::{Body, Message, Overlay};
@@ -56,6 +58,19 @@ pub(crate) enum Record {
     /// Answer with a `Pong`, behind all that earlier records and changes of the map have made the receiver send.
     Ping,
     Pong,
+    /// The sender's resource alarm has begun, changed or ended. Cluster format 3.
+    Alarm(Option<Alarm>),
+    /// The addresses at which clients can reach the sender. Cluster format 3.
+    Addresses(Vec<String>),
+    /// Traffic between a group's leader and one of its sources. Cluster format 3.
+    Group(GroupId, GroupMessage),
+}
+
+/// The resource that a node is short of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Alarm {
+    Memory,
+    Disk,
 }
 
 impl Record {
@@ -105,7 +120,7 @@ pub(crate) enum FromGuest {
 }
 
 /// Append a record. `write` writes its messages. Returns their bytes.
-pub(super) fn write_record<'m>(
+pub(crate) fn write_record<'m>(
     out: &mut BytesMut,
     format: u32,
     write: impl FnOnce(&mut Writer<'_, 'm>) -> Record,
@@ -190,13 +205,13 @@ impl<'m> Writer<'_, 'm> {
 }
 
 /// Reads the records of a frame, or the messages of a record.
-pub(super) struct Reader<'a> {
-    pub(super) rest: &'a [u8],
+pub(crate) struct Reader<'a> {
+    pub(crate) rest: &'a [u8],
     last: MessageView<'a>,
 }
 
 /// A message that was read.
-pub(super) struct Read<'a> {
+pub(crate) struct Read<'a> {
     view: MessageView<'a>,
     /// The same message with its overlay, if it has one. That cannot be borrowed from the frame.
     owned: Option<Arc<Message>>,
@@ -205,29 +220,29 @@ pub(super) struct Read<'a> {
 }
 
 impl Read<'_> {
-    pub(super) fn view(&self) -> MessageView<'_> {
+    pub(crate) fn view(&self) -> MessageView<'_> {
         self.owned.as_ref().map_or(self.view, Message::view)
     }
 }
 
 #[cold]
-pub(super) fn unreadable(what: impl std::fmt::Display) -> Unreadable {
+pub(crate) fn unreadable(what: impl std::fmt::Display) -> Unreadable {
     Unreadable(format!("invalid link record: {what}"))
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(rest: &'a [u8]) -> Reader<'a> {
+    pub(crate) fn new(rest: &'a [u8]) -> Reader<'a> {
         Reader { rest, last: MessageView::EMPTY }
     }
 
-    pub(super) fn record(&mut self) -> Result<(Record, Reader<'a>), Unreadable> {
+    pub(crate) fn record(&mut self) -> Result<(Record, Reader<'a>), Unreadable> {
         let (messages, record) = (self.number()?, u32::from_le_bytes(self.array()?));
         let messages = Reader::new(self.take(messages)?);
         Ok((rmp_serde::from_slice(self.take(record.into())?).map_err(unreadable)?, messages))
     }
 
     /// Read all that is left as publishes of a session, and give them to `take`.
-    pub(super) fn publishes<R>(
+    pub(crate) fn publishes<R>(
         mut self,
         session: SessionId,
         transacted: bool,
@@ -257,7 +272,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Read a delivery of that run, and give it to `take`.
-    pub(super) fn delivery(
+    pub(crate) fn delivery(
         &mut self,
         run: &Run,
         now: Time,
@@ -272,7 +287,7 @@ impl<'a> Reader<'a> {
     }
 
     #[inline]
-    pub(super) fn message(&mut self) -> Result<Read<'a>, Unreadable> {
+    pub(crate) fn message(&mut self) -> Result<Read<'a>, Unreadable> {
         let [alike, has_overlay] = self.array()?.map(|flag| flag != 0);
         if !alike {
             let [origin, persistent] = self.array()?;

@@ -9,7 +9,7 @@ use crate::administration::Applier;
 use crate::cluster::Cluster;
 use crate::model::DEFAULT_HOST;
 use crate::queue::{
-    DeleteIf, OwnerNode, QueueCell, REPLY_PREFIX, RemoteQueues, send_last_message, update_queues,
+    DeleteIf, Owner, QueueCell, REPLY_PREFIX, RemoteQueues, send_last_message, update_queues,
 };
 use crate::services::Services;
 use crate::store::outlives_restart;
@@ -77,8 +77,8 @@ impl Cluster {
         let (mut recorded, mut ownerless) = (Vec::new(), Vec::new());
         for queue in names.iter().filter_map(|name| only_in(&after, &before, name)) {
             let (id, name, settings) = (queue.id(), Arc::clone(queue.name()), Arc::clone(queue.settings()));
-            if let Some(node) = nodes.home_of(id) {
-                let home = OwnerNode { node, durable: outlives_restart(&settings) };
+            if let Some(place) = nodes.home_of(id) {
+                let home = Owner { place, durable: outlives_restart(&settings) };
                 services
                     .queues()
                     .acknowledgement_timeouts()
@@ -133,12 +133,12 @@ impl Cluster {
             }
             return;
         };
-        if let Some(node) = self.nodes.load().home_of(id) {
+        if let Some(place) = self.nodes.load().home_of(id) {
             // Replies are found by their token alone, so any virtual host will do.
             let (name, host) = (format!("{REPLY_PREFIX}{token}").into(), ensure_host(services, DEFAULT_HOST));
             services.queues().replies().insert(
                 token,
-                QueueCell::proxy(services.queues(), (id, name), &host, OwnerNode { node, durable: false }),
+                QueueCell::proxy(services.queues(), (id, name), &host, Owner { place, durable: false }),
             );
         }
     }

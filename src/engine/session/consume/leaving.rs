@@ -50,7 +50,7 @@ pub(crate) fn leave_queues(
 ) {
     let queues = caller.services.queues();
     let held = &mut unsent;
-    held.extend(unsettled.iter().filter(|delivery| queues.remote().is_local(delivery.queue)));
+    held.extend(unsettled.iter().filter(|delivery| caller.settles(delivery.queue)));
     caller.services.counters().add(Counter::for_outcome(outcome), held.len() as u64);
     sort_by_queue(held);
     let leave = |(cell, leaving): (Arc<QueueCell>, LeavingConsumers), held: &[Unsettled]| {
@@ -68,7 +68,8 @@ pub(crate) fn leave_queues(
     let mut by_queue = group_by_queue(consumers);
     for of_queue in held.chunk_by(|left, right| left.queue == right.queue) {
         let id = of_queue[0].queue;
-        if let Some(queue) = by_queue.remove(&id).or_else(|| Some((queues.get(id)?, LeavingConsumers::new())))
+        if let Some(queue) =
+            by_queue.remove(&id).or_else(|| Some((caller.registry().get(id)?, LeavingConsumers::new())))
         {
             leave(queue, of_queue);
         }

@@ -208,7 +208,7 @@ impl Consuming<'_> {
         let mut sequences = Vec::with_capacity(deliveries.len());
         for of_queue in deliveries.chunk_by(|left, right| left.queue == right.queue) {
             let asked: Vec<Sequence> = of_queue.iter().map(|delivery| delivery.sequence).collect();
-            let cell = self.subscriptions.queue_of(queues, &of_queue[0]);
+            let cell = self.subscriptions.queue_of(self.caller.registry(), &of_queue[0]);
             let acquired = cell.and_then(|cell| queues.step(&cell, now, |q| q.queue.acquire(&asked)).ok());
             let mut acquired = acquired.unwrap_or_default().into_iter().peekable();
             // The reply keeps the order of the request. The highest bit marks a browser's sequence.

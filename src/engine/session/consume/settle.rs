@@ -89,7 +89,7 @@ impl<'a> Settler<'a> {
     ) {
         sort_by_queue(deliveries);
         for of_queue in deliveries.chunk_by(|left, right| left.queue == right.queue) {
-            if let Some(cell) = self.subscriptions.queue_of(self.caller.services.queues(), &of_queue[0]) {
+            if let Some(cell) = self.subscriptions.queue_of(self.caller.registry(), &of_queue[0]) {
                 each(cell, of_queue);
             }
         }

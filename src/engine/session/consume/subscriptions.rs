@@ -1,6 +1,7 @@
 //! The consumers of a connection, and their credit.
 
 use crate::connections::ConsumerDescription;
+use crate::queue::QueueRegistry;
 use crate::queue::{Placement, QueueCell, Queues};
 use crate::runtime::events::BrokerEvent;
 use crate::session::caller::Caller;
@@ -199,13 +200,13 @@ impl Subscriptions {
             let bytes = std::mem::take(&mut consumer.owed);
             match consumer.cell.placement() {
                 Placement::Local => consumer.return_credit(caller.services.queues(), bytes, now),
-                Placement::Node(owner) => dispatcher.grant(caller.id, owner, consumer.id, bytes),
+                Placement::Remote(owner) => dispatcher.grant(caller.id, owner, consumer.id, bytes),
             }
         }
     }
 
     /// The queue of a delivery, if it still exists.
-    pub(crate) fn queue_of(&self, queues: &Queues, delivery: &Unsettled) -> Option<Arc<QueueCell>> {
+    pub(crate) fn queue_of(&self, queues: &QueueRegistry, delivery: &Unsettled) -> Option<Arc<QueueCell>> {
         match delivery.consumer.and_then(|id| self.get(id)) {
             Some(consumer) if consumer.cell.id() == delivery.queue => Some(Arc::clone(&consumer.cell)),
             _ => queues.get(delivery.queue),

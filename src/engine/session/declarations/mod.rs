@@ -210,7 +210,7 @@ impl Declarations<'_> {
                 (0, 0)
             }
             Effect::Unchanged(id) => {
-                let Some(cell) = id.and_then(|id| queues.get(id)) else { return Ok(None) };
+                let Some(cell) = id.and_then(|id| caller.registry().get(id)) else { return Ok(None) };
                 let counts = queues.step(&cell, now, |q| {
                     let counts = (q.queue.ready().messages, q.queue.consumers() as u32);
                     q.queue.touch(now).map(|()| counts)

@@ -42,7 +42,7 @@ impl<'b, 'p> Batch<'b, 'p> {
         events: &'b mut Vec<Event>,
     ) -> Option<Self> {
         let topology = arc_swap::Guard::into_inner(caller.host()?.topology());
-        let queues = arc_swap::Guard::into_inner(caller.services.queues().load());
+        let queues = arc_swap::Guard::into_inner(caller.registry().load());
         let (shares, postponed, ended) = (Vec::new(), Vec::new(), Vec::new());
         Some(Batch { caller, publishes, now, events, topology, queues, steps: 0, shares, postponed, ended })
     }
@@ -79,7 +79,7 @@ impl<'b, 'p> Batch<'b, 'p> {
     /// Continues with the newest topology.
     pub(super) fn refresh(&mut self, host: &VirtualHost) {
         self.topology = arc_swap::Guard::into_inner(host.topology());
-        self.queues = arc_swap::Guard::into_inner(self.caller.services.queues().load());
+        self.queues = arc_swap::Guard::into_inner(self.caller.registry().load());
     }
 
     /// Fail with the first refusal, which decides for a whole transaction.

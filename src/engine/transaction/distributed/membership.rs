@@ -1,10 +1,10 @@
 //! The branches that a session works on or has suspended.
 
+use crate::queue::Place;
 use crate::topology::VirtualHost;
 use crate::transaction::Coordinator;
 use crate::transaction::distributed::BranchCell;
 use crate::transaction::distributed::ending::FAILED;
-use fairlead_cluster_api::NodeId;
 use fairlead_kernel::branch::{BranchFault, Member, Standing, Xid};
 use fairlead_kernel::session::Outcome;
 use fairlead_kernel::{Refusal, Time};
@@ -114,7 +114,7 @@ impl SessionBranches {
     pub(crate) fn move_to(
         &mut self,
         coordinator: &Coordinator,
-        node: NodeId,
+        node: Place,
         notify: impl FnOnce(&Xid, Option<u32>),
     ) -> Option<Xid> {
         let cell = self.current.clone()?;

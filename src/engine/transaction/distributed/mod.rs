@@ -12,9 +12,9 @@ pub(crate) mod membership;
 pub(crate) mod operator;
 pub(crate) mod work;
 
+use crate::queue::Place;
 use crate::topology::VirtualHost;
 use crate::transaction::{Coordinator, PreparedParts, SettlementsByQueue, WaitingPublish};
-use fairlead_cluster_api::NodeId;
 use fairlead_kernel::Time;
 use fairlead_kernel::branch::{Branch, BranchFault, Member, Xid};
 use fairlead_kernel::refusal::{Bound, Refusal};
@@ -54,7 +54,7 @@ struct BranchState {
     /// Bytes that are counted for the branch.
     bytes: u64,
     /// The node on which the branch goes on. It takes no work here any more.
-    moved_to: Option<NodeId>,
+    moved_to: Option<Place>,
 }
 
 /// Publishes and accepted deliveries that wait for the branch's end.
@@ -96,7 +96,7 @@ impl BranchCell {
         Arc::new(BranchCell { host: Arc::clone(host), xid, owner, number, state: Mutex::new(state) })
     }
 
-    pub(crate) fn moved_to(&self) -> Option<NodeId> {
+    pub(crate) fn moved_to(&self) -> Option<Place> {
         self.state.lock().moved_to
     }
 

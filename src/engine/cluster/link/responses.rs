@@ -1,0 +1,100 @@
+//! Passes the responses that arrive over a link to the publishers, clients and callers that wait for them.
+
+use super::Fate;
+use super::peer::Peer;
+use super::wire::{FromGuest, Reader, Record, unreadable};
+use crate::cluster::Cluster;
+use crate::cluster::client::mailbox::{Mailbox, Outcome};
+use crate::queue::KEEP;
+use crate::services::Services;
+use fairlead_cluster_api::Unreadable;
+use fairlead_kernel::Time;
+use fairlead_kernel::effect::{DeliveryBatch, Run};
+use fairlead_kernel::session::Event;
+
+pub(in crate::cluster) struct Responses<'a> {
+    pub(in crate::cluster) services: &'a Services,
+    pub(in crate::cluster) cluster: &'a Cluster,
+    /// The sending end of the link.
+    pub(in crate::cluster) peer: &'a Peer,
+    /// Memory for deliveries that arrive.
+    pub(in crate::cluster) arrived: &'a mut DeliveryBatch,
+}
+
+impl Responses<'_> {
+    pub(in crate::cluster) fn take(
+        &mut self,
+        record: Record,
+        messages: Reader<'_>,
+        now: Time,
+    ) -> Result<(), Unreadable> {
+        let Responses { services, cluster, peer, .. } = *self;
+        match record {
+            Record::Pong => {
+                peer.with(|state| state.pings.pop_front()).flatten().inspect(|it| it.put(Outcome::Again));
+            }
+            Record::Confirmed { from, to, accepted } => {
+                let range = from..=to.max(from);
+                let confirmed = peer
+                    .with(|state| state.unconfirmed.extract_if(range, |_, _| true).map(|it| it.1).collect());
+                let fate = if accepted { Fate::Taken } else { Fate::Refused };
+                cluster.conclude(services, confirmed.unwrap_or_default(), fate, now);
+                if !peer.has_credit() {
+                    cluster.send_departures(services, now);
+                }
+            }
+            Record::Room(bytes) => {
+                peer.make_room(bytes);
+                cluster.send_departures(services, now);
+            }
+            Record::FromGuest(connection, message) => {
+                // The guest of a connection that has ended returns these deliveries itself.
+                if let Some(mailbox) = peer.with(|state| state.clients.get(&connection).cloned()).flatten() {
+                    self.tell_client(&mailbox, message, messages, now)?;
+                }
+            }
+            Record::Return(number, result) => {
+                // The caller may have given up.
+                peer.with(|state| state.calls.remove(&number)).flatten().map(|caller| caller.send(result));
+            }
+            _ => return Err(unreadable("expected a response")),
+        }
+        Ok(())
+    }
+
+    fn tell_client(
+        &mut self,
+        mailbox: &Mailbox,
+        message: FromGuest,
+        mut messages: Reader<'_>,
+
+        now: Time,
+    ) -> Result<(), Unreadable> {
+        match message {
+            FromGuest::Reply(session, answer) => mailbox.answer(session, answer),
+            FromGuest::Attached(slot) => *mailbox.slot.lock() = Some(slot),
+            FromGuest::Again => mailbox.put(Outcome::Again),
+            FromGuest::Deliveries(run) => {
+                let batch = &mut *self.arrived;
+                batch.clear(KEEP);
+                batch.begin(Run { count: 0, cost: 0, ..run });
+                // Only the sum of the costs matters: the queue gets it back as credit.
+                let mut cost = run.cost;
+                for left in (1..=u64::from(run.count)).rev() {
+                    let share = u32::try_from(cost / left).unwrap_or(u32::MAX);
+                    cost -= u64::from(share);
+                    messages.delivery(&run, now, |delivery| batch.push_remote(delivery, share))?;
+                }
+                mailbox.deliver(batch, run.consumer.is_none());
+            }
+            FromGuest::Returned(session) => {
+                mailbox.tell(Event::Returned { session, message: messages.message()?.view().to_shared() });
+            }
+            FromGuest::Cancelled(session, consumer) => {
+                mailbox.tell(Event::ConsumerCancelled { session, consumer })
+            }
+            FromGuest::Failed(why) => mailbox.lose(self.peer.place, &why),
+        }
+        Ok(())
+    }
+}

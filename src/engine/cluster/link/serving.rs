@@ -1,0 +1,107 @@
+//! Executes what another node asks of this node's queues, or of a group that this node leads.
+
+use super::calls::PendingReturns;
+use super::guest::Guest;
+use super::intake::{Intake, Routing};
+use super::peer::Peer;
+use super::wire::{Reader, Record, ToGuest, unreadable};
+use crate::cluster::Cluster;
+use crate::services::Services;
+use crate::session::Role;
+use fairlead_cluster_api::Unreadable;
+use fairlead_cluster_api::replication::GroupId;
+use fairlead_kernel::session::SessionEnd;
+use fairlead_kernel::{ConnectionId, Time};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::Context;
+
+pub(in crate::cluster) struct Serving {
+    services: Arc<Services>,
+    cluster: Arc<Cluster>,
+    /// Takes the responses.
+    peer: Arc<Peer>,
+    /// `None` means this node's own queues.
+    group: Option<GroupId>,
+    intake: Intake,
+    guests: BTreeMap<ConnectionId, Guest>,
+    returns: PendingReturns,
+}
+
+impl Serving {
+    pub(in crate::cluster) fn new(
+        services: &Arc<Services>,
+        cluster: &Arc<Cluster>,
+        peer: &Arc<Peer>,
+        group: Option<GroupId>,
+    ) -> Serving {
+        Serving {
+            services: Arc::clone(services),
+            cluster: Arc::clone(cluster),
+            peer: Arc::clone(peer),
+            group,
+            intake: Intake::new(services, cluster, group),
+            guests: BTreeMap::new(),
+            returns: PendingReturns::default(),
+        }
+    }
+
+    pub(in crate::cluster) fn take(
+        &mut self,
+        record: Record,
+        messages: Reader<'_>,
+        now: Time,
+    ) -> Result<(), Unreadable> {
+        let Serving { services, cluster, peer, group, intake, guests, returns } = self;
+        match record {
+            Record::Publish(targets) => intake.publish(peer, messages, Routing::Done(&targets), now)?,
+            Record::Relay(host) => intake.publish(peer, messages, Routing::In(&host), now)?,
+            Record::Ping => drop(peer.send(Record::Pong)),
+            Record::Open { connection, host, actor, restricted } => {
+                let role = Role::Forwarded { actor, is_restricted: restricted, group: *group };
+                guests.insert(connection, Guest::new(services, cluster, peer, (connection, &host), role));
+            }
+            Record::ToGuest(connection, message) => {
+                let ends = matches!(message, ToGuest::End(_));
+                if let Some(guest) = guests.get_mut(&connection) {
+                    guest.take(message, messages, now)?;
+                }
+                if ends {
+                    guests.remove(&connection);
+                }
+            }
+            Record::Call(number, call) => returns.call(services, peer, number, call),
+            _ => return Err(unreadable("expected a request")),
+        }
+        Ok(())
+    }
+
+    /// Sends late confirms, credit and the results of calls.
+    pub(in crate::cluster) fn poll(&mut self, context: &mut Context<'_>) {
+        self.intake.poll(&self.peer, context);
+        self.returns.poll(&self.peer, context);
+    }
+
+    /// Sends the output of guests. Deliveries stay in their outboxes while frames wait, but one guest has its
+    /// turn in any case.
+    pub(in crate::cluster) fn send_ready(&mut self) {
+        while let Some((connection, unsent)) =
+            self.peer.with(|state| Some((state.ready.pop_front()?, state.frames.full_bytes()))).flatten()
+        {
+            if let Some(guest) = self.guests.get_mut(&connection) {
+                guest.send(self.services.clock().now());
+            }
+            if unsent > 0 {
+                break;
+            }
+        }
+    }
+
+    /// Ends all guests, which return their deliveries.
+    pub(in crate::cluster) fn end(mut self, now: Time) {
+        // What the first guest returns must not go to the second.
+        self.guests.values_mut().for_each(Guest::leave);
+        // The failure of a node or a link is not a failed delivery.
+        self.guests.values_mut().for_each(|guest| guest.end(SessionEnd::InOrder, now));
+    }
+}
