@@ -83,8 +83,18 @@ pub trait Adapter: Send + 'static {
 
     /// Whether the adapter has work for the engine.
     fn has_request(&self) -> bool;
-    /// Whether frames may be decoded now. This is false while a reply is outstanding.
+    /// Whether frames may be decoded now. This is false while a reply is outstanding, unless it is deferred.
     fn wants_input(&self) -> bool;
+    /// Whether input waits for replies that concern only their own sessions.
+    fn may_defer_replies(&self) -> bool;
+    /// Accepts input although the outstanding replies have not arrived, and returns their sessions. The driver must
+    /// withhold the frames of such a session while [`Self::awaits_reply`] is true.
+    fn defer_replies(&mut self) -> Vec<SessionId>;
+    /// Whether a reply to this session is outstanding.
+    fn awaits_reply(&self, session: SessionId) -> bool;
+    /// The scope and length of the frame at the start of `bytes`, or `None` if it is incomplete. Malformed input
+    /// counts as one frame for the connection.
+    fn peek_frame(&self, bytes: &[u8]) -> Option<(FrameScope, usize)>;
     /// Whether the handshake is complete and the connection is not closing.
     fn is_open(&self) -> bool;
     /// Whether the connection is closing and waits for replies. These must not wait behind unread deliveries.
@@ -110,6 +120,17 @@ pub trait Adapter: Send + 'static {
     fn take_unsettled(&mut self) -> Vec<(SessionId, Vec<Unsettled>)>;
     /// How the sessions end if the connection ends now.
     fn session_end(&self) -> SessionEnd;
+}
+
+/// What a frame affects, which determines the frames that it must not overtake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FrameScope {
+    /// One session.
+    Session(SessionId),
+    /// All sessions, as a close of the connection does.
+    Connection,
+    /// No session.
+    Heartbeat,
 }
 
 /// The result of [`Adapter::decode_frame`].

@@ -1,8 +1,9 @@
 //! Implements the driver's [`Adapter`] interface for a [`Connection`].
 
-use crate::codec::frame;
+use crate::codec::{SegmentKind, frame};
 use crate::connection::{Batch, Connection, ProtocolError, Scope};
-use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, ReportedError, SessionSummary};
+use crate::spec::connection::Heartbeat;
+use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError, SessionSummary};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Request, SessionEnd, Unsettled};
@@ -122,6 +123,33 @@ impl Adapter for Connection {
     #[inline]
     fn wants_input(&self) -> bool {
         self.wants_input()
+    }
+
+    #[inline]
+    fn may_defer_replies(&self) -> bool {
+        self.may_defer_replies()
+    }
+
+    fn defer_replies(&mut self) -> Vec<SessionId> {
+        self.defer_replies()
+    }
+
+    fn awaits_reply(&self, session: SessionId) -> bool {
+        self.awaits_reply(session)
+    }
+
+    fn peek_frame(&self, bytes: &[u8]) -> Option<(FrameScope, usize)> {
+        let Ok(decoded) = frame::decode(bytes, self.frame_max()) else {
+            return Some((FrameScope::Connection, bytes.len()));
+        };
+        let (frame, length) = decoded?;
+        let scope = match (frame.kind, frame.payload.first_chunk().copied().map(u16::from_be_bytes)) {
+            (SegmentKind::Control, Some(Heartbeat::CODE)) => FrameScope::Heartbeat,
+            // The first byte of a code is its class.
+            (SegmentKind::Control, Some(code)) if code >> 8 == Heartbeat::CODE >> 8 => FrameScope::Connection,
+            _ => FrameScope::Session(SessionId(frame.channel)),
+        };
+        Some((scope, length))
     }
 
     #[inline]

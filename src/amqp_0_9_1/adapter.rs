@@ -1,8 +1,8 @@
 //! Implements the driver's [`Adapter`] interface for a [`Connection`].
 
-use crate::codec::frame;
+use crate::codec::{Payload, frame};
 use crate::connection::{Batch, Connection, ProtocolError, Scope, may_follow_publishes};
-use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, ReportedError, SessionSummary};
+use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError, SessionSummary};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Request, SessionEnd, Unsettled};
@@ -125,6 +125,32 @@ impl Adapter for Connection {
     #[inline]
     fn wants_input(&self) -> bool {
         self.wants_input()
+    }
+
+    #[inline]
+    fn may_defer_replies(&self) -> bool {
+        self.may_defer_replies()
+    }
+
+    fn defer_replies(&mut self) -> Vec<SessionId> {
+        self.defer_replies()
+    }
+
+    fn awaits_reply(&self, session: SessionId) -> bool {
+        self.awaits_reply(session)
+    }
+
+    fn peek_frame(&self, bytes: &[u8]) -> Option<(FrameScope, usize)> {
+        let Ok(decoded) = frame::decode(bytes, self.frame_max()) else {
+            return Some((FrameScope::Connection, bytes.len()));
+        };
+        let (frame, length) = decoded?;
+        let scope = match (frame.channel, frame.payload) {
+            (0, Payload::Heartbeat) => FrameScope::Heartbeat,
+            (0, _) => FrameScope::Connection,
+            (channel, _) => FrameScope::Session(SessionId(channel)),
+        };
+        Some((scope, length))
     }
 
     #[inline]

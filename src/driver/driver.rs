@@ -3,6 +3,7 @@
 //! Frames are decoded in the read buffer, and publishes collect in a batch that borrows from it. The batch goes to the
 //! engine when it is full, before any other request, and at the end of the buffer.
 
+use crate::deferral::Deferral;
 use crate::publish_budget::PublishBudget;
 use crate::publish_memory;
 use crate::sessions::{Sessions, SharedSessions};
@@ -23,6 +24,8 @@ pub struct Driver<A, S = SharedSessions> {
     pub(crate) status: ConnectionStatus,
     pub(crate) traces: Option<Box<ConnectionTraces>>,
     budget: PublishBudget,
+    /// `None` on a single broker.
+    pub(crate) deferral: Option<Box<Deferral>>,
 }
 
 impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
@@ -34,6 +37,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             status: ConnectionStatus::new(Arc::clone(broker), Arc::clone(engine.entry())),
             traces: ConnectionTraces::if_on(A::NAME.trim_start_matches("AMQP "), *broker.readers()),
             budget: PublishBudget::default(),
+            deferral: broker.is_node().then(Box::default),
         }
     }
 
@@ -44,6 +48,18 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
 
     /// Handles the complete frames at the start of `bytes`, with their requests. Returns the bytes consumed.
     pub fn handle_input(&mut self, bytes: &[u8], engine: &mut Connection, now: Time) -> usize {
+        let consumed = if self.has_deferred_sessions() {
+            self.handle_frames_beside_deferred(bytes, engine, now)
+        } else {
+            self.handle_frames(bytes, engine, now)
+        };
+        if consumed > 0 {
+            self.note_progress();
+        }
+        consumed
+    }
+
+    pub(crate) fn handle_frames(&mut self, bytes: &[u8], engine: &mut Connection, now: Time) -> usize {
         let mut batch = A::Batch::default();
         *A::publishes(&mut batch) = publish_memory::borrow();
         if self.adapter.is_open() {

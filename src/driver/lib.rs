@@ -2,6 +2,7 @@
 //!
 //! - `pump`: the connection's task. It owns the socket and the timer, and applies backpressure.
 //! - `driver`: passes publishes, requests, events and deliveries between the adapter and the engine. It does no I/O.
+//! - `deferral`: lets other sessions continue while one waits for the cluster.
 //! - `sessions`: which engine connection serves a session.
 //! - `status`: what the HTTP API shows about the connection, and why it ends.
 //! - `publish_budget`: how much one iteration may publish.
@@ -9,6 +10,7 @@
 //! - `polling`: when a connection busy-polls before it sleeps.
 //! - `timer`: the connection's single timer.
 
+mod deferral;
 mod driver;
 mod input;
 mod polling;

@@ -229,7 +229,7 @@ impl Connection {
     #[inline]
     #[must_use]
     pub fn wants_input(&self) -> bool {
-        self.pending_replies.is_empty()
+        !self.is_held_up_by_reply()
             && self.attaching.is_none()
             && !self.flow.stalled
             && self.replies.pending() < REPLIES_BOUND

@@ -25,6 +25,8 @@ pub(super) struct PendingReply {
     /// The number of the command that caused the request.
     pub(super) number: Option<u64>,
     pub(super) on_reply: OnReply,
+    /// Whether the frames of other sessions are handled meanwhile.
+    pub(super) is_deferred: bool,
 }
 
 /// What to do with an answer.
@@ -95,7 +97,7 @@ pub(super) enum OnReply {
 }
 
 impl Connection {
-    /// Sends a request to the engine. Nothing more is read until it is answered.
+    /// Sends a request to the engine. Nothing more is read until it is answered or deferred.
     pub(super) fn ask(
         &mut self,
         session: SessionId,
@@ -104,7 +106,27 @@ impl Connection {
         on_reply: OnReply,
     ) {
         self.request(session, request);
-        self.pending_replies.push_back(PendingReply { session, number, on_reply });
+        self.pending_replies.push_back(PendingReply { session, number, on_reply, is_deferred: false });
+    }
+
+    /// Whether input waits for a reply. Replies are deferred all at once, so the newest one decides.
+    #[inline]
+    pub(super) fn is_held_up_by_reply(&self) -> bool {
+        self.pending_replies.back().is_some_and(|pending| !pending.is_deferred)
+    }
+
+    #[inline]
+    pub(crate) fn may_defer_replies(&self) -> bool {
+        self.is_held_up_by_reply() && self.is_open()
+    }
+
+    pub(crate) fn defer_replies(&mut self) -> Vec<SessionId> {
+        self.pending_replies.iter_mut().for_each(|pending| pending.is_deferred = true);
+        self.pending_replies.iter().map(|pending| pending.session).collect()
+    }
+
+    pub(crate) fn awaits_reply(&self, session: SessionId) -> bool {
+        self.pending_replies.iter().any(|pending| pending.session == session)
     }
 
     pub(super) fn handle_reply(&mut self, session: SessionId, result: Result<Reply, Refusal>, now: Time) {

@@ -159,8 +159,11 @@ impl Connection {
         self.send_control(channel, &Flush { expected: true, confirmed: true, completed: true });
         self.last_consumer = self.last_consumer.max(last_consumer);
         let session_id = SessionId(channel);
-        self.pending_replies
-            .extend(pending_replies.into_iter().map(|it| PendingReply { session: session_id, ..it }));
+        self.pending_replies.extend(pending_replies.into_iter().map(|it| PendingReply {
+            session: session_id,
+            is_deferred: false,
+            ..it
+        }));
         self.sessions.insert(channel, session);
     }
 

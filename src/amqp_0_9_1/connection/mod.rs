@@ -222,7 +222,7 @@ impl Connection {
     #[inline]
     #[must_use]
     pub fn wants_input(&self) -> bool {
-        self.pending_replies.is_empty() && !self.flow.stalled
+        !self.is_held_up_by_reply() && !self.flow.stalled
     }
 
     /// Appends everything that is to be written besides deliveries. Returns whether there was anything.

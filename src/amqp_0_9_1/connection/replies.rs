@@ -20,6 +20,8 @@ pub(super) struct PendingReply {
     /// The id of the method that caused the request, for the class-id and method-id of a close.
     pub(super) id: u32,
     pub(super) on_reply: OnReply,
+    /// Whether the frames of other sessions are handled meanwhile.
+    pub(super) is_deferred: bool,
 }
 
 /// What to do with an answer. `no_wait` means that the client does not want one.
@@ -84,7 +86,7 @@ impl Connection {
     }
 
     pub(super) fn await_reply(&mut self, session: SessionId, id: u32, on_reply: OnReply) {
-        self.pending_replies.push_back(PendingReply { session, id, on_reply });
+        self.pending_replies.push_back(PendingReply { session, id, on_reply, is_deferred: false });
     }
 
     /// Removes and returns the oldest request of `session` that waits for an answer and that `fits`.
@@ -104,10 +106,30 @@ impl Connection {
         answered
     }
 
+    /// Whether input waits for a reply. Replies are deferred all at once, so the newest one decides.
+    #[inline]
+    pub(super) fn is_held_up_by_reply(&self) -> bool {
+        self.pending_replies.back().is_some_and(|pending| !pending.is_deferred)
+    }
+
+    #[inline]
+    pub(crate) fn may_defer_replies(&self) -> bool {
+        self.is_held_up_by_reply() && self.is_open() && !self.awaits_reply(SessionId(0))
+    }
+
+    pub(crate) fn defer_replies(&mut self) -> Vec<SessionId> {
+        self.pending_replies.iter_mut().for_each(|pending| pending.is_deferred = true);
+        self.pending_replies.iter().map(|pending| pending.session).collect()
+    }
+
+    pub(crate) fn awaits_reply(&self, session: SessionId) -> bool {
+        self.pending_replies.iter().any(|pending| pending.session == session)
+    }
+
     pub(super) fn handle_reply(&mut self, session: SessionId, result: Result<Reply, Refusal>, now: Time) {
         // If the broker closes a channel, the reply to that can overtake the delivery that answers a basic.get.
         let fits = |on_reply: &OnReply| !matches!((on_reply, &result), (OnReply::Got, Ok(Reply::Done)));
-        let Some(PendingReply { session, id, on_reply }) = self.take_pending_reply(session, fits) else {
+        let Some(PendingReply { session, id, on_reply, .. }) = self.take_pending_reply(session, fits) else {
             debug_assert!(false, "unexpected reply: no request is pending");
             return;
         };

@@ -191,6 +191,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             let end = if timed_out { TurnEnd::TimedOut } else { TurnEnd::Closed };
             return Poll::Ready(Ok(Turn::End(end)));
         }
+        moved |= self.driver.defer_slow_sessions(now);
         moved |= self.write(context, now)?;
         if timeouts_apply && self.unread_due().is_some_and(|due| due <= now) {
             self.driver.status.set_end_reason(|| {
@@ -238,7 +239,8 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         if !self.driver.adapter.wants_input() {
             return Ok(Poll::Pending);
         }
-        if self.engine.poll_caught_up(context).is_pending()
+        if self.driver.is_input_held()
+            || self.engine.poll_caught_up(context).is_pending()
             || self.driver.sessions.poll_caught_up(context).is_pending()
         {
             // The broker is not reading, so the peer's silence must not count against it.
@@ -268,7 +270,12 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         };
         let count = read?;
         if count == 0 {
-            return Ok(Poll::Ready(Some(TurnEnd::Lost)));
+            // The frames of deferred sessions came before the end of the stream, which is read again later.
+            return Ok(if self.driver.hold_input() {
+                Poll::Pending
+            } else {
+                Poll::Ready(Some(TurnEnd::Lost))
+            });
         }
         // Spec: 0-9-1, clause 4.2.7: any octet is as good as a heartbeat, also one of an unfinished frame.
         self.driver.adapter.note_activity(now);
@@ -288,12 +295,17 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     /// Handles the complete frames that were read; true if there was one.
     fn handle_input(&mut self, now: Time) -> bool {
         // Bytes that were read already wait just as those in the socket do.
-        if self.input.bytes().is_empty() || self.answers >= ANSWERS_BOUND {
+        if self.answers >= ANSWERS_BOUND {
             return false;
+        }
+        let has_resumed = self.driver.has_deferred_sessions()
+            && self.driver.resume_deferred_sessions(&mut self.engine, now);
+        if self.input.bytes().is_empty() {
+            return has_resumed;
         }
         let handled = self.driver.handle_input(self.input.bytes(), &mut self.engine, now);
         self.input.consume(handled);
-        handled > 0
+        has_resumed || handled > 0
     }
 
     /// Encodes what has arrived for this connection, as far as there is room; true if anything had.
@@ -392,7 +404,10 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     fn next_deadline(&self) -> Option<Time> {
         let rest = (!self.rested).then(|| self.last_moved.after(IDLE_AFTER));
         let due = self.grace_until.or_else(|| self.next_due());
-        [due, rest, self.describe_at, self.engine.access_ends()].into_iter().flatten().min()
+        [due, rest, self.describe_at, self.engine.access_ends(), self.driver.deferral_due()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// When the next timeout of the peer is due.

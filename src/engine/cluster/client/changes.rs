@@ -12,11 +12,11 @@ use crate::cluster::map::proposals::Waiter;
 use crate::model::group_of;
 use crate::session::{Answer, Connection, Effect, concerns_durable_state};
 use crate::topology::{Decision, is_declaration};
-use fairlead_kernel::Time;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Reply, Request};
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::topology::Topology;
+use fairlead_kernel::{QueueId, Time};
 use std::sync::Arc;
 
 /// Whether a request succeeds even if the other nodes do not hear of what follows from it.
@@ -51,7 +51,7 @@ impl Client {
     /// Begin a request again when this node is not cut off, and the map has heard of the queues deleted here.
     pub(super) fn wait_for_map(&self, asked: Asked) -> Option<Event> {
         if !self.cluster.proposals.wait_until_known(true, self.waiter(&asked)) {
-            self.mailbox.put(Outcome::Again);
+            self.mailbox(&asked).put(Outcome::Again);
         }
         self.wait(asked, Wait::Map)
     }
@@ -69,8 +69,13 @@ impl Client {
         }
     }
 
-    fn waiter(&self, asked: &Asked) -> Waiter {
-        (Arc::clone(&self.mailbox), asked.until)
+    pub(super) fn waiter(&self, asked: &Asked) -> Waiter {
+        (self.mailbox(asked), asked.until)
+    }
+
+    /// Whether a declaration has found a queue that this node stores. The node knows that queue without the others.
+    fn is_own_queue(&self, queue: Option<QueueId>) -> bool {
+        queue.is_some_and(|queue| self.cluster.nodes.load().home_of(queue).is_none())
     }
 
     /// Decides on a declaration, and proposes its commands.
@@ -91,7 +96,9 @@ impl Client {
             Ok((host, Decision { commands, .. })) if !commands.is_empty() => (host, commands),
             // The metadata of a node that is cut off may be outdated, so it cannot show that there is nothing
             // to do.
-            Ok(_) if is_cut_off => return self.wait_for_map(asked),
+            Ok((_, decision)) if is_cut_off && !self.is_own_queue(decision.existing_queue) => {
+                return self.wait_for_map(asked);
+            }
             Ok((_, decision)) => {
                 return self.complete_change(
                     connection,
@@ -144,7 +151,13 @@ impl Client {
         };
         let waits = match effect {
             Effect::Changed((_, after)) => {
-                brings_last_message(&asked.request, after) && self.ping_exchange_home()
+                brings_last_message(&asked.request, after) && self.ping_exchange_home(&asked)
+            }
+            // A partitioned node would wait in vain, and clients declare its queues before they consume from them.
+            Effect::Unchanged(queue)
+                if self.is_own_queue(*queue) && self.cluster.nodes.load().is_cut_off() =>
+            {
+                false
             }
             // Another client may have made the same change a moment ago, and not every node may know it yet.
             Effect::Unchanged(_) => {

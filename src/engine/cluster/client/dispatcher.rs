@@ -1,9 +1,7 @@
 //! A client connection's implementation of the session component's interface.
 
 use super::{Asked, Wait, reply_by_outbox, requests};
-use crate::cluster::PATIENCE;
 use crate::cluster::client::Client;
-use crate::cluster::client::mailbox::Outcome;
 use crate::cluster::client::visits::Visit;
 use crate::cluster::link::wire::{Record, ToGuest};
 use crate::queue::{BatchScratch, Owner, QueueCell, Scratch};
@@ -30,14 +28,14 @@ impl Dispatcher for Client {
         request: Request,
         now: Time,
     ) -> Option<Event> {
-        if self.is_waiting() {
-            self.state.lock().behind.push_back((session, request));
+        if self.is_waiting(session) {
+            self.state.lock().behind.entry(session).or_default().push_back(request);
             return None;
         }
-        let asked = Asked { session, request, until: now.after(PATIENCE) };
+        let asked = Asked::new(session, request, now);
         if requests::follows_publishes(&asked.request)
-            && std::mem::take(&mut self.state.lock().has_relayed)
-            && self.ping_exchange_home()
+            && self.state.lock().take_relayed()
+            && self.ping_exchange_home(&asked)
         {
             return self.wait(asked, Wait::Relayed);
         }
@@ -45,12 +43,16 @@ impl Dispatcher for Client {
     }
 
     fn resume(&self, connection: &mut Connection, now: Time) {
-        let Some(outcome) = self.mailbox.take() else { return };
-        let Some((asked, wait)) = self.state.lock().waiting.take() else { return };
-        reply_by_outbox(connection, |connection| self.go_on(connection, asked, wait, outcome, now));
-        while !self.is_waiting() {
-            let Some((session, request)) = self.state.lock().behind.pop_front() else { break };
-            reply_by_outbox(connection, |connection| self.execute(connection, session, request, now));
+        self.send_queued_requests(connection.id());
+        let mut previous = None;
+        loop {
+            let Some((asked, wait, outcome)) = self.state.lock().take_finished(previous) else { break };
+            let session = *previous.insert(asked.session);
+            reply_by_outbox(connection, |connection| self.go_on(connection, asked, wait, outcome, now));
+            loop {
+                let Some(request) = self.state.lock().next_request(session) else { break };
+                reply_by_outbox(connection, |connection| self.execute(connection, session, request, now));
+            }
         }
     }
 
@@ -58,14 +60,13 @@ impl Dispatcher for Client {
         let mut state = self.state.lock();
         // A flush is answered only when the client reads.
         let is_flush = |request: &Request| matches!(request, Request::Flush { .. });
-        state.behind.retain(|(_, request)| !is_flush(request));
-        let flushes = state.waiting.as_ref().is_some_and(|(asked, _)| is_flush(&asked.request));
+        state.behind.values_mut().for_each(|requests| requests.retain(|request| !is_flush(request)));
+        let flushes = state.waiting.values().filter(|(asked, _)| is_flush(&asked.request));
+        let flushes: Vec<_> = flushes.map(|(asked, _)| self.mailbox(asked)).collect();
         drop(state);
-        if flushes {
-            self.mailbox.put(Outcome::Lost);
-        }
+        flushes.iter().for_each(|mailbox| self.abandon_request(mailbox));
         self.resume(connection, now);
-        if self.is_waiting() {
+        if !self.state.lock().waiting.is_empty() {
             self.cluster.ending.lock().push((connection.take_over(), unsettled.to_vec(), end));
             connection.caller().services().runtime().janitor().wake();
             return false;

@@ -1,16 +1,18 @@
 //! A client connection on a cluster node. Its requests may have to wait for a Raft commit or for another
 //! node's response.
 //!
-//! A connection has at most one pending operation, and later requests are queued after it. The outcome
-//! arrives in the connection's mailbox, and its task continues the next time it polls its outbox.
+//! A session has at most one pending operation, and its later requests are queued after it. The outcome
+//! arrives in the operation's mailbox, and the connection's task continues the next time it polls its outbox.
+//! Sessions wait independently, but take turns in asking the same place.
 //! - `dispatcher`: the interface that the session component calls
 //! - `requests`: decides which node executes a request
 //! - `changes`: requests that change the cluster metadata
 //! - `visits`: the connection's forwarding state
+//! - `handle`: receives the responses of forwarded connections
 //! - `publish`: publishes to queues on other nodes
 //! - `transactions`: transactions on the queues of another node
 
-use super::Cluster;
+use super::{Cluster, PATIENCE};
 use crate::cluster::link::peer::Peer;
 use crate::queue::Place;
 use crate::runtime::outbox::Outbox;
@@ -19,13 +21,17 @@ use fairlead_kernel::branch::Xid;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{SessionId, Time};
+use handle::ClientHandle;
 use mailbox::{Mailbox, Outcome};
 use parking_lot::Mutex;
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
 use std::sync::Arc;
 use visits::Visit;
 pub(crate) mod changes;
 mod dispatcher;
+pub(crate) mod handle;
 pub(crate) mod mailbox;
 pub(crate) mod publish;
 mod requests;
@@ -36,15 +42,15 @@ mod visits;
 /// connection's task takes its lock, and never across a call of the connection.
 pub(crate) struct Client {
     cluster: Arc<Cluster>,
-    mailbox: Arc<Mailbox>,
+    handle: Arc<ClientHandle>,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    waiting: Option<(Asked, Wait)>,
-    behind: VecDeque<(SessionId, Request)>,
-
+    waiting: BTreeMap<SessionId, (Asked, Wait)>,
+    /// The requests that follow the pending operation of their session.
+    behind: BTreeMap<SessionId, VecDeque<Request>>,
     visits: BTreeMap<Place, Visit>,
     /// Peers that the connection has published to since they last had room.
     published_to: BTreeMap<Place, Arc<Peer>>,
@@ -64,6 +70,8 @@ struct Asked {
     request: Request,
     /// When it stops waiting for the cluster.
     until: Time,
+    /// Created on first use, because most requests never wait.
+    mailbox: OnceCell<Arc<Mailbox>>,
 }
 
 /// What a request waits for.
@@ -84,6 +92,35 @@ enum Wait {
     Task,
 }
 
+impl State {
+    /// Whether the sequencer node may not have routed all publishes yet. If so, the caller must ping it.
+    fn take_relayed(&mut self) -> bool {
+        std::mem::take(&mut self.has_relayed)
+            || self.waiting.values().any(|(_, wait)| matches!(wait, Wait::Relayed))
+    }
+
+    /// Removes the first pending operation after that of `previous` whose outcome has arrived.
+    fn take_finished(&mut self, previous: Option<SessionId>) -> Option<(Asked, Wait, Outcome)> {
+        let mut later =
+            self.waiting.range((previous.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        let (session, outcome) =
+            later.find_map(|(session, (asked, _))| Some((*session, asked.mailbox.get()?.take()?)))?;
+        self.waiting.remove(&session).map(|(asked, wait)| (asked, wait, outcome))
+    }
+
+    /// Removes the next queued request of a session, unless the session is waiting.
+    fn next_request(&mut self, session: SessionId) -> Option<Request> {
+        if self.waiting.contains_key(&session) {
+            return None;
+        }
+        let next = self.behind.get_mut(&session)?.pop_front();
+        if next.is_none() {
+            self.behind.remove(&session);
+        }
+        next
+    }
+}
+
 /// A connection that ends when its last requests are done.
 pub(super) type Ending = (Connection, Vec<Unsettled>, SessionEnd);
 
@@ -95,16 +132,21 @@ impl std::fmt::Debug for Client {
 
 impl Client {
     pub(crate) fn new(cluster: &Arc<Cluster>, outbox: &Arc<Outbox>) -> Arc<Client> {
-        let mailbox = Arc::new(Mailbox::new(outbox));
-        Arc::new(Client { cluster: Arc::clone(cluster), mailbox, state: Mutex::default() })
+        let handle = Arc::new(ClientHandle::new(outbox));
+        Arc::new(Client { cluster: Arc::clone(cluster), handle, state: Mutex::default() })
     }
 
-    fn is_waiting(&self) -> bool {
-        self.state.lock().waiting.is_some()
+    fn is_waiting(&self, session: SessionId) -> bool {
+        self.state.lock().waiting.contains_key(&session)
+    }
+
+    /// The mailbox that receives the outcome of a request's wait.
+    fn mailbox(&self, asked: &Asked) -> Arc<Mailbox> {
+        Arc::clone(asked.mailbox.get_or_init(|| self.handle.new_mailbox()))
     }
 
     fn wait(&self, asked: Asked, wait: Wait) -> Option<Event> {
-        self.state.lock().waiting = Some((asked, wait));
+        self.state.lock().waiting.insert(asked.session, (asked, wait));
         None
     }
 
@@ -114,19 +156,19 @@ impl Client {
         asked: Asked,
         task: impl Future<Output = Answer> + Send + 'static,
     ) -> Option<Event> {
-        let mailbox = Arc::clone(&self.mailbox);
+        let mailbox = self.mailbox(&asked);
         self.cluster.groups.spawn(Box::pin(async move { mailbox.put(Outcome::Answered(task.await)) }));
         self.wait(asked, Wait::Task)
     }
 
     /// Have the mailbox told when the home of exchanges has caught up with this node, and what it has sent has come.
     /// Returns false if there is nobody to wait for.
-    fn ping_exchange_home(&self) -> bool {
+    fn ping_exchange_home(&self, asked: &Asked) -> bool {
         let nodes = self.cluster.nodes.load();
         nodes
             .exchange_home()
             .and_then(|home| nodes.peers.get(&home))
-            .is_some_and(|peer| peer.ping(&self.mailbox))
+            .is_some_and(|peer| peer.ping(&self.mailbox(asked)))
     }
 
     fn go_on(
@@ -143,7 +185,9 @@ impl Client {
                 self.go_on_in_round(connection, asked, nodes, so_far, outcome)
             }
             (Wait::Task, Outcome::Answered(answer)) => asked.reply(answer),
-            (Wait::Relayed, _) => self.execute(connection, asked.session, asked.request, now),
+            (Wait::Relayed, _) => {
+                self.dispatch(connection, Asked { until: now.after(PATIENCE), ..asked }, now)
+            }
             (Wait::Known(answer), outcome) => {
                 changes::reply(connection, &asked, answer, !matches!(outcome, Outcome::NoMajority))
             }
@@ -166,7 +210,10 @@ impl Client {
         may_create: bool,
         now: Time,
     ) {
-        self.state.lock().may_create = may_create;
+        // A declaration may be waiting while another session settles its deliveries.
+        if requests::names_queue(&request) {
+            self.state.lock().may_create = may_create;
+        }
         reply_by_outbox(connection, |connection| self.execute(connection, session, request, now));
     }
 
@@ -177,6 +224,10 @@ impl Client {
 }
 
 impl Asked {
+    fn new(session: SessionId, request: Request, now: Time) -> Asked {
+        Asked { session, request, until: now.after(PATIENCE), mailbox: OnceCell::new() }
+    }
+
     fn reply(&self, result: Answer) -> Option<Event> {
         Some(Event::Reply { session: self.session, result })
     }

@@ -15,7 +15,6 @@ use fairlead_kernel::session::{Event, Reply, Request, Unsettled};
 use fairlead_kernel::settings::Destination;
 use fairlead_kernel::{SessionId, Time, session};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// The name of the queue that a request is about.
 fn queue_of(request: &Request) -> Option<&str> {
@@ -39,9 +38,13 @@ fn queue_of(request: &Request) -> Option<&str> {
     }
 }
 
+pub(super) fn names_queue(request: &Request) -> bool {
+    queue_of(request).is_some()
+}
+
 /// Whether a request must not overtake earlier publishes: it changes where they go, or looks at a queue.
 pub(super) fn follows_publishes(request: &Request) -> bool {
-    queue_of(request).is_some()
+    names_queue(request)
         || matches!(
             request,
             Request::Bind(_) | Request::Unbind(_) | Request::DeleteExchange { .. } | Request::Commit { .. }
@@ -60,7 +63,7 @@ pub(super) fn declares_exclusive(request: &Request) -> Option<bool> {
 
 impl Client {
     pub(super) fn dispatch(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
-        if queue_of(&asked.request).is_some() {
+        if names_queue(&asked.request) {
             return self.dispatch_by_queue(connection, asked, now);
         }
         if connection.caller().role().is_forwarded() {
@@ -114,7 +117,7 @@ impl Client {
 
     fn dispatch_by_queue(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
         let (proposals, nodes) = (&self.cluster.proposals, self.cluster.nodes.load());
-        let (index, waiter) = (proposals.index(), (Arc::clone(&self.mailbox), asked.until));
+        let (index, waiter) = (proposals.index(), self.waiter(&asked));
         let host = match connection.caller().opened_host() {
             Ok(host) => host,
             Err(refusal) => return asked.reply(Err(refusal)),
@@ -208,7 +211,7 @@ impl Client {
             (Request::Subscribe { consumer, .. }, false) => connection.subscriptions().forget(*consumer),
             (Request::Subscribe { consumer, .. }, true) => {
                 if let Some(consumer) = connection.subscriptions().get_mut(*consumer) {
-                    consumer.set_slot(self.mailbox.slot.lock().take().unwrap_or(Slot::REMOTE));
+                    consumer.set_slot(self.mailbox(&asked).slot.lock().take().unwrap_or(Slot::REMOTE));
                 }
             }
             (Request::Commit { .. }, true) => {
@@ -223,7 +226,7 @@ impl Client {
             let goes =
                 queue.map_or(self.cluster.settings.place.is_none(), |it| !outlives_restart(it.settings()));
             declares_exclusive(&asked.request)
-                .filter(|_| goes && nodes.has_majority() && !self.mailbox.is_broken())
+                .filter(|_| goes && nodes.has_majority() && !self.handle.is_broken())
         };
         match outcome {
             Outcome::Answered(_) => None,

@@ -51,7 +51,7 @@ impl Client {
     ) -> Result<(), Refusal> {
         let peer = self.visit(requester, node, session)?;
         // If the link ends now, a new guest must not commit the rest.
-        self.mailbox.hold(node, session);
+        self.handle.hold(node, session);
         for publish in publishes {
             peer.write(|writer| {
                 writer.publish(publish);
@@ -138,7 +138,7 @@ impl Client {
         node: Place,
     ) -> Result<(), Refusal> {
         let (peer, id) = (self.visit(requester, node, session)?, requester.caller.id());
-        self.mailbox.hold(node, session);
+        self.handle.hold(node, session);
         let xid = requester.sessions.open(session).branches().move_to(
             requester.caller.services().coordinator(),
             node,

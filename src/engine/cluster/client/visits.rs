@@ -1,6 +1,8 @@
 //! The forwarding state of a connection. A forwarded connection is opened on another node with the first
 //! request for that node.
 
+use super::handle::Recipient;
+use super::mailbox::{Mailbox, Outcome};
 use super::requests::declares_exclusive;
 use super::{Asked, Client};
 use crate::cluster::link::peer::Peer;
@@ -10,13 +12,21 @@ use crate::session::{Caller, Connection, Requester, Session};
 use fairlead_kernel::branch::BranchStep;
 use fairlead_kernel::session::{Request, SessionEnd};
 use fairlead_kernel::{ConnectionId, Refusal, SessionId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The link to a guest, and the sessions that it knows.
 pub(super) struct Visit {
     pub(super) peer: Arc<Peer>,
     sessions: BTreeSet<SessionId>,
+    /// Requests that are sent when the guest has answered the previous one.
+    queued: VecDeque<(ToGuest, Recipient)>,
+}
+
+impl Drop for Visit {
+    fn drop(&mut self) {
+        self.queued.iter().for_each(|(_, recipient)| recipient.mailbox.put(Outcome::Lost));
+    }
 }
 
 /// Whether a request may leave something with a guest that the client counts on.
@@ -41,21 +51,21 @@ impl Client {
         let (id, nodes) = (requester.caller.id(), self.cluster.nodes.load());
         let mut state = self.state.lock();
         if let Some(visit) = state.visits.get(&node).filter(|visit| visit.peer.is_closed()) {
-            self.mailbox.lose(node, &visit.peer.away());
+            self.handle.lose(node, &visit.peer.away());
             state.visits.remove(&node);
         }
         // A new guest would take settlements of the old one's deliveries for its own.
-        if self.mailbox.is_broken() {
+        if self.handle.is_broken() {
             return Err(nodes.away(node));
         }
         let visit = match state.visits.entry(node) {
             std::collections::btree_map::Entry::Occupied(visit) => visit.into_mut(),
             std::collections::btree_map::Entry::Vacant(free) => {
                 let (peer, host) = (nodes.peer(node)?, Arc::clone(requester.caller.opened_host()?.name()));
-                peer.add_client(id, &self.mailbox);
+                peer.add_client(id, &self.handle);
                 let restricted = !requester.caller.has_all_rights();
                 peer.send(Record::Open { connection: id, host, actor: requester.caller.actor(), restricted });
-                free.insert(Visit { peer, sessions: BTreeSet::new() })
+                free.insert(Visit { peer, sessions: BTreeSet::new(), queued: VecDeque::new() })
             }
         };
         if visit.sessions.insert(session) {
@@ -77,16 +87,40 @@ impl Client {
         direct: bool,
     ) {
         let (session, request) = (asked.session, asked.request.clone());
-        let peer = self.visit(&connection.requester(), node, session);
-        if peer.is_ok() && holds(&request) {
-            self.mailbox.hold(node, session);
+        let recipient = Recipient { mailbox: self.mailbox(asked), is_direct: direct };
+        if self.visit(&connection.requester(), node, session).is_err() {
+            return recipient.mailbox.put(Outcome::Lost);
         }
-        self.mailbox.expect(node, direct);
-        if !peer.is_ok_and(|peer| {
-            peer.send(Record::ToGuest(connection.id(), ToGuest::Request { session, request, create }))
-        }) {
-            self.mailbox.lose(node, &self.cluster.nodes.load().away(node));
+        if holds(&request) {
+            self.handle.hold(node, session);
         }
+        if let Some(visit) = self.state.lock().visits.get_mut(&node) {
+            visit.queued.push_back((ToGuest::Request { session, request, create }, recipient));
+        }
+        self.send_queued_requests(connection.id());
+    }
+
+    /// Sends the next request to each guest that has answered the previous one.
+    pub(super) fn send_queued_requests(&self, connection: ConnectionId) {
+        for (place, visit) in &mut self.state.lock().visits {
+            while let Some((request, recipient)) =
+                visit.queued.pop_front_if(|_| !self.handle.awaits_response(*place))
+            {
+                self.handle.expect(*place, recipient);
+                if !visit.peer.send(Record::ToGuest(connection, request)) {
+                    self.handle.lose(*place, &visit.peer.away());
+                }
+            }
+        }
+    }
+
+    /// Ends the wait for a forwarded request, whether or not it was sent.
+    pub(super) fn abandon_request(&self, mailbox: &Arc<Mailbox>) {
+        for visit in self.state.lock().visits.values_mut() {
+            visit.queued.retain(|(_, recipient)| !Arc::ptr_eq(&recipient.mailbox, mailbox));
+        }
+        self.handle.abandon(mailbox);
+        mailbox.put(Outcome::Lost);
     }
 
     /// Send a request without an answer to a guest that exists.
@@ -121,7 +155,7 @@ impl Client {
 
     /// Note that a session has ended on a node.
     pub(super) fn end_visit_of(&self, node: Place, session: SessionId) {
-        self.mailbox.let_go(node, session);
+        self.handle.let_go(node, session);
         let mut state = self.state.lock();
         state.branches.remove(&session);
         state.visits.get_mut(&node).map(|visit| visit.sessions.remove(&session));
@@ -131,10 +165,10 @@ impl Client {
     pub(crate) fn end_visits(&self, caller: &Caller, end: SessionEnd) {
         let end = caller.effective_end(end);
         let mut state = self.state.lock();
-        for (node, Visit { peer, .. }) in std::mem::take(&mut state.visits) {
+        for (node, Visit { peer, .. }) in &std::mem::take(&mut state.visits) {
             peer.remove_client(caller.id());
             peer.send(Record::ToGuest(caller.id(), ToGuest::End(end)));
-            self.mailbox.lose(node, &peer.away());
+            self.handle.lose(*node, &peer.away());
         }
         state.published_to.values().for_each(|peer| peer.remove_client(caller.id()));
     }

@@ -159,7 +159,7 @@ impl Link for OpenLink {
         let now = services.clock().now();
         serving.end(now);
         cluster.conclude(services, state.unconfirmed.into_values().collect(), Fate::Unknown(end), now);
-        state.clients.values().for_each(|mailbox| mailbox.lose(peer.place, &peer.away()));
+        state.clients.values().for_each(|client| client.lose(peer.place, &peer.away()));
         state.pings.iter().for_each(|mailbox| mailbox.put(Outcome::Lost));
         state.paused.into_values().for_each(Waker::wake);
     }

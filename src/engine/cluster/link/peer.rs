@@ -6,6 +6,7 @@ use super::frames::Frames;
 use super::wire::Alarm;
 use super::wire::{Record, Writer};
 use crate::cluster::addresses::LinkAddresses;
+use crate::cluster::client::handle::ClientHandle;
 use crate::cluster::client::mailbox::Mailbox;
 use crate::cluster::client::publish::Confirm;
 use crate::cluster::departures::Departure;
@@ -63,7 +64,7 @@ pub(in crate::cluster) struct PeerState {
     pub(in crate::cluster) unconfirmed: BTreeMap<u64, Unconfirmed>,
     pub(in crate::cluster) calls: BTreeMap<u64, oneshot::Sender<Result<Returned, Refusal>>>,
     /// This node's connections that have a guest there.
-    pub(in crate::cluster) clients: BTreeMap<ConnectionId, Arc<Mailbox>>,
+    pub(in crate::cluster) clients: BTreeMap<ConnectionId, Arc<ClientHandle>>,
     /// Connections that are not read until there is room.
     pub(in crate::cluster) paused: BTreeMap<ConnectionId, Waker>,
     /// Guests of the peer's clients that have something to send.
@@ -195,9 +196,9 @@ impl Peer {
         async { returned.await.unwrap_or(Err(away)) }
     }
 
-    /// Have what a connection's guest says put into its mailbox.
-    pub(crate) fn add_client(&self, connection: ConnectionId, mailbox: &Arc<Mailbox>) {
-        self.with(|state| state.clients.insert(connection, Arc::clone(mailbox)));
+    /// Passes the responses of a connection's guest to this handle.
+    pub(crate) fn add_client(&self, connection: ConnectionId, client: &Arc<ClientHandle>) {
+        self.with(|state| state.clients.insert(connection, Arc::clone(client)));
     }
 
     pub(crate) fn remove_client(&self, connection: ConnectionId) {

@@ -4,7 +4,8 @@ use super::Fate;
 use super::peer::Peer;
 use super::wire::{FromGuest, Reader, Record, unreadable};
 use crate::cluster::Cluster;
-use crate::cluster::client::mailbox::{Mailbox, Outcome};
+use crate::cluster::client::handle::ClientHandle;
+use crate::cluster::client::mailbox::Outcome;
 use crate::queue::KEEP;
 use crate::services::Services;
 use fairlead_cluster_api::Unreadable;
@@ -49,8 +50,8 @@ impl Responses<'_> {
             }
             Record::FromGuest(connection, message) => {
                 // The guest of a connection that has ended returns these deliveries itself.
-                if let Some(mailbox) = peer.with(|state| state.clients.get(&connection).cloned()).flatten() {
-                    self.tell_client(&mailbox, message, messages, now)?;
+                if let Some(client) = peer.with(|state| state.clients.get(&connection).cloned()).flatten() {
+                    self.tell_client(&client, message, messages, now)?;
                 }
             }
             Record::Return(number, result) => {
@@ -64,16 +65,16 @@ impl Responses<'_> {
 
     fn tell_client(
         &mut self,
-        mailbox: &Mailbox,
+        client: &ClientHandle,
         message: FromGuest,
         mut messages: Reader<'_>,
-
         now: Time,
     ) -> Result<(), Unreadable> {
+        let place = self.peer.place;
         match message {
-            FromGuest::Reply(session, answer) => mailbox.answer(session, answer),
-            FromGuest::Attached(slot) => *mailbox.slot.lock() = Some(slot),
-            FromGuest::Again => mailbox.put(Outcome::Again),
+            FromGuest::Reply(session, answer) => client.answer(place, session, answer),
+            FromGuest::Attached(slot) => client.set_slot(place, slot),
+            FromGuest::Again => client.conclude(place, Outcome::Again),
             FromGuest::Deliveries(run) => {
                 let batch = &mut *self.arrived;
                 batch.clear(KEEP);
@@ -85,15 +86,15 @@ impl Responses<'_> {
                     cost -= u64::from(share);
                     messages.delivery(&run, now, |delivery| batch.push_remote(delivery, share))?;
                 }
-                mailbox.deliver(batch, run.consumer.is_none());
+                client.deliver(place, batch, run.consumer.is_none());
             }
             FromGuest::Returned(session) => {
-                mailbox.tell(Event::Returned { session, message: messages.message()?.view().to_shared() });
+                client.tell(Event::Returned { session, message: messages.message()?.view().to_shared() });
             }
             FromGuest::Cancelled(session, consumer) => {
-                mailbox.tell(Event::ConsumerCancelled { session, consumer })
+                client.tell(Event::ConsumerCancelled { session, consumer })
             }
-            FromGuest::Failed(why) => mailbox.lose(self.peer.place, &why),
+            FromGuest::Failed(why) => client.lose(place, &why),
         }
         Ok(())
     }
