@@ -8,6 +8,8 @@ use crate::{MAX_NODES, NodeId};
 
 /// The first format with `Report` messages and attested log positions.
 pub const WITH_REPORTS: u32 = 2;
+/// The first format with queue groups and journal positions.
+pub const WITH_GROUPS: u32 = 3;
 
 /// The oldest and the newest format that this node accepts in a handshake.
 pub fn offered(shared: &Shared, state: &State) -> (u32, u32) {

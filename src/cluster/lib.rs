@@ -10,12 +10,14 @@
 //! - `rollback`: detects a node that runs on an old copy of its data directory.
 //! - `driver`, `lease`: heartbeats and leases.
 //! - `log`: proposes and applies Raft log entries.
-//! - `net`: handshakes and control connections.
+//! - `groups`: connects the replicas of queue groups to the other nodes.
+//! - `net`: handshakes, and control, log and snapshot connections.
 //! - `link`: the frames of the application.
 
 mod driver;
 mod format;
 mod founding;
+mod groups;
 mod lease;
 mod link;
 mod log;

@@ -5,11 +5,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fairlead_consensus::codec::Codec;
-use fairlead_consensus::{Group, GroupOptions, Scope, Store};
+use fairlead_consensus::{Group, GroupOptions, Replicas, Scope, Store};
 use fairlead_journal::{Keeper, Writer};
 use parking_lot::Mutex;
 
 use crate::founding::{self, Charter, Identity};
+use crate::groups::{self, GroupPeers};
 use crate::log::host::LogHost;
 use crate::log::{forget, leader, proposer};
 use crate::net::messages::Request;
@@ -63,7 +64,7 @@ pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
     if let Some(charter) = &charter {
         adopt(&mut state, charter);
     }
-    let shared = Arc::new(Shared {
+    let shared = Arc::new_cyclic(|shared| Shared {
         options,
         id,
         process: u64::from(opened.epoch) << 32 | runtime.random() >> 32,
@@ -72,11 +73,13 @@ pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
         scope: Arc::clone(&scope),
         store: opened.store,
         group: Default::default(),
+        replicas: Replicas::new(Arc::clone(&scope), Arc::new(GroupPeers(shared.clone()))),
         turn: Mutex::new(application),
         state: Mutex::new(state),
         changed: Default::default(),
         published: Default::default(),
     });
+    shared.turn.lock().set_replication(Arc::clone(&shared.replicas) as _);
     let node = Node(Arc::clone(&shared));
     scope.spawn(driver::tick(Arc::clone(&shared)));
     scope.spawn(async move {
@@ -119,6 +122,7 @@ async fn take_part(shared: &Arc<Shared>, charter: Option<Charter>) -> Result<(),
         scope.spawn(net::accept::run(Arc::clone(shared)));
     }
     scope.spawn(driver::run(Arc::clone(shared)));
+    scope.spawn(groups::watch_peers(Arc::clone(shared)));
     scope.spawn(rollback::track_durable(Arc::clone(shared)));
     scope.spawn(rollback::stop_if_old_copy(Arc::clone(shared)));
     scope.spawn(proposer::run(Arc::clone(shared), group.clone()));

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use fairlead_consensus::{Group, Members, Runtime, Scope, Store, View};
+use fairlead_consensus::{Group, Members, Replicas, Runtime, Scope, Store, View};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
@@ -19,6 +19,7 @@ use crate::link::{LinkHandle, Traffic};
 use crate::log::proposer::Proposal;
 use crate::log::roster::{Command, Contact, Member, Roster};
 use crate::net::conversation::Outgoing;
+use crate::net::lanes::Caller;
 use crate::net::messages::{Heartbeat, Report};
 use crate::rollback::OwnLog;
 use crate::{Application, CommitTimes, NodeId, Options, RunId, Transport};
@@ -36,6 +37,7 @@ pub struct Shared {
     pub scope: Arc<Scope>,
     pub store: Arc<Store>,
     pub group: OnceLock<Group>,
+    pub replicas: Arc<Replicas>,
     /// Who holds this has the turn to call the application.
     pub turn: Mutex<Arc<dyn Application>>,
     pub state: Mutex<State>,
@@ -132,6 +134,8 @@ pub struct Process {
     /// The open control connections that it has dialled.
     pub calls: usize,
     pub connection: Option<mpsc::Sender<Outgoing>>,
+    /// The connection for the log entries of queue groups. It is dialled when it is first needed.
+    pub log_connection: Option<Caller>,
     pub heard: Option<Duration>,
     pub heartbeat: Heartbeat,
     /// The last heartbeat that was sent over the connection.

@@ -7,14 +7,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
-use openraft::{ChangeMembers, Config, EmptyNode, LogIdOptionExt, Raft, ServerState, SnapshotPolicy};
+use openraft::{ChangeMembers, Config, EmptyNode, LogIdOptionExt, ServerState, SnapshotPolicy};
 use tokio::sync::{RwLock, oneshot};
 
 use crate::codec::Codec;
+use crate::raft::either::{self, Raft};
 use crate::raft::network::{Network, Request};
 use crate::raft::storage::{Log, Machine};
 use crate::raft::types::{
-    Data, Entry, Membership, Payload, Snapshot, SnapshotMeta, Types, Vote, log_id, members_of,
+    Data, Entry, Membership, Payload, Snapshot, SnapshotMeta, Vote, log_id, members_of,
 };
 use crate::store::Update;
 use crate::{Boxed, Error, Store};
@@ -108,7 +109,7 @@ pub struct GroupOptions {
 /// One node's part in a group. It runs until the scope of its store stops.
 #[derive(Clone)]
 pub struct Group {
-    raft: Raft<Types, Machine>,
+    raft: Raft,
     store: Arc<Store>,
     /// Nothing else is taken from a leader while a snapshot is installed. openraft can panic if it gets to apply
     /// entries that a waiting snapshot has purged already.
@@ -138,6 +139,21 @@ fn config(options: &GroupOptions) -> Result<Config, Error> {
     config.validate().map_err(refused)
 }
 
+/// The next change towards these members: add learners, then change the voters, then remove learners.
+pub(crate) fn membership_step(
+    from: &Members,
+    voters: BTreeSet<u64>,
+    nodes: &BTreeSet<u64>,
+) -> ChangeMembers<u64, EmptyNode> {
+    if !nodes.is_subset(&from.nodes) {
+        ChangeMembers::AddNodes(nodes.iter().map(|node| (*node, EmptyNode {})).collect())
+    } else if from.voters != std::slice::from_ref(&voters) {
+        ChangeMembers::ReplaceAllVoters(voters)
+    } else {
+        ChangeMembers::RemoveNodes(&from.nodes - nodes)
+    }
+}
+
 impl Group {
     /// Give the host the snapshot and the entries that are known to be committed, and take part.
     pub fn start(
@@ -158,7 +174,9 @@ impl Group {
                 store: Arc::clone(&store),
                 applied: SnapshotMeta::default(),
             };
-            let (network, log) = (Network(Arc::clone(&host)), Log(Arc::clone(&store)));
+            let network = either::Network::Metadata(Network(Arc::clone(&host)));
+            let log = either::Log::Metadata(Log(Arc::clone(&store)));
+            let machine = either::Machine::Metadata(machine);
             let raft = Raft::new(options.id, config, network, log, machine).await.map_err(refused)?;
             let group = Self { raft, store, installing: Arc::default() };
             group.in_background(|group| async move {
@@ -257,13 +275,7 @@ impl Group {
         voters: BTreeSet<u64>,
         nodes: &BTreeSet<u64>,
     ) -> Boxed<Result<(), Error>> {
-        let change = if !nodes.is_subset(&from.nodes) {
-            ChangeMembers::AddNodes(nodes.iter().map(|node| (*node, EmptyNode {})).collect())
-        } else if from.voters != std::slice::from_ref(&voters) {
-            ChangeMembers::ReplaceAllVoters(voters)
-        } else {
-            ChangeMembers::RemoveNodes(&from.nodes - nodes)
-        };
+        let change = membership_step(from, voters, nodes);
         self.in_scope(|group| async move {
             group.raft.change_membership(change, true).await.map(drop).map_err(refused)
         })

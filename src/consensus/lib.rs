@@ -2,12 +2,13 @@
 //!
 //! This is the only crate that knows openraft. Its interface is not generic, so openraft is compiled once. A
 //! [`Group`] keeps its log in a [`Store`], runs its tasks in a [`Scope`], and asks its [`Host`] to apply
-//! entries and to carry messages.
+//! entries and to carry messages. [`Replicas`] runs the groups that store queues, whose logs the engine keeps.
 
 pub mod codec;
 mod group;
 mod ids;
 mod raft;
+mod replica;
 mod runtime;
 mod scope;
 mod store;
@@ -15,6 +16,7 @@ mod store;
 mod tests;
 
 pub use group::{Group, GroupOptions, Host, Members, View};
+pub use replica::{Connection, Lane, MAX_GROUP_MESSAGE, Peers, Replicas, Sender, Session};
 pub use runtime::{Boxed, Runtime, TokioRuntime, unless};
 pub use scope::{Fatal, Scope};
 pub use store::{Opened, Store, journal_options};

@@ -72,6 +72,11 @@ impl Runtime for TokioRuntime {
     }
 
     fn sleep_until(&self, deadline: Duration) -> Boxed<()> {
+        // openraft sleeps for a microsecond to batch completed writes. tokio would round that up to a millisecond,
+        // which is longer than a whole commit.
+        if deadline <= self.now() + Duration::from_micros(1) {
+            return Box::pin(std::future::ready(()));
+        }
         let _entered = self.handle.enter();
         match self.began.checked_add(deadline) {
             Some(deadline) => Box::pin(tokio::time::sleep_until(deadline)),

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use futures::FutureExt;
 use futures::future::{AbortHandle, abortable};
@@ -30,6 +30,7 @@ pub struct Scope {
 #[derive(Default)]
 struct Tasks {
     running: BTreeMap<u64, AbortHandle>,
+    children: Vec<Weak<Scope>>,
     last: u64,
     stopped: bool,
 }
@@ -47,6 +48,17 @@ impl Scope {
     /// A scope without tasks.
     pub fn new(runtime: Arc<dyn Runtime>, fatal: Fatal) -> Arc<Self> {
         Arc::new(Self { runtime, fatal, tasks: Mutex::default() })
+    }
+
+    /// A scope that can be stopped alone. It also stops with this scope, and its failure is a failure of this scope.
+    pub(crate) fn child(self: &Arc<Self>) -> Arc<Self> {
+        let parent = Arc::clone(self);
+        let child = Self::new(Arc::clone(&self.runtime), Arc::new(move |reason| parent.fail(reason)));
+        let mut tasks = self.tasks.lock();
+        child.tasks.lock().stopped = tasks.stopped;
+        tasks.children.retain(|child| child.strong_count() > 0);
+        tasks.children.push(Arc::downgrade(&child));
+        child
     }
 
     /// Run a task until it ends, is aborted, or the scope stops.
@@ -78,6 +90,10 @@ impl Scope {
     /// End all tasks. False if that was done before.
     pub fn stop(&self) -> bool {
         let tasks = std::mem::replace(&mut *self.tasks.lock(), Tasks { stopped: true, ..Tasks::default() });
+        // The children stop first, so that they do not mistake the end of other tasks for a failure.
+        for child in tasks.children.iter().filter_map(Weak::upgrade) {
+            child.stop();
+        }
         tasks.running.values().for_each(AbortHandle::abort);
         !tasks.stopped
     }

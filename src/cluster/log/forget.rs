@@ -30,6 +30,9 @@ async fn remove(shared: &Shared, name: &str, lost: bool) -> Result<(), Error> {
         |state: &State| state.peers.iter().all(|(id, peer)| state.sees(*id) || peer.problem.is_some());
     shared.runtime.within(LEASE, shared.until(tried)).await;
     let forced = decide(shared, &mut shared.lock(), node, name, lost)?;
+    if !lost {
+        shared.turn.lock().check_removal(node).map_err(Error::Refused)?;
+    }
     if let Some((term, nodes)) = forced {
         let entry = nodes.iter().map(|node| Command::Forget { node: *node }).collect::<Vec<_>>().encode();
         let nodes = nodes.iter().map(|node| node.0).collect();

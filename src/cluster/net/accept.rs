@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use fairlead_consensus::unless;
+use fairlead_consensus::{Lane, unless};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::conversation::Conversation;
 use super::handshake::{self, Purpose, TIME_LIMIT};
-use super::{Failure, printable};
+use super::{Failure, lanes, printable};
 use crate::state::Shared;
 use crate::{Incoming, MAX_NODES, link};
 
@@ -55,12 +55,17 @@ async fn serve(
         ))),
     };
     let failure = match greeted {
-        Ok((stream, hello, _place)) if hello.purpose == Purpose::Link => shared
-            .runtime
-            .within(TIME_LIMIT, link::accept(&shared, stream, &hello))
-            .await
-            .and_then(Result::err),
-        Ok((stream, hello, _place)) => Some(Conversation::new(&shared, stream, &hello, None).run().await),
+        Ok((stream, hello, _place)) => match hello.purpose {
+            Purpose::Link => {
+                let accepting = link::accept(&shared, stream, &hello);
+                shared.runtime.within(TIME_LIMIT, accepting).await.and_then(Result::err)
+            }
+            Purpose::Log => Some(lanes::serve(&shared, stream, &hello, Lane::Log).await),
+            Purpose::Snapshot => Some(lanes::serve(&shared, stream, &hello, Lane::Snapshot).await),
+            Purpose::Introduction | Purpose::Control | Purpose::Bulk => {
+                Some(Conversation::new(&shared, stream, &hello, None).run().await)
+            }
+        },
         Err(failure) => Some(failure),
     };
     if let Some(Failure::Rejected(reason)) = failure {

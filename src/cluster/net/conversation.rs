@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use fairlead_consensus::codec::Codec;
-use fairlead_consensus::{Boxed, Error, unless};
+use fairlead_consensus::{Boxed, Error, Lane, Sender, unless};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::io::AsyncWrite;
@@ -21,10 +21,13 @@ use super::messages::{Heartbeat, Message, Reply, Report, Request};
 use super::{Failure, KEEP_ALIVE, MAX_SILENT_PERIODS, printable};
 use crate::log::roster::Command;
 use crate::state::{Peer, Shared};
-use crate::{RunId, Stream, founding};
+use crate::{RunId, Stream, founding, groups};
 
 /// The most requests that wait to be sent, or to be answered.
 pub const MAX_REQUESTS: usize = 64;
+/// The most requests of queue groups that wait to be answered. They do not count towards `MAX_REQUESTS`, so that a
+/// hanging disk of the engine cannot block the metadata group.
+const MAX_GROUP_REQUESTS: usize = 1024;
 const MAX_MESSAGE: usize = 128 << 10;
 /// This bounds a snapshot, and a change.
 const MAX_BULK_MESSAGE: usize = 1 << 30;
@@ -47,6 +50,7 @@ pub struct Conversation<'a> {
     last_request: u64,
     asked: BTreeMap<u64, oneshot::Sender<Reply>>,
     answering: FuturesUnordered<Boxed<(u64, Result<Reply, Error>)>>,
+    answering_groups: FuturesUnordered<Boxed<(u64, Bytes)>>,
     timer: Boxed<()>,
     heard: bool,
     silent_periods: u32,
@@ -87,6 +91,7 @@ impl<'a> Conversation<'a> {
             last_request: 0,
             asked: BTreeMap::new(),
             answering: FuturesUnordered::new(),
+            answering_groups: FuturesUnordered::new(),
             timer: shared.runtime.sleep(KEEP_ALIVE),
             heard: false,
             silent_periods: 0,
@@ -130,6 +135,9 @@ impl<'a> Conversation<'a> {
                 Err(error @ Error::Malformed(_)) => return Err(error.into()),
                 reply => self.put(&Message::Reply(id, reply.unwrap_or(Reply::Failed))),
             }
+        }
+        while let Poll::Ready(Some((id, reply))) = self.answering_groups.poll_next_unpin(context) {
+            self.put(&Message::Reply(id, Reply::Raft(reply)));
         }
         while self.timer.as_mut().poll(context).is_ready() {
             self.timer = self.shared.runtime.sleep(KEEP_ALIVE);
@@ -241,7 +249,7 @@ impl<'a> Conversation<'a> {
         let room = match peer.purpose {
             Purpose::Control => MAX_REQUESTS,
             Purpose::Bulk => 1,
-            Purpose::Introduction | Purpose::Link => 0,
+            Purpose::Introduction | Purpose::Link | Purpose::Log | Purpose::Snapshot => 0,
         };
         match (request, shared.group.get().filter(|_| self.answering.len() < room)) {
             (Request::Introduce(names), _) => {
@@ -254,6 +262,16 @@ impl<'a> Conversation<'a> {
             (Request::Goodbye, _) => {
                 self.change_peer(|peer| (peer.process.said_goodbye, peer.process.heard) = (true, None));
                 return Ok(Some(Reply::Done));
+            }
+            (Request::Group(request), _) => {
+                let has_room =
+                    peer.purpose == Purpose::Control && self.answering_groups.len() < MAX_GROUP_REQUESTS;
+                if !has_room || !groups::may_talk_to(&shared.lock(), peer.id) {
+                    return Ok(Some(Reply::Failed));
+                }
+                let sender = Sender { node: peer.id, process: peer.process };
+                let reply = shared.replicas.session(sender, Lane::Control).answer(request)?;
+                self.answering_groups.push(Box::pin(async move { (id, reply.await) }));
             }
             (Request::Raft(_) | Request::Propose(_), None) => return Ok(Some(Reply::Failed)),
             (Request::Raft(request), Some(group)) => {

@@ -95,6 +95,11 @@ pub async fn call(shared: &Arc<Shared>, node: NodeId, request: Request) -> Optio
         let (stream, hello) = connect(shared, node, Purpose::Bulk).await.ok()?;
         return conversation::call_once(shared, stream, &hello, request).await;
     }
+    call_on(connection, request).await
+}
+
+/// Sends a short request on a control connection. There is no reply if the connection breaks.
+pub async fn call_on(connection: mpsc::Sender<Outgoing>, request: Request) -> Option<Reply> {
     let (sender, reply) = oneshot::channel();
     connection.send(Outgoing::Request(request, sender)).await.ok()?;
     drop(connection);

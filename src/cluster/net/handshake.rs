@@ -33,6 +33,10 @@ pub enum Purpose {
     /// One long request.
     Bulk,
     Link,
+    /// The log entries of queue groups. Format 3.
+    Log,
+    /// One snapshot of a queue group. Format 3.
+    Snapshot,
 }
 
 /// Later formats may add fields at the end.
@@ -61,7 +65,7 @@ pub enum Verdict {
     Forgotten,
 }
 
-codec!(enum Purpose { 0 => Introduction, 1 => Control, 2 => Bulk, 3 => Link });
+codec!(enum Purpose { 0 => Introduction, 1 => Control, 2 => Bulk, 3 => Link, 4 => Log, 5 => Snapshot });
 
 codec!(enum Verdict { 0 => Accepted, 1 => Refused(reason), 2 => NotYet, 3 => Forgotten });
 

@@ -47,6 +47,8 @@ pub enum Request {
     Raft(Bytes),
     Propose(Bytes),
     Goodbye,
+    /// A request to a replica of a queue group, which is answered with `Reply::Raft`. Format 3.
+    Group(Bytes),
 }
 
 pub enum Reply {
@@ -66,7 +68,7 @@ pub enum Reply {
 codec!(enum Message { 0 => Alive, 1 => Heartbeat(heartbeat), 2 => Request(id, request), 3 => Reply(id, reply), 4 => Report(report) });
 codec!(struct Report { durable, unheard });
 codec!(struct Heartbeat { sent, applied, cleared, known, grant, term, first_term, last_entry, leaderless });
-codec!(enum Request { 0 => Introduce(names), 1 => Raft(request), 2 => Propose(entry), 3 => Goodbye });
+codec!(enum Request { 0 => Introduce(names), 1 => Raft(request), 2 => Propose(entry), 3 => Goodbye, 4 => Group(request) });
 codec!(enum Reply {
     0 => Failed,
     1 => Done,

@@ -1,13 +1,15 @@
 //! Handshakes and control connections.
 //!
 //! Each node dials every other one for its own heartbeats and requests. A long request gets a connection of its own,
-//! and so does a link.
+//! and so do a link, the log entries of queue groups, and each snapshot of such a group.
 
 pub mod accept;
 pub mod conversation;
 pub mod dial;
+mod frames;
 pub mod handshake;
 pub mod input;
+pub mod lanes;
 pub mod messages;
 
 use std::io;

@@ -3,7 +3,7 @@
 use std::hash::Hasher;
 use std::time::Duration;
 
-use super::world::{World, paused};
+use super::world::{World, paused, seeds};
 use crate::Status;
 
 /// Try to forget the node that has lost its disk, but not the one that follows it.
@@ -69,16 +69,13 @@ async fn faults(seed: u64) -> Vec<Status> {
     statuses
 }
 
-/// `CLUSTER_SEEDS=100..200` runs other seeds.
 #[test]
 fn random_faults_break_no_promise_and_a_seed_repeats() {
     let run = |seed| {
         println!("seed {seed}");
         paused(faults(seed))
     };
-    let seeds = std::env::var("CLUSTER_SEEDS").unwrap_or("1..3".into());
-    let (first, end) =
-        seeds.split_once("..").map(|(first, end)| (first.parse().unwrap(), end.parse().unwrap())).unwrap();
-    assert_eq!(run(first), run(first));
-    (first + 1..end).for_each(|seed| drop(run(seed)));
+    let seeds = seeds();
+    assert_eq!(run(seeds.start), run(seeds.start));
+    seeds.skip(1).for_each(|seed| drop(run(seed)));
 }

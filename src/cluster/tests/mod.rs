@@ -4,6 +4,7 @@ mod agreement;
 mod bad_input;
 mod faults;
 mod formats;
+mod groups;
 mod links;
 mod members;
 mod toy;

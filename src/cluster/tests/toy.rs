@@ -8,6 +8,7 @@ use bytes::Bytes;
 use fairlead_consensus::codec::Codec;
 use parking_lot::Mutex;
 
+use crate::replication::Replication;
 use crate::{Agreed, AgreedLog, Application, Link, LinkEnd, RunId, Unreadable};
 
 /// A change or a frame that the toy does not understand.
@@ -27,6 +28,7 @@ pub struct Memory {
     pub known: u64,
     pub run: RunId,
     pub log: Option<Arc<dyn AgreedLog>>,
+    pub replication: Option<Arc<dyn Replication>>,
     proposed: u64,
     pub links: Vec<End>,
 }
@@ -77,6 +79,10 @@ impl Memory {
 }
 
 impl Application for Toy {
+    fn set_replication(&self, replication: Arc<dyn Replication>) {
+        self.0.lock().replication = Some(replication);
+    }
+
     fn apply(&self, index: u64, agreed: Agreed<'_>) -> Result<(), Unreadable> {
         let mut memory = self.0.lock();
         match agreed {

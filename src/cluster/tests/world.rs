@@ -289,6 +289,12 @@ impl World {
     }
 }
 
+/// The seeds of the tests with random faults. `CLUSTER_SEEDS=100..200` chooses others.
+pub fn seeds() -> std::ops::Range<u64> {
+    let seeds = std::env::var("CLUSTER_SEEDS").unwrap_or("1..3".into());
+    seeds.split_once("..").map(|(first, end)| first.parse().unwrap()..end.parse().unwrap()).unwrap()
+}
+
 /// Run on a runtime of its own, whose tasks are dropped afterwards.
 pub fn paused<T>(work: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread()

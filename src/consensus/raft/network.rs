@@ -28,14 +28,7 @@ impl Request {
     /// Refuse what openraft takes for granted, and would panic over.
     pub fn check(&self) -> Result<(), Error> {
         let sound = match self {
-            Self::Append(AppendEntriesRequest { vote, prev_log_id, entries, .. }) => {
-                let ids = || entries.iter().map(|entry| entry.log_id);
-                let all = || prev_log_id.iter().copied().chain(ids());
-                vote.committed
-                    && all().all(|id| id.index < 1 << 62 && id.leader_id.term <= vote.leader_id.term)
-                    && all().is_sorted()
-                    && ids().zip(prev_log_id.next_index()..).all(|(id, index)| id.index == index)
-            }
+            Self::Append(request) => is_consistent(request),
             Self::Vote(request) | Self::PreVote(request) => !request.vote.committed,
             Self::Snapshot(vote, meta, _) => vote.committed && meta.last_log_id.is_some(),
         };
@@ -43,6 +36,17 @@ impl Request {
             .then_some(())
             .ok_or_else(|| Error::Malformed("the vote and the entries of a request are inconsistent".into()))
     }
+}
+
+/// Whether the request comes from a leader, and its entries follow each other within that leader's term.
+pub fn is_consistent(request: &AppendEntriesRequest<Types>) -> bool {
+    let AppendEntriesRequest { vote, prev_log_id, entries, .. } = request;
+    let ids = || entries.iter().map(|entry| entry.log_id);
+    let all = || prev_log_id.iter().copied().chain(ids());
+    vote.committed
+        && all().all(|id| id.index < 1 << 62 && id.leader_id.term <= vote.leader_id.term)
+        && all().is_sorted()
+        && ids().zip(prev_log_id.next_index()..).all(|(id, index)| id.index == index)
 }
 
 pub struct Network(pub Arc<dyn Host>);
@@ -60,7 +64,7 @@ pub struct Client {
     target: u64,
 }
 
-fn no_answer() -> Unreachable<Types> {
+pub fn no_answer() -> Unreachable<Types> {
     Unreachable::new(&Error::Refused("no response".into()))
 }
 
@@ -71,7 +75,7 @@ impl Client {
     }
 }
 
-type Answer<T> = Result<T, RPCError<Types>>;
+pub type Answer<T> = Result<T, RPCError<Types>>;
 
 impl RaftNetworkV2<Types> for Client {
     type SnapshotData = Bytes;

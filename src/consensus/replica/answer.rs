@@ -1,0 +1,139 @@
+//! Answers the appends, heartbeats, votes and leadership transfers of other replicas.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest};
+use tokio::sync::oneshot;
+
+use super::Sender;
+use super::instance::{Instance, LeaderContact, Local};
+use super::messages::{Reply, Request};
+use super::pipeline::WINDOW_BYTES;
+use crate::Boxed;
+use crate::raft::types::{Types, Vote, data_length};
+
+/// Limits on the appends that wait for this replica's disk. One leader stays well below them, but every new connection
+/// or leader begins with an empty window.
+const MAX_WAITING_BYTES: usize = 2 * WINDOW_BYTES;
+const MAX_WAITING_REQUESTS: usize = 1024;
+/// The sender of a request on the control lane has given up after this time.
+const CONTROL_WITHIN: Duration = Duration::from_millis(1500);
+
+/// The appends that openraft has been given and has not answered.
+#[derive(Default)]
+pub struct Intake {
+    requests: usize,
+    bytes: usize,
+    /// No append is accepted while a snapshot is being installed.
+    pub is_installing: bool,
+}
+
+/// Begins to answer a request. The work runs in the replica's scope, so that it ends when the replica stops.
+pub fn begin(instance: Arc<Instance>, sender: Sender, request: Request, reply_to: oneshot::Sender<Reply>) {
+    let scope = Arc::clone(&instance.local.scope);
+    match request {
+        Request::Append(request) => {
+            note_leader(&instance.local, sender, request.vote);
+            if let Some(reply) = submit(&instance, request) {
+                scope.spawn(async move { drop(reply_to.send(reply.await)) });
+            }
+        }
+        Request::Heartbeat(request) => {
+            note_leader(&instance.local, sender, request.vote);
+            scope.spawn(heartbeat(instance, request, reply_to));
+        }
+        request => {
+            scope.spawn(async move {
+                let reply =
+                    instance.local.runtime().within(CONTROL_WITHIN, election(&instance, request)).await;
+                drop(reply_to.send(reply.flatten().unwrap_or(Reply::Refused)));
+            });
+        }
+    }
+}
+
+async fn election(instance: &Instance, request: Request) -> Option<Reply> {
+    let raft = &instance.raft;
+    match request {
+        Request::Vote(request) => raft.vote(request).await.ok().map(Reply::Voted),
+        Request::PreVote(request) => raft.pre_vote(request).await.ok().map(Reply::Voted),
+        Request::Transfer { vote, to, last } => {
+            let request = TransferLeaderRequest::new(vote, to, last);
+            raft.handle_transfer_leader(request).await.ok()?.ok().map(|()| Reply::Done)
+        }
+        _ => None,
+    }
+}
+
+fn note_leader(local: &Local, sender: Sender, vote: Vote) {
+    let (term, time) = (vote.leader_id.term, local.runtime().now());
+    let mut state = local.state.lock();
+    if state.leader_contact.is_some_and(|contact| contact.term > term) {
+        return;
+    }
+    state.leader_contact = Some(LeaderContact { term, sender, time });
+    let is_news = state.view.leader.is_none() || state.view.term != term;
+    drop(state);
+    if is_news {
+        local.changed.notify_waiters();
+    }
+}
+
+/// openraft answers a heartbeat only when all earlier entries are on disk, so a long entry would cost the leader its
+/// lease. This answers as soon as openraft has accepted the leader's vote.
+async fn heartbeat(
+    instance: Arc<Instance>,
+    request: AppendEntriesRequest<Types>,
+    reply_to: oneshot::Sender<Reply>,
+) {
+    let vote = request.vote;
+    let Some(mut submitted) = submit(&instance, request) else {
+        if instance.metrics(|metrics| metrics.vote == vote) {
+            drop(reply_to.send(Reply::Done));
+        }
+        return;
+    };
+    // openraft handles this request after the heartbeat, so a conflict has been reported by then.
+    let current = instance.raft.with_raft_state(|state| *state.vote_ref());
+    let current = instance.local.runtime().within(CONTROL_WITHIN, current).await.and_then(Result::ok);
+    if let Some(reply) = (&mut submitted).now_or_never() {
+        return drop(reply_to.send(reply));
+    }
+    drop(reply_to.send(if current == Some(vote) { Reply::Done } else { Reply::Refused }));
+    submitted.await;
+}
+
+/// Gives an append to openraft before it returns, which keeps the order of the appends. Returns `None` if the replica
+/// cannot accept it now. The result must be awaited to its end.
+pub fn submit(instance: &Arc<Instance>, request: AppendEntriesRequest<Types>) -> Option<Boxed<Reply>> {
+    let bytes: usize = request.entries.iter().map(data_length).sum();
+    let mut intake = instance.intake.lock();
+    let is_full = intake.requests >= MAX_WAITING_REQUESTS || (bytes > 0 && intake.bytes >= MAX_WAITING_BYTES);
+    if intake.is_installing || is_full {
+        return None;
+    }
+    let appender = Arc::clone(instance);
+    let mut reply = instance.local.scope.enter(Box::pin(async move { append(&appender, request).await }));
+    // The first poll sends the request, unless tokio's cooperative scheduling makes it yield.
+    if let Some(reply) = tokio::task::unconstrained(&mut reply).now_or_never() {
+        return Some(Box::pin(async { reply }));
+    }
+    (intake.requests, intake.bytes) = (intake.requests + 1, intake.bytes + bytes);
+    let instance = Arc::clone(instance);
+    Some(Box::pin(reply.inspect(move |_| {
+        let mut intake = instance.intake.lock();
+        (intake.requests, intake.bytes) = (intake.requests - 1, intake.bytes - bytes);
+    })))
+}
+
+/// Returns `Done` when the request's entries and all earlier writes are on disk.
+pub async fn append(instance: &Instance, request: AppendEntriesRequest<Types>) -> Reply {
+    match instance.raft.append_entries(request).await {
+        Ok(AppendEntriesResponse::Success) => Reply::Done,
+        Ok(AppendEntriesResponse::Conflict) => Reply::Conflict,
+        Ok(AppendEntriesResponse::HigherVote(vote)) => Reply::HigherVote(vote),
+        Ok(AppendEntriesResponse::PartialSuccess(_)) | Err(_) => Reply::Refused,
+    }
+}

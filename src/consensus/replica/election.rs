@@ -1,0 +1,81 @@
+//! Replaces a lost leader sooner than Raft's timers would.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairlead_cluster_api::replication::ReplicaId;
+use openraft::raft::TransferLeaderRequest;
+
+use super::instance::{Instance, State};
+use crate::raft::types::Vote;
+use crate::unless;
+
+/// The term of a new replica. Until the first election, the engine chooses who campaigns.
+pub const INITIAL_TERM: u64 = 1;
+/// The minimum time that an election gets before a replica that has voted in it campaigns itself.
+pub const ELECTION_TIME: Duration = Duration::from_millis(300);
+/// The time between the campaigns of two voters.
+const STAGGER: Duration = Duration::from_millis(50);
+/// After this many rounds, the group probably has no majority, and further rounds are `SLOW_PAUSE` apart.
+const FAST_ROUNDS: u32 = 10;
+const SLOW_PAUSE: Duration = Duration::from_secs(1);
+
+/// Asks for pre-votes, unless that would interrupt an election.
+pub async fn campaign(instance: &Instance) {
+    if instance.local.state.lock().election_until <= instance.local.runtime().now() {
+        drop(instance.raft.trigger().elect(true).await);
+    }
+}
+
+pub async fn replace_lost_leaders(instance: Arc<Instance>) {
+    let local = &instance.local;
+    let needs_leader = |state: &State| {
+        let is_voter = state.view.membership.voters.iter().any(|set| set.contains(&ReplicaId(local.id())));
+        state.view.leader.is_none() && !state.leads && state.view.term > INITIAL_TERM && is_voter
+    };
+    loop {
+        local.until(needs_leader).await;
+        let progress = |state: &State| (state.view.term, state.reconnections);
+        let before = progress(&local.state.lock());
+        // The end is checked first, so that a leader that has just appeared is not given up.
+        let end = local.until(|state| !needs_leader(state) || progress(state) != before);
+        unless(end, campaign_in_turn(&instance)).await;
+    }
+}
+
+async fn campaign_in_turn(instance: &Instance) {
+    let (local, runtime) = (&instance.local, instance.local.runtime());
+    let (term, lost, voters) = instance.metrics(|metrics| {
+        let voters = metrics.membership_config.voter_ids();
+        (
+            metrics.current_term,
+            metrics.current_leader.filter(|id| *id != local.id()),
+            voters.collect::<Vec<_>>(),
+        )
+    });
+    let candidates = || voters.iter().filter(|voter| Some(**voter) != lost);
+    let (earlier, count) = (candidates().filter(|voter| **voter < local.id()).count(), candidates().count());
+    for round in 0.. {
+        // A request that was still in flight renews the lost leader's lease, so every round ends the lease again.
+        give_up_leader(instance, term, lost).await;
+        let election_until = local.state.lock().election_until;
+        let election_left = election_until.saturating_sub(runtime.now()).min(ELECTION_TIME);
+        let wait = election_left + STAGGER * earlier as u32;
+        if !wait.is_zero() {
+            runtime.sleep(wait).await;
+            give_up_leader(instance, term, lost).await;
+        }
+        campaign(instance).await;
+        let pause = if round < FAST_ROUNDS { Duration::ZERO } else { SLOW_PAUSE };
+        runtime.sleep(pause + STAGGER * (count - earlier).max(1) as u32).await;
+    }
+}
+
+/// Ends the leader's lease, during which this replica would neither vote nor campaign. A transfer to another replica
+/// has exactly that effect.
+async fn give_up_leader(instance: &Instance, term: u64, leader: Option<u64>) {
+    if let Some(leader) = leader {
+        let request = TransferLeaderRequest::new(Vote::new_committed(term, leader), leader, None);
+        drop(instance.raft.handle_transfer_leader(request).await);
+    }
+}
