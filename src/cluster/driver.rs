@@ -110,7 +110,11 @@ fn send_heartbeats(shared: &Shared, state: &mut State, known: u64) {
         if !due && (!reads_reports || process.sent_report == report) {
             continue;
         }
-        let outgoing = Outgoing::Heartbeat(heartbeat, reads_reports.then(|| report.clone()));
+        let outgoing = Outgoing::Heartbeat {
+            heartbeat,
+            report: reads_reports.then(|| report.clone()),
+            position: (process.format >= Some(format::WITH_GROUPS)).then(|| shared.durable_position()),
+        };
         if process.connection.as_ref().is_some_and(|to| to.try_send(outgoing).is_ok()) {
             (process.told, process.sent_report) = (Some(heartbeat), report.clone());
         }

@@ -5,19 +5,22 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use fairlead_consensus::{Boxed, Connection, Peers, Sender};
 
-use crate::NodeId;
 use crate::format::WITH_GROUPS;
 use crate::net::dial;
 use crate::net::handshake::Purpose;
 use crate::net::lanes::Caller;
 use crate::net::messages::{Reply, Request};
 use crate::state::{Shared, State};
+use crate::{NodeId, rollback};
 
 pub struct GroupPeers(pub Weak<Shared>);
 
-/// Whether the requests of groups may be exchanged with a node.
+/// Whether the requests of groups may be exchanged with a node. A replica on an old copy could vote twice.
 pub fn may_talk_to(state: &State, node: NodeId) -> bool {
     state.peers.get(&node).is_some_and(|peer| peer.process.format >= Some(WITH_GROUPS))
+        && state.own_log.is_checked
+        && !rollback::is_own_copy_old(state)
+        && !rollback::is_peer_copy_old(state, node)
 }
 
 fn is_reachable(state: &State, node: NodeId) -> bool {

@@ -61,6 +61,7 @@ pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
     let first_term = opened.store.vote().map_or(0, |(term, _)| term);
     let mut state = State { id, first_term, ..State::default() };
     state.own_log.end_at_startup = opened.store.end();
+    state.own_log.position_at_startup = application.durable_position();
     if let Some(charter) = &charter {
         adopt(&mut state, charter);
     }
@@ -74,7 +75,8 @@ pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
         store: opened.store,
         group: Default::default(),
         replicas: Replicas::new(Arc::clone(&scope), Arc::new(GroupPeers(shared.clone()))),
-        turn: Mutex::new(application),
+        turn: Mutex::new(Arc::clone(&application)),
+        application,
         state: Mutex::new(state),
         changed: Default::default(),
         published: Default::default(),
@@ -123,6 +125,7 @@ async fn take_part(shared: &Arc<Shared>, charter: Option<Charter>) -> Result<(),
     }
     scope.spawn(driver::run(Arc::clone(shared)));
     scope.spawn(groups::watch_peers(Arc::clone(shared)));
+    scope.spawn(rollback::check_at_startup(Arc::clone(shared)));
     scope.spawn(rollback::track_durable(Arc::clone(shared)));
     scope.spawn(rollback::stop_if_old_copy(Arc::clone(shared)));
     scope.spawn(proposer::run(Arc::clone(shared), group.clone()));

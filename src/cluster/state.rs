@@ -40,6 +40,8 @@ pub struct Shared {
     pub replicas: Arc<Replicas>,
     /// Who holds this has the turn to call the application.
     pub turn: Mutex<Arc<dyn Application>>,
+    /// Only for `Application::durable_position`, which needs no turn.
+    pub application: Arc<dyn Application>,
     pub state: Mutex<State>,
     /// Wakes all that wait for a condition, also when only time has passed.
     pub changed: Notify,
@@ -66,6 +68,8 @@ pub struct State {
     pub charter: Option<Charter>,
     pub founding: Founding,
     pub roster: Roster,
+    /// The last journal position that each member has attested. Like the roster, this is committed state.
+    pub attested_positions: BTreeMap<NodeId, u64>,
     pub applied: u64,
     pub applied_members: Members,
     /// When other members were last applied.
@@ -116,6 +120,8 @@ pub struct Peer {
     pub unlinked_run: Option<RunId>,
     /// The highest index that the peer has reported as committed and on its disk.
     pub durable: u64,
+    /// The highest durable position that the peer has reported for its engine's journal.
+    pub position: u64,
     /// When it was last heard, or its run began.
     pub last_sign: Duration,
     /// An operator has said that it never comes back.
@@ -130,6 +136,8 @@ pub struct Peer {
 pub struct Process {
     pub number: u64,
     pub format: Option<u32>,
+    /// The durable position of its engine's journal when it started. Formats before 3 do not have it.
+    pub position_at_startup: Option<u64>,
     pub said_goodbye: bool,
     /// The open control connections that it has dialled.
     pub calls: usize,
@@ -186,6 +194,10 @@ impl Shared {
         if is_new {
             tracing::warn!("{text}");
         }
+    }
+
+    pub fn durable_position(&self) -> u64 {
+        self.application.durable_position()
     }
 
     pub fn contact(&self) -> Contact {

@@ -11,7 +11,7 @@ use fairlead_consensus::{Boxed, Host, Members, View};
 use super::roster::{Command, Snapshot};
 use crate::net::messages::{Reply, Request};
 use crate::state::{Shared, Stopping};
-use crate::{Agreed, Application, LinkEnd, NodeId, RunId, link, net};
+use crate::{Agreed, Application, LinkEnd, NodeId, RunId, link, net, rollback};
 
 pub struct LogHost(pub Arc<Shared>);
 
@@ -84,7 +84,11 @@ impl Host for LogHost {
         self.0.published.applying.store(index, Ordering::SeqCst);
         let mut list = Vec::new();
         for command in commands.iter().flatten() {
-            self.0.lock().roster.apply(command, &mut list);
+            {
+                let mut state = self.0.lock();
+                state.roster.apply(command, &mut list);
+                rollback::apply(&mut state, command);
+            }
             for agreed in list.drain(..) {
                 match agreed {
                     Agreed::RunEnded(run) => self.run_ends(run),
@@ -117,16 +121,24 @@ impl Host for LogHost {
 
     fn snapshot(&self) -> Bytes {
         let application = self.0.turn.lock().snapshot().into();
-        let roster = self.0.lock().roster.clone();
-        Snapshot::new(roster, application).encode()
+        let state = self.0.lock();
+        let snapshot =
+            Snapshot::new(state.roster.clone(), application).with_positions(state.attested_positions.clone());
+        drop(state);
+        snapshot.encode()
     }
 
     fn restore(&self, index: u64, snapshot: Bytes) -> Result<(), String> {
-        let (roster, bytes) = Snapshot::decode(snapshot).map_err(|error| error.to_string())?.into_parts();
+        let (roster, positions, bytes) =
+            Snapshot::decode(snapshot).map_err(|error| error.to_string())?.into_parts();
         self.check_format(roster.format())?;
         let application = self.0.turn.lock();
         self.0.published.applying.store(index, Ordering::SeqCst);
-        let before = std::mem::replace(&mut self.0.lock().roster, roster.clone());
+        let before = {
+            let mut state = self.0.lock();
+            state.attested_positions = positions;
+            std::mem::replace(&mut state.roster, roster.clone())
+        };
         for member in
             before.members.values().filter(|member| member.running && !roster.is_running(member.run))
         {

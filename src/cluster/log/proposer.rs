@@ -119,7 +119,12 @@ fn wanted(shared: &Shared, state: &mut State) -> Vec<Command> {
         return commands;
     };
     let ends = state.stopping == Stopping::EndingRun || state.has_unlinked_a_live_peer();
-    commands.extend(rollback::attestation(state, ends || !state.proposals.is_empty()));
+    let has_entry = ends || !state.proposals.is_empty();
+    let attestation = rollback::attestation(state, has_entry);
+    if has_entry || attestation.is_some() {
+        commands.extend(rollback::position_attestation(shared, state));
+    }
+    commands.extend(attestation);
     let mut bytes = 0;
     for Proposal { number, change, .. } in state.proposals.iter().filter(|_| state.run == Some(run)) {
         commands.push(Command::Change { run, number: *number, change: change.clone() });

@@ -59,6 +59,11 @@ pub enum Command {
         node: NodeId,
         index: u64,
     },
+    /// The node has its engine's journal up to this position on its disk. Format 3.
+    AttestPosition {
+        node: NodeId,
+        position: u64,
+    },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -95,6 +100,7 @@ pub struct Raised {
 pub enum Snapshot {
     First { roster: Roster, application: Bytes },
     Second { roster: Roster, raised: Raised, application: Bytes },
+    Third { roster: Roster, raised: Raised, positions: BTreeMap<NodeId, u64>, application: Bytes },
 }
 
 impl Snapshot {
@@ -105,11 +111,25 @@ impl Snapshot {
         }
     }
 
-    pub fn into_parts(self) -> (Roster, Bytes) {
+    /// Adds the attested journal positions. There are none before format 3.
+    pub fn with_positions(self, positions: BTreeMap<NodeId, u64>) -> Snapshot {
         match self {
-            Snapshot::First { roster, application } => (roster, application),
+            Snapshot::Second { roster, raised, application } if !positions.is_empty() => {
+                Snapshot::Third { roster, raised, positions, application }
+            }
+            other => other,
+        }
+    }
+
+    /// The roster, the attested journal positions, and the application's state.
+    pub fn into_parts(self) -> (Roster, BTreeMap<NodeId, u64>, Bytes) {
+        match self {
+            Snapshot::First { roster, application } => (roster, BTreeMap::new(), application),
             Snapshot::Second { roster, raised, application } => {
-                (Roster { raised: Some(raised), ..roster }, application)
+                (Roster { raised: Some(raised), ..roster }, BTreeMap::new(), application)
+            }
+            Snapshot::Third { roster, raised, positions, application } => {
+                (Roster { raised: Some(raised), ..roster }, positions, application)
             }
         }
     }
@@ -134,7 +154,11 @@ impl Codec for Roster {
 codec!(struct Contact { name, address });
 codec!(struct Member { contact, run, running, process, changes });
 codec!(struct Raised { format, attested });
-codec!(enum Snapshot { 0 => First { roster, application }, 1 => Second { roster, raised, application } });
+codec!(enum Snapshot {
+    0 => First { roster, application },
+    1 => Second { roster, raised, application },
+    2 => Third { roster, raised, positions, application },
+});
 codec!(enum Command {
     0 => Admit { node, contact },
     1 => Forget { node },
@@ -143,6 +167,7 @@ codec!(enum Command {
     4 => Change { run, number, change },
     5 => RaiseFormat { format },
     6 => Attest { node, index },
+    7 => AttestPosition { node, position },
 });
 
 impl Member {
@@ -222,6 +247,8 @@ impl Roster {
                     *attested = (*attested).max(*index);
                 }
             }
+            // `rollback::apply` keeps the positions.
+            Command::AttestPosition { .. } => {}
             Command::End { run } => agreed.extend(self.running(*run).and_then(Member::end)),
             Command::Change { run, number, change } => {
                 if let Some(member) = self.running(*run).filter(|member| member.changes + 1 == *number) {

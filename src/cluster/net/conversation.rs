@@ -34,7 +34,7 @@ const MAX_BULK_MESSAGE: usize = 1 << 30;
 const HEADER: usize = 4;
 
 pub enum Outgoing {
-    Heartbeat(Heartbeat, Option<Report>),
+    Heartbeat { heartbeat: Heartbeat, report: Option<Report>, position: Option<u64> },
     Request(Request, oneshot::Sender<Reply>),
 }
 
@@ -160,7 +160,8 @@ impl<'a> Conversation<'a> {
             && let Some(Poll::Ready(outgoing)) = self.queue.as_mut().map(|queue| queue.poll_recv(context))
         {
             match outgoing.ok_or_else(replaced)? {
-                Outgoing::Heartbeat(heartbeat, report) => {
+                Outgoing::Heartbeat { heartbeat, report, position } => {
+                    position.into_iter().for_each(|position| self.put(&Message::Position(position)));
                     report.into_iter().for_each(|report| self.put(&Message::Report(report)));
                     self.put(&Message::Heartbeat(heartbeat));
                 }
@@ -207,12 +208,21 @@ impl<'a> Conversation<'a> {
                     (peer.durable, peer.process.unheard) = (peer.durable.max(durable), Some(unheard))
                 });
             }
+            Message::Position(position) if self.peer.purpose == Purpose::Control => {
+                // No task waits for this, so none is woken.
+                let mut state = self.shared.lock();
+                if let Some(peer) =
+                    state.peers.get_mut(&self.peer.id).filter(|it| it.process.number == self.peer.process)
+                {
+                    peer.position = peer.position.max(position);
+                }
+            }
             Message::Request(id, request) if is_acceptor => {
                 if let Some(reply) = self.answer(id, request)? {
                     self.put(&Message::Reply(id, reply));
                 }
             }
-            Message::Heartbeat(_) | Message::Report(_) | Message::Request(..) => {
+            Message::Heartbeat(_) | Message::Report(_) | Message::Position(_) | Message::Request(..) => {
                 return Err(Failure::Rejected(
                     "it has sent a message type that is not valid on this connection".into(),
                 ));

@@ -63,11 +63,20 @@ pub enum Verdict {
     /// The acceptor has yet to join the cluster.
     NotYet,
     Forgotten,
+    /// The dialler's journal ends before a position that it has reported. Format 3.
+    OldCopy,
+}
+
+/// A handshake message: a `Hello`, and the fields that format 3 adds after it.
+pub struct Greeting {
+    pub hello: Hello,
+    /// The durable position of the sender's engine journal when its process started.
+    pub position: Option<u64>,
 }
 
 codec!(enum Purpose { 0 => Introduction, 1 => Control, 2 => Bulk, 3 => Link, 4 => Log, 5 => Snapshot });
 
-codec!(enum Verdict { 0 => Accepted, 1 => Refused(reason), 2 => NotYet, 3 => Forgotten });
+codec!(enum Verdict { 0 => Accepted, 1 => Refused(reason), 2 => NotYet, 3 => Forgotten, 4 => OldCopy });
 
 impl Codec for Hello {
     fn put(&self, out: &mut Vec<u8>) {
@@ -86,6 +95,18 @@ impl Codec for Hello {
         let purpose = Codec::get(input)?;
         let log_end = if input.is_empty() { None } else { Some(Codec::get(input)?) };
         Ok(Hello { formats, challenge, contact, id, process, cluster, wall_clock, purpose, log_end })
+    }
+}
+
+impl Codec for Greeting {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.hello.put(out);
+        self.position.inspect(|position| position.put(out));
+    }
+
+    fn get(input: &mut Bytes) -> Result<Self, fairlead_consensus::Error> {
+        let hello = Hello::get(input)?;
+        Ok(Greeting { hello, position: if input.is_empty() { None } else { Some(Codec::get(input)?) } })
     }
 }
 
@@ -132,12 +153,13 @@ pub async fn receive(stream: &mut dyn Stream) -> Result<Bytes, Failure> {
 }
 
 async fn send_hello(shared: &Shared, stream: &mut dyn Stream, purpose: Purpose) -> Result<Bytes, Failure> {
-    let (cluster, formats, log_end) = {
+    let (cluster, formats, log_end, position) = {
         let state = shared.lock();
         (
             state.charter.as_ref().map(|charter| charter.cluster),
             format::offered(shared, &state),
             state.own_log.end_at_startup,
+            state.own_log.position_at_startup,
         )
     };
     let hello = Hello {
@@ -151,12 +173,12 @@ async fn send_hello(shared: &Shared, stream: &mut dyn Stream, purpose: Purpose) 
         wall_clock: shared.runtime.wall_clock().as_secs(),
         purpose,
     };
-    let bytes = hello.encode();
+    let bytes = Greeting { hello, position: (formats.1 >= format::WITH_GROUPS).then_some(position) }.encode();
     write(stream, &[&MAGIC[..], &bytes.encode()].concat()).await?;
     Ok(bytes)
 }
 
-async fn receive_hello(stream: &mut dyn Stream) -> Result<(Hello, Bytes), Failure> {
+async fn receive_hello(stream: &mut dyn Stream) -> Result<(Greeting, Bytes), Failure> {
     let mut magic = [0; MAGIC.len()];
     stream.read_exact(&mut magic).await?;
     if magic != *MAGIC {
@@ -168,11 +190,11 @@ async fn receive_hello(stream: &mut dyn Stream) -> Result<(Hello, Bytes), Failur
         return Err(Failure::Rejected(format!("it sent {what}; expected the handshake of a Fairlead node")));
     }
     let bytes = receive(stream).await?;
-    let hello = Hello::get(&mut bytes.clone())?;
+    let Greeting { hello, position } = Greeting::get(&mut bytes.clone())?;
     if !is_name(&hello.contact.name) || !is_name(&hello.contact.address) {
         return Err(Failure::Rejected("its name or address is empty, too long, or not printable".into()));
     }
-    Ok((hello, bytes))
+    Ok((Greeting { hello, position }, bytes))
 }
 
 fn proof(shared: &Shared, parts: &[&[u8]]) -> Result<Hmac<Sha256>, Failure> {
@@ -202,7 +224,7 @@ pub async fn dial(
         None => return Err(Failure::Silent),
     };
     let greeting = shared.runtime.within(TIME_LIMIT, greet(shared, &mut *stream, purpose));
-    let (hello, verdict) = greeting.await.ok_or(Failure::Silent)??;
+    let (Greeting { hello, position }, verdict) = greeting.await.ok_or(Failure::Silent)??;
     if hello.contact.name != to.name {
         return Err(Failure::Rejected(format!(
             "the node at that address is {}; expected {}",
@@ -215,9 +237,13 @@ pub async fn dial(
             shared.scope.fail(&forgotten(&shared.options.name));
             verdict
         }
+        Verdict::OldCopy => {
+            shared.change(|state| state.own_log.has_gone_back = true);
+            return Err(Failure::Rejected(rollback::old_copy(&shared.options.name)));
+        }
         Verdict::Refused(reason) if is_other => return Err(Failure::Gone(printable(&reason))),
         Verdict::Accepted | Verdict::NotYet if is_other => return Err(Failure::Gone(other_disk(&to.name))),
-        Verdict::Accepted => shared.change(|state| judge(shared, state, &hello)),
+        Verdict::Accepted => shared.change(|state| judge(shared, state, &hello, position)),
         Verdict::Refused(_) | Verdict::NotYet => verdict,
     };
     outcome(verdict, &hello).map(|()| (stream, hello))
@@ -227,16 +253,16 @@ async fn greet(
     shared: &Shared,
     stream: &mut dyn Stream,
     purpose: Purpose,
-) -> Result<(Hello, Verdict), Failure> {
+) -> Result<(Greeting, Verdict), Failure> {
     let ours = send_hello(shared, stream, purpose).await?;
-    let (hello, theirs) = receive_hello(stream).await?;
+    let (Greeting { hello, position }, theirs) = receive_hello(stream).await?;
     send(stream, sign(proof(shared, &[b"dialler", &ours, &theirs])?)).await?;
     let (verdict, signature) =
         Option::<(Bytes, Bytes)>::decode(receive(stream).await?)?.ok_or_else(other_secret)?;
     proof(shared, &[b"acceptor", &ours, &theirs, &verdict])?
         .verify_slice(&signature)
         .map_err(|_| other_secret())?;
-    Ok((Hello { purpose, ..hello }, Verdict::decode(verdict)?))
+    Ok((Greeting { hello: Hello { purpose, ..hello }, position }, Verdict::decode(verdict)?))
 }
 
 /// Answer a dialler. `name` is set to what it calls itself.
@@ -245,7 +271,7 @@ pub async fn accept(
     stream: &mut dyn Stream,
     name: &mut Option<String>,
 ) -> Result<Hello, Failure> {
-    let (hello, theirs) = receive_hello(stream).await?;
+    let (Greeting { hello, position }, theirs) = receive_hello(stream).await?;
     *name = Some(hello.contact.name.clone());
     let ours = send_hello(shared, stream, hello.purpose).await?;
     let signature = receive(stream).await?;
@@ -254,7 +280,7 @@ pub async fn accept(
         return Err(other_secret());
     }
     let verdict = shared.change(|state| {
-        let verdict = judge(shared, state, &hello);
+        let verdict = judge(shared, state, &hello, position);
         if matches!(verdict, Verdict::Accepted | Verdict::NotYet) {
             call_back(state, &hello);
         }
@@ -271,6 +297,7 @@ fn outcome(verdict: Verdict, hello: &Hello) -> Result<(), Failure> {
         Verdict::Refused(reason) => Err(Failure::Rejected(printable(&reason))),
         Verdict::NotYet => Err(Failure::Broken("it has not joined the cluster yet".into())),
         Verdict::Forgotten => Err(Failure::Rejected(forgotten(&hello.contact.name))),
+        Verdict::OldCopy => Err(Failure::Rejected(rollback::old_copy(&hello.contact.name))),
     }
 }
 
@@ -286,7 +313,7 @@ fn call_back(state: &State, hello: &Hello) {
 }
 
 /// Whether to talk to a node that knows the secret. Reasons name both nodes, because both log them.
-fn judge(shared: &Shared, state: &mut State, hello: &Hello) -> Verdict {
+fn judge(shared: &Shared, state: &mut State, hello: &Hello, position: Option<u64>) -> Verdict {
     let (options, own, name) = (&shared.options, &shared.options.name, &hello.contact.name);
     let ((oldest, newest), (from, to)) = (format::offered(shared, state), hello.formats);
     let format = newest.min(to);
@@ -316,13 +343,13 @@ fn judge(shared: &Shared, state: &mut State, hello: &Hello) -> Verdict {
             Verdict::Refused(format!("{name} and {own} have copies of the same data directory"))
         }
         _ if hello.purpose == Purpose::Introduction => Verdict::Accepted,
-        Some(_) if shared.group.get().is_some() => meet(state, hello, format),
+        Some(_) if shared.group.get().is_some() => meet(state, hello, format, position),
         Some(_) | None => Verdict::NotYet,
     }
 }
 
 /// Note the process of a member. It may have joined in a part of the log that this node has not seen yet.
-fn meet(state: &mut State, hello: &Hello, format: u32) -> Verdict {
+fn meet(state: &mut State, hello: &Hello, format: u32, position: Option<u64>) -> Verdict {
     let name = &hello.contact.name;
     if state.peers.len() >= 2 * MAX_NODES && !state.peers.contains_key(&hello.id) {
         return Verdict::Refused(format!("the cluster is full: the limit is {MAX_NODES} nodes"));
@@ -330,18 +357,29 @@ fn meet(state: &mut State, hello: &Hello, format: u32) -> Verdict {
     let connected = state.sees(hello.id) && state.connection(hello.id).is_some();
     let logged = state.roster.members.get(&hello.id).map_or(0, |member| member.process);
     let required = rollback::required_log_end(state, hello.id);
+    let has_gone_back =
+        position.is_some_and(|position| position < rollback::required_position(state, hello.id));
     let peer = state.peers.entry(hello.id).or_default();
     if hello.process != peer.process.number {
         if connected {
             return Verdict::Refused(same_name(name));
         }
         let newest = logged.max(peer.process.number);
+        if hello.process != newest && has_gone_back {
+            return Verdict::OldCopy;
+        }
         let has_fewer_starts = hello.process >> 32 <= newest >> 32;
         if hello.process != newest && (has_fewer_starts || hello.log_end.is_some_and(|end| end < required)) {
             return Verdict::Refused(rollback::old_copy(name));
         }
         let held = std::mem::take(&mut peer.process.held);
-        peer.process = Process { number: hello.process, format: Some(format), held, ..Process::default() };
+        peer.process = Process {
+            number: hello.process,
+            format: Some(format),
+            position_at_startup: position,
+            held,
+            ..Process::default()
+        };
         peer.contact = hello.contact.clone();
     }
     Verdict::Accepted

@@ -16,6 +16,8 @@ pub enum Message {
     Reply(u64, Reply),
     /// Sent before each heartbeat, to peers with format 2 or later.
     Report(Report),
+    /// The durable position of the sender's engine journal. Sent before each heartbeat, to peers with format 3 or later.
+    Position(u64),
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -65,7 +67,14 @@ pub enum Reply {
     Refused(String),
 }
 
-codec!(enum Message { 0 => Alive, 1 => Heartbeat(heartbeat), 2 => Request(id, request), 3 => Reply(id, reply), 4 => Report(report) });
+codec!(enum Message {
+    0 => Alive,
+    1 => Heartbeat(heartbeat),
+    2 => Request(id, request),
+    3 => Reply(id, reply),
+    4 => Report(report),
+    5 => Position(position),
+});
 codec!(struct Report { durable, unheard });
 codec!(struct Heartbeat { sent, applied, cleared, known, grant, term, first_term, last_entry, leaderless });
 codec!(enum Request { 0 => Introduce(names), 1 => Raft(request), 2 => Propose(entry), 3 => Goodbye, 4 => Group(request) });

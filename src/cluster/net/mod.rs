@@ -6,7 +6,7 @@
 pub mod accept;
 pub mod conversation;
 pub mod dial;
-mod frames;
+pub mod frames;
 pub mod handshake;
 pub mod input;
 pub mod lanes;

@@ -1,6 +1,7 @@
 //! Random faults, from a seed.
 
 use std::hash::Hasher;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::world::{World, paused, seeds};
@@ -27,6 +28,7 @@ async fn faults(seed: u64) -> Vec<Status> {
         for at in world.processes.keys() {
             world.toy(*at).propose("change");
             world.toy(*at).send("frame");
+            world.positions[at].fetch_add(100, Ordering::Relaxed);
         }
         world.pass([1, 1, 2, 3, 5, 10, 30, 100, 300, 1000, 2500, 8000][time]).await;
         match fault {
@@ -47,6 +49,7 @@ async fn faults(seed: u64) -> Vec<Status> {
                 lost = Some(world.status(at));
                 world.kill(at);
                 world.disks.remove(&at);
+                world.positions.remove(&at);
             }
             11 | 12 => forget(&world, at, lost.as_ref(), false).await,
             _ => {}

@@ -82,3 +82,15 @@ async fn a_minority_goes_on_only_when_all_others_are_declared_lost() {
     world.change(0, 0).await;
     assert_eq!(world.toy(0).forgotten, 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_application_can_refuse_a_removal_unless_the_node_is_lost() {
+    let mut world = World::founded(3).await;
+    world.kill(2);
+    world.pass(100).await;
+    world.toy(0).removal_refusal = Some("queue orders needs it".into());
+    assert_eq!(refusal(&world, 0, "c2", false).await, "queue orders needs it");
+    assert_eq!(voters(&world, 0), 3);
+    world.node(0).forget("c2", true).await.unwrap();
+    assert_eq!(voters(&world, 0), 2);
+}

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
@@ -9,13 +10,14 @@ use fairlead_consensus::codec::Codec;
 use parking_lot::Mutex;
 
 use crate::replication::Replication;
-use crate::{Agreed, AgreedLog, Application, Link, LinkEnd, RunId, Unreadable};
+use crate::{Agreed, AgreedLog, Application, Link, LinkEnd, NodeId, RunId, Unreadable};
 
 /// A change or a frame that the toy does not understand.
 pub const NONSENSE: &str = "nonsense";
 
+/// The memory of a process, and the durable position of its journal.
 #[derive(Clone, Default)]
-pub struct Toy(pub Arc<Mutex<Memory>>);
+pub struct Toy(pub Arc<Mutex<Memory>>, pub Arc<AtomicU64>);
 
 #[derive(Default)]
 pub struct Memory {
@@ -29,6 +31,7 @@ pub struct Memory {
     pub run: RunId,
     pub log: Option<Arc<dyn AgreedLog>>,
     pub replication: Option<Arc<dyn Replication>>,
+    pub removal_refusal: Option<String>,
     proposed: u64,
     pub links: Vec<End>,
 }
@@ -81,6 +84,14 @@ impl Memory {
 impl Application for Toy {
     fn set_replication(&self, replication: Arc<dyn Replication>) {
         self.0.lock().replication = Some(replication);
+    }
+
+    fn durable_position(&self) -> u64 {
+        self.1.load(Ordering::Relaxed)
+    }
+
+    fn check_removal(&self, _: NodeId) -> Result<(), String> {
+        self.0.lock().removal_refusal.clone().map_or(Ok(()), Err)
     }
 
     fn apply(&self, index: u64, agreed: Agreed<'_>) -> Result<(), Unreadable> {

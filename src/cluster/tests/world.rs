@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use fairlead_consensus::unless;
@@ -156,6 +157,8 @@ pub struct World {
     pub size: usize,
     pub network: Arc<Network>,
     pub disks: BTreeMap<usize, Disk>,
+    /// The durable position of each node's engine journal.
+    pub positions: BTreeMap<usize, Arc<AtomicU64>>,
     pub processes: BTreeMap<usize, Process>,
     pub fatal: Arc<Mutex<Vec<String>>>,
 }
@@ -185,7 +188,8 @@ impl World {
         change(&mut options);
         let (network, incoming) = (Arc::clone(&self.network), Arc::new(Mutex::new(self.network.listen(at))));
         let machine = Machine { at, network, began: Instant::now(), incoming, workers: Arc::default() };
-        let (toy, fatal) = (Toy::default(), Arc::clone(&self.fatal));
+        let toy = Toy(Arc::default(), Arc::clone(self.positions.entry(at).or_default()));
+        let fatal = Arc::clone(&self.fatal);
         let parts = Parts {
             runtime: Arc::new(machine.clone()),
             transport: Arc::new(machine.clone()),

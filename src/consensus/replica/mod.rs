@@ -16,12 +16,14 @@ mod commands;
 mod convert;
 mod election;
 mod instance;
-pub(crate) mod messages;
+mod messages;
 mod network;
 mod pipeline;
 mod registry;
 mod snapshot;
 mod storage;
+#[cfg(test)]
+mod tests;
 mod view;
 
 use bytes::Bytes;

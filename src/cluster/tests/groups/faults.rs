@@ -1,6 +1,7 @@
 //! Agreement of a group's replicas under random faults, from a seed.
 
 use std::hash::Hasher;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +20,7 @@ async fn faults(seed: u64) -> Vec<Bytes> {
             [world.size, world.size, 16, 12].map(|end| world.network.random() as usize % end);
         for (at, (_, replica)) in &group.running {
             (0..3).for_each(|number| replica.propose(format!("{step} {at} {number}").into()));
+            world.positions[at].fetch_add(100, Ordering::Relaxed);
         }
         world.pass([0, 1, 1, 2, 3, 5, 10, 30, 100, 300, 1000, 2500][time]).await;
         group.check();

@@ -3,8 +3,10 @@
 mod bad_input;
 mod failover;
 mod faults;
+mod formats;
 mod host;
 mod members;
+mod old_copies;
 mod replication;
 mod snapshots;
 
