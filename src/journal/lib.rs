@@ -39,6 +39,7 @@ pub use recovery::progress::Progress;
 pub use recovery::stopped::{Report, SegmentReport, Stopped};
 pub use recovery::{Opened, Recovered, Replay, Stored};
 pub use segments::LiveCounts;
+pub use segments::copy::KeptSegments;
 pub use segments::keeper::Keeper;
 pub use statistics::Statistics;
 pub use writer::batch::Part;

@@ -262,6 +262,7 @@ async fn serve(
     leave(&life, timeouts.leave, &mut signals).await;
     drop(accepting);
     drain(broker, timeouts.drain, &mut signals).await;
+    hand_over_groups(broker).await;
     service.sessions.close();
     janitor.abort();
     releasing_memory.abort();
@@ -417,5 +418,21 @@ async fn drain(broker: &Broker, time: Duration, signals: &mut Signals) {
                 return;
             }
         }
+    }
+}
+
+/// Hands the replicated queues that this node leads to other nodes, so that their clients hardly notice the
+/// shutdown.
+async fn hand_over_groups(broker: &Broker) {
+    const WITHIN: Duration = Duration::from_secs(3);
+    broker.leave_groups();
+    let end = Instant::now() + WITHIN;
+    while !broker.has_left_groups() {
+        if Instant::now() >= end {
+            return tracing::warn!(
+                "the handover of replicated queues timed out; their groups elect new leaders"
+            );
+        }
+        sleep(DRAIN_STEP).await;
     }
 }

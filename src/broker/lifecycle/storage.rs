@@ -59,6 +59,8 @@ pub fn open(
                 place: cluster.place.clone(),
                 replicate: cluster.replicate,
                 node_timeout: Some(cluster.node_timeout),
+                peers: cluster.peers.len(),
+                retention: None,
             };
             Broker::open_node(settings, readers, storage, node)
         }

@@ -276,7 +276,7 @@ impl Broker {
 
     /// Waits briefly for the current statistics of queues on other nodes.
     pub async fn figures_caught_up(&self) {
-        self.clustering.figures_caught_up().await;
+        self.clustering.figures_caught_up(&self.services).await;
     }
 
     /// Waits briefly until every node knows what this one has deleted, such as the exclusive queues of a
@@ -295,6 +295,30 @@ impl Broker {
     #[must_use]
     pub fn node_addresses(&self) -> Option<tokio::sync::watch::Receiver<crate::cluster::NodeAddresses>> {
         self.clustering.addresses()
+    }
+
+    /// The groups of replicated queues, as this node sees them.
+    #[must_use]
+    pub fn groups(&self) -> Vec<crate::cluster::GroupReport> {
+        self.clustering.group_reports()
+    }
+
+    /// Digests of this node's replicas, with which a simulation compares the nodes.
+    #[must_use]
+    pub fn replica_hashes(&self) -> Vec<crate::cluster::ReplicaHashes> {
+        self.clustering.replica_hashes()
+    }
+
+    /// Begins to hand the groups that this node leads to other nodes. Call this when the connections are
+    /// closed.
+    pub fn leave_groups(&self) {
+        self.clustering.leave_groups();
+    }
+
+    /// Whether the work of [`Broker::leave_groups`] is done.
+    #[must_use]
+    pub fn has_left_groups(&self) -> bool {
+        self.clustering.has_left_groups(self.clock().now())
     }
 }
 

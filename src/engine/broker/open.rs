@@ -6,6 +6,7 @@ use crate::cluster::{Clustering, NodeSettings};
 use crate::lifecycle::Startup;
 use crate::model::{AdministeredState, Settings};
 use crate::runtime::Clock;
+use crate::store::group::RecoveredGroup;
 use crate::store::{Fatal, Recovered, recover};
 use crate::topology::VirtualHost;
 use fairlead_cluster_api::NodeId;
@@ -36,6 +37,11 @@ pub enum OpenError {
     /// The settings contradict themselves, or what is recorded.
     #[error(transparent)]
     Settings(#[from] SettingsError),
+    /// A single broker cannot serve the replicas in the journal.
+    #[error(
+        "the data directory has replicated queues, which a single broker would discard; expected the `cluster` section of the node that it belongs to"
+    )]
+    Replicas,
 }
 
 /// A broker whose journal is open.
@@ -69,6 +75,9 @@ impl Broker {
             next_transaction,
             found,
         } = recover(backend, options, fatal, readers, clock.now())?;
+        if queues.groups.values().any(RecoveredGroup::has_queues) {
+            return Err(OpenError::Replicas);
+        }
         let mut topologies: BTreeMap<_, _> = administered
             .hosts
             .keys()

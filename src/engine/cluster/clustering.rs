@@ -5,8 +5,10 @@ use crate::administration::{JournalLog, MetadataLog};
 use crate::cluster::NodeAddresses;
 use crate::cluster::client::Client;
 use crate::cluster::client::mailbox::Mailbox;
+use crate::cluster::link::calls::copy_led_figures;
 use crate::cluster::link::calls::{Call, Returned};
 use crate::cluster::{Cluster, NodeSettings};
+use crate::cluster::{GroupReport, ReplicaHashes};
 use crate::management::details::GroupDetails;
 use crate::management::operations::{Operation, RemoteOperations};
 use crate::queue::{NoRemoteQueues, Owner, QueueCell, RemoteQueues};
@@ -82,7 +84,10 @@ impl Clustering {
 
     /// Does the work that is due. Returns when to call again.
     pub(crate) fn run_due(&self, services: &Services, now: Time) -> Option<Time> {
-        Some(self.0.as_ref()?.run_due(services, now))
+        let cluster = self.0.as_ref()?;
+        cluster.groups.run_due(services, now);
+        cluster.propose_layout();
+        Some(cluster.run_due(services, now))
     }
 
     pub(crate) fn end_run(&self, now: Time) {
@@ -104,7 +109,24 @@ impl Clustering {
         Some(self.0.as_ref()?.map.lock().hash())
     }
 
-    pub(crate) async fn figures_caught_up(&self) {
+    pub(crate) fn group_reports(&self) -> Vec<GroupReport> {
+        self.0.as_ref().map(|cluster| cluster.group_reports()).unwrap_or_default()
+    }
+
+    pub(crate) fn replica_hashes(&self) -> Vec<ReplicaHashes> {
+        self.0.as_ref().map(|cluster| cluster.replica_hashes()).unwrap_or_default()
+    }
+
+    pub(crate) fn leave_groups(&self) {
+        self.0.iter().for_each(|cluster| cluster.groups.begin_leaving());
+    }
+
+    pub(crate) fn has_left_groups(&self, now: Time) -> bool {
+        self.0.as_ref().is_none_or(|cluster| cluster.groups.has_left(now))
+    }
+
+    pub(crate) async fn figures_caught_up(&self, services: &Services) {
+        copy_led_figures(services);
         let Some(nodes) = self.0.as_ref().map(|cluster| cluster.nodes.load_full()) else { return };
         let calls: Vec<_> = nodes.node_peers().map(|peer| peer.call(Call::Figures)).collect();
         let until = tokio::time::Instant::now() + FIGURES_PATIENCE;
@@ -148,6 +170,7 @@ impl RemoteOperations for Clustering {
 
 /// A cluster together with the components that it works on. The cluster cannot own them, because the queues
 /// own it.
+#[derive(Clone)]
 pub(crate) struct Node {
     pub(super) services: Arc<Services>,
     pub(super) cluster: Arc<Cluster>,

@@ -30,7 +30,7 @@ mod remote_queues;
 
 pub use addresses::NodeAddresses;
 pub(crate) use clustering::Clustering;
-pub use group::Replicate;
+pub use group::{GroupReport, ReplicaHashes, ReplicaReport, Replicate};
 
 #[cfg(feature = "fuzzing")]
 pub use link::fuzzing::decode_frame;
@@ -73,6 +73,10 @@ pub struct NodeSettings {
     pub replicate: Replicate,
     /// How long publishes wait for a group without a leader. `None` is the default of 15 s.
     pub node_timeout: Option<Duration>,
+    /// The number of nodes in the configuration, including this one.
+    pub peers: usize,
+    /// For simulations: the bytes of applied entries that a replica keeps for others. A small value makes snapshots common.
+    pub retention: Option<usize>,
 }
 
 /// The state of a broker that is a node.
@@ -84,6 +88,8 @@ pub(crate) struct Cluster {
     pub(crate) proposals: Proposals,
     departures: Departures,
     groups: Groups,
+    /// Rank: above `proposals`.
+    planning: Mutex<map::layout::Planning>,
     addresses: Addresses,
     /// The queues of the journal, until the first run begins. Before that they would lack policies and exchanges.
     recovered: Mutex<Option<RecoveredQueues>>,
@@ -184,6 +190,7 @@ impl Cluster {
             proposals: Proposals::default(),
             departures: Departures::default(),
             groups: Groups::default(),
+            planning: Mutex::default(),
             addresses: Addresses::default(),
             recovered: Mutex::new(Some(recovered)),
             following: AtomicBool::new(false),

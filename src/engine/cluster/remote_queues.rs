@@ -7,6 +7,7 @@ use crate::cluster::owner_of;
 use crate::queue::{Owner, Place};
 use crate::queue::{Placement, QueueCell, RemoteQueues};
 use crate::runtime::Runtime;
+use crate::store::ReplicaVisitor;
 use crate::topology::Change;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::topology::TopologyCommand;
@@ -23,7 +24,8 @@ impl RemoteQueues for Cluster {
             Placement::Remote(Owner { place: Place::Node(node), .. }) => {
                 self.nodes.load().names.get(&node).cloned()
             }
-            Placement::Local | Placement::Remote(_) => None,
+            Placement::Remote(Owner { place: Place::Group(group), .. }) => self.leader_name(group),
+            Placement::Local => None,
         }
     }
 
@@ -70,6 +72,10 @@ impl RemoteQueues for Cluster {
                 peer.publish([(as_publish(entry, now), None)].into_iter(), Record::publish_one(&there));
             }
         }
+    }
+
+    fn visit_replicas(&self, visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {
+        self.groups.visit_replicas(visit);
     }
 
     fn commit_deletion(&self, change: &mut Change<'_>, queue: &QueueCell, commands: Vec<TopologyCommand>) {

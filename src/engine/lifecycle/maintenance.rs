@@ -1,8 +1,10 @@
 //! Runs checkpoints and compaction on the broker's state.
 
 use crate::model::AdministeredState;
+use crate::model::group_of;
 use crate::queue::{QueueCell, Scratch};
 use crate::services::Services;
+use crate::store::ReplicaVisitor;
 use crate::store::{CatalogueItem, LiveState, Log, Maintenance, durable_items, outlives_restart};
 use crate::topology::VirtualHost;
 use fairlead_kernel::queue::Queue;
@@ -54,7 +56,7 @@ impl Running<'_> {
             .emptying_queues()
             .in_host(host.name())
             .into_iter()
-            .filter(|it| outlives_restart(&it.settings));
+            .filter(|it| outlives_restart(&it.settings) && group_of(it.cell.id()).is_none());
         items
             .extend(emptying.map(|it| {
                 CatalogueItem::EmptyingQueue(it.cell.id(), Arc::clone(&it.cell.name), it.settings)
@@ -67,7 +69,16 @@ impl LiveState for Running<'_> {
     type Queue = Arc<QueueCell>;
 
     fn queues(&self) -> Vec<(QueueId, Self::Queue)> {
-        self.0.queues().registry().sorted_by_id().into_iter().map(|cell| (cell.id(), cell)).collect()
+        let own = self.0.queues().registry().sorted_by_id().into_iter().filter(|cell| cell.is_local());
+        let mut all: Vec<_> = own.map(|cell| (cell.id(), cell)).collect();
+        self.visit_replicas(&mut |_, _, queues| {
+            all.extend(queues.iter().map(|(id, cell)| (*id, Arc::clone(cell))))
+        });
+        all
+    }
+
+    fn visit_replicas(&self, visit: &mut ReplicaVisitor<'_, Self::Queue>) {
+        self.0.queues().remote().visit_replicas(visit);
     }
 
     fn with_log<R>(&self, queue: &Self::Queue, access: impl FnOnce(&mut Queue, &mut Log) -> R) -> R {

@@ -35,7 +35,7 @@ pub(crate) struct Startup<'a>(pub(crate) &'a Services);
 impl Startup<'_> {
     /// Registers the recovered queues in the paused state, and ends their transactions.
     pub(crate) fn register_queues(&self, recovered: RecoveredQueues) {
-        let RecoveredQueues { mut queues, emptying_queues, recorded, transactions, prepared } = recovered;
+        let RecoveredQueues { mut queues, emptying_queues, recorded, transactions, prepared, .. } = recovered;
         let (Some(store), Some(pager)) = (self.0.store(), self.0.queues().pager()) else { return };
         let now = self.0.clock().now();
         let hosts = self.0.hosts().load().clone();

@@ -137,7 +137,7 @@ impl LocalOperations<'_> {
         let selection = Selection { most: *most, picks: &picks, rewrite: &|message| message };
         match to {
             None if most.is_none() && header.is_none() => {
-                let cell = self.find_queue(vhost, queue)?;
+                let cell = self.find_source(vhost, queue)?;
                 Ok(self.run(|| self.0.queues().purge_cell(&cell, self.0.clock().now())))
             }
             None => self.purge_selected(vhost, queue, &selection),
@@ -151,6 +151,12 @@ impl LocalOperations<'_> {
                 &Selection { rewrite: &without_trace, ..selection },
             ),
         }
+    }
+
+    /// Like [`Self::find_queue`], with the queue itself in place of its proxy if this node leads its group.
+    fn find_source(&self, vhost: &str, queue: &str) -> Result<Arc<QueueCell>, Refusal> {
+        let cell = self.find_queue(vhost, queue)?;
+        Ok(self.0.queues().serving(cell.id()).unwrap_or(cell))
     }
 
     pub(super) fn find_queue(&self, vhost: &str, queue: &str) -> Result<Arc<QueueCell>, Refusal> {
@@ -167,7 +173,7 @@ impl LocalOperations<'_> {
         queue: &str,
         selection: &Selection<'_>,
     ) -> Result<Operated, Refusal> {
-        let mut walk = Walk::new(self.find_queue(vhost, queue)?, selection, self.0.clock().now());
+        let mut walk = Walk::new(self.find_source(vhost, queue)?, selection, self.0.clock().now());
         let purge = || {
             let mut purged = 0;
             while let Some(count) = walk.step(self.0, |q, picked| {
@@ -191,7 +197,7 @@ impl LocalOperations<'_> {
         to: MoveTo<'_>,
         selection: &Selection<'_>,
     ) -> Result<Operated, Refusal> {
-        let source = self.find_queue(vhost, queue)?;
+        let source = self.find_source(vhost, queue)?;
         match to {
             MoveTo::Queue(name) => drop(self.find_queue(vhost, name)?),
             MoveTo::Exchange(name) => {
@@ -240,6 +246,7 @@ impl LocalOperations<'_> {
                 published.is_none()
             });
             let (gone, kept) = moving.split_at(taken.unwrap_or(moving.len()));
+            source.wait_for_local_targets();
             let kept: Vec<_> = kept.iter().map(|one| one.sequence).collect();
             source.enter(self.0.queues(), scratch, now, |q| {
                 // A source that is gone has no messages to keep.
@@ -290,7 +297,7 @@ impl LocalOperations<'_> {
 
     pub(crate) fn groups(&self, vhost: &str, queue: &str) -> Option<GroupDetails> {
         let id = self.0.hosts().host(vhost)?.topology().queue(queue)?.id();
-        let cell = self.0.queues().get(id)?;
+        let cell = self.0.queues().serving(id)?;
         let now = self.0.clock().now();
         let mut look: Option<GroupDetails> = None;
         let mut from = Some(Sequence(0));

@@ -4,7 +4,7 @@ mod access;
 mod administered;
 mod encoding;
 mod explain;
-mod replicated_id;
+mod place;
 mod settings;
 
 pub(crate) use access::{ADMINISTRATOR, NO_LIMIT};
@@ -16,4 +16,4 @@ pub use explain::explain;
 pub(crate) use settings::DEFAULT_HOST;
 pub use settings::{DeclaredHost, Settings};
 
-pub(crate) use replicated_id::{MAX_GROUPS, group_of, replicated_id};
+pub(crate) use place::{MAX_GROUPS, Place, group_of, replicated_id};

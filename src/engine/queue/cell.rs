@@ -7,6 +7,7 @@
 //! connections, and records the remaining work in the [`Scratch`].
 
 use super::Queues;
+use crate::model::group_of;
 use crate::queue::consumers::session_window::SessionWindows;
 use crate::queue::delayed_confirms::{DelayedConfirms, WAITING_MOST, release_confirms};
 use crate::queue::figures::Figures;
@@ -18,6 +19,7 @@ use crate::runtime::counters::Counter;
 use crate::runtime::outbox::Outbox;
 use crate::store::Log;
 use crate::topology::VirtualHost;
+use fairlead_kernel::command::Command;
 use fairlead_kernel::effect::{Attached, DeadLetter, DeliveryBatch, DeliveryCursor, Effects, Flow, Slot};
 use fairlead_kernel::queue::{Queue, Turn};
 use fairlead_kernel::session::{Event, Outcome, Reply};
@@ -114,16 +116,7 @@ impl QueueCell {
             id,
             host,
             placement: Placement::Local,
-            inner: Mutex::new(Inner {
-                queue,
-                links: Vec::new(),
-                windows: SessionWindows::default(),
-                departing: VecDeque::new(),
-                sending: false,
-                waiting: Vec::new(),
-                memory: 0,
-                log,
-            }),
+            inner: Mutex::new(Inner::new(queue, log)),
             name,
             figures,
             deadline: Deadline::default(),
@@ -163,6 +156,25 @@ impl QueueCell {
     #[inline]
     pub(crate) fn is_local(&self) -> bool {
         matches!(self.placement, Placement::Local)
+    }
+
+    /// Takes the queue and its log out of the cell. Whoever still has the cell finds a deleted queue.
+    pub(crate) fn surrender(&self, queues: &Queues) -> (Queue, Log) {
+        let settings = QueueSettings::default();
+        let mut gone = Queue::new(
+            self.id,
+            Arc::clone(&self.name),
+            &settings,
+            &settings.limits,
+            *queues.runtime.readers(),
+            Time(0),
+        );
+        gone.apply(&Command::Delete, &[]);
+        let Inner { queue, log, memory, .. } =
+            std::mem::replace(&mut *self.inner.lock(), Inner::new(gone, Log::Memory));
+        queues.runtime.memory_changed(-memory);
+        queues.runtime.janitor().remove(self.id, &self.deadline);
+        (queue, log)
     }
 
     /// Take one step on the queue, with all that has to be done before the next.
@@ -232,6 +244,13 @@ impl QueueCell {
             all.push(Arc::clone(waiting));
         }
         waits
+    }
+
+    /// Call this after local queues have received messages that this queue is about to drop.
+    pub(crate) fn wait_for_local_targets(&self) {
+        if group_of(self.id).is_some() {
+            self.with_log(|_, log| log.wait_for_local_records());
+        }
     }
 
     /// Access the queue and its log between steps.
@@ -310,6 +329,19 @@ impl QueueCell {
 }
 
 impl Inner {
+    fn new(queue: Queue, log: Log) -> Inner {
+        Inner {
+            queue,
+            links: Vec::new(),
+            windows: SessionWindows::default(),
+            departing: VecDeque::new(),
+            sending: false,
+            waiting: Vec::new(),
+            memory: 0,
+            log,
+        }
+    }
+
     fn entered<'a>(&'a mut self, effects: &'a mut Effects, now: Time) -> LockedQueue<'a> {
         LockedQueue {
             queue: &mut self.queue,

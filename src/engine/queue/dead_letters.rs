@@ -101,6 +101,10 @@ impl Queues {
                 self.enqueue_dead_letters(cell, indexes, (dead_letters, &mut attempts), scratch, now);
             }
         });
+        if !targets.is_empty() {
+            let sources = dead_letters.chunk_by(|left, right| Arc::ptr_eq(&left.0, &right.0));
+            sources.for_each(|letters| letters[0].0.wait_for_local_targets());
+        }
         let mut results = BTreeMap::<QueueId, (&Arc<QueueCell>, Vec<_>)>::new();
         for ((source, letter), Attempt { targets, progress }) in dead_letters.iter().zip(attempts) {
             let leaving = letter.sequence.map(|sequence| Leaving {

@@ -6,10 +6,12 @@
 //! from the list. After a restart, the broker resumes the emptying queues that it finds in the catalogue.
 
 use super::Queues;
+use crate::model::group_of;
 use crate::queue::cell::QueueCell;
 use crate::queue::scratch::Scratch;
 use crate::runtime::counters::Counter;
 use crate::runtime::events::{Actor, BrokerEvent};
+use crate::store::group::Item;
 use fairlead_kernel::queue::QueueError;
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::topology::TopologyCommand;
@@ -53,7 +55,7 @@ impl EmptyingQueues {
         self.open.lock().insert(emptying_queue.cell.id(), emptying_queue);
     }
 
-    fn remove(&self, id: QueueId) -> bool {
+    pub(crate) fn remove(&self, id: QueueId) -> bool {
         self.open.lock().remove(&id).is_some()
     }
 
@@ -120,18 +122,25 @@ impl Queues {
                 // list.
                 self.emptying_queues
                     .insert(EmptyingQueue { cell: Arc::clone(cell), settings: Arc::clone(&settings) });
+                q.turn.log.open_entry().inspect(|entry| entry.add(&Item::Emptying(cell.id())));
             }
             deleted.map(|messages| (messages, emptying))
         });
         match deleted {
             Ok((messages, emptying)) => {
                 let (id, name) = (cell.id(), Arc::clone(&cell.name));
-                if let (true, Some(store)) = (emptying, &self.store) {
-                    store.record_emptying_queue(cell.host.name(), id, &name, &settings);
-                }
                 let before = Arc::clone(&change.current);
-                let commands = vec![TopologyCommand::DeleteQueue { id, name: Arc::clone(&name) }];
-                self.remote.commit_deletion(&mut change, cell, commands);
+                // The leader of a replicated queue changes the topology when its group has committed the deletion.
+                if group_of(id).is_none() {
+                    if let (true, Some(store)) = (emptying, &self.store) {
+                        store.record_emptying_queue(cell.host.name(), id, &name, &settings);
+                    }
+                    self.remote.commit_deletion(
+                        &mut change,
+                        cell,
+                        vec![TopologyCommand::DeleteQueue { id, name }],
+                    );
+                }
                 change.publish();
                 let after = Arc::clone(&change.current);
                 drop(change);
@@ -226,7 +235,7 @@ impl Queues {
     }
 
     fn remove_cell(&self, cell: &QueueCell) {
-        self.registry.remove(cell.id());
+        if group_of(cell.id()).is_some() { &self.led } else { &self.registry }.remove(cell.id());
         self.acknowledgement_timeouts.set(cell.id(), None);
         self.deleted_queue_traffic.keep_traffic(cell);
         self.runtime.janitor().remove(cell.id(), &cell.deadline);

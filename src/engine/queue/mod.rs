@@ -25,6 +25,7 @@ mod placement;
 mod registry;
 mod scratch;
 
+pub(crate) use crate::model::Place;
 pub(crate) use apply::{apply_commands, send_last_message, update_queues};
 pub(crate) use cell::{LockedQueue, QueueCell};
 pub use consumers::internal::Addressed;
@@ -39,7 +40,7 @@ pub(crate) use figures::Figures;
 pub use figures::traffic::{TotalTraffic, Traffic};
 pub(crate) use leaving::{Cause, Leaving, Progress, conclude};
 pub(crate) use paging::{Pager, ReadRequest};
-pub(crate) use placement::{NoRemoteQueues, Owner, Place, Placement, RemoteQueues};
+pub(crate) use placement::{NoRemoteQueues, Owner, Placement, RemoteQueues};
 pub(crate) use registry::{QueueMap, QueueRegistry};
 pub(crate) use scratch::{BatchScratch, Group, KEEP, Scratch, recycle};
 
@@ -312,7 +313,7 @@ impl Queues {
 
     /// Give a queue new limits.
     pub(crate) fn reconfigure(&self, queue: QueueId, limits: &Limits, now: Time) {
-        let Some(cell) = self.registry.get(queue) else { return };
+        let Some(cell) = self.serving(queue) else { return };
         if !cell.is_local() {
             // A proxy does not know its consumers. They see the new timeout in their next turn.
             self.acknowledgement_timeouts.set(queue, limits.consumer_timeout);
@@ -340,7 +341,8 @@ impl Queues {
     pub(crate) fn take_limits(&self, q: &mut LockedQueue<'_>, limits: &Limits, host: &VirtualHost) -> bool {
         let before = q.queue.backlog();
         let alive = q.queue.reconfigure(limits, &mut q.turn).is_ok();
-        if let (Some(store), true) = (&self.store, q.turn.log.records()) {
+        if let (Some(store), true) = (&self.store, q.turn.log.records() && q.turn.log.open_entry().is_none())
+        {
             store.record_backlog(host.name(), q.queue, before);
         }
         alive

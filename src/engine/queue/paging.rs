@@ -8,8 +8,11 @@ use crate::queue::Queues;
 use crate::queue::cell::{LockedQueue, QueueCell};
 use crate::queue::scratch::Scratch;
 use crate::runtime::counters::Counter;
+use crate::runtime::run_blocking;
 use crate::store::Store;
+use fairlead_kernel::Sequence;
 use fairlead_kernel::Time;
+use fairlead_kernel::command::push_sequence;
 use fairlead_kernel::effect::Fetch;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
@@ -182,6 +185,20 @@ impl Pager<'_> {
             // If the queue was deleted meanwhile, nobody misses the messages.
             let _ = q.queue.lost(lost, &mut q.turn);
         });
+    }
+
+    /// Reads the messages of deliveries that a new leader is about to give back to their holder. This blocks.
+    pub(crate) fn load_deliveries(&self, cell: &Arc<QueueCell>, deliveries: &[Sequence], now: Time) {
+        let mut ids = Vec::new();
+        deliveries.iter().for_each(|sequence| push_sequence(&mut ids, *sequence));
+        let fetches = cell.with_log(|queue, log| {
+            // The queue meets an unreadable page again when it needs the page itself.
+            let _ = queue.load_touched_pages(&ids, false, |page| log.read_page(page));
+            queue.stored_among(deliveries)
+        });
+        if !fetches.is_empty() {
+            run_blocking(|| self.fetch(cell, &fetches, now));
+        }
     }
 
     /// Give a recovered queue its messages, if it cannot work without them. It takes no other step yet.

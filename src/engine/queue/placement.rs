@@ -2,14 +2,13 @@
 
 use super::cell::QueueCell;
 use super::leaving::Leaving;
+use crate::model::Place;
 use crate::runtime::Runtime;
+use crate::store::ReplicaVisitor;
 use crate::topology::Change;
-use fairlead_cluster_api::NodeId;
-use fairlead_cluster_api::replication::GroupId;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::topology::TopologyCommand;
 use fairlead_kernel::{QueueId, Time};
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// Where a queue's messages are stored.
@@ -19,14 +18,6 @@ pub(crate) enum Placement {
     Local,
     /// On another node, or in a group. The cell here is a proxy, which has statistics but no messages.
     Remote(Owner),
-}
-
-/// What stores queues, other than this broker itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Place {
-    Node(NodeId),
-    /// Clients reach a group through a link even if their own node leads it.
-    Group(GroupId),
 }
 
 /// The place that stores the queue of a proxy.
@@ -92,6 +83,9 @@ pub(crate) trait RemoteQueues: Send + Sync {
 
     /// Sends an exchange's last message to those of `targets` that live on other nodes, without a confirm.
     fn forward_last_message(&self, _targets: &[Arc<QueueCell>], _entry: &NewEntry<'_>, _now: Time) {}
+
+    /// Passes each replica of this node to `visit`, while it applies no entry.
+    fn visit_replicas(&self, _visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {}
 
     /// Adds the commands that remove a deleted queue to a topology change.
     fn commit_deletion(&self, change: &mut Change<'_>, _queue: &QueueCell, commands: Vec<TopologyCommand>) {

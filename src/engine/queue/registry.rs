@@ -63,6 +63,14 @@ impl QueueRegistry {
         self.queues.store(Arc::new(next));
     }
 
+    /// Adds and removes many queues with one new snapshot.
+    pub(crate) fn change(&self, change: impl FnOnce(&mut QueueMap)) {
+        let _writer = self.writer.lock();
+        let mut next = QueueMap::clone(&self.queues.load());
+        change(&mut next);
+        self.queues.store(Arc::new(next));
+    }
+
     pub(crate) fn remove(&self, id: QueueId) {
         let _writer = self.writer.lock();
         let next = self.queues.load().remove(&id);

@@ -239,7 +239,7 @@ impl Caller {
     /// Returns the event if the record at `recorded` is on disk. Otherwise the event is sent when it is.
     pub(crate) fn delay_until_durable(&self, recorded: Option<Position>, event: Event) -> Option<Event> {
         match (recorded, self.services.store()) {
-            (Some(position), Some(store)) if !store.is_durable(position) && !self.role.is_command() => {
+            (Some(position), Some(store)) if !store.is_durable(position) && self.role.waits_for_disk() => {
                 store.send_when_durable(self.outbox(), position, event);
                 None
             }

@@ -46,6 +46,11 @@ impl Role {
         if let Role::Forwarded { group, .. } = self { *group } else { None }
     }
 
+    /// Whether replies and confirms wait for this node's disk. In a group, they wait for a commit instead.
+    pub(crate) fn waits_for_disk(&self) -> bool {
+        !self.is_command() && self.group().is_none()
+    }
+
     pub(crate) fn is_command(&self) -> bool {
         matches!(self, Role::Command(_))
     }

@@ -8,14 +8,17 @@
 use super::compaction::Compactor;
 use super::queue_log::Log;
 use super::{ADMINISTERED, CATALOGUE, Store, message_records};
+use crate::model::group_of;
 use crate::model::{DEFAULT_HOST, encode_named};
 use crate::store::live_state::LiveState;
 use crate::store::records::catalogue::CatalogueItem;
 use crate::store::records::entries;
 use fairlead_journal::{Checkpoint, CheckpointError, LiveCounts, Position, ReadError, Space, StreamId};
+use fairlead_kernel::QueueId;
 use fairlead_kernel::Time;
 use fairlead_kernel::queue::{Queue, ReleasedPages};
 use std::sync::atomic::Ordering;
+use tokio::sync::oneshot;
 
 /// About how many bytes of records a start replays at most. Then a checkpoint is made.
 pub(super) const EVERY: u64 = 64 << 20;
@@ -42,7 +45,10 @@ enum QueueSnapshot {
 
 fn snapshot(store: &Store, queue: &Queue, log: &mut Log) -> QueueSnapshot {
     let Some(journaled) = log.journaled_mut() else { return QueueSnapshot::NotStored };
-    if queue.open_transactions().any(|(number, _)| !store.prepared.has(number)) {
+    // A replica's transactions change only when entries are applied, which the caller prevents.
+    if group_of(queue.id()).is_none()
+        && queue.open_transactions().any(|(number, _)| !store.prepared.has(number))
+    {
         return QueueSnapshot::Transacting;
     }
     let from = store.journal.next();
@@ -57,7 +63,8 @@ fn snapshot(store: &Store, queue: &Queue, log: &mut Log) -> QueueSnapshot {
     let entries = queue.stored_entries().inspect(|entry| {
         message_records(entry.position, &journaled.parts).for_each(|record| live.add(Position(record), 1));
     });
-    let mut parts = entries::encode(queue.next_sequence(), queue.stored_pages(), entries, &journaled.parts);
+    let mut parts =
+        entries::encode(queue.next_applied_sequence(), queue.stored_pages(), entries, &journaled.parts);
     for (number, part) in queue.open_transactions() {
         for position in part.positions.iter().filter(|position| **position != 0) {
             message_records(*position, &journaled.parts).for_each(|record| live.add(Position(record), 1));
@@ -74,6 +81,25 @@ fn snapshot(store: &Store, queue: &Queue, log: &mut Log) -> QueueSnapshot {
     QueueSnapshot::Taken(from, live, parts, ReleasedPages { pages, messages, ..ReleasedPages::default() })
 }
 
+fn save_queue(
+    checkpoint: &mut Checkpoint,
+    id: QueueId,
+    snapshot: QueueSnapshot,
+    old: &mut ReleasedPages,
+) -> Result<(), CheckpointError> {
+    match snapshot {
+        QueueSnapshot::Transacting | QueueSnapshot::NotStored => {}
+        QueueSnapshot::Taken(from, live, parts, of_queue) => {
+            old.pages.extend(of_queue.pages);
+            old.messages.extend(of_queue.messages);
+            checkpoint.stream(StreamId(id.0), from, &live, parts)?;
+        }
+        // A queue without a snapshot has no records either.
+        QueueSnapshot::Unchanged(from) => drop(checkpoint.unchanged(StreamId(id.0), from)?),
+    }
+    Ok(())
+}
+
 impl Store {
     fn is_checkpoint_due(&self) -> bool {
         let (next, due) = (self.journal.next().0, self.checkpoint_at.load(Ordering::Relaxed));
@@ -85,7 +111,14 @@ impl Store {
             Space::Enough => EVERY / 4 * 3,
             Space::Low | Space::Full => EVERY - EVERY / 64,
         };
-        next + early >= due
+        next + early >= due || !self.checkpoint_requests.lock().is_empty()
+    }
+
+    /// Asks for a checkpoint of the present state. It is in effect when the returned position is durable.
+    pub(crate) fn request_checkpoint(&self) -> oneshot::Receiver<Position> {
+        let (sender, receiver) = oneshot::channel();
+        self.checkpoint_requests.lock().push(sender);
+        receiver
     }
 }
 
@@ -131,10 +164,12 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
         let Some(checkpoint) = store.journal.checkpoint() else { return Ok(false) };
         // This checkpoint does not name records of queues that were deleted, so they may go after it.
         let mut old = std::mem::take(&mut *store.left.lock());
+        let requests = std::mem::take(&mut *store.checkpoint_requests.lock());
         let end = match self.save_streams(store, checkpoint, from, &mut old) {
             Ok(end) => end,
             Err(error) => {
                 self.forget_snapshots();
+                store.checkpoint_requests.lock().extend(requests);
                 store.release_after_checkpoint(old.pages, old.messages);
                 return Err(error);
             }
@@ -142,6 +177,8 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
         // Their segments may go only when the checkpoint is durable.
         old.pages.into_iter().for_each(|page| store.release(page));
         old.messages.into_iter().for_each(|(position, count)| store.release_some(position, count));
+        // A caller that has gone needs no answer.
+        requests.into_iter().for_each(|request| _ = request.send(end));
         store.copied.lock().clear();
         let size = end.0 - from.0;
         store.checkpoint_at.store(end.0 + EVERY.max(size * TIMES), Ordering::Relaxed);
@@ -174,8 +211,19 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
             &none,
             crate::store::records::administration::parts(&self.state.administered()),
         )?;
-        for (id, cell) in self.state.queues() {
-            let stream = StreamId(id.0);
+        let (mut replicas, mut snapshots) = (Vec::new(), Vec::new());
+        self.state.visit_replicas(&mut |log, state, queues| {
+            replicas.push(log.checkpoint(state));
+            let take = |cell| self.state.with_log(cell, |queue, log| snapshot(store, queue, log));
+            snapshots.extend(queues.iter().map(|(id, cell)| (*id, take(cell))));
+        });
+        for (stream, from, parts) in replicas {
+            checkpoint.stream(stream, from, &none, parts)?;
+        }
+        for (id, snapshot) in snapshots {
+            save_queue(&mut checkpoint, id, snapshot, old)?;
+        }
+        for (id, cell) in self.state.queues().into_iter().filter(|(id, _)| group_of(*id).is_none()) {
             let snapshot = loop {
                 match self.state.with_log(&cell, |queue, log| snapshot(store, queue, log)) {
                     // The transaction ends soon: the parts of other queues are being prepared.
@@ -183,16 +231,7 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
                     snapshot => break snapshot,
                 }
             };
-            match snapshot {
-                QueueSnapshot::Transacting | QueueSnapshot::NotStored => {}
-                QueueSnapshot::Taken(from, live, parts, of_queue) => {
-                    old.pages.extend(of_queue.pages);
-                    old.messages.extend(of_queue.messages);
-                    checkpoint.stream(stream, from, &live, parts)?;
-                }
-                // A queue without a snapshot has no records either.
-                QueueSnapshot::Unchanged(from) => drop(checkpoint.unchanged(stream, from)?),
-            }
+            save_queue(&mut checkpoint, id, snapshot, old)?;
         }
         Ok(checkpoint.finish()?)
     }

@@ -1,19 +1,26 @@
 //! The interface through which checkpoints and compaction reach the running broker.
 
 use crate::model::AdministeredState;
+use crate::store::group::{GroupLog, GroupState};
 use crate::store::queue_log::Log;
 use crate::store::records::catalogue::CatalogueItem;
 use fairlead_kernel::queue::Queue;
 use fairlead_kernel::{QueueId, Time};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+pub(crate) type ReplicaVisitor<'a, Q> = dyn FnMut(&mut GroupLog, &GroupState, &BTreeMap<QueueId, Q>) + 'a;
 
 /// The state that a checkpoint saves, and the queues whose records compaction moves.
 pub(crate) trait LiveState {
     /// A handle that stays valid after its queue is deleted.
     type Queue;
 
-    /// All queues, sorted by id.
+    /// The local queues and those of replicas, in a fixed order.
     fn queues(&self) -> Vec<(QueueId, Self::Queue)>;
+
+    /// Passes each replica with its queues to `visit`. The replica applies no entry meanwhile.
+    fn visit_replicas(&self, visit: &mut ReplicaVisitor<'_, Self::Queue>);
 
     /// Locks a queue to read it, or to change only its log.
     fn with_log<R>(&self, queue: &Self::Queue, access: impl FnOnce(&mut Queue, &mut Log) -> R) -> R;

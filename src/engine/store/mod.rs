@@ -9,12 +9,15 @@
 //! - `checkpoints`, `compaction`: limiting recovery time and disk usage, for the broker's `live_state`
 //! - `records`: the encoding of records
 //! - `recovery`, `recovered_queue`: replaying the journal at startup
+//! - `group`: the replicas of queue groups
 //! - `snapshot`: copies of a running broker's data
 //! - `figures`: journal statistics for operators
 
+use fairlead_cluster_api::replication::OnDisk;
 mod checkpoints;
 mod compaction;
 mod figures;
+pub(crate) mod group;
 mod live_state;
 mod queue_log;
 mod reading;
@@ -28,7 +31,7 @@ mod waiting_for_disk;
 
 pub(crate) use checkpoints::Maintenance;
 pub use figures::{Distribution, JournalReport};
-pub(crate) use live_state::LiveState;
+pub(crate) use live_state::{LiveState, ReplicaVisitor};
 pub(crate) use queue_log::Log;
 pub(crate) use recorded_position::{await_with_recorded_position, recorded_so_far, with_recorded_position};
 pub(crate) use records::catalogue::{CatalogueItem, durable_items, outlives_restart};
@@ -145,6 +148,8 @@ pub(crate) struct Store {
     checkpoint_at: AtomicU64,
     /// Pages and records of deleted queues, which the newest checkpoint still names. Rank: leaf.
     left: Mutex<ReleasedPages>,
+    /// Callers that wait for a checkpoint which begins after their request. Rank: leaf.
+    checkpoint_requests: Mutex<Vec<oneshot::Sender<Position>>>,
     /// Segments that were copied since the last checkpoint. Rank: leaf.
     copied: Mutex<BTreeSet<u64>>,
     /// Segments that may become empty by themselves. Rank: leaf.
@@ -189,6 +194,7 @@ impl Store {
             prepared,
             checkpoint_at: AtomicU64::new(checkpoint_at),
             left: Mutex::default(),
+            checkpoint_requests: Mutex::default(),
             copied: Mutex::default(),
             emptying: Mutex::default(),
             interrupt: OnceLock::new(),
@@ -275,7 +281,7 @@ impl Store {
         shared == positions.len()
     }
 
-    fn release(&self, position: u64) {
+    pub(crate) fn release(&self, position: u64) {
         self.release_some(position, 1);
     }
 
@@ -393,6 +399,18 @@ impl Store {
         let told = self.durability_waits.notify_when_durable(position);
         self.hurry(position);
         told
+    }
+
+    /// Calls a function when the record at that position is on disk. Functions are called in the order of
+    /// these calls if their positions do not decrease.
+    fn call_when_durable(&self, position: Position, on_disk: OnDisk) {
+        self.durability_waits.call_when_durable(position, on_disk);
+        self.hurry(position);
+    }
+
+    /// Every record before this position is on disk.
+    pub(crate) fn durable(&self) -> Position {
+        self.journal.durable()
     }
 
     /// See to it that whoever waits for the record at that position is told soon, also if it has become

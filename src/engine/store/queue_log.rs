@@ -1,8 +1,11 @@
 //! The log of a durable queue: its commands as records of the queue's stream in the journal.
 //!
-//! A classic queue records persistent messages, and a quorum queue records all. A message's record is live until the queue
-//! releases it. Commands that concern no recorded message are not recorded, nor are limits, which come from the topology.
+//! A classic queue records persistent messages, and a quorum queue records all. A message's record is live
+//! until the queue
+//! releases it. Commands that concern no recorded message are not recorded, nor are limits, which come from
+//! the topology.
 
+use super::group::OpenEntry;
 use super::shared_bodies::SHARE_FROM;
 use super::{Store, kind, shared_bodies};
 use crate::runtime::Memory;
@@ -14,6 +17,7 @@ use fairlead_journal::{Kind, Part, Position, StreamId};
 use fairlead_kernel::command::{Apply, Attempt, Command, CommandLog, NewEntry, SequenceRange};
 use fairlead_kernel::message::Body;
 use fairlead_kernel::queue::Queue;
+use fairlead_kernel::queue::{ReleasedPages, SavedEntry};
 use fairlead_kernel::settings::QueueKind;
 use fairlead_kernel::{QueueId, Sequence};
 use std::collections::HashMap;
@@ -44,6 +48,8 @@ pub(crate) struct QueueLog {
     /// The number of entries of each open transaction so far.
     open_entries: HashMap<u64, u64>,
     pub(super) journaled: JournaledRecords,
+    /// Takes the commands of a replicated queue while this node leads its group.
+    open_entry: Option<Arc<OpenEntry>>,
 }
 
 /// A queue's records in the journal, as far as its entries do not name them.
@@ -72,6 +78,17 @@ impl JournaledRecords {
         }
     }
 
+    /// Adds the messages of a replicated queue's command.
+    pub(super) fn add_all(&mut self, positions: &[u64], parts: &HashMap<u64, Box<[u64]>>) {
+        self.changed = true;
+        self.messages += positions.iter().filter(|position| **position != 0).count() as u64;
+        if !parts.is_empty() {
+            self.parts.extend(
+                positions.iter().filter_map(|position| Some((*position, parts.get(position)?.clone()))),
+            );
+        }
+    }
+
     /// Remove a message that is not needed any more. Returns the positions of its records.
     #[inline]
     pub(super) fn remove(&mut self, message: u64) -> impl Iterator<Item = u64> + use<> {
@@ -89,8 +106,11 @@ impl CommandLog for Log {
     }
 
     #[inline]
-    fn record(&mut self, _queue: QueueId, command: &Command<'_>) -> Apply {
+    fn record(&mut self, queue: QueueId, command: &Command<'_>) -> Apply {
         if let Log::Journal(log) = self {
+            if let Some(open_entry) = &log.open_entry {
+                return open_entry.record(queue, command);
+            }
             log.record(command);
         }
         Apply::Now
@@ -128,6 +148,66 @@ impl Log {
         }
     }
 
+    /// Sends the commands of a replicated queue to its group's log from now on.
+    pub(crate) fn lead(&mut self, open_entry: Option<Arc<OpenEntry>>) {
+        self.journal_mut().into_iter().for_each(|log| log.open_entry.clone_from(&open_entry));
+    }
+
+    /// The entry that takes the commands of a replicated queue.
+    pub(crate) fn open_entry(&self) -> Option<&Arc<OpenEntry>> {
+        if let Log::Journal(log) = self { log.open_entry.as_ref() } else { None }
+    }
+
+    /// Keeps a replicated queue's next commands back until everything in this node's journal is on disk. The
+    /// other replicas could otherwise commit the removal of a message that a local queue has not stored yet.
+    pub(crate) fn wait_for_local_records(&self) {
+        let (Log::Journal(log), Some(open_entry)) = (self, self.open_entry().cloned()) else { return };
+        let position = Position(log.store.journal.next().0.saturating_sub(1));
+        open_entry.wait_for_disk(position);
+        log.store.call_when_durable(position, Box::new(move || open_entry.on_disk(position)));
+    }
+
+    /// Applies a command that the queue's group has committed. The queue takes over the records of its
+    /// messages. This blocks if the command concerns entries in a page.
+    ///
+    /// # Errors
+    /// A page cannot be read. The command is applied to the other entries.
+    pub(crate) fn apply_committed(
+        &mut self,
+        queue: &mut Queue,
+        command: &Command<'_>,
+        (positions, parts): (&[u64], &HashMap<u64, Box<[u64]>>),
+    ) -> Result<(), String> {
+        let loaded = queue.load_pages_for(command, |page| self.read_page(page));
+        if let Some(journaled) = self.journaled_mut() {
+            journaled.add_all(positions, parts);
+        }
+        queue.apply(command, positions);
+        loaded
+    }
+
+    /// Reads a page that its queue is about to load.
+    pub(crate) fn read_page(&mut self, page: u64) -> Result<Vec<SavedEntry>, String> {
+        let page = self.journal_mut().ok_or("the queue is not stored")?.store.read_page(page)?;
+        self.page_loaded(&page);
+        Ok(page.entries)
+    }
+
+    /// Gives up a queue that a snapshot has replaced. Its records stay until a checkpoint has the new queue.
+    pub(crate) fn discard(self, mut queue: Queue) {
+        let Log::Journal(mut log) = self else { return };
+        queue.apply(&Command::Delete, &[]);
+        let ReleasedPages { mut pages, mut messages, .. } =
+            queue.take_released_pages().map(|it| *it).unwrap_or_default();
+        messages.extend(
+            log.store
+                .count_by_segment(queue.take_released().flat_map(|position| log.journaled.remove(position))),
+        );
+        pages.append(&mut log.journaled.old_pages);
+        messages.append(&mut log.journaled.old_messages);
+        log.store.release_after_checkpoint(pages, messages);
+    }
+
     /// The records of a durable queue.
     pub(super) fn journaled_mut(&mut self) -> Option<&mut JournaledRecords> {
         match self {
@@ -162,6 +242,7 @@ impl QueueLog {
             buffer: Vec::new(),
             open_entries: HashMap::new(),
             journaled,
+            open_entry: None,
         }
     }
 

@@ -5,6 +5,7 @@
 use crate::store::queue_log::{JournaledRecords, Log, QueueLog};
 use crate::store::records::entries::SavedItem;
 use crate::store::records::fields::Fields;
+use crate::store::records::fields::word;
 use crate::store::records::message::StoredMessage;
 use crate::store::records::transaction_parts::SavedPart;
 use crate::store::records::{entries, transaction_parts};
@@ -12,6 +13,7 @@ use crate::store::{Store, kind};
 use bytes::Bytes;
 use fairlead_journal::{Error, Journal, LiveCounts, Position, ReadError, Rejected, Stored};
 use fairlead_kernel::Sequence;
+use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::command::{Attempt, Command, DropReason, SequenceRange, push_sequence};
 use fairlead_kernel::queue::{Backlog, Queue, SavedEntry, SavedMessage, StoredPage};
 use std::collections::{BTreeMap, HashMap};
@@ -178,6 +180,49 @@ impl RecoveredQueue {
         transaction.ok_or_else(|| unknown("a queue's record"))
     }
 
+    /// Applies a command of a replicated queue, which takes over the records of its messages.
+    pub(crate) fn apply_command(
+        &mut self,
+        command: &Command<'_>,
+        (positions, parts): (&[u64], &HashMap<u64, Box<[u64]>>),
+        live: &mut LiveCounts,
+    ) -> Result<(), Rejected> {
+        self.queue.load_pages_for(command, |page| read_page(page, &mut self.journaled, live))?;
+        self.journaled.add_all(positions, parts);
+        match *command {
+            Command::TxPart { transaction, entries, accepted } => {
+                let part = self.open.entry(transaction).or_default();
+                part.accepted.extend_from_slice(accepted);
+                for (entry, position) in entries.iter().zip(positions.iter().copied()) {
+                    let (place, length) =
+                        (part.entries.len() as u64, word(self.queue.size_of(&entry.message) as usize));
+                    let NewEntry { expires, priority, .. } = *entry;
+                    let saved = SavedEntry {
+                        sequence: Sequence(place),
+                        expires,
+                        priority,
+                        delivery_count: 0,
+                        redelivered: false,
+                        position,
+                        message: SavedMessage::Stored { length },
+                    };
+                    part.entries.push(PartEntry { place, position, saved: Some(saved), message: None });
+                }
+            }
+            Command::TxCommit { transaction, first } => {
+                let part = self.open.remove(&transaction).unwrap_or_default();
+                self.commit(&part, first, true);
+            }
+            Command::TxRollback { transaction } => {
+                let part = self.open.remove(&transaction).unwrap_or_default();
+                part.entries.iter().for_each(|entry| self.drop_message(entry.position, live));
+            }
+            _ => self.queue.apply(command, positions),
+        }
+        self.release(live);
+        Ok(())
+    }
+
     /// Apply a record that concerns open transactions. Returns `None` if it is not understood.
     fn apply_transaction_record(
         &mut self,
@@ -236,14 +281,7 @@ impl RecoveredQueue {
         removes: bool,
         live: &mut LiveCounts,
     ) -> Result<(), Rejected> {
-        self.queue.load_touched_pages(ids, removes, |page| {
-            let payload = live
-                .read(Position(page))
-                .map_err(|error| Rejected(format!("cannot read a page of queue entries: {error}")))?;
-            let page = entries::decode_page(&payload).ok_or_else(|| unknown("a page of entries"))?;
-            self.journaled.parts.extend(page.parts);
-            Ok(page.entries)
-        })
+        self.queue.load_touched_pages(ids, removes, |page| read_page(page, &mut self.journaled, live))
     }
 
     /// Apply a record. Returns `None` if it is not understood.
@@ -429,6 +467,19 @@ fn load(entries: &mut [PartEntry], journal: &Journal) -> Result<(), ReadError> {
         }
     });
     result
+}
+
+fn read_page(
+    page: u64,
+    journaled: &mut JournaledRecords,
+    live: &LiveCounts,
+) -> Result<Vec<SavedEntry>, Rejected> {
+    let payload = live
+        .read(Position(page))
+        .map_err(|error| Rejected(format!("cannot read a page of queue entries: {error}")))?;
+    let page = entries::decode_page(&payload).ok_or_else(|| unknown("a page of entries"))?;
+    journaled.parts.extend(page.parts);
+    Ok(page.entries)
 }
 
 fn ranges(mut fields: Fields<'_>) -> Option<Vec<SequenceRange>> {

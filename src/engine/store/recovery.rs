@@ -4,6 +4,7 @@
 //! such as the messages of a deleted queue or the parts of an incomplete message, are released.
 //! `recovered_queue` applies the records of queues.
 
+use super::group::{RecoveredGroup, RecoveredGroups};
 use super::recovered_queue::{RecoveredQueue, release, release_stored_page, unknown};
 use crate::model::{AdministeredChange, AdministeredState};
 use crate::store::checkpoints::EVERY;
@@ -15,6 +16,7 @@ use crate::store::records::{entries, transaction_parts};
 use crate::store::waiting_for_disk::DurabilityWaits;
 use crate::store::{ADMINISTERED, CATALOGUE, Fatal, JournalEvents, Store, kind};
 use bytes::Bytes;
+use fairlead_cluster_api::replication::GroupId;
 use fairlead_journal::{
     Backend, Journal, Keeper, LiveCounts, Options, Rejected, Replay, Stopped, Stored, StreamId, Writer,
 };
@@ -54,6 +56,8 @@ pub(crate) struct RecoveredQueues {
     pub(crate) transactions: Vec<(QueueId, u64, TransactionOutcome)>,
     /// Prepared branches.
     pub(crate) prepared: BranchesByNumber,
+    /// The replicas of queue groups.
+    pub(crate) groups: BTreeMap<GroupId, RecoveredGroup>,
 }
 
 /// What becomes of a transaction whose end has not reached all its queues.
@@ -108,11 +112,14 @@ pub(crate) fn recover(
     let emptying_queues = recovery.hosts.iter().flat_map(|(name, host)| {
         host.emptying_queues.iter().map(|(id, settings)| (Arc::clone(name), *id, Arc::clone(settings)))
     });
+    let emptying_queues = emptying_queues.collect();
+    let groups = recovery.groups.into_groups(&store.journal)?;
     Ok(Recovered {
         store,
         queues: RecoveredQueues {
             queues: recovery.queues,
-            emptying_queues: emptying_queues.collect(),
+            emptying_queues,
+            groups,
             recorded: Vec::new(),
             transactions,
             prepared: recovery.prepared,
@@ -152,6 +159,7 @@ struct Recovery {
     administered: AdministeredState,
     hosts: BTreeMap<Arc<str>, HostCatalogue>,
     queues: HashMap<QueueId, RecoveredQueue>,
+    groups: RecoveredGroups,
     /// Committed transactions.
     committed: HashSet<u64>,
     /// Prepared branches.
@@ -176,6 +184,7 @@ impl Recovery {
             administered: AdministeredState::default(),
             hosts: BTreeMap::new(),
             queues: HashMap::new(),
+            groups: RecoveredGroups::new(readers, now),
             committed: HashSet::new(),
             prepared: BranchesByNumber::new(),
             early: HashMap::new(),
@@ -195,6 +204,9 @@ impl Replay for Recovery {
                 .iter()
                 .for_each(|record| self.administered.apply(record));
             return Ok(());
+        }
+        if RecoveredGroups::owns(stream) {
+            return self.groups.restore(stream, &part);
         }
         if stream != CATALOGUE {
             let id = QueueId(stream.0);
@@ -232,6 +244,9 @@ impl Replay for Recovery {
         if record.stream == ADMINISTERED {
             return self.apply_administered(record, live);
         }
+        if RecoveredGroups::owns(record.stream) {
+            return self.groups.replay(record, live, &mut self.old_pages);
+        }
         match self.queues.get_mut(&QueueId(record.stream.0)) {
             Some(queue) => {
                 let transaction = queue.replay(record, live)?;
@@ -265,6 +280,7 @@ impl Replay for Recovery {
         for queue in self.queues.values_mut() {
             queue.finish(live, &mut self.old_pages);
         }
+        self.groups.finish(live, &mut self.old_pages);
     }
 }
 

@@ -7,6 +7,7 @@
 
 use crate::runtime::outbox::Outbox;
 use crate::store::Store;
+use fairlead_cluster_api::replication::OnDisk;
 use fairlead_journal::Position;
 use fairlead_kernel::ConnectionId;
 use fairlead_kernel::session::Event;
@@ -18,7 +19,7 @@ use std::task::{Context, Poll, Waker};
 use tokio::sync::{Notify, oneshot};
 
 /// Everything that waits for records to be on disk.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct DurabilityWaits {
     /// Held while events are sent. Without it, a thread that knows an older position could hide the list
     /// of connections from the journal's writer, and their confirms would wait for another sync. Leaves may be
@@ -30,6 +31,8 @@ pub(crate) struct DurabilityWaits {
     paused: Mutex<BTreeMap<ConnectionId, Waker>>,
     /// Callers without a connection, such as management. Rank: leaf.
     callers: Mutex<Vec<(Position, oneshot::Sender<()>)>>,
+    /// The writes of replicas. The lock is held during the calls, which keeps their order. Leaves may be locked under it.
+    callbacks: Mutex<Vec<(Position, OnDisk)>>,
     /// Notified when room on the disk has changed.
     pub(super) changed: Arc<Notify>,
 }
@@ -50,6 +53,10 @@ impl DurabilityWaits {
         told
     }
 
+    pub(super) fn call_when_durable(&self, position: Position, on_disk: OnDisk) {
+        self.callbacks.lock().push((position, on_disk));
+    }
+
     /// Wake the connection's task when more records are on disk.
     pub(super) fn pause_reader(&self, connection: ConnectionId, waker: &Waker) {
         self.paused.lock().insert(connection, waker.clone());
@@ -67,6 +74,10 @@ impl DurabilityWaits {
 
     /// Tell what waits for records before `durable`, which are on disk now.
     pub(super) fn release_before(&self, durable: Position) {
+        self.callbacks
+            .lock()
+            .extract_if(.., |(position, _)| *position < durable)
+            .for_each(|(_, on_disk)| on_disk());
         self.send_events(durable);
         for (_, teller) in self.callers.lock().extract_if(.., |(position, _)| *position < durable) {
             // A caller that has gone needs no message.

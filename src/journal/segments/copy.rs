@@ -15,9 +15,9 @@ use crate::segments::parse_file_name;
 const CHUNK: usize = 1 << 20;
 
 /// While this exists, no segment is recycled.
-struct SegmentGuard(Arc<Shared>);
+pub struct KeptSegments(Arc<Shared>);
 
-impl SegmentGuard {
+impl KeptSegments {
     fn new(shared: &Arc<Shared>) -> Self {
         // The keeper checks the count under this lock, so it is not recycling a segment right now either.
         let file_pool = shared.file_pool.lock();
@@ -27,7 +27,7 @@ impl SegmentGuard {
     }
 }
 
-impl Drop for SegmentGuard {
+impl Drop for KeptSegments {
     fn drop(&mut self) {
         self.0.copies.fetch_sub(1, Ordering::AcqRel);
         self.0.wake_keeper();
@@ -35,6 +35,12 @@ impl Drop for SegmentGuard {
 }
 
 impl Journal {
+    /// Keeps every record readable, even a released one, until the result is dropped.
+    #[must_use]
+    pub fn keep_segments(&self) -> KeptSegments {
+        KeptSegments::new(&self.shared)
+    }
+
     /// Copy everything that is durable now to another folder, which must have no segments. Records can still
     /// be appended meanwhile, but segments are not recycled. Returns the position up to which everything was
     /// copied.
@@ -49,7 +55,7 @@ impl Journal {
                 "the destination directory must be empty, but contains {name}"
             )));
         }
-        let _hold = SegmentGuard::new(&self.shared);
+        let _hold = self.keep_segments();
         let durable = self.durable();
         let segments: Vec<_> =
             self.shared.table.read().iter().filter(|segment| segment.first < durable.0).cloned().collect();

@@ -1,10 +1,15 @@
 //! Leadership changes of a queue replica. Only the leader takes steps; the other replicas apply commands.
 
 use crate::command::{Command, CommandLog, SequenceRange};
+use crate::effect::Fetch;
 use crate::ids::Sequence;
+use crate::queue::BROWSED;
+use crate::queue::entries::entry::MessageLocation;
 use crate::queue::entries::entry::{ACQUIRED, FETCHING, LEAVING};
 use crate::queue::features::groups::Groups;
+use crate::queue::features::last_value::Keys;
 use crate::queue::{Queue, QueueGone, Slot, Turn};
+use crate::settings::{Limits, Order, QueueSettings};
 
 const EVERYTHING: [SequenceRange; 1] = [SequenceRange { first: Sequence(0), last: Sequence(u64::MAX) }];
 
@@ -37,12 +42,33 @@ impl Queue {
         }
     }
 
-    /// Begin to lead, after all commands of earlier leaders are applied. They may have delivered any message,
-    /// so attach consumers only when the command of this step is applied.
+    /// Undoes the beginning of a deletion that the log has not kept. Call this after [`Queue::resign`].
+    pub fn abandon_emptying(&mut self, settings: &QueueSettings) {
+        if !std::mem::take(&mut self.emptying) {
+            return;
+        }
+        self.groups = settings.group_header.as_deref().map(|header| Box::new(Groups::new(header)));
+        if let Order::LastValue { key } = &settings.order {
+            self.keys = Some(Box::new(Keys::new(key)));
+            let sequences: Vec<Sequence> =
+                self.state.contents.in_order().iter().map(|entry| entry.sequence).collect();
+            self.index_keys(sequences.into_iter());
+        }
+        if self.needs_messages() {
+            self.state.contents.budget = None;
+        }
+    }
+
+    /// Begins to lead, after all commands of earlier leaders are applied. They may have delivered the
+    /// messages below `suspect_below`, so serve consumers only when the command of this step is applied.
     ///
     /// # Errors
     /// [`QueueGone`] if nothing is left of the queue.
-    pub fn take_over<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) -> Result<(), QueueGone> {
+    pub fn take_over<L: CommandLog, W>(
+        &mut self,
+        suspect_below: Sequence,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(), QueueGone> {
         self.check_exists()?;
         self.mark_used(turn.now);
         let open: Vec<u64> = self.open_transactions().map(|(transaction, _)| transaction).collect();
@@ -50,8 +76,73 @@ impl Queue {
         if let Some(keys) = &mut self.keys {
             keys.find_replaced(&EVERYTHING);
         }
-        self.commit(&Command::Suspect { below: self.proposed }, turn);
+        if suspect_below.0 > 0 && self.holds_anything() {
+            self.commit(&Command::Suspect { below: suspect_below.min(self.proposed) }, turn);
+        }
         self.finish(turn);
         Ok(())
+    }
+
+    /// Gives deliveries of an earlier leader back to their holder, and charges them to its window. Their
+    /// messages must be in memory. Returns the deliveries that somebody else holds, which the claimant must
+    /// not settle.
+    pub fn reclaim(&mut self, holder: Option<Slot>, deliveries: &[Sequence]) -> Vec<Sequence> {
+        let mut refused = Vec::new();
+        for &sequence in deliveries.iter().filter(|sequence| sequence.0 & BROWSED == 0) {
+            let Some(entry_index) = self.state.contents.find(sequence) else { continue };
+            let message = self
+                .state
+                .contents
+                .message(entry_index)
+                .filter(|_| self.state.contents.at(entry_index).is_ready());
+            let Some(group) = message.map(|message| self.group_of(&message)) else {
+                refused.push(sequence);
+                continue;
+            };
+            self.state.contents.acquire(entry_index);
+            if let (Some(groups), Some(group), Some(slot)) = (&mut self.groups, group, holder) {
+                groups.claim(group.into(), slot, sequence);
+            }
+        }
+        if let Some(slot) =
+            holder.filter(|slot| self.consumers.get(*slot).is_some_and(|consumer| consumer.windowed))
+        {
+            let held = u32::try_from(deliveries.len() - refused.len()).unwrap_or(u32::MAX);
+            self.consumers.change_credit(slot, |credit, _| *credit = credit.saturating_sub(held));
+            if self.consumers.get(slot).is_some_and(|consumer| !consumer.has_credit()) {
+                self.consumers.end_turn(slot.index);
+            }
+        }
+        refused
+    }
+
+    /// What the store has to read before [`Queue::reclaim`]. The pages of these entries must be loaded.
+    pub fn stored_among(&mut self, deliveries: &[Sequence]) -> Vec<Fetch> {
+        let stored = deliveries.iter().filter_map(|sequence| {
+            let entry_index = self.state.contents.find(*sequence)?;
+            let entry = self.state.contents.at(entry_index);
+            matches!(entry.location, MessageLocation::Stored).then_some(Fetch {
+                sequence: *sequence,
+                position: entry.position,
+                length: entry.size,
+            })
+        });
+        stored.collect()
+    }
+
+    /// Lets a browser continue after the last message that an earlier leader has shown it. A browser of a
+    /// priority queue starts again, because one sequence does not say what it has seen.
+    pub fn resume_browsing(&mut self, slot: Slot, seen: Sequence) {
+        if let Some(consumer) =
+            self.consumers.get_mut(slot).filter(|consumer| consumer.browse && self.settings.levels <= 1)
+        {
+            consumer.mark_seen(0, Sequence(seen.0 & !BROWSED));
+        }
+    }
+
+    /// Like [`Queue::state_hash`], without the limits, which only the leader of a replicated queue has.
+    #[must_use]
+    pub fn replica_hash(&self) -> u64 {
+        self.state.hash_with(&Limits::default())
     }
 }

@@ -292,6 +292,12 @@ impl Queue {
         self.proposed
     }
 
+    /// The sequence after the last entry that an applied command has added.
+    #[must_use]
+    pub fn next_applied_sequence(&self) -> Sequence {
+        self.state.next
+    }
+
     /// Whether no consumer holds a delivery and nothing is leaving. Deliveries that a prepared transaction
     /// will settle do not count. A deleted queue that is still handing on its messages is at rest: the flags
     /// of its entries are lost in any case.

@@ -232,10 +232,14 @@ impl State {
 
     /// A digest of everything that the log has made, and nothing else.
     pub(super) fn hash(&self) -> u64 {
+        self.hash_with(&self.limits)
+    }
+
+    pub(super) fn hash_with(&self, limits: &Limits) -> u64 {
         let mut hash = Xxh3::new();
         hash.update(&[u8::from(self.deleted)]);
         hash.update(&self.next.0.to_le_bytes());
-        hash_limits(&mut hash, &self.limits);
+        hash_limits(&mut hash, limits);
         let entries = self.contents.levels.iter().flat_map(PriorityLevel::iter);
         let entries = entries.map(|entry| self.contents.hash_of(&saved(entry), entry.size));
         let stored_pages = self.contents.stored_pages.iter().map(StoredPage::current_hash);

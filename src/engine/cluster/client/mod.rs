@@ -38,6 +38,8 @@ mod requests;
 mod transactions;
 mod visits;
 
+pub(super) use requests::queue_of;
+
 /// What a connection has only on a node. It is shared so that it can be used beside `&mut Connection`; only the
 /// connection's task takes its lock, and never across a call of the connection.
 pub(crate) struct Client {

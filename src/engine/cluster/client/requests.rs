@@ -17,7 +17,7 @@ use fairlead_kernel::{SessionId, Time, session};
 use std::collections::BTreeMap;
 
 /// The name of the queue that a request is about.
-fn queue_of(request: &Request) -> Option<&str> {
+pub(in crate::cluster) fn queue_of(request: &Request) -> Option<&str> {
     match request {
         Request::DeclareQueue { name, .. }
         | Request::EnsureQueue { name, .. }

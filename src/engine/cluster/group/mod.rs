@@ -1,47 +1,233 @@
-//! Replicated queues.
+//! Replicated queues. docs/internals/replication.md explains the design.
+//!
+//! Durable queues live in a few Raft groups. A group's leader runs the queues, and every replica applies the
+//! committed commands. Every node reaches a group as it reaches another node: through proxies, a link and
+//! forwarded connections.
+//!
+//! - `plan`, `placement`: which groups exist, and which one gets a new queue
+//! - `member`: this node's part in one group, with the task that drives it
+//! - `source`, `ledger`, `message`: the link to a group, which outlives its leaders
+//! - `replica`, `host`, `steering`: this node's copy of a group, its interface to Raft, and its upkeep
+//! - `leader`: the work of a leader
+//! - `report`: the state of the groups for operators
+//!
+//! Locks are taken in this order: a node link, a replica, a source, and then those of the other components.
 
+mod host;
+mod leader;
+mod ledger;
+mod member;
+mod message;
+mod placement;
+mod plan;
+mod replica;
+mod report;
+mod source;
+mod steering;
+
+pub(crate) use message::GroupMessage;
+pub use placement::Replicate;
+pub(crate) use plan::{Layout, LayoutChange};
+pub use report::{GroupReport, ReplicaHashes, ReplicaReport};
+
+use super::clustering::Node;
+use super::link::calls::copy_led_figures;
 use super::link::peer::Peer;
-use super::link::wire::Reader;
-use super::{Cluster, Nodes};
-use fairlead_cluster_api::replication::{Boxed, GroupId};
-use fairlead_cluster_api::{RunId, Unreadable};
-use fairlead_kernel::topology::TopologyCommand;
-use serde::{Deserialize, Serialize};
+use super::link::wire::{Reader, unreadable};
+use crate::model::group_of;
+use crate::queue::QueueCell;
+use crate::services::Services;
+use crate::store::ReplicaVisitor;
+use crate::store::group::{QueueHead, RecoveredGroup};
+use arc_swap::ArcSwap;
+use fairlead_cluster_api::replication::{Boxed, GroupId, Replication};
+use fairlead_cluster_api::{NodeId, RunId, Unreadable};
+use fairlead_kernel::{QueueId, Time};
+use member::Member;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-/// Which new queues are replicated in a cluster of three or more nodes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Replicate {
-    /// All durable queues that are not exclusive.
-    Durable,
-    /// Only quorum queues.
-    Quorum,
-    /// No queues.
-    #[default]
-    None,
+/// Milliseconds between two rounds of the work that depends on time.
+const TICK: u64 = 100;
+/// Milliseconds after which the proxies on the leader's node get new statistics.
+const FIGURES_EVERY: u64 = 1000;
+
+/// All groups, as this node takes part in them.
+#[derive(Default)]
+pub(super) struct Groups {
+    /// `None` before the node starts and after it stops. Rank: leaf.
+    replication: Arc<Mutex<Option<Arc<dyn Replication>>>>,
+    known: ArcSwap<Known>,
+    /// The open links to other nodes. Rank: leaf.
+    links: Mutex<BTreeMap<RunId, Arc<Peer>>>,
+    /// The version of the cluster metadata that this node is applying, or has applied last.
+    metadata_version: AtomicU64,
+    /// How many replicated queues this process has declared.
+    declared_queues: AtomicU64,
+    /// The memory of the applied entries that all replicas keep for others.
+    retained_bytes: AtomicUsize,
+    is_leaving: AtomicBool,
+    /// When the next tick is due, and the next copy of statistics. Rank: leaf.
+    due: Mutex<(Time, Time)>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum GroupMessage {}
-
+/// What the cluster metadata says about groups and incarnations.
 #[derive(Default)]
-pub(super) struct Groups {}
+struct Known {
+    layout: Layout,
+    groups: BTreeMap<GroupId, Arc<Member>>,
+    living: BTreeMap<RunId, NodeId>,
+    last_run: RunId,
+}
+
+impl Known {
+    fn has_ended(&self, run: RunId) -> bool {
+        run <= self.last_run && !self.living.contains_key(&run)
+    }
+}
+
+/// Runs a function when the task that owns it ends, which is when the node stops.
+struct OnStop<F: FnMut()>(F);
+
+impl<F: FnMut()> Drop for OnStop<F> {
+    fn drop(&mut self) {
+        (self.0)();
+    }
+}
 
 impl Groups {
-    pub(super) fn link_opened(&self, _run: RunId, _peer: &Arc<Peer>) {}
-    pub(super) fn link_closed(&self, _run: RunId) {}
+    pub(super) fn set_replication(&self, replication: Arc<dyn Replication>) {
+        *self.replication.lock() = Some(replication);
+        // The cluster layer refers to the engine, so this reference must not outlive the node.
+        let slot = Arc::clone(&self.replication);
+        let guard = OnStop(move || drop(slot.lock().take()));
+        self.spawn(Box::pin(async move {
+            std::future::pending::<()>().await;
+            drop(guard);
+        }));
+    }
+
+    fn replication(&self) -> Option<Arc<dyn Replication>> {
+        self.replication.lock().clone()
+    }
+
+    /// Runs a task until it ends or the node stops.
+    pub(super) fn spawn(&self, task: Boxed<()>) {
+        self.replication().into_iter().zip([task]).for_each(|(replication, task)| replication.spawn(task));
+    }
+
+    /// Call this before the broker shows anything of that version.
+    pub(super) fn set_metadata_version(&self, version: u64) {
+        self.metadata_version.store(version, Ordering::SeqCst);
+    }
+
+    /// Takes over the layout and the incarnations of the cluster metadata. `recovered` are the replicas of
+    /// the journal.
+    pub(super) fn follow(
+        &self,
+        node: &Node,
+        layout: &Layout,
+        (living, last_run): (BTreeMap<RunId, NodeId>, RunId),
+        mut recovered: BTreeMap<GroupId, RecoveredGroup>,
+    ) {
+        let (mut groups, mut added) = (self.known.load().groups.clone(), Vec::new());
+        for id in layout.groups.keys() {
+            groups.entry(*id).or_insert_with(|| {
+                let member = Member::new(node, *id, recovered.remove(id));
+                added.push(Arc::clone(&member));
+                member
+            });
+        }
+        self.known.store(Arc::new(Known { layout: layout.clone(), groups, living, last_run }));
+        if !added.is_empty() {
+            node.cluster.change_nodes(|nodes| {
+                nodes.peers.extend(added.iter().map(|it| (it.peer().place, Arc::clone(it.peer()))))
+            });
+        }
+        added.into_iter().for_each(|member| self.spawn(member.run(node.clone())));
+        self.tick_all();
+    }
+
+    fn member(&self, group: GroupId) -> Option<Arc<Member>> {
+        self.known.load().groups.get(&group).cloned()
+    }
+
+    /// Notes that the cluster metadata has a queue, or no longer has it. Call this for a new queue before any
+    /// client can see it.
+    pub(super) fn set_declared(&self, queue: QueueId, head: Option<QueueHead>) {
+        group_of(queue)
+            .and_then(|group| self.member(group))
+            .inspect(|member| member.set_declared(queue, head));
+    }
+
+    pub(super) fn link_opened(&self, run: RunId, peer: &Arc<Peer>) {
+        self.links.lock().insert(run, Arc::clone(peer));
+        self.tick_all();
+    }
+
+    pub(super) fn link_closed(&self, run: RunId) {
+        self.links.lock().remove(&run);
+        self.tick_all();
+    }
+
+    /// Takes a message that has arrived over the link to another node.
     pub(super) fn receive(
         &self,
-        _from: (RunId, &Arc<Peer>),
-        _group: GroupId,
-        _message: GroupMessage,
-        _frame: Reader<'_>,
+        node: &Node,
+        from: (RunId, &Arc<Peer>),
+        (group, message): (GroupId, GroupMessage),
+        records: Reader<'_>,
     ) -> Result<(), Unreadable> {
-        Ok(())
+        let member = self.member(group).ok_or_else(|| unreadable("it names an unknown group"))?;
+        member.receive(node, from, message, records.rest)
     }
-    pub(super) fn spawn(&self, _task: Boxed<()>) {}
-}
 
-impl Cluster {
-    pub(super) fn place_queues(&self, _nodes: &Nodes, _commands: &mut [TopologyCommand]) {}
+    fn tick_all(&self) {
+        self.known.load().groups.values().for_each(|member| member.request_tick());
+    }
+
+    /// Wakes the leaders whose replies wait until every node knows a change of the metadata.
+    pub(super) fn metadata_is_known(&self) {
+        self.known.load().groups.values().for_each(|member| member.wake_if_awaiting_metadata());
+    }
+
+    pub(super) fn run_due(&self, services: &Services, now: Time) {
+        let mut due = self.due.lock();
+        let take = |due: &mut Time, period| {
+            *due <= now && {
+                *due = now.after_milliseconds(period);
+                true
+            }
+        };
+        let (ticks, copies) = (take(&mut due.0, TICK), take(&mut due.1, FIGURES_EVERY));
+        drop(due);
+        if ticks {
+            self.tick_all();
+        }
+        if copies {
+            copy_led_figures(services);
+        }
+    }
+
+    pub(super) fn visit_replicas(&self, visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {
+        self.known.load_full().groups.values().for_each(|member| member.visit_replica(visit));
+    }
+
+    /// Begins to hand over the groups that this node leads, and to leave all groups.
+    pub(super) fn begin_leaving(&self) {
+        self.is_leaving.store(true, Ordering::Release);
+        self.tick_all();
+    }
+
+    /// Whether nothing is gained by waiting longer after [`Groups::begin_leaving`].
+    pub(super) fn has_left(&self, now: Time) -> bool {
+        self.known.load().groups.values().all(|member| member.has_left(now))
+    }
+
+    /// Whether this node is still handing over one of the groups that it led.
+    fn is_handing_over(&self) -> bool {
+        self.known.load().groups.values().any(|member| !member.has_handed_over())
+    }
 }

@@ -91,7 +91,8 @@ impl Peer {
         sent.next = services.clock().now().after_milliseconds(FIGURES_EVERY);
         let queues = services.queues().load();
         let mut changed = Vec::new();
-        for cell in queues.values().filter(|cell| cell.is_local()) {
+        let led = services.queues().led().load();
+        for cell in queues.values().filter(|cell| cell.is_local()).chain(led.values()) {
             let version = cell.figures.version();
             if sent.versions.insert(cell.id(), version) != Some(version) {
                 changed.push((cell.id(), Statistics::of(&cell.figures)));
@@ -112,5 +113,13 @@ pub(in crate::cluster) fn take_figures(services: &Services, figures: &[(QueueId,
     let queues = services.queues().load();
     for (id, values) in figures {
         queues.get(id).filter(|cell| !cell.is_local()).inspect(|cell| values.store_in(&cell.figures));
+    }
+}
+
+/// Copies the statistics of the queues that this node leads to their proxies on this node.
+pub(in crate::cluster) fn copy_led_figures(services: &Services) {
+    let proxies = services.queues().load();
+    for cell in services.queues().led().load().values() {
+        proxies.get(&cell.id()).inspect(|proxy| Statistics::of(&cell.figures).store_in(&proxy.figures));
     }
 }

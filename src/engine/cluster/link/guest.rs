@@ -8,6 +8,7 @@ use super::wire::{FromGuest, Reader, Record, ToGuest};
 use crate::cluster::Cluster;
 use crate::cluster::client::Client;
 use crate::cluster::link::peer::Peer;
+use crate::queue::QueueCell;
 use crate::services::Services;
 use crate::session::{Caller, Connection, Consumer, Role};
 use fairlead_cluster_api::Unreadable;
@@ -26,7 +27,14 @@ pub(in crate::cluster) struct Guest {
     held: BTreeMap<(SessionId, QueueId, Sequence), Option<ConsumerId>>,
     /// Sessions whose transaction lacks a publish, and why. They cannot commit.
     refused: BTreeMap<SessionId, Refusal>,
+    /// For a guest of a group: the highest sequence of each queue that it has delivered since it was last asked.
+    delivered: Option<BTreeMap<QueueId, Sequence>>,
     ended: bool,
+}
+
+/// Whether a delivery went to a browser. The queue marks those in the highest bit.
+pub(in crate::cluster) fn is_browsed(sequence: Sequence) -> bool {
+    sequence.0 >> 63 == 1
 }
 
 /// Puts a guest in line for sending.
@@ -46,6 +54,7 @@ impl Guest {
         (id, host): (ConnectionId, &str),
         role: Role,
     ) -> Guest {
+        let delivered = role.group().map(|_| BTreeMap::new());
         let caller = Caller::internal(services, services.hosts().host(host), role, Some(id));
         let client = Client::new(cluster, caller.outbox());
         let connection = Connection::new(caller, Arc::clone(&client) as _);
@@ -57,6 +66,7 @@ impl Guest {
             waker,
             held: BTreeMap::new(),
             refused: BTreeMap::new(),
+            delivered,
             ended: false,
         }
     }
@@ -139,9 +149,9 @@ impl Guest {
     /// Forget deliveries that are being settled. Those that the end of their session has returned already are taken
     /// off the list: somebody else may have them now.
     fn let_go(&mut self, session: SessionId, deliveries: &mut Vec<Unsettled>) {
-        // Two browsers may have the same message. Their sequences are marked in the highest bit.
+        // Two browsers may have the same message.
         deliveries.retain(|it| {
-            self.held.remove(&(session, it.queue, it.sequence)).is_some() || it.sequence.0 >> 63 == 1
+            self.held.remove(&(session, it.queue, it.sequence)).is_some() || is_browsed(it.sequence)
         });
     }
 
@@ -153,6 +163,7 @@ impl Guest {
             {
                 self.held.remove(&(session, browsed.queue, browsed.sequence));
                 self.held.insert((session, browsed.queue, sequence), browsed.consumer);
+                self.note_delivered(browsed.queue, sequence);
             }
         }
         self.connection.caller().send_later(Event::Reply { session, result: Ok(reply) });
@@ -209,18 +220,50 @@ impl Guest {
             return;
         }
         let (id, taken_events) = (connection.id(), connection.taken_events());
-        peer.write(move |writer| {
+        let mut highest = None;
+        peer.write(|writer| {
             let walked = taken_events.walk_run(run, |delivery| {
                 if run.acknowledge {
                     held.insert((run.session, run.queue, delivery.sequence), run.consumer);
                 }
+                highest = highest.max(Some(delivery.sequence).filter(|sequence| !is_browsed(*sequence)));
                 writer.delivery(delivery, now);
             });
             Record::FromGuest(id, FromGuest::Deliveries(walked))
         });
+        highest.into_iter().for_each(|sequence| self.note_delivered(run.queue, sequence));
     }
 
-    fn tell(&self, message: FromGuest) {
+    fn note_delivered(&mut self, queue: QueueId, sequence: Sequence) {
+        if let Some(delivered) = &mut self.delivered {
+            let highest = delivered.entry(queue).or_insert(sequence);
+            *highest = sequence.max(*highest);
+        }
+    }
+
+    /// See `delivered`.
+    pub(in crate::cluster) fn take_delivered(&mut self) -> impl Iterator<Item = (QueueId, Sequence)> + use<> {
+        self.delivered.as_mut().map(std::mem::take).into_iter().flatten()
+    }
+
+    pub(in crate::cluster) fn connection(&mut self) -> &mut Connection {
+        &mut self.connection
+    }
+
+    /// Takes over deliveries that an earlier leader has made to this client.
+    pub(in crate::cluster) fn reclaim(
+        &mut self,
+        (session, consumer): (SessionId, Option<ConsumerId>),
+        cell: &Arc<QueueCell>,
+        deliveries: &[Sequence],
+        now: Time,
+    ) {
+        let refused = self.connection.consuming().reclaim((session, consumer), cell, deliveries, now);
+        self.held.extend(deliveries.iter().map(|sequence| ((session, cell.id(), *sequence), consumer)));
+        refused.into_iter().for_each(|sequence| _ = self.held.remove(&(session, cell.id(), sequence)));
+    }
+
+    pub(in crate::cluster) fn tell(&self, message: FromGuest) {
         self.peer.send(Record::FromGuest(self.connection.id(), message));
     }
 

@@ -9,6 +9,7 @@
 //!
 //! This file implements the receiving end, which the cluster layer drives.
 
+use crate::cluster::clustering::Node;
 pub(crate) mod calls;
 pub(crate) mod forms;
 mod frames;
@@ -114,7 +115,8 @@ impl OpenLink {
             }
             Record::Addresses(addresses) => peer.addresses.lock().received = addresses,
             Record::Group(group, message) => {
-                cluster.groups.receive((self.run, peer), group, message, messages)?
+                let node = Node { services: Arc::clone(services), cluster: Arc::clone(cluster) };
+                cluster.groups.receive(&node, (self.run, peer), (group, message), messages)?
             }
         }
         Ok(())

@@ -60,7 +60,7 @@ pub(in crate::cluster) struct PeerState {
     /// The task that sends the frames.
     sender: Option<Waker>,
     /// The last number that a publish or a call got.
-    number: u64,
+    pub(in crate::cluster) number: u64,
     pub(in crate::cluster) unconfirmed: BTreeMap<u64, Unconfirmed>,
     pub(in crate::cluster) calls: BTreeMap<u64, oneshot::Sender<Result<Returned, Refusal>>>,
     /// This node's connections that have a guest there.

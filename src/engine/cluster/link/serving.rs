@@ -12,6 +12,7 @@ use fairlead_cluster_api::Unreadable;
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_kernel::session::SessionEnd;
 use fairlead_kernel::{ConnectionId, Time};
+use fairlead_kernel::{QueueId, Sequence};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Context;
@@ -26,6 +27,8 @@ pub(in crate::cluster) struct Serving {
     intake: Intake,
     guests: BTreeMap<ConnectionId, Guest>,
     returns: PendingReturns,
+    /// What the guests of a group have delivered since [`Serving::take_delivered`].
+    delivered: Vec<(QueueId, Sequence)>,
 }
 
 impl Serving {
@@ -43,6 +46,7 @@ impl Serving {
             intake: Intake::new(services, cluster, group),
             guests: BTreeMap::new(),
             returns: PendingReturns::default(),
+            delivered: Vec::new(),
         }
     }
 
@@ -52,7 +56,7 @@ impl Serving {
         messages: Reader<'_>,
         now: Time,
     ) -> Result<(), Unreadable> {
-        let Serving { services, cluster, peer, group, intake, guests, returns } = self;
+        let Serving { services, cluster, peer, group, intake, guests, returns, delivered } = self;
         match record {
             Record::Publish(targets) => intake.publish(peer, messages, Routing::Done(&targets), now)?,
             Record::Relay(host) => intake.publish(peer, messages, Routing::In(&host), now)?,
@@ -65,6 +69,7 @@ impl Serving {
                 let ends = matches!(message, ToGuest::End(_));
                 if let Some(guest) = guests.get_mut(&connection) {
                     guest.take(message, messages, now)?;
+                    delivered.extend(guest.take_delivered());
                 }
                 if ends {
                     guests.remove(&connection);
@@ -90,11 +95,21 @@ impl Serving {
         {
             if let Some(guest) = self.guests.get_mut(&connection) {
                 guest.send(self.services.clock().now());
+                self.delivered.extend(guest.take_delivered());
             }
             if unsent > 0 {
                 break;
             }
         }
+    }
+
+    pub(in crate::cluster) fn guest(&mut self, connection: ConnectionId) -> Option<&mut Guest> {
+        self.guests.get_mut(&connection)
+    }
+
+    /// The highest sequences that guests have delivered from the queues of a group since the last call.
+    pub(in crate::cluster) fn take_delivered(&mut self) -> std::vec::Drain<'_, (QueueId, Sequence)> {
+        self.delivered.drain(..)
     }
 
     /// Ends all guests, which return their deliveries.

@@ -198,6 +198,11 @@ impl<'m> Writer<'_, 'm> {
         }
     }
 
+    /// Writes the records of another link as they are.
+    pub(crate) fn records(&mut self, records: &[u8]) {
+        self.out.put_slice(records);
+    }
+
     fn bytes(&mut self, bytes: &[u8]) {
         self.out.put_u64_le(bytes.len() as u64);
         self.out.put_slice(bytes);
@@ -205,6 +210,7 @@ impl<'m> Writer<'_, 'm> {
 }
 
 /// Reads the records of a frame, or the messages of a record.
+#[derive(Clone, Copy)]
 pub(crate) struct Reader<'a> {
     pub(crate) rest: &'a [u8],
     last: MessageView<'a>,

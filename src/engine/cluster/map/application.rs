@@ -1,11 +1,14 @@
 //! Callbacks from the cluster layer: Raft log entries, snapshots, the start of an incarnation, and new links.
 
+use super::Change;
 use super::Map;
 use crate::cluster::clustering::Node;
 use crate::cluster::link::OpenLink;
 use crate::lifecycle::Startup;
+use fairlead_cluster_api::replication::Replication;
 use fairlead_cluster_api::{Agreed, AgreedLog, Application, Link, NodeId, RunId, Unreadable};
 use fairlead_kernel::session::{CloseReason, Event};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -67,13 +70,31 @@ impl Application for Node {
         ))
     }
 
+    fn set_replication(&self, replication: Arc<dyn Replication>) {
+        self.cluster.groups.set_replication(replication);
+    }
+
+    fn durable_position(&self) -> u64 {
+        self.services.store().map_or(0, |store| store.durable().0)
+    }
+
+    fn check_removal(&self, node: NodeId) -> Result<(), String> {
+        self.cluster.check_removal(node)
+    }
+
     fn apply(&self, index: u64, agreed: Agreed<'_>) -> Result<(), Unreadable> {
         let Node { services, cluster } = self;
         let mut map = cluster.map.lock();
         let changes = map.apply(index, agreed)?;
         cluster.proposals.applying(index);
+        cluster.groups.set_metadata_version(map.head.version);
         if !matches!(agreed, Agreed::Change(..)) {
             self.follow_runs(&map);
+        }
+        if cluster.is_following()
+            && (!matches!(agreed, Agreed::Change(..)) || matches!(changes[..], [Change::Layout(_)]))
+        {
+            self.follow_layout(&map, BTreeMap::new());
         }
         if matches!(agreed, Agreed::FormatRaised(_)) && cluster.is_following() {
             cluster.declare_soon(services);
@@ -98,8 +119,10 @@ impl Application for Node {
         let mut map = cluster.map.lock();
         *map = Map::restore(snapshot)?;
         cluster.proposals.applying(map.head.index);
+        cluster.groups.set_metadata_version(map.head.version);
         self.follow_runs(&map);
         if cluster.is_following() {
+            self.follow_layout(&map, BTreeMap::new());
             cluster.align(services, &map);
             cluster.delete_missing_queues(services);
         }
@@ -121,7 +144,12 @@ impl Application for Node {
         if let (Some(store), Some(node)) = (services.store(), map.head.runs.get(&run)) {
             store.record_node(*node);
         }
-        let recovered = cluster.recovered.lock().take();
+        let mut recovered = cluster.recovered.lock().take();
+        cluster.begin_planning(services.clock().now());
+        self.follow_layout(
+            &map,
+            recovered.as_mut().map(|it| std::mem::take(&mut it.groups)).unwrap_or_default(),
+        );
         if let Some(recovered) = recovered {
             cluster.align(services, &map);
             Startup(services).register_queues(recovered);
@@ -133,6 +161,7 @@ impl Application for Node {
 
     fn known_everywhere(&self, index: u64) {
         self.cluster.proposals.known_everywhere(index);
+        self.cluster.groups.metadata_is_known();
         self.cluster.proposals.release(self.cluster.nodes.load().is_cut_off(), self.services.clock().now());
     }
 

@@ -30,7 +30,7 @@ impl Cluster {
             return;
         }
         let map = self.map.lock();
-        if self.nodes.load().run.is_none() {
+        if self.nodes.load().run.is_none() || self.awaits_groups(&map, services.clock().now()) {
             return;
         }
         *self.declaring.lock() = None;
@@ -41,6 +41,7 @@ impl Cluster {
         for (host, mut commands) in Configuration(services).missing_declarations() {
             self.fit_declarations(&mut commands);
             commands.truncate(COMMANDS);
+            self.place_queues(&self.nodes.load(), &mut commands);
             if !commands.is_empty() || !map.hosts.contains_key(&host) {
                 changes.push(Change::Topology(host, commands));
             }

@@ -7,11 +7,13 @@
 use super::{Change, Map, Proposal};
 use crate::administration::Applier;
 use crate::cluster::Cluster;
+use crate::model::AdministeredChange;
 use crate::model::DEFAULT_HOST;
 use crate::queue::{
     DeleteIf, Owner, QueueCell, REPLY_PREFIX, RemoteQueues, send_last_message, update_queues,
 };
 use crate::services::Services;
+use crate::store::group::QueueHead;
 use crate::store::outlives_restart;
 use crate::topology::{TopologyPair, VirtualHost};
 use fairlead_kernel::QueueId;
@@ -34,10 +36,14 @@ impl Cluster {
                 let applier = Applier::lock(services);
                 services.metadata().set_administered(map.administered.clone());
                 for record in &records {
+                    if let AdministeredChange::NoVirtualHost(name, _) = record {
+                        self.undeclare_host(services, name);
+                    }
                     applier.apply(record, None);
                 }
             }
             Change::ReplyAddress(token, queue) => self.follow_reply_address(services, &token, queue),
+            Change::Layout(_) => {}
         }
         None
     }
@@ -78,6 +84,14 @@ impl Cluster {
         for queue in names.iter().filter_map(|name| only_in(&after, &before, name)) {
             let (id, name, settings) = (queue.id(), Arc::clone(queue.name()), Arc::clone(queue.settings()));
             if let Some(place) = nodes.home_of(id) {
+                self.groups.set_declared(
+                    id,
+                    Some(QueueHead {
+                        host: Arc::clone(host.name()),
+                        name: Arc::clone(&name),
+                        settings: Arc::clone(&settings),
+                    }),
+                );
                 let home = Owner { place, durable: outlives_restart(&settings) };
                 services
                     .queues()
@@ -116,6 +130,7 @@ impl Cluster {
     }
 
     fn remove_queue(&self, services: &Services, queue: &QueueRecord) {
+        self.groups.set_declared(queue.id(), None);
         if let Some(owner) = queue.settings().exclusive {
             self.exclusive.lock().get_mut(&owner).map(|queues| queues.remove(&queue.id()));
         }
@@ -124,6 +139,12 @@ impl Cluster {
         if let Some(cell) = services.queues().get(queue.id()).filter(|_| !was_deleted) {
             services.queues().delete_outright(&cell, None, services.clock().now());
         }
+    }
+
+    /// Has the groups delete the queues of a virtual host that is about to be deleted.
+    fn undeclare_host(&self, services: &Services, name: &str) {
+        let Some(host) = services.hosts().host(name) else { return };
+        host.topology().queues().for_each(|queue| self.groups.set_declared(queue.id(), None));
     }
 
     fn follow_reply_address(&self, services: &Services, token: &str, queue: Option<QueueId>) {
@@ -152,6 +173,7 @@ impl Cluster {
         // Before the first run, the broker has only the virtual hosts of its configuration.
         for name in services.hosts().load().keys().filter(|name| !map.hosts.contains_key(*name)) {
             if self.is_following() && **name != *DEFAULT_HOST {
+                self.undeclare_host(services, name);
                 Applier::lock(services).remove_host(name, None);
             }
         }

@@ -8,12 +8,16 @@
 //! - `proposals`: this node's pending proposals and their waiters
 //! - `application`: callbacks from the cluster layer
 //! - `follow`: applies metadata changes to the running broker
+//! - `layout`: proposals about the groups of replicated queues
 //! - `declared`: proposals from the configuration and from administrators
 
+use crate::cluster::group::{Layout, LayoutChange};
+use crate::model::group_of;
 use fairlead_kernel::session::Request;
 mod application;
 mod declared;
 mod follow;
+pub(super) mod layout;
 pub(crate) mod proposals;
 #[cfg(test)]
 mod tests;
@@ -38,6 +42,8 @@ pub(crate) enum Change {
     Administered(Vec<AdministeredChange>),
     /// The address for direct replies with that token leads to this queue, or to none any more.
     ReplyAddress(Box<str>, Option<QueueId>),
+    /// Cluster format 3.
+    Layout(LayoutChange),
 }
 
 /// A part of the map, by a hash of its name. Parts that share a hash only make nodes decide again.
@@ -74,6 +80,10 @@ impl Proposal {
                 }));
             }
             Change::ReplyAddress(..) => {}
+            Change::Layout(_) => {
+                reads.insert(part(&["\0layout"]));
+                writes.insert(part(&["\0layout"]));
+            }
         }
         Proposal { basis, reads, writes, change }
     }
@@ -158,11 +168,17 @@ struct Head {
     /// The cluster format, once it was raised.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     format: Option<u32>,
+    #[serde(default, skip_serializing_if = "Layout::is_empty")]
+    layout: Layout,
 }
 
 impl Head {
     fn format(&self) -> u32 {
         self.format.unwrap_or(FIRST_FORMAT)
+    }
+
+    fn keep_members(&mut self) {
+        self.layout.keep_members(|node| self.names.contains_key(&node));
     }
 }
 
@@ -179,11 +195,15 @@ impl Map {
             }
             Agreed::RunEnded(run) => {
                 self.head.living.remove(&run);
-                self.deletions(|of, durable| of == run && !durable)
+                self.deletions(|id, durable| RunId::of_number(id.0) == run && !durable)
             }
             Agreed::NodeForgotten(node) => {
                 self.head.names.remove(&node);
-                self.deletions(|of, _| self.head.runs.get(&of) == Some(&node))
+                self.head.keep_members();
+                self.deletions(|id, _| match group_of(id) {
+                    Some(group) => self.head.layout.is_lost(group),
+                    None => self.head.runs.get(&RunId::of_number(id.0)) == Some(&node),
+                })
             }
             Agreed::FormatRaised(format) => {
                 self.head.format = Some(format);
@@ -247,18 +267,16 @@ impl Map {
         Some(change)
     }
 
-    /// The changes that delete queues, which `goes` chooses by their run and durability.
-    fn deletions(&self, goes: impl Fn(RunId, bool) -> bool) -> Vec<Change> {
+    /// The changes that delete queues, which `goes` chooses by their id and durability.
+    fn deletions(&self, goes: impl Fn(QueueId, bool) -> bool) -> Vec<Change> {
         let queues = self.hosts.iter().filter_map(|(host, topology)| {
-            let gone = topology
-                .queues()
-                .filter(|it| goes(RunId::of_number(it.id().0), outlives_restart(it.settings())));
+            let gone = topology.queues().filter(|it| goes(it.id(), outlives_restart(it.settings())));
             let commands: Vec<_> = gone
                 .map(|it| TopologyCommand::DeleteQueue { id: it.id(), name: Arc::clone(it.name()) })
                 .collect();
             (!commands.is_empty()).then(|| Change::Topology(Arc::clone(host), commands))
         });
-        let replies = self.replies.iter().filter(|(_, id)| goes(RunId::of_number(id.0), false));
+        let replies = self.replies.iter().filter(|(_, id)| goes(**id, false));
         queues.chain(replies.map(|(token, _)| Change::ReplyAddress(token.clone(), None))).collect()
     }
 
@@ -280,6 +298,11 @@ impl Map {
             }
             Change::ReplyAddress(token, Some(queue)) => drop(self.replies.insert(token.clone(), *queue)),
             Change::ReplyAddress(token, None) => drop(self.replies.remove(token)),
+            Change::Layout(change) => {
+                self.head.layout.apply(change);
+                // A node may have been removed since the change was planned.
+                self.head.keep_members();
+            }
         }
     }
 

@@ -111,6 +111,11 @@ impl Proposals {
         self.0.lock().unknown.push((index + 1, waiter, Outcome::Again));
     }
 
+    /// Whether every node knows the entry with that index.
+    pub(crate) fn is_known(&self, index: u64) -> bool {
+        index <= self.0.lock().known
+    }
+
     pub(crate) fn index(&self) -> u64 {
         self.0.lock().index
     }

@@ -1,5 +1,6 @@
 //! Consuming: subscriptions, credit, settlements and single gets.
 
+use subscriptions::Consumer;
 pub(crate) mod get;
 pub(crate) mod held_requeues;
 pub(crate) mod leaving;
@@ -62,7 +63,7 @@ impl Consuming<'_> {
     }
 
     /// Attaches a consumer to a local queue, and returns its shared settings.
-    pub(super) fn attach(
+    pub(crate) fn attach(
         &mut self,
         (session, id): (SessionId, ConsumerId),
         cell: Arc<QueueCell>,
@@ -186,7 +187,7 @@ impl Consuming<'_> {
         self.caller.services.queues().step(&consumer.cell, now, |q| step(q, consumer.slot)).ok()
     }
 
-    pub(super) fn grant(&self, id: ConsumerId, credit: (Option<u32>, Option<u64>), now: Time) {
+    pub(crate) fn grant(&self, id: ConsumerId, credit: (Option<u32>, Option<u64>), now: Time) {
         if self.subscriptions.get(id).is_some_and(|consumer| !consumer.cancelled) {
             self.step(id, now, |q, slot| q.queue.give_credit(slot, credit, &mut q.turn));
         }
@@ -200,6 +201,30 @@ impl Consuming<'_> {
     /// sends the reply later.
     pub(super) fn flush(&self, id: ConsumerId, now: Time) -> bool {
         self.step(id, now, |q, slot| q.queue.flush(slot, &mut q.turn)).unwrap_or(true)
+    }
+
+    /// Takes over deliveries that an earlier leader of their queue has made to one consumer, or to gets.
+    /// Returns those that somebody else holds.
+    pub(crate) fn reclaim(
+        &mut self,
+        (session, id): (SessionId, Option<ConsumerId>),
+        cell: &Arc<QueueCell>,
+        deliveries: &[Sequence],
+        now: Time,
+    ) -> Vec<Sequence> {
+        let (queues, slot) =
+            (self.caller.services.queues(), id.and_then(|id| self.subscriptions.get(id)).map(Consumer::slot));
+        queues.pager().inspect(|pager| pager.load_deliveries(cell, deliveries, now));
+        let refused = queues.step(cell, now, |q| q.queue.reclaim(slot, deliveries));
+        if id.is_some() {
+            let (session, held) = (self.sessions.open(session), deliveries.len() - refused.len());
+            session.unsettled += held as u64;
+            session
+                .window
+                .iter()
+                .for_each(|(window, _)| window.grow(-i64::try_from(held).unwrap_or(i64::MAX)));
+        }
+        refused
     }
 
     /// Acquires the browsed messages that are still available.

@@ -234,7 +234,13 @@ impl Declarations<'_> {
     }
 
     /// Checks that no other session owns a queue. With `exclusive`, this session becomes the owner.
-    fn claim(&mut self, session: SessionId, name: &str, exclusive: bool, now: Time) -> Result<(), Refusal> {
+    pub(crate) fn claim(
+        &mut self,
+        session: SessionId,
+        name: &str,
+        exclusive: bool,
+        now: Time,
+    ) -> Result<(), Refusal> {
         let (cell, owner) = (self.caller.queue_for_session(session, name)?, (self.caller.id, session));
         if !exclusive {
             return Ok(());

@@ -189,7 +189,7 @@ impl<L: CommandLog> Pair<L> {
                 self.model.lead_again();
                 self.leaving.clear();
                 self.bench.queue.resign();
-                self.bench.step(|queue, turn| queue.take_over(turn)).expect("it exists");
+                self.bench.step(|queue, turn| queue.take_over(Sequence(u64::MAX), turn)).expect("it exists");
             }
             Op::Depart => {
                 self.model.depart();

@@ -167,7 +167,7 @@ impl Bench {
         assert_eq!((self.queue.ready(), self.queue.consumers()), (self.queue.depth(), 0));
         self.apply(surviving);
         self.log.commands.truncate(self.commands().0.len());
-        self.step(|queue, turn| queue.take_over(turn)).expect("the queue exists");
+        self.step(|queue, turn| queue.take_over(Sequence(u64::MAX), turn)).expect("the queue exists");
         self.apply(1);
     }
 

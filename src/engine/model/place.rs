@@ -1,12 +1,21 @@
-//! The ids of replicated queues. An id names its queue's group, so a queue that moves gets a new id.
+//! The places that store queues, and the ids of replicated queues. Such an id names its queue's group:
 //!
 //! ```text
 //! 1 bit, set | 23 bits: the incarnation that declared it | 6 bits: the group | 34 bits: a counter
 //! ```
 
-use fairlead_cluster_api::RunId;
 use fairlead_cluster_api::replication::GroupId;
+use fairlead_cluster_api::{NodeId, RunId};
 use fairlead_kernel::QueueId;
+use serde::{Deserialize, Serialize};
+
+/// What stores queues, other than this broker itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Place {
+    Node(NodeId),
+    /// Clients reach a group through a link even if their own node leads it.
+    Group(GroupId),
+}
 
 /// The most groups in a cluster.
 pub(crate) const MAX_GROUPS: usize = 64;

@@ -1,0 +1,216 @@
+//! What this node's clients have in a group: sessions, consumers, credit and deliveries. The ledger follows
+//! the records that cross the group link, so that a new leader can restore it all.
+
+use super::message::{ConsumerClaim, GuestClaim};
+use crate::cluster::link::guest::is_browsed;
+use crate::cluster::link::wire::{Reader, Record, ToGuest};
+use crate::services::Services;
+use fairlead_cluster_api::Unreadable;
+use fairlead_kernel::effect::Run;
+use fairlead_kernel::session::{Reply, Request, Unsettled};
+use fairlead_kernel::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    guests: BTreeMap<ConnectionId, GuestClaim>,
+    /// Guests whose end is not committed yet.
+    ending: BTreeSet<ConnectionId>,
+}
+
+impl Ledger {
+    pub(super) fn claims(&self) -> BTreeMap<ConnectionId, GuestClaim> {
+        self.guests.clone()
+    }
+
+    /// Notes a record that is about to be sent. Returns whether the claims now stand in for it, so that it is
+    /// never resent.
+    pub(super) fn absorb(&mut self, record: &Record) -> bool {
+        let (connection, message) = match record {
+            Record::Open { connection, host, actor, restricted } => {
+                let (sessions, consumers, held) = Default::default();
+                let guest = GuestClaim {
+                    host: Arc::clone(host),
+                    actor: actor.clone(),
+                    restricted: *restricted,
+                    is_leaving: false,
+                    sessions,
+                    consumers,
+                    held,
+                };
+                self.guests.insert(*connection, guest);
+                self.ending.remove(connection);
+                return true;
+            }
+            Record::ToGuest(connection, message) => (connection, message),
+            _ => return false,
+        };
+        let Some(guest) = self.guests.get_mut(connection) else { return !expects_answer(record) };
+        match message {
+            ToGuest::Request { session, request: Request::SetSessionWindow { window }, .. } => {
+                guest.sessions.entry(*session).or_default().window = *window
+            }
+            ToGuest::Request { request: Request::Grant { consumer, messages, bytes }, .. } => {
+                if let Some(ConsumerClaim { credit, .. }) = guest.consumers.get_mut(consumer) {
+                    credit.0 = credit.0.zip(*messages).map(|(left, more)| left.saturating_add(more));
+                    credit.1 = credit.1.zip(*bytes).map(|(left, more)| left.saturating_add(more));
+                }
+            }
+            // A restored consumer starts with a whole transfer window.
+            ToGuest::Credit(..) => {}
+            ToGuest::Leave => guest.is_leaving = true,
+            ToGuest::End(_) => {
+                guest.is_leaving = true;
+                self.ending.insert(*connection);
+                return false;
+            }
+            ToGuest::Request { .. } | ToGuest::Transacted(_) | ToGuest::Branch(..) => return false,
+        }
+        true
+    }
+
+    /// Whether a record ends a guest that a newer one of the same connection has replaced.
+    pub(super) fn is_obsolete(&self, record: &Record) -> bool {
+        matches!(record, Record::ToGuest(connection, ToGuest::End(_)) if !self.ending.contains(connection))
+    }
+
+    /// Notes that the group has committed a record.
+    pub(super) fn committed(&mut self, record: &Record) {
+        match record {
+            Record::ToGuest(connection, ToGuest::End(_)) if self.ending.remove(connection) => {
+                drop(self.guests.remove(connection))
+            }
+            Record::ToGuest(
+                connection,
+                ToGuest::Request { session, request: Request::Settle { deliveries, .. }, .. },
+            ) => {
+                self.let_go((*connection, *session), deliveries);
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn let_go(
+        &mut self,
+        (connection, session): (ConnectionId, SessionId),
+        deliveries: &[Unsettled],
+    ) {
+        if let Some(guest) = self.guests.get_mut(&connection) {
+            deliveries.iter().for_each(|it| _ = guest.held.remove(&(session, it.queue, it.sequence)));
+        }
+    }
+
+    /// Notes that a request has succeeded.
+    pub(super) fn answered(
+        &mut self,
+        services: &Services,
+        (connection, session): (ConnectionId, SessionId),
+        request: &Request,
+        reply: &Reply,
+    ) {
+        let Some(guest) = self.guests.get_mut(&connection) else { return };
+        match (request, reply) {
+            (Request::Subscribe { consumer, queue, settings }, _) => {
+                let queue = services
+                    .hosts()
+                    .host(&guest.host)
+                    .and_then(|host| Some(host.topology().queue(queue)?.id()));
+                let claim = ConsumerClaim {
+                    session,
+                    queue: queue.unwrap_or(QueueId(0)),
+                    settings: (**settings).clone(),
+                    since: services.clock().now(),
+                    credit: (Some(0), Some(0)),
+                    seen: Sequence(0),
+                };
+                guest.consumers.insert(*consumer, claim);
+            }
+            (Request::Unsubscribe { consumer }, _) => drop(guest.consumers.remove(consumer)),
+            (Request::TakeCredit { consumer } | Request::Flush { consumer }, _) => {
+                guest
+                    .consumers
+                    .get_mut(consumer)
+                    .into_iter()
+                    .for_each(|claim| claim.credit = (Some(0), Some(0)));
+            }
+            (Request::CloseSession { .. }, _) => {
+                guest.sessions.remove(&session);
+                guest.consumers.retain(|_, claim| claim.session != session);
+                guest
+                    .held
+                    .extract_if(
+                        (session, QueueId(0), Sequence(0))..=(session, QueueId(u64::MAX), Sequence(u64::MAX)),
+                        |_, _| true,
+                    )
+                    .for_each(drop);
+            }
+            (Request::EnsureQueue { name, settings }, _) if settings.exclusive.is_some() => {
+                guest.sessions.entry(session).or_default().owned.insert(name.clone());
+            }
+            (Request::DeleteQueue { name, .. }, _) => {
+                drop(guest.sessions.entry(session).or_default().owned.remove(name))
+            }
+            (Request::Acquire { deliveries }, Reply::Acquired { sequences }) => {
+                for (browsed, sequence) in
+                    deliveries.iter().zip(sequences).filter_map(|(it, got)| Some((it, (*got)?)))
+                {
+                    guest.held.remove(&(session, browsed.queue, browsed.sequence));
+                    guest.held.insert((session, browsed.queue, sequence), browsed.consumer);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn cancelled(&mut self, connection: ConnectionId, consumer: ConsumerId) {
+        self.guests.get_mut(&connection).map(|guest| guest.consumers.remove(&consumer));
+    }
+
+    pub(super) fn delivered(
+        &mut self,
+        services: &Services,
+        connection: ConnectionId,
+        run: &Run,
+        mut messages: Reader<'_>,
+    ) -> Result<(), Unreadable> {
+        let Some(GuestClaim { consumers, held, .. }) = self.guests.get_mut(&connection) else {
+            return Ok(());
+        };
+        let mut consumer = run.consumer.and_then(|id| consumers.get_mut(&id));
+        (0..run.count).try_for_each(|_| {
+            messages.delivery(run, Time(0), |delivery| {
+                if run.acknowledge {
+                    held.insert((run.session, run.queue, delivery.sequence), run.consumer);
+                }
+                let Some(ConsumerClaim { settings, credit, seen, .. }) = &mut consumer else { return };
+                if is_browsed(delivery.sequence) {
+                    *seen = delivery.sequence;
+                }
+                if settings.granted {
+                    let size = || services.readers().of(delivery.message.origin).size(&delivery.message);
+                    *credit = (
+                        credit.0.map(|left| left.saturating_sub(1)),
+                        credit.1.map(|left| left.saturating_sub(size())),
+                    );
+                }
+            })
+        })
+    }
+
+    /// Forgets all deliveries, because the group has requeued them.
+    pub(super) fn void_deliveries(&mut self) {
+        self.guests.values_mut().for_each(|guest| guest.held.clear());
+    }
+}
+
+/// Whether the leader responds to a record with a reply or a return.
+pub(super) fn expects_answer(record: &Record) -> bool {
+    match record {
+        Record::ToGuest(_, ToGuest::Request { request, .. }) => !matches!(
+            request,
+            Request::Settle { .. } | Request::Grant { .. } | Request::SetSessionWindow { .. }
+        ),
+        other => matches!(other, Record::Call(..)),
+    }
+}

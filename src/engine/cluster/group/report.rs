@@ -1,0 +1,154 @@
+//! The state of the groups, as this node sees it, for operators.
+
+use super::member::Member;
+use super::message::Route;
+use super::plan::GroupPlan;
+use crate::cluster::{Cluster, Nodes};
+use crate::model::Place;
+use fairlead_cluster_api::NodeId;
+use fairlead_cluster_api::replication::GroupId;
+use fairlead_kernel::QueueId;
+use std::sync::Arc;
+
+/// The most queues that the refusal to remove a node names.
+const NAMED_QUEUES: usize = 10;
+
+/// One group of replicated queues.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupReport {
+    /// The group's number.
+    pub id: u8,
+    /// The node that serves this node's clients. `None` if there is no leader, or this node cannot reach it.
+    pub leader: Option<Arc<str>>,
+    /// The node that should lead.
+    pub preferred: Arc<str>,
+    /// The number of queues.
+    pub queues: usize,
+    /// The replicas.
+    pub replicas: Vec<ReplicaReport>,
+    /// The Raft term and the last applied index of this node's replica, if it has one.
+    pub position: Option<(u64, u64)>,
+}
+
+/// One replica of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicaReport {
+    /// The replica's node.
+    pub node: Arc<str>,
+    /// Whether the replica is on this node, or on one that this node is linked to.
+    pub online: bool,
+    /// Whether the replica votes. A new one votes when it has caught up.
+    pub voter: bool,
+    /// Whether the replica cannot read some of its messages.
+    pub damaged: bool,
+    /// The bytes of the leader's retained log that the replica lacks. Only the leader knows them.
+    pub behind_bytes: Option<u64>,
+    /// Whether the replica lacks more than the leader's log retains. Only the leader knows that.
+    pub needs_snapshot: bool,
+}
+
+fn name_of(nodes: &Nodes, node: NodeId) -> Arc<str> {
+    nodes.names.get(&node).cloned().unwrap_or_default()
+}
+
+fn leader_of(nodes: &Nodes, member: &Member) -> Option<Arc<str>> {
+    match member.leader()? {
+        Route::Here => nodes.own,
+        Route::Link(peer) => {
+            if let Place::Node(node) = peer.place {
+                Some(node)
+            } else {
+                None
+            }
+        }
+    }
+    .map(|node| name_of(nodes, node))
+}
+
+fn report(nodes: &Nodes, member: &Member, plan: &GroupPlan) -> GroupReport {
+    let mut replicas: Vec<_> = plan
+        .nodes
+        .iter()
+        .map(|(replica, node)| ReplicaReport {
+            node: name_of(nodes, *node),
+            online: Some(*node) == nodes.own || nodes.peers.contains_key(&Place::Node(*node)),
+            voter: plan.voters.contains(replica),
+            damaged: plan.damaged.contains(replica),
+            behind_bytes: None,
+            needs_snapshot: false,
+        })
+        .collect();
+    let position = member.with_replica(None, |own| {
+        let purged = own.log.stored(&own.state.applied).purged.map(|purged| purged.index);
+        for (report, replica) in
+            replicas.iter_mut().zip(plan.nodes.keys()).filter(|_| own.leadership().is_some())
+        {
+            let matched = own.steering.raft().and_then(|raft| raft.matched().get(replica).copied());
+            report.behind_bytes = Some(own.log.bytes_from(matched.map_or(0, |index| index + 1)));
+            report.needs_snapshot = matched < purged;
+        }
+        (own.steering.view().term, own.state.applied.last.map_or(0, |last| last.index))
+    });
+    replicas.sort_by(|left, right| left.node.cmp(&right.node));
+    GroupReport {
+        id: member.id().0,
+        leader: leader_of(nodes, member),
+        preferred: name_of(nodes, plan.preferred),
+        queues: member.queue_count(),
+        replicas,
+        position,
+    }
+}
+
+impl Cluster {
+    pub(in crate::cluster) fn group_reports(&self) -> Vec<GroupReport> {
+        let (known, nodes) = (self.groups.known.load_full(), self.nodes.load_full());
+        known
+            .layout
+            .groups
+            .iter()
+            .filter_map(|(id, plan)| Some(report(&nodes, known.groups.get(id)?, plan)))
+            .collect()
+    }
+
+    /// The name of the node that leads a group.
+    pub(in crate::cluster) fn leader_name(&self, group: GroupId) -> Option<Arc<str>> {
+        leader_of(&self.nodes.load(), &*self.groups.member(group)?)
+    }
+
+    /// For each replica of this node: its group, its last applied index, and a digest of each queue.
+    pub(in crate::cluster) fn replica_hashes(&self) -> Vec<ReplicaHashes> {
+        let known = self.groups.known.load_full();
+        let of = |member: &Arc<Member>| {
+            member
+                .with_replica(None, |it| Some((member.id().0, it.state.applied.last?.index, it.hashes())))?
+        };
+        known.groups.values().filter_map(of).collect()
+    }
+
+    /// Checks that every group with queues keeps a majority without a node.
+    pub(in crate::cluster) fn check_removal(&self, node: NodeId) -> Result<(), String> {
+        let (known, mut names) = (self.groups.known.load(), Vec::new());
+        for (id, _) in known
+            .layout
+            .groups
+            .iter()
+            .filter(|(_, plan)| plan.replica_on(node).is_some() && !plan.keeps_majority(Some(node)))
+        {
+            known.groups.get(id).inspect(|member| {
+                names.extend(member.declared().queues.values().map(|it| format!("{:?}", it.name)))
+            });
+        }
+        let (count, shown) = (names.len(), names.len().min(NAMED_QUEUES));
+        if count == 0 {
+            return Ok(());
+        }
+        Err(format!(
+            "{count} replicated queues would lose the majority of their replicas, among them {}; add a node first, or use --lost to continue with the remaining replicas",
+            names[..shown].join(", ")
+        ))
+    }
+}
+
+/// A replica's group, its last applied index, and a digest of each of its queues.
+pub type ReplicaHashes = (u8, u64, Vec<(QueueId, u64)>);

@@ -1,0 +1,471 @@
+//! This node's end of the link to a group. To the rest of the engine it is a [`Peer`] that never closes.
+//!
+//! The source numbers its records, and keeps them until the group has committed them. A new leader says which
+//! of them its log has. The source answers with its claims, and resends the others.
+
+use super::ledger::{Ledger, expects_answer};
+use super::message::{Claims, Route, ToLeader, ToSource};
+use crate::cluster::PATIENCE;
+use crate::cluster::clustering::Node;
+use crate::cluster::link::Fate;
+use crate::cluster::link::calls::Call;
+use crate::cluster::link::peer::Peer;
+use crate::cluster::link::responses::Responses;
+use crate::cluster::link::wire::{FromGuest, Reader, Record, ToGuest};
+use crate::store::group::Conversation;
+use bytes::Bytes;
+use fairlead_cluster_api::{LinkEnd, RunId, Unreadable};
+use fairlead_kernel::effect::DeliveryBatch;
+use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::session::{Reply, Request};
+use fairlead_kernel::{ConnectionId, SessionId, Time};
+use std::collections::VecDeque;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+/// How long publishes wait for a leader unless the node's settings say otherwise.
+const NODE_TIMEOUT: Duration = Duration::from_secs(15);
+
+pub(super) struct Source {
+    peer: Arc<Peer>,
+    /// The incarnation whose clients the ledger describes.
+    run: Option<RunId>,
+    stage: Stage,
+    /// The newest conversation that a leader has offered, and the way to that leader.
+    conversation: (Conversation, Route),
+    attachment: Option<Conversation>,
+    completed_epoch: Option<u64>,
+    ledger: Ledger,
+    /// Requests that are committed and not answered.
+    unanswered: VecDeque<Outgoing>,
+    /// Records that are sent and not committed.
+    sent: VecDeque<Outgoing>,
+    unsent: VecDeque<Outgoing>,
+    last_number: u64,
+    acknowledged: u64,
+    /// Credit that is not returned to publishers because a replica has an alarm.
+    withheld: u64,
+    arrived: DeliveryBatch,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// There has been no leader since this time.
+    Detached(Time),
+    /// A leader has announced itself, and the claims are to be sent.
+    Announced,
+    Claiming,
+    Attached,
+    /// The node is shutting down.
+    Left,
+}
+
+struct Outgoing {
+    record: Record,
+    /// The frame that has the record, and the record's place in it.
+    frame: Bytes,
+    range: std::ops::Range<usize>,
+    /// The bytes of credit that the record has taken.
+    credit: u64,
+    since: Time,
+    number: u64,
+    is_answered: bool,
+    /// Whether the ledger has seen the record.
+    is_noted: bool,
+}
+
+/// A message for the leader, with its records.
+pub(super) type ForLeader = (Route, Conversation, ToLeader, Bytes);
+
+impl Outgoing {
+    /// The first and the last confirm number of a record's publishes.
+    fn confirms(&self) -> Option<RangeInclusive<u64>> {
+        let (Record::Publish(_), messages) = Reader::new(&self.frame[self.range.clone()]).record().ok()?
+        else {
+            return None;
+        };
+        messages
+            .publishes(SessionId(0), false, |publishes| {
+                let mut numbers = publishes.iter().filter_map(|publish| publish.confirm);
+                numbers.next().map(|first| first..=numbers.next_back().unwrap_or(first))
+            })
+            .ok()?
+    }
+
+    fn is_request_of(&self, connection: ConnectionId, session: Option<SessionId>) -> bool {
+        matches!(&self.record, Record::ToGuest(sender, ToGuest::Request { session: own, .. })
+            if *sender == connection && session.is_none_or(|session| session == *own))
+    }
+}
+
+impl Source {
+    pub(super) fn new(peer: Arc<Peer>, now: Time) -> Source {
+        Source {
+            peer,
+            run: None,
+            stage: Stage::Detached(now),
+            conversation: (Conversation::default(), Route::Here),
+            attachment: None,
+            completed_epoch: None,
+            ledger: Ledger::default(),
+            unanswered: VecDeque::new(),
+            sent: VecDeque::new(),
+            unsent: VecDeque::new(),
+            last_number: 0,
+            acknowledged: 0,
+            withheld: 0,
+            arrived: DeliveryBatch::default(),
+        }
+    }
+
+    /// The way to the leader that serves this source.
+    pub(super) fn leader(&self) -> Option<&Route> {
+        (self.stage == Stage::Attached && !self.conversation.1.is_closed()).then_some(&self.conversation.1)
+    }
+
+    /// Since when the source has had no leader.
+    pub(super) fn detached_since(&self) -> Option<Time> {
+        if let Stage::Detached(since) = self.stage { Some(since) } else { None }
+    }
+
+    pub(super) fn has_left(&self) -> bool {
+        self.stage == Stage::Left
+    }
+
+    /// Takes the clients' new records, and returns what to send to the leader. With `may_leave`, an idle
+    /// source leaves.
+    pub(super) fn poll(
+        &mut self,
+        node: &Node,
+        context: &mut Context<'_>,
+        may_leave: bool,
+        now: Time,
+    ) -> Vec<ForLeader> {
+        while let Poll::Ready(Some(frame)) = self.peer.poll_frame(context) {
+            self.take_frame(&frame, now);
+        }
+        self.follow_run(node, now);
+        if self.conversation.1.is_closed() {
+            self.detach(now);
+        }
+        let mut messages = Vec::new();
+        match self.stage {
+            Stage::Announced => {
+                self.absorb_unsent();
+                let claims = Claims {
+                    attachment: self.attachment,
+                    completed_epoch: self.completed_epoch.take(),
+                    guests: self.ledger.claims(),
+                };
+                messages.push((ToLeader::Claims(claims.into()), Bytes::new()));
+                self.stage = Stage::Claiming;
+            }
+            Stage::Attached if may_leave && self.sent.is_empty() && self.unsent.is_empty() => {
+                messages.push((ToLeader::Leaves, Bytes::new()));
+                self.stage = Stage::Left;
+            }
+            Stage::Attached => messages.extend(std::iter::from_fn(|| self.next_input())),
+            Stage::Detached(_) | Stage::Claiming | Stage::Left => {}
+        }
+        let (conversation, route) = &self.conversation;
+        messages
+            .into_iter()
+            .map(|(message, records)| (route.clone(), *conversation, message, records))
+            .collect()
+    }
+
+    fn take_frame(&mut self, frame: &Bytes, now: Time) {
+        let (mut records, mut start) = (Reader::new(frame), 0);
+        // This process has written the frame, so it can be read.
+        while start < frame.len()
+            && let Ok((record, messages)) = records.record()
+        {
+            let end = frame.len() - records.rest.len();
+            let credit = if let Record::Publish(_) = record { messages.rest.len() as u64 } else { 0 };
+            self.unsent.push_back(Outgoing {
+                record,
+                frame: frame.clone(),
+                range: start..end,
+                credit,
+                since: now,
+                number: 0,
+                is_answered: false,
+                is_noted: false,
+            });
+            start = end;
+        }
+    }
+
+    /// Numbers the next records that are neighbours in one frame.
+    fn next_input(&mut self) -> Option<(ToLeader, Bytes)> {
+        let (frame, start) = self.unsent.front().map(|first| (first.frame.clone(), first.range.start))?;
+        let (first, mut end) = (self.last_number + 1, start);
+        while let Some(mut next) =
+            self.unsent.pop_front_if(|next| next.frame.as_ptr() == frame.as_ptr() && next.range.start == end)
+        {
+            self.last_number += 1;
+            (next.number, end) = (self.last_number, next.range.end);
+            if std::mem::replace(&mut next.is_noted, true) || !self.ledger.absorb(&next.record) {
+                self.sent.push_back(next);
+            }
+        }
+        Some((ToLeader::Input { first, acknowledged: self.acknowledged }, frame.slice(start..end)))
+    }
+
+    /// Drops the waiting records that the claims can stand in for.
+    fn absorb_unsent(&mut self) {
+        let Source { unsent, ledger, .. } = self;
+        unsent.retain_mut(|it| std::mem::replace(&mut it.is_noted, true) || !ledger.absorb(&it.record));
+        unsent.retain(|it| !ledger.is_obsolete(&it.record));
+    }
+
+    fn detach(&mut self, now: Time) {
+        if !matches!(self.stage, Stage::Detached(_) | Stage::Left) {
+            self.stage = Stage::Detached(now);
+        }
+    }
+
+    /// A new incarnation is a new source. The clients of the old one are being disconnected.
+    fn follow_run(&mut self, node: &Node, now: Time) {
+        let run = node.cluster.nodes.load().run.as_ref().map(|(run, _)| *run);
+        if std::mem::replace(&mut self.run, run).is_some_and(|before| Some(before) != run) {
+            self.give_up(node, |_| true, now);
+            *self = Source { run, withheld: self.withheld, ..Source::new(Arc::clone(&self.peer), now) };
+        }
+    }
+
+    /// Does the work that depends on time and on alarms.
+    pub(super) fn tick(&mut self, node: &Node, now: Time) {
+        if let Stage::Detached(detached) = self.stage {
+            self.absorb_unsent();
+            let timeout = node.cluster.settings.node_timeout.unwrap_or(NODE_TIMEOUT);
+            let is_overdue = |it: &Outgoing| {
+                if expects_answer(&it.record) {
+                    now.since(it.since) >= PATIENCE
+                } else {
+                    now.since(detached.min(it.since)) >= timeout
+                }
+            };
+            // Settlements wait for the next leader. The deliveries that clients hold bound them.
+            let is_settlement = |it: &Outgoing| {
+                matches!(
+                    it.record,
+                    Record::ToGuest(_, ToGuest::Request { request: Request::Settle { .. }, .. })
+                )
+            };
+            self.give_up(node, |it| is_overdue(it) && !is_settlement(it), now);
+        }
+        self.return_credit(node, now);
+        self.peer.with(|state| state.frames.rest());
+    }
+
+    /// Tells the senders of the selected records that their outcome is unknown, and forgets the records.
+    fn give_up(&mut self, node: &Node, selects: impl Fn(&Outgoing) -> bool, now: Time) {
+        let mut overdue = Vec::new();
+        for list in [&mut self.unanswered, &mut self.sent, &mut self.unsent] {
+            if list.iter().any(&selects) {
+                let (selected, kept): (Vec<_>, Vec<_>) = std::mem::take(list).into_iter().partition(&selects);
+                *list = kept.into();
+                overdue.extend(selected);
+            }
+        }
+        for outgoing in overdue {
+            // Its deliveries may now be missing from the claims.
+            self.completed_epoch = None;
+            self.withheld += outgoing.credit;
+            if let Some(numbers) = outgoing.confirms() {
+                self.conclude(node, numbers, Fate::Unknown(LinkEnd::Lost), now);
+            } else if !expects_answer(&outgoing.record) {
+                self.ledger.committed(&outgoing.record);
+            } else if let Some(response) = refusal_of(&outgoing.record).filter(|_| !outgoing.is_answered) {
+                self.unanswered.push_front(outgoing);
+                // A response without messages cannot be unreadable.
+                let _ = self.take_response(node, response, Reader::new(&[]), now);
+            }
+        }
+    }
+
+    fn conclude(&self, node: &Node, numbers: RangeInclusive<u64>, fate: Fate, now: Time) {
+        let concluded = self
+            .peer
+            .with(|state| state.unconfirmed.extract_if(numbers, |_, _| true).map(|it| it.1).collect());
+        node.cluster.conclude(&node.services, concluded.unwrap_or_default(), fate, now);
+    }
+
+    fn return_credit(&mut self, node: &Node, now: Time) {
+        if self.withheld > 0 && self.peer.alarm().is_none() {
+            let had_credit = self.peer.has_credit();
+            self.peer.make_room(std::mem::take(&mut self.withheld));
+            if !had_credit {
+                node.cluster.send_departures(&node.services, now);
+            }
+        }
+    }
+
+    /// Takes a leader's message. Returns whether the source has something to send now.
+    pub(super) fn receive(
+        &mut self,
+        node: &Node,
+        (conversation, route): (Conversation, Route),
+        message: ToSource,
+        records: &[u8],
+    ) -> Result<bool, Unreadable> {
+        let now = node.services.clock().now();
+        self.follow_run(node, now);
+        let is_current = conversation == self.conversation.0 && !matches!(self.stage, Stage::Detached(_));
+        match message {
+            _ if self.stage == Stage::Left || self.run.is_none() => {}
+            ToSource::Leads(last) if conversation > self.conversation.0 => {
+                self.conversation = (conversation, route);
+                self.take_responses(node, records, now)?;
+                self.resume(node, last, now);
+                return Ok(true);
+            }
+            ToSource::Restored(attachment) if is_current => {
+                if self.attachment.replace(attachment) != Some(attachment) {
+                    self.ledger.void_deliveries();
+                }
+                self.stage = Stage::Attached;
+                return Ok(true);
+            }
+            ToSource::Output(committed) if is_current => {
+                self.take_responses(node, records, now)?;
+                self.acknowledge(node, committed, now);
+            }
+            ToSource::Closed { complete } if is_current => {
+                self.completed_epoch =
+                    (complete && self.stage == Stage::Attached).then_some(conversation.epoch);
+                self.detach(now);
+            }
+            ToSource::Leads(_) | ToSource::Restored(_) | ToSource::Output(_) | ToSource::Closed { .. } => {}
+        }
+        Ok(false)
+    }
+
+    fn acknowledge(&mut self, node: &Node, committed: u64, now: Time) {
+        self.acknowledged = self.acknowledged.max(committed);
+        while let Some(outgoing) = self.sent.pop_front_if(|it| it.number <= committed) {
+            self.withheld += outgoing.credit;
+            self.ledger.committed(&outgoing.record);
+            if expects_answer(&outgoing.record) && !outgoing.is_answered {
+                self.unanswered.push_back(outgoing);
+            }
+        }
+        self.return_credit(node, now);
+    }
+
+    /// Continues with a new leader, whose log has the records up to `last`.
+    fn resume(&mut self, node: &Node, last: u64, now: Time) {
+        self.acknowledge(node, last, now);
+        // A move or a purge that is repeated would take other messages.
+        self.give_up(
+            node,
+            |it| {
+                it.number != 0 && it.number <= last && matches!(it.record, Record::Call(_, Call::Operate(..)))
+            },
+            now,
+        );
+        let again = self.unanswered.drain(..).chain(self.sent.drain(..)).filter(|it| !it.is_answered);
+        self.unsent = again.map(|it| Outgoing { number: 0, ..it }).chain(self.unsent.drain(..)).collect();
+        (self.last_number, self.acknowledged, self.stage) = (last, last, Stage::Announced);
+
+        // The kept responses had every nack. So each publish that is neither confirmed nor to be resent has
+        // succeeded.
+        let written = self
+            .peer
+            .with(|state| (Vec::from_iter(std::iter::from_fn(|| state.frames.take())), state.number));
+        let (frames, highest) = written.unwrap_or_default();
+        frames.iter().for_each(|frame| self.take_frame(frame, now));
+        let last_done =
+            self.unsent.iter().find_map(Outgoing::confirms).map_or(highest, |numbers| numbers.start() - 1);
+        self.conclude(node, 0..=last_done, Fate::Taken, now);
+    }
+
+    fn take_responses(&mut self, node: &Node, records: &[u8], now: Time) -> Result<(), Unreadable> {
+        let mut records = Reader::new(records);
+        while !records.rest.is_empty() {
+            let (record, messages) = records.record()?;
+            self.take_response(node, record, messages, now)?;
+        }
+        Ok(())
+    }
+
+    fn take_response(
+        &mut self,
+        node: &Node,
+        response: Record,
+        messages: Reader<'_>,
+        now: Time,
+    ) -> Result<(), Unreadable> {
+        let Node { services, cluster } = node;
+        match &response {
+            // The source returns the credit itself, because it outlives the leader.
+            Record::Room(_) => return Ok(()),
+            Record::FromGuest(connection, FromGuest::Reply(session, answer)) => {
+                self.answer(
+                    |it| it.is_request_of(*connection, Some(*session)),
+                    |ledger, asked| {
+                        if let (Record::ToGuest(_, ToGuest::Request { request, .. }), Ok(reply)) =
+                            (asked, answer)
+                        {
+                            ledger.answered(services, (*connection, *session), request, reply);
+                        }
+                    },
+                );
+            }
+            Record::FromGuest(connection, FromGuest::Again) => {
+                self.answer(|it| it.is_request_of(*connection, None), |_, _| ())
+            }
+            Record::FromGuest(connection, FromGuest::Deliveries(run)) => {
+                self.ledger.delivered(services, *connection, run, messages)?;
+                if run.consumer.is_none() {
+                    self.answer(|it| it.is_request_of(*connection, Some(run.session)), |_, _| ());
+                }
+            }
+            Record::FromGuest(connection, FromGuest::Cancelled(_, consumer)) => {
+                self.ledger.cancelled(*connection, *consumer)
+            }
+            Record::Return(number, _) => {
+                self.answer(|it| matches!(it.record, Record::Call(own, _) if own == *number), |_, _| ())
+            }
+            _ => {}
+        }
+        Responses { services, cluster, peer: &self.peer, arrived: &mut self.arrived }
+            .take(response, messages, now)
+    }
+
+    /// Marks the oldest selected request as answered, and shows it to `note`.
+    fn answer(&mut self, selects: impl Fn(&Outgoing) -> bool, note: impl FnOnce(&mut Ledger, &Record)) {
+        let is_open = |it: &Outgoing| !it.is_answered && selects(it) && expects_answer(&it.record);
+        if let Some(outgoing) =
+            self.unanswered.iter().position(is_open).and_then(|at| self.unanswered.remove(at))
+        {
+            note(&mut self.ledger, &outgoing.record);
+        } else if let Some(outgoing) = self.sent.iter_mut().find(|it| is_open(it)) {
+            outgoing.is_answered = true;
+            note(&mut self.ledger, &outgoing.record);
+        }
+    }
+}
+
+/// The response to a request that has found no leader. A request that only gives something up succeeds,
+/// because the next leader restores nothing that the ledger lacks.
+fn refusal_of(record: &Record) -> Option<Record> {
+    match record {
+        Record::Call(number, _) => Some(Record::Return(*number, Err(Unavailable::Leader.into()))),
+        Record::ToGuest(connection, ToGuest::Request { session, request, .. }) => {
+            let gives_up = matches!(
+                request,
+                Request::Unsubscribe { .. }
+                    | Request::CloseSession { .. }
+                    | Request::TakeCredit { .. }
+                    | Request::Flush { .. }
+            );
+            let answer = if gives_up { Ok(Reply::Done) } else { Err(Unavailable::Leader.into()) };
+            Some(Record::FromGuest(*connection, FromGuest::Reply(*session, answer)))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,51 @@
+//! The entries of a queue at one moment, which can be read while the queue goes on changing.
+
+use crate::store::{Log, Store};
+use fairlead_kernel::queue::{Part, Queue, SavedEntry};
+use fairlead_kernel::{QueueId, Sequence};
+use std::collections::{HashMap, VecDeque};
+
+/// The positions in a capture stay valid only while the journal keeps its segments.
+pub(crate) struct QueueCapture {
+    pub(super) id: QueueId,
+    pub(super) next: Sequence,
+    pub(super) transactions: Vec<(u64, Part)>,
+    /// The records of bodies that are stored apart from their message, by the message's position.
+    pub(super) parts: HashMap<u64, Box<[u64]>>,
+    in_memory: VecDeque<SavedEntry>,
+    /// The first sequence and the position of each page, and whether its entries may have been delivered.
+    pages: VecDeque<(Sequence, u64, bool)>,
+    /// The remaining entries of the page that is being read.
+    in_page: VecDeque<SavedEntry>,
+}
+
+impl QueueCapture {
+    /// Captures the applied state of a queue.
+    pub(crate) fn of(queue: &Queue, log: &mut Log) -> QueueCapture {
+        QueueCapture {
+            id: queue.id(),
+            next: queue.next_applied_sequence(),
+            transactions: queue.open_transactions().map(|(number, part)| (number, part.clone())).collect(),
+            parts: log.journaled_mut().map(|journaled| journaled.parts.clone()).unwrap_or_default(),
+            in_memory: queue.stored_entries().collect(),
+            pages: queue.stored_pages().map(|page| (page.first, page.page, page.redelivered)).collect(),
+            in_page: VecDeque::new(),
+        }
+    }
+
+    /// The entry with the next sequence. This blocks if it has to read a page.
+    pub(super) fn next_entry(&mut self, store: &Store) -> Result<Option<SavedEntry>, String> {
+        let is_next = |(first, ..): &mut (Sequence, u64, bool)| {
+            self.in_memory.front().is_none_or(|entry| *first < entry.sequence)
+        };
+        if self.in_page.is_empty()
+            && let Some((_, position, redelivered)) = self.pages.pop_front_if(is_next)
+        {
+            let page = store.read_page(position)?;
+            self.parts.extend(page.parts);
+            self.in_page = page.entries.into();
+            self.in_page.iter_mut().for_each(|entry| entry.redelivered |= redelivered);
+        }
+        Ok(self.in_page.pop_front().or_else(|| self.in_memory.pop_front()))
+    }
+}

@@ -1,0 +1,243 @@
+//! The contents of an entry in a group's log. Replicas exchange and store this format.
+//!
+//! ```text
+//! epoch 8 | number 8 | metadata version 8 | retain from 8
+//! messages, each: length 8 | the message as in `records::message`, with its body
+//! items, each as MessagePack with field names | length of the items 8
+//! ```
+//!
+//! Commands take the messages in order. A message with a shared body names the index of an earlier message of
+//! the entry in place of a position.
+
+use super::transactions::TransactionItem;
+use crate::store::records::fields::Fields;
+use crate::store::records::message::{self, BodyAt};
+use fairlead_cluster_api::RunId;
+use fairlead_kernel::QueueId;
+use fairlead_kernel::Sequence;
+use fairlead_kernel::command::{Attempt, Command, DropReason, NewEntry, SequenceRange};
+use fairlead_kernel::message::Body;
+use fairlead_kernel::settings::QueueSettings;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+pub(super) const HEADER_BYTES: usize = 32;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Header {
+    /// The index of the entry that began the leader's epoch, or 0 if this entry begins one.
+    pub(crate) epoch: u64,
+    /// The entry's number in its epoch, from 1. In the first entry of an epoch, a value that its proposer
+    /// recognises.
+    pub(crate) number: u64,
+    /// The version of the cluster metadata that the leader may have acted on.
+    pub(crate) metadata_version: u64,
+    /// All replicas have the entries before this index.
+    pub(crate) retain_from: u64,
+}
+
+impl Header {
+    pub(super) fn encode(self) -> [u8; HEADER_BYTES] {
+        let mut bytes = [0; HEADER_BYTES];
+        let numbers = [self.epoch, self.number, self.metadata_version, self.retain_from];
+        bytes
+            .chunks_exact_mut(8)
+            .zip(numbers)
+            .for_each(|(out, number)| out.copy_from_slice(&number.to_le_bytes()));
+        bytes
+    }
+
+    pub(crate) fn decode(data: &[u8]) -> Option<Header> {
+        let mut fields = Fields(data);
+        Some(Header {
+            epoch: fields.long()?,
+            number: fields.long()?,
+            metadata_version: fields.long()?,
+            retain_from: fields.long()?,
+        })
+    }
+
+    /// An entry that has only this header.
+    pub(crate) fn into_entry(self) -> Vec<u8> {
+        [&self.encode()[..], &0_u64.to_le_bytes()].concat()
+    }
+}
+
+/// An entry, split into its sections.
+pub(super) struct Sections<'a> {
+    pub(super) header: Header,
+    pub(super) messages: Vec<&'a [u8]>,
+    /// The items, followed by their length.
+    pub(super) tail: &'a [u8],
+}
+
+impl<'a> Sections<'a> {
+    pub(super) fn of(data: &'a [u8]) -> Option<Sections<'a>> {
+        let items = usize::try_from(u64::from_le_bytes(*data.last_chunk()?)).ok()?;
+        let (front, tail) = data.split_at_checked(data.len().checked_sub(items.checked_add(8)?)?)?;
+        let (mut fields, mut messages) = (Fields(front.get(HEADER_BYTES..)?), Vec::new());
+        while !fields.0.is_empty() {
+            let length = usize::try_from(fields.long()?).ok()?;
+            messages.push(fields.take(length)?);
+        }
+        Some(Sections { header: Header::decode(front)?, messages, tail })
+    }
+
+    pub(super) fn items(&self) -> Result<Vec<Item>, String> {
+        let (mut rest, mut items) = (&self.tail[..self.tail.len() - 8], Vec::new());
+        while !rest.is_empty() {
+            items.push(
+                rmp_serde::from_read(&mut rest)
+                    .map_err(|error| format!("cannot decode an item of a group's log: {error}"))?,
+            );
+        }
+        Ok(items)
+    }
+}
+
+/// One attachment of a source to a leader. Later ones compare higher.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Conversation {
+    /// The group's first replica. It changes if a group loses all its replicas and is founded again.
+    pub(crate) founder: u64,
+    pub(crate) epoch: u64,
+    pub(crate) serial: u64,
+}
+
+/// What a replica needs to create a queue.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct QueueHead {
+    pub(crate) host: Arc<str>,
+    pub(crate) name: Arc<str>,
+    pub(crate) settings: Arc<QueueSettings>,
+}
+
+/// One change of a group. The names of variants and fields are part of the format.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Item {
+    Create(QueueId, QueueHead),
+    Command(QueueId, QueueCommand),
+    /// The queue is deleted, and its messages are on their way to its alternate exchange.
+    Emptying(QueueId),
+    /// The cluster metadata no longer has this deleted queue.
+    Forget(QueueId),
+    /// Only entries with lower sequences may have been delivered.
+    Horizon(QueueId, Sequence),
+    /// The source's records up to `last` are executed. It has received the responses to those up to
+    /// `acknowledged`.
+    Progress {
+        source: RunId,
+        last: u64,
+        acknowledged: u64,
+    },
+    /// A response that the source could not infer if it were lost, in the format of a link.
+    Keep(RunId, Vec<u8>),
+    /// The deliveries of this conversation, and of those that continue it, belong to the source.
+    Attached(RunId, Conversation),
+    /// The source holds no deliveries.
+    Detached(RunId),
+    /// The source's incarnation has ended.
+    Ended(RunId),
+    Transaction(TransactionItem),
+}
+
+type Ranges = Vec<(u64, u64)>;
+
+/// A [`Command`] that has the number of its messages in place of the messages.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum QueueCommand {
+    Enqueue(Sequence, usize),
+    Remove(Ranges),
+    Release(Ranges),
+    Return(Ranges),
+    Fail(Ranges),
+    Redeliver(Sequence, u16),
+    Delete,
+    Part { transaction: u64, messages: usize, accepted: Ranges },
+    Commit(u64, Sequence),
+    RollBack(u64),
+    Suspect(Sequence),
+}
+
+impl QueueCommand {
+    /// Returns `None` for a change of limits. Only the leader acts on limits, and it takes them from the
+    /// metadata.
+    pub(super) fn of(command: &Command<'_>) -> Option<QueueCommand> {
+        let ranges = |ids: &[SequenceRange]| ids.iter().map(|range| (range.first.0, range.last.0)).collect();
+        Some(match *command {
+            Command::Enqueue { first, entries } => QueueCommand::Enqueue(first, entries.len()),
+            Command::Settle { ids, .. } | Command::Drop { ids, .. } => QueueCommand::Remove(ranges(ids)),
+            Command::Requeue { ids, attempt: Attempt::None } => QueueCommand::Release(ranges(ids)),
+            Command::Requeue { ids, attempt: Attempt::Open } => QueueCommand::Return(ranges(ids)),
+            Command::Requeue { ids, attempt: Attempt::Failed } => QueueCommand::Fail(ranges(ids)),
+            Command::Redeliver { sequence, failures } => QueueCommand::Redeliver(sequence, failures),
+            Command::Delete => QueueCommand::Delete,
+            Command::TxPart { transaction, entries, accepted } => {
+                QueueCommand::Part { transaction, messages: entries.len(), accepted: ranges(accepted) }
+            }
+            Command::TxCommit { transaction, first } => QueueCommand::Commit(transaction, first),
+            Command::TxRollback { transaction } => QueueCommand::RollBack(transaction),
+            Command::Suspect { below } => QueueCommand::Suspect(below),
+            Command::Configure { .. } => return None,
+        })
+    }
+
+    /// How many messages of the entry the command takes.
+    pub(super) fn messages(&self) -> usize {
+        if let QueueCommand::Enqueue(_, messages) | QueueCommand::Part { messages, .. } = self {
+            *messages
+        } else {
+            0
+        }
+    }
+
+    /// Calls `apply` with the command and its messages.
+    pub(super) fn with(&self, entries: &[NewEntry<'_>], apply: impl FnOnce(&Command<'_>)) {
+        let ids = |ranges: &Ranges| -> Vec<SequenceRange> {
+            ranges
+                .iter()
+                .map(|(first, last)| SequenceRange { first: Sequence(*first), last: Sequence(*last) })
+                .collect()
+        };
+        match *self {
+            QueueCommand::Enqueue(first, _) => apply(&Command::Enqueue { first, entries }),
+            // The reason matters only to the statistics of the leader that decided.
+            QueueCommand::Remove(ref ranges) => {
+                apply(&Command::Drop { ids: &ids(ranges), reason: DropReason::Purged })
+            }
+            QueueCommand::Release(ref ranges) => {
+                apply(&Command::Requeue { ids: &ids(ranges), attempt: Attempt::None })
+            }
+            QueueCommand::Return(ref ranges) => {
+                apply(&Command::Requeue { ids: &ids(ranges), attempt: Attempt::Open })
+            }
+            QueueCommand::Fail(ref ranges) => {
+                apply(&Command::Requeue { ids: &ids(ranges), attempt: Attempt::Failed })
+            }
+            QueueCommand::Redeliver(sequence, failures) => apply(&Command::Redeliver { sequence, failures }),
+            QueueCommand::Delete => apply(&Command::Delete),
+            QueueCommand::Part { transaction, ref accepted, .. } => {
+                apply(&Command::TxPart { transaction, entries, accepted: &ids(accepted) })
+            }
+            QueueCommand::Commit(transaction, first) => apply(&Command::TxCommit { transaction, first }),
+            QueueCommand::RollBack(transaction) => apply(&Command::TxRollback { transaction }),
+            QueueCommand::Suspect(below) => apply(&Command::Suspect { below }),
+        }
+    }
+}
+
+/// Appends a message with its length and its body.
+pub(super) fn put_message(out: &mut Vec<u8>, entry: &NewEntry<'_>, body: BodyAt<'_>) {
+    let start = out.len();
+    out.extend_from_slice(&[0; 8]);
+    message::encode(out, Sequence(0), 0, entry, body);
+    match (body, entry.message.body) {
+        (BodyAt::Here, Body::Slice(slice)) => out.extend_from_slice(slice),
+        (BodyAt::Here, Body::Segments(segments)) => {
+            segments.iter().for_each(|segment| out.extend_from_slice(segment))
+        }
+        (BodyAt::Parts(_) | BodyAt::Shared { .. }, _) => {}
+    }
+    let length = (out.len() - start - 8) as u64;
+    out[start..start + 8].copy_from_slice(&length.to_le_bytes());
+}

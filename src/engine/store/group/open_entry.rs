@@ -1,0 +1,184 @@
+//! Collects the commands of a leader's queues for the next entries of the group's log.
+
+use super::entry::{HEADER_BYTES, Header, Item, QueueCommand, put_message};
+use crate::model::{FieldKeys, encode_into};
+use crate::store::records::message::BodyAt;
+use crate::store::shared_bodies::SHARE_FROM;
+use bytes::Bytes;
+use fairlead_journal::Position;
+use fairlead_kernel::QueueId;
+use fairlead_kernel::command::{Apply, Command, DropReason, NewEntry};
+use fairlead_kernel::message::Message;
+use parking_lot::Mutex;
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::task::Waker;
+
+/// An entry is closed at the next opportunity once it has this many bytes.
+const ENTRY_BYTES: usize = 1 << 20;
+
+/// The entries of one leader epoch that are not proposed yet. Rank: leaf.
+#[derive(Debug)]
+pub(crate) struct OpenEntry {
+    state: Mutex<State>,
+    /// Wakes the task that proposes the entries.
+    waker: Waker,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Space for the header, and the messages.
+    data: Vec<u8>,
+    items: Vec<u8>,
+    messages: u64,
+    /// The large messages that several queues receive, by address, with their indexes.
+    shared: HashMap<usize, (Arc<Message>, u64)>,
+    /// The number of entries that were closed.
+    closed: u64,
+    /// Closed entries that are not proposed yet.
+    waiting: VecDeque<Vec<u8>>,
+    /// The length of the last entry, which predicts that of the next.
+    last_length: usize,
+    /// No entry may be proposed until this node's journal has synced this position.
+    not_before: Option<Position>,
+    is_only_replica: bool,
+    has_ended: bool,
+    is_damaged: bool,
+}
+
+impl OpenEntry {
+    pub(crate) fn new(waker: Waker) -> OpenEntry {
+        OpenEntry { state: Mutex::default(), waker }
+    }
+
+    pub(crate) fn add(&self, item: &Item) {
+        self.change(|state| encode_into(&mut state.items, FieldKeys::Names, item));
+    }
+
+    pub(in crate::store) fn record(&self, queue: QueueId, command: &Command<'_>) -> Apply {
+        let Some(encoded) = QueueCommand::of(command) else { return Apply::Now };
+        self.change(|state| {
+            match *command {
+                Command::Enqueue { entries, .. } | Command::TxPart { entries, .. } => {
+                    entries.iter().for_each(|entry| state.add_message(entry));
+                }
+                // One bad disk must not remove a message from the other replicas.
+                Command::Drop { reason: DropReason::Unreadable, .. } if !state.is_only_replica => {
+                    (state.is_damaged, state.has_ended) = (true, true);
+                }
+                _ => {}
+            }
+            encode_into(&mut state.items, FieldKeys::Names, &Item::Command(queue, encoded));
+        });
+        Apply::Later
+    }
+
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        let mut state = self.state.lock();
+        if state.has_ended {
+            return;
+        }
+        let is_first = state.items.is_empty();
+        change(&mut state);
+        let wakes = is_first || state.has_ended;
+        drop(state);
+        if wakes {
+            self.waker.wake_by_ref();
+        }
+    }
+
+    /// The number of the entry with which everything that was added so far is applied.
+    pub(crate) fn mark(&self) -> u64 {
+        let state = self.state.lock();
+        // What is discarded after the end is never applied.
+        if state.has_ended { u64::MAX } else { state.closed + u64::from(!state.items.is_empty()) }
+    }
+
+    /// Closes the open entry if it is full. Call this only between two records of a source.
+    pub(crate) fn close_if_full(&self) {
+        let mut state = self.state.lock();
+        if state.data.len() + state.items.len() >= ENTRY_BYTES {
+            state.close();
+        }
+    }
+
+    /// The next entry to propose. Its header is created after its last item. The open entry is taken only with `even_open`.
+    pub(crate) fn take(&self, header: impl FnOnce() -> Header, even_open: bool) -> Option<Bytes> {
+        let mut state = self.state.lock();
+        if state.has_ended || state.not_before.is_some() {
+            return None;
+        }
+        if state.waiting.is_empty() && even_open && !state.items.is_empty() {
+            state.close();
+        }
+        let mut data = state.waiting.pop_front()?;
+        data[..HEADER_BYTES].copy_from_slice(&header().encode());
+        Some(data.into())
+    }
+
+    /// Holds all entries back until this node has synced a position.
+    pub(in crate::store) fn wait_for_disk(&self, position: Position) {
+        let mut state = self.state.lock();
+        state.not_before = state.not_before.max(Some(position));
+    }
+
+    /// Reports that this node has synced a position.
+    pub(in crate::store) fn on_disk(&self, position: Position) {
+        self.state.lock().not_before.take_if(|awaited| *awaited <= position);
+        self.waker.wake_by_ref();
+    }
+
+    /// The only replica of a group drops the messages that it cannot read, as a local queue does.
+    pub(crate) fn set_only_replica(&self, is_only_replica: bool) {
+        self.state.lock().is_only_replica = is_only_replica;
+    }
+
+    /// Whether a queue could not read a message. No further entry is proposed then.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.state.lock().is_damaged
+    }
+
+    /// Discards everything that is not proposed, now and later.
+    pub(crate) fn end(&self) {
+        let mut state = self.state.lock();
+        *state = State { has_ended: true, is_damaged: state.is_damaged, ..State::default() };
+    }
+}
+
+impl State {
+    fn begin(&mut self) {
+        if self.data.is_empty() {
+            self.data.reserve(self.last_length.min(ENTRY_BYTES));
+            self.data.resize(HEADER_BYTES, 0);
+        }
+    }
+
+    fn add_message(&mut self, entry: &NewEntry<'_>) {
+        self.begin();
+        let (index, length) = (self.messages, entry.message.body.len());
+        let first = entry.message.shared.filter(|_| length >= SHARE_FROM).map_or(index, |message| {
+            self.shared.entry(Arc::as_ptr(message).addr()).or_insert_with(|| (Arc::clone(message), index)).1
+        });
+        let body = if first == index {
+            BodyAt::Here
+        } else {
+            BodyAt::Shared { at: &[first], length: length as u64 }
+        };
+        put_message(&mut self.data, entry, body);
+        self.messages += 1;
+    }
+
+    fn close(&mut self) {
+        self.begin();
+        let (mut data, items) = (std::mem::take(&mut self.data), std::mem::take(&mut self.items));
+        data.extend_from_slice(&items);
+        data.extend_from_slice(&(items.len() as u64).to_le_bytes());
+        // The log counts the length of an entry as its memory.
+        if data.capacity() > 2 * data.len() {
+            data.shrink_to_fit();
+        }
+        (self.messages, self.shared, self.last_length) = (0, HashMap::new(), data.len());
+        self.closed += 1;
+        self.waiting.push_back(data);
+    }
+}

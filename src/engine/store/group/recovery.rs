@@ -1,0 +1,350 @@
+//! Rebuilds the replicas of groups from the journal. Entries are applied where the journal says that they
+//! were.
+
+use super::entry::{HEADER_BYTES, QueueHead, put_message};
+use super::log::{EntryRecord, GroupLog, LogChange, LogEntry, SavedReplica, StoredMessages};
+use super::state::{GroupState, ReplicaQueues};
+use super::{group_of_stream, kind};
+use crate::model::group_of;
+use crate::store::records::message::{BodyAt, StoredMessage};
+use crate::store::recovered_queue::{RecoveredQueue, release, unknown};
+use crate::store::{Log, Store};
+use bytes::Bytes;
+use fairlead_cluster_api::replication::{Entry, GroupId, Payload, ReplicaId, Vote};
+use fairlead_journal::{Journal, LiveCounts, Position, Rejected, Stored, StreamId};
+use fairlead_kernel::command::Command;
+use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::queue::Queue;
+use fairlead_kernel::{QueueId, Time};
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Arc;
+
+/// The replicas that recovery has found so far.
+pub(in crate::store) struct RecoveredGroups {
+    readers: HeadReaders,
+    now: Time,
+    groups: BTreeMap<GroupId, RecoveredGroup>,
+    /// The first parts of a replica's checkpoint.
+    saved: HashMap<GroupId, Vec<u8>>,
+}
+
+pub(crate) struct RecoveredGroup {
+    replica: ReplicaId,
+    vote: Option<Vote>,
+    state: GroupState,
+    queues: BTreeMap<QueueId, RecoveredQueue>,
+    unapplied: VecDeque<LogEntry>,
+    next: NextEntry,
+}
+
+/// The records of an entry whose last record has not come yet. Those at the front may belong to an entry that
+/// a crash has cut off.
+#[derive(Default)]
+struct NextEntry {
+    from: Option<Position>,
+    bodies: HashMap<u64, Bytes>,
+    /// Each message with its position, and the parts of its body.
+    messages: Vec<(u64, Bytes, Vec<Bytes>)>,
+    pieces: Vec<Bytes>,
+}
+
+/// The queues of a replica while an entry is replayed.
+struct Replaying<'a> {
+    queues: &'a mut BTreeMap<QueueId, RecoveredQueue>,
+    readers: HeadReaders,
+    now: Time,
+    live: &'a mut LiveCounts,
+    old_pages: &'a mut Vec<u64>,
+    result: Result<(), Rejected>,
+}
+
+fn empty_queue(id: QueueId, head: &QueueHead, readers: HeadReaders, now: Time) -> RecoveredQueue {
+    RecoveredQueue::new(Queue::new(
+        id,
+        Arc::clone(&head.name),
+        &head.settings,
+        &head.settings.limits,
+        readers,
+        now,
+    ))
+}
+
+impl ReplicaQueues for Replaying<'_> {
+    fn create(&mut self, id: QueueId, head: &QueueHead) {
+        self.queues.insert(id, empty_queue(id, head, self.readers, self.now));
+    }
+
+    fn apply(&mut self, id: QueueId, command: &Command<'_>, positions: &[u64], stored: &StoredMessages) {
+        if let Command::Delete = command {
+            self.queues.remove(&id).into_iter().for_each(|mut queue| queue.delete(self.live, self.old_pages));
+        } else if let (Some(queue), Ok(())) = (self.queues.get_mut(&id), &self.result) {
+            self.result = queue.apply_command(command, (positions, &stored.parts), self.live);
+        }
+    }
+
+    fn release(&mut self, position: u64) {
+        release(self.live, position);
+    }
+}
+
+impl RecoveredGroups {
+    pub(in crate::store) fn new(readers: HeadReaders, now: Time) -> RecoveredGroups {
+        RecoveredGroups { readers, now, groups: BTreeMap::new(), saved: HashMap::new() }
+    }
+
+    /// Whether a stream belongs to a group or to one of its queues.
+    pub(in crate::store) fn owns(stream: StreamId) -> bool {
+        group_of(QueueId(stream.0)).is_some()
+    }
+
+    fn queue(&mut self, stream: StreamId) -> Option<&mut RecoveredQueue> {
+        let id = QueueId(stream.0);
+        self.groups.get_mut(&group_of(id)?)?.queues.get_mut(&id)
+    }
+
+    /// Restores a part of a checkpoint. The parts of a group come before those of its queues.
+    pub(in crate::store) fn restore(&mut self, stream: StreamId, part: &[u8]) -> Result<(), Rejected> {
+        let Some(group) = group_of_stream(stream) else {
+            return self
+                .queue(stream)
+                .and_then(|queue| queue.restore(part))
+                .ok_or_else(|| unknown("a replicated queue's entries"));
+        };
+        let whole = self.saved.entry(group).or_default();
+        whole.extend_from_slice(part);
+        let Some((_, saved)) = whole
+            .split_first_chunk()
+            .filter(|(length, saved)| u64::from_le_bytes(**length) == saved.len() as u64)
+        else {
+            return Ok(());
+        };
+        let SavedReplica::<GroupState> { replica, vote, state } = rmp_serde::from_slice(saved)
+            .map_err(|error| Rejected(format!("cannot decode a replica: {error}")))?;
+        let queues = state
+            .queues
+            .iter()
+            .map(|(id, it)| (*id, empty_queue(*id, &it.head, self.readers, self.now)))
+            .collect();
+        self.groups.insert(group, RecoveredGroup { vote, state, queues, ..RecoveredGroup::new(replica) });
+        self.saved.remove(&group);
+        Ok(())
+    }
+
+    pub(in crate::store) fn replay(
+        &mut self,
+        record: Stored<'_>,
+        live: &mut LiveCounts,
+        old_pages: &mut Vec<u64>,
+    ) -> Result<(), Rejected> {
+        let group = group_of_stream(record.stream);
+        if let (Some(group), kind::CHANGE) = (group, record.kind) {
+            let change =
+                rmp_serde::from_slice(record.payload).map_err(|_| unknown("a change of a group's log"))?;
+            return self.change(group, change, live, old_pages);
+        }
+        if let Some(group) = group.and_then(|group| self.groups.get_mut(&group)) {
+            return group.replay(record, live).ok_or_else(|| unknown("a record of a group's log"));
+        }
+        match self.queue(record.stream) {
+            Some(queue) => drop(queue.replay(record, live)?),
+            None if record.live => release(live, record.position.0),
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn change(
+        &mut self,
+        id: GroupId,
+        change: LogChange,
+        live: &mut LiveCounts,
+        old_pages: &mut Vec<u64>,
+    ) -> Result<(), Rejected> {
+        match (change, self.groups.get_mut(&id)) {
+            (LogChange::Created(replica), None) => drop(self.groups.insert(id, RecoveredGroup::new(replica))),
+            (LogChange::Created(_), Some(_)) => return Err(unknown("one replica of a group")),
+            // The checkpoint was made after the replica's removal.
+            (_, None) => {}
+            (LogChange::Removed, Some(group)) => {
+                group.truncate(0, live);
+                std::mem::take(&mut group.next).release(live);
+                group.queues.values_mut().for_each(|queue| queue.delete(live, old_pages));
+                self.groups.remove(&id);
+            }
+            (LogChange::Vote(vote), Some(group)) => group.vote = Some(vote),
+            (LogChange::Truncated(from), Some(group)) => group.truncate(from, live),
+            (LogChange::Applied(through), Some(group)) => {
+                let mut queues = Replaying {
+                    queues: &mut group.queues,
+                    readers: self.readers,
+                    now: self.now,
+                    live,
+                    old_pages,
+                    result: Ok(()),
+                };
+                while let Some(logged) =
+                    group.unapplied.pop_front_if(|logged| logged.entry.id.index <= through)
+                {
+                    group.state.apply(&logged, &mut queues).map_err(Rejected)?;
+                }
+                return queues.result;
+            }
+        }
+        Ok(())
+    }
+
+    pub(in crate::store) fn finish(&mut self, live: &mut LiveCounts, old_pages: &mut Vec<u64>) {
+        for group in self.groups.values_mut() {
+            std::mem::take(&mut group.next).release(live);
+            group.queues.values_mut().for_each(|queue| queue.finish(live, old_pages));
+        }
+    }
+
+    /// Completes the replicas once the journal is open.
+    pub(in crate::store) fn into_groups(
+        mut self,
+        journal: &Journal,
+    ) -> Result<BTreeMap<GroupId, RecoveredGroup>, fairlead_journal::Error> {
+        self.groups
+            .values_mut()
+            .flat_map(|group| group.queues.values_mut())
+            .try_for_each(|queue| queue.hand_over_parts(journal))?;
+        Ok(self.groups)
+    }
+}
+
+impl RecoveredGroup {
+    fn new(replica: ReplicaId) -> RecoveredGroup {
+        RecoveredGroup {
+            replica,
+            vote: None,
+            state: GroupState::default(),
+            queues: BTreeMap::new(),
+            unapplied: VecDeque::new(),
+            next: NextEntry::default(),
+        }
+    }
+
+    pub(crate) fn has_queues(&self) -> bool {
+        !self.queues.is_empty()
+    }
+
+    pub(crate) fn into_parts(
+        self,
+        store: &Arc<Store>,
+        group: GroupId,
+    ) -> (GroupLog, GroupState, Vec<(Queue, Log)>) {
+        let log = GroupLog::recovered(
+            store,
+            group,
+            (self.replica, self.vote),
+            self.state.applied.last,
+            self.unapplied,
+        );
+        (log, self.state, self.queues.into_values().map(|queue| queue.into_parts(store)).collect())
+    }
+
+    fn truncate(&mut self, from: u64, live: &mut LiveCounts) {
+        while let Some(logged) = self.unapplied.pop_back_if(|logged| logged.entry.id.index >= from) {
+            release_entry(&logged, live);
+        }
+    }
+
+    fn replay(&mut self, record: Stored<'_>, live: &mut LiveCounts) -> Option<()> {
+        let (next, payload) = (&mut self.next, || Bytes::copy_from_slice(record.payload));
+        next.from.get_or_insert(record.position);
+        match record.kind {
+            kind::BODY => drop(next.bodies.insert(record.position.0, payload())),
+            kind::PIECE => next.pieces.push(payload()),
+            kind::MESSAGE => {
+                let message = StoredMessage::decode(record.payload)?;
+                let own_parts = message.parts.iter().filter(|_| message.shared.is_none());
+                let body = own_parts.map(|part| next.bodies.remove(part)).collect::<Option<_>>()?;
+                next.messages.push((record.position.0, payload(), body));
+            }
+            kind::ENTRY => {
+                let logged = std::mem::take(next).complete(record.payload, live)?;
+                let index = logged.entry.id.index;
+                if self.state.applied.last.is_some_and(|last| index <= last.index) {
+                    release_entry(&logged, live);
+                } else if let Some(copy) =
+                    self.unapplied.iter_mut().rev().take_while(|it| it.entry.id.index >= index).last()
+                {
+                    release_entry(&std::mem::replace(copy, logged), live);
+                } else {
+                    self.unapplied.push_back(logged);
+                }
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+fn release_entry(logged: &LogEntry, live: &mut LiveCounts) {
+    logged.stored.records(&logged.stored.positions).for_each(|record| release(live, record));
+}
+
+impl NextEntry {
+    /// Releases records that belong to no entry.
+    fn release(self, live: &mut LiveCounts) {
+        self.bodies.into_keys().for_each(|position| release(live, position));
+        for (position, payload, _) in self.messages {
+            let own_parts =
+                StoredMessage::decode(&payload).filter(|it| it.shared.is_none()).map(|it| it.parts);
+            own_parts.into_iter().flatten().chain([position]).for_each(|record| release(live, record));
+        }
+    }
+
+    /// Builds the entry that an `ENTRY` record ends.
+    fn complete(mut self, mut record: &[u8], live: &mut LiveCounts) -> Option<LogEntry> {
+        let (from, mut stored) = (self.from?, StoredMessages::default());
+        let entry = match rmp_serde::from_read(&mut record).ok()? {
+            EntryRecord::Blank(id) => Entry { id, payload: Payload::Blank },
+            EntryRecord::Membership(id, membership) => Entry { id, payload: Payload::Membership(membership) },
+            EntryRecord::Data { id, messages, pieces } => {
+                let mut rest = self.pieces[self.pieces.len().checked_sub(pieces)?..].concat();
+                rest.extend_from_slice(record);
+                let (header, tail) = rest.split_at_checked(HEADER_BYTES)?;
+                let mut data = header.to_vec();
+                put_messages(
+                    &mut data,
+                    self.messages.split_off(self.messages.len().checked_sub(messages)?),
+                    &mut stored,
+                    live,
+                )?;
+                data.extend_from_slice(tail);
+                Entry { id, payload: Payload::Data(data.into()) }
+            }
+        };
+        self.release(live);
+        Some(LogEntry { entry, stored, from })
+    }
+}
+
+/// Appends messages to an entry in the form in which the leader has proposed them.
+fn put_messages(
+    data: &mut Vec<u8>,
+    messages: Vec<(u64, Bytes, Vec<Bytes>)>,
+    stored: &mut StoredMessages,
+    live: &mut LiveCounts,
+) -> Option<()> {
+    // The indexes of the messages, by the first record of their bodies.
+    let mut indexes = HashMap::new();
+    for (index, (position, payload, body)) in (0..).zip(messages) {
+        let message = StoredMessage::decode(&payload)?;
+        let first = message.parts.first().copied().unwrap_or(position);
+        if let Some(length) = message.shared {
+            message.parts.iter().all(|part| live.share(Position(*part))).then_some(())?;
+            put_message(data, &message.entry(&[]), BodyAt::Shared { at: &[*indexes.get(&first)?], length });
+        } else {
+            indexes.insert(first, index);
+            put_message(data, &message.entry(&body), BodyAt::Here);
+        }
+        stored.positions.push(position);
+        if !message.parts.is_empty() {
+            stored.parts.insert(position, message.parts.as_slice().into());
+        }
+    }
+    Some(())
+}
