@@ -440,7 +440,7 @@ impl World {
                 )),
                 None => Err(violated("kept", format!("{file} is damaged at {offset}: {error}"))),
             },
-            OpenError::Journal(_) | OpenError::Settings(_) => {
+            OpenError::Journal(_) | OpenError::Settings(_) | OpenError::Replicas => {
                 Err(violated("kept", format!("it does not start: {error}")))
             }
         }

@@ -220,7 +220,7 @@ impl Member {
         let (member, own_node) = (Arc::clone(&self), node.clone());
         // The replica's data stays, because a checkpoint may still follow.
         let guard =
-            OnStop(move || drop(member.with_replica(None, |replica| replica.stop(member.scope(&own_node)))));
+            OnStop(move || _ = member.with_replica(None, |replica| replica.stop(member.scope(&own_node))));
         Box::pin(std::future::poll_fn(move |context| {
             let _ = &guard;
             *self.signal.0.lock() = Some(context.waker().clone());
