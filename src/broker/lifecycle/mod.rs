@@ -73,6 +73,9 @@ pub enum StartError {
     /// The settings contradict each other.
     #[error(transparent)]
     Settings(#[from] SettingsError),
+    /// A single broker was started on the data directory of a node.
+    #[error("{}", fairlead_engine::OpenError::Replicas)]
+    Replicas,
     /// The data folder does not exist and cannot be created.
     #[error("data_dir: cannot create the directory {}: {source}", folder.display())]
     DataFolder {
@@ -124,6 +127,7 @@ impl StartError {
     pub fn is_configuration_error(&self) -> bool {
         match self {
             StartError::Settings(_)
+            | StartError::Replicas
             | StartError::Keys(_)
             | StartError::ClusterSetup(_)
             | StartError::Definitions { .. } => true,

@@ -68,6 +68,7 @@ pub fn open(
     let opened = opened.map_err(|error| match error {
         OpenError::Journal(error) => failed(error),
         OpenError::Settings(error) => StartError::Settings(error),
+        OpenError::Replicas => StartError::Replicas,
     })?;
     let Opened { broker, writer, keeper, found } = opened;
     tracing::info!(
