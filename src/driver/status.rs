@@ -146,7 +146,9 @@ impl ConnectionStatus {
             Event::Close { reason: CloseReason::ArrivingMessages(most) } => {
                 self.set_end_reason(|| CloseReason::arriving_text(*most))
             }
-            Event::Close { reason: CloseReason::NotAllowed(why) } => self.set_end_reason(|| why.clone()),
+            Event::Close { reason: CloseReason::NotAllowed(why) | CloseReason::NodeLost(why) } => {
+                self.set_end_reason(|| why.clone())
+            }
             _ => {}
         }
         self.changed |= !matches!(event, Event::Confirmed { .. } | Event::Returned { .. });

@@ -64,6 +64,26 @@ id!(
     Sequence(u64)
 );
 
+impl Sequence {
+    /// The largest tag. A cluster node tags the sequences of deliveries from other nodes, in bits that a queue would
+    /// reach only after decades. The highest bit stays free for browsers.
+    pub const MAX_TAG: u16 = 0x3ff;
+    const TAG_SHIFT: u32 = 53;
+
+    /// This untagged sequence with a tag of at most [`Sequence::MAX_TAG`]. The tag 0 changes nothing.
+    #[must_use]
+    pub fn with_tag(self, tag: u16) -> Sequence {
+        Sequence(self.0 | u64::from(tag & Sequence::MAX_TAG) << Sequence::TAG_SHIFT)
+    }
+
+    /// The sequence without its tag, and the tag.
+    #[must_use]
+    pub fn split_tag(self) -> (Sequence, u16) {
+        let tag = (self.0 >> Sequence::TAG_SHIFT) as u16 & Sequence::MAX_TAG;
+        (Sequence(self.0 ^ u64::from(tag) << Sequence::TAG_SHIFT), tag)
+    }
+}
+
 /// The protocol whose encoding a message's head has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]

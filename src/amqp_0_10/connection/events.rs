@@ -89,7 +89,7 @@ impl Connection {
         let text = match reason {
             // The socket closes without connection.close, as with qpidd. The client library qpid.messaging
             // then connects again, but gives up if it is told that the connection closes.
-            CloseReason::Shutdown => {
+            CloseReason::Shutdown | CloseReason::NodeLost(_) => {
                 self.send_completions();
                 self.phase = Phase::Closed;
                 return;

@@ -142,7 +142,9 @@ impl Connection {
                 let fault = Fault::new(ReplyCode::ConnectionForced, forced_closure("shutdown"));
                 return self.begin_shutdown(ProtocolError::new(fault, 0, 0), now);
             }
-            CloseReason::Operator(text) => Fault::new(ReplyCode::ConnectionForced, text.clone()),
+            CloseReason::Operator(text) | CloseReason::NodeLost(text) => {
+                Fault::new(ReplyCode::ConnectionForced, text.clone())
+            }
             CloseReason::ArrivingMessages(most) => {
                 Fault::new(ReplyCode::ResourceError, CloseReason::arriving_text(*most))
             }

@@ -41,6 +41,7 @@ use crate::services::Services;
 use crate::store::RecoveredQueues;
 use arc_swap::ArcSwap;
 use client::Ending;
+use client::remote_consumers::SuspendedClients;
 use departures::Departures;
 use fairlead_cluster_api::{AgreedLog, NodeId, RunId};
 use fairlead_kernel::refusal::Unavailable;
@@ -105,6 +106,7 @@ pub(crate) struct Cluster {
     exclusive: Mutex<BTreeMap<ConnectionId, BTreeSet<QueueId>>>,
     /// Connections whose clients have gone before their last requests were done. Rank: leaf.
     ending: Mutex<Vec<Ending>>,
+    suspended: SuspendedClients,
     /// Whether somebody was told to stop publishing.
     has_blocked: AtomicBool,
 }
@@ -199,6 +201,7 @@ impl Cluster {
             deleted: Mutex::default(),
             exclusive: Mutex::default(),
             ending: Mutex::default(),
+            suspended: SuspendedClients::default(),
             has_blocked: AtomicBool::new(false),
         }
     }
@@ -248,6 +251,7 @@ impl Cluster {
         self.propose_declarations(services);
         nodes.node_peers().for_each(|peer| peer.run_due(services, now));
         self.addresses.exchange(&nodes);
+        self.suspended.wake_due(now);
         self.send_departures(services, now);
         now.after_milliseconds(if self.end_connections(now) { TICK } else { 2 })
     }

@@ -267,9 +267,10 @@ fn check(event: Event) -> Result<Event, Failure> {
         Event::ConsumerCancelled { .. } => {
             Err(Failure::Unavailable("the queue was deleted or became unavailable".to_owned()))
         }
-        Event::Close { reason: CloseReason::NotAllowed(reason) | CloseReason::Operator(reason) } => {
-            Err(Failure::Unavailable(reason))
-        }
+        Event::Close {
+            reason:
+                CloseReason::NotAllowed(reason) | CloseReason::Operator(reason) | CloseReason::NodeLost(reason),
+        } => Err(Failure::Unavailable(reason)),
         Event::Close { .. } => Err(Fault::Ending.into()),
         other => Ok(other),
     }

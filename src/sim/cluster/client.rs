@@ -210,7 +210,7 @@ impl Client {
             None if is_remote => "remote delivery",
             None => "delivery",
         };
-        let sequence = unsettled.sequence;
+        let (sequence, _) = unsettled.sequence.split_tag();
         context
             .witness
             .note(kind, format_args!("client {}, {id:?}, {sequence:?}, flagged {redelivered}", self.number));

@@ -138,6 +138,9 @@ impl Client {
                 Err(refusal) => asked.reply(Err(refusal)),
             };
         }
+        if let Request::DeleteQueue { name, .. } = &asked.request {
+            connection.caller().audit_change(name, "queue deleted while its owner node is unavailable");
+        }
         // The queue is being deleted, or has just been declared on another node.
         let Some(answer) =
             connection.declarations().complete(asked.session, &asked.request, effect, now).transpose()

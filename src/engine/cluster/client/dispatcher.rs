@@ -2,6 +2,7 @@
 
 use super::{Asked, Wait, reply_by_outbox, requests};
 use crate::cluster::client::Client;
+use crate::cluster::client::remote_consumers::RemoteConsumers;
 use crate::cluster::client::visits::Visit;
 use crate::cluster::link::wire::{Record, ToGuest};
 use crate::queue::{BatchScratch, Owner, QueueCell, Scratch};
@@ -39,21 +40,31 @@ impl Dispatcher for Client {
         {
             return self.wait(asked, Wait::Relayed);
         }
-        self.dispatch(connection, asked, now)
+        self.begin(connection, asked, now)
     }
 
     fn resume(&self, connection: &mut Connection, now: Time) {
+        self.remove_lost_visits(connection);
         self.send_queued_requests(connection.id());
         let mut previous = None;
         loop {
             let Some((asked, wait, outcome)) = self.state.lock().take_finished(previous) else { break };
             let session = *previous.insert(asked.session);
+            let may_end_transaction =
+                matches!(asked.request, Request::Commit { .. } | Request::Branch { .. });
             reply_by_outbox(connection, |connection| self.go_on(connection, asked, wait, outcome, now));
+            if may_end_transaction
+                && !self.is_waiting(session)
+                && !self.state.lock().branches.contains_key(&session)
+            {
+                self.handle.end_transaction(session);
+            }
             loop {
                 let Some(request) = self.state.lock().next_request(session) else { break };
                 reply_by_outbox(connection, |connection| self.execute(connection, session, request, now));
             }
         }
+        self.resume_consumers(connection, now);
     }
 
     fn end(&self, connection: &mut Connection, unsettled: &[Unsettled], end: SessionEnd, now: Time) -> bool {
@@ -157,7 +168,9 @@ impl Dispatcher for Client {
     }
 
     fn begin_leaving(&self, connection: ConnectionId) {
-        for visit in self.state.lock().visits.values() {
+        let mut state = self.state.lock();
+        state.consumers = RemoteConsumers::default();
+        for visit in state.visits.values() {
             visit.peer.send(Record::ToGuest(connection, ToGuest::Leave));
         }
     }

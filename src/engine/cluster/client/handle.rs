@@ -1,31 +1,45 @@
 //! The part of a client that links use. It receives what the client's forwarded connections send.
 
 use super::mailbox::{Mailbox, Outcome};
+use super::stale_deliveries::tag_sequence;
 use crate::queue::Place;
 use crate::runtime::outbox::Outbox;
 use crate::session::Answer;
 use fairlead_kernel::effect::{DeliveryBatch, Slot};
 use fairlead_kernel::session::{CloseReason, Event, Reply};
-use fairlead_kernel::{Refusal, SessionId};
+use fairlead_kernel::{Refusal, Sequence, SessionId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 #[derive(Debug)]
 pub(crate) struct ClientHandle {
     outbox: Arc<Outbox>,
-    /// Rank: above a mailbox.
+    /// Rank: above a mailbox and an outbox.
     state: Mutex<State>,
+    has_loss: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct State {
     /// The unanswered request of each place. There is only one, because some responses do not name their session.
     unanswered: BTreeMap<Place, Recipient>,
-    /// Sessions that may have consumers, deliveries, owned queues or branches on other nodes.
-    holding: BTreeSet<(Place, SessionId)>,
-    /// Whether some of that is lost.
-    broken: bool,
+    /// What sessions have at other places and cannot continue without.
+    holding: BTreeSet<(Place, SessionId, Hold)>,
+    /// The number of lost links to each node, if there were any. See `stale_deliveries`.
+    generations: BTreeMap<Place, u16>,
+    /// Why the connection is being closed.
+    disconnected_for: Option<Refusal>,
+}
+
+/// For how long a session depends on its forwarded connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Hold {
+    /// Until the session ends.
+    Session,
+    /// Until the session's commit is answered, or its branch has ended.
+    Transaction,
 }
 
 /// Where the response to a forwarded request goes.
@@ -38,7 +52,7 @@ pub(super) struct Recipient {
 
 impl ClientHandle {
     pub(super) fn new(outbox: &Arc<Outbox>) -> ClientHandle {
-        ClientHandle { outbox: Arc::clone(outbox), state: Mutex::default() }
+        ClientHandle { outbox: Arc::clone(outbox), state: Mutex::default(), has_loss: AtomicBool::new(false) }
     }
 
     pub(super) fn new_mailbox(&self) -> Arc<Mailbox> {
@@ -53,7 +67,14 @@ impl ClientHandle {
         self.state.lock().unanswered.insert(place, recipient);
     }
 
-    pub(crate) fn answer(&self, place: Place, session: SessionId, answer: Answer) {
+    pub(crate) fn answer(&self, place: Place, session: SessionId, mut answer: Answer) {
+        if let Ok(Reply::Acquired { sequences }) = &mut answer {
+            let generation = self.generation(place);
+            sequences
+                .iter_mut()
+                .flatten()
+                .for_each(|sequence| *sequence = tag_sequence(*sequence, generation));
+        }
         let Some(recipient) = self.state.lock().unanswered.remove(&place) else { return };
         if recipient.is_direct {
             self.tell(Event::Reply { session, result: answer.clone() });
@@ -93,28 +114,77 @@ impl ClientHandle {
         self.outbox.send_and_wake(event);
     }
 
+    /// Records that a session has sent work of its transaction to a place.
     pub(super) fn hold(&self, place: Place, session: SessionId) {
-        self.state.lock().holding.insert((place, session));
+        self.hold_for(place, session, Hold::Transaction);
+    }
+
+    pub(super) fn hold_for(&self, place: Place, session: SessionId, hold: Hold) {
+        self.state.lock().holding.insert((place, session, hold));
+    }
+
+    pub(super) fn end_transaction(&self, session: SessionId) {
+        self.state
+            .lock()
+            .holding
+            .retain(|(_, holder, hold)| (*holder, *hold) != (session, Hold::Transaction));
     }
 
     pub(super) fn let_go(&self, place: Place, session: SessionId) {
-        self.state.lock().holding.remove(&(place, session));
+        let holding = &mut self.state.lock().holding;
+        holding.remove(&(place, session, Hold::Session));
+        holding.remove(&(place, session, Hold::Transaction));
     }
 
-    pub(super) fn is_broken(&self) -> bool {
-        self.state.lock().broken
+    pub(crate) fn generation(&self, place: Place) -> u16 {
+        self.state.lock().generations.get(&place).copied().unwrap_or(0)
     }
 
-    /// Note that the guest on a node has ended. If it held something, the client has to connect again, as it would
-    /// if it had been connected to that node.
-    pub(crate) fn lose(&self, place: Place, why: &Refusal) {
+    pub(super) fn generations(&self) -> BTreeMap<Place, u16> {
+        self.state.lock().generations.clone()
+    }
+
+    /// Makes all earlier deliveries from a place stale. Returns false if the tags are used up.
+    pub(super) fn next_generation(&self, place: Place) -> bool {
         let mut state = self.state.lock();
-        let breaks = !state.broken && state.holding.iter().any(|(holder, _)| *holder == place);
-        state.broken |= breaks;
-        drop(state);
-        if breaks {
-            self.tell(Event::Close { reason: CloseReason::Operator(why.to_string()) });
+        let generation = state.generations.entry(place).or_default();
+        *generation = generation.saturating_add(1);
+        *generation <= Sequence::MAX_TAG
+    }
+
+    pub(super) fn is_disconnected(&self) -> bool {
+        self.state.lock().disconnected_for.is_some()
+    }
+
+    pub(super) fn disconnected_for(&self) -> Option<Refusal> {
+        self.state.lock().disconnected_for.clone()
+    }
+
+    /// Closes the connection in the way that makes client libraries reconnect.
+    pub(super) fn disconnect(&self, why: &Refusal) {
+        let mut state = self.state.lock();
+        if state.disconnected_for.is_none() {
+            state.disconnected_for = Some(why.clone());
+            // The event is added under the lock, so that it precedes the refusals that the disconnection causes.
+            let waker = self.outbox.send(Event::Close { reason: CloseReason::NodeLost(why.to_string()) });
+            drop(state);
+            waker.into_iter().flatten().for_each(std::task::Waker::wake);
         }
+    }
+
+    /// Records that the forwarded connection at a place has ended. The client is disconnected if it depended on it.
+    pub(crate) fn lose(&self, place: Place, why: &Refusal) {
+        if self.state.lock().holding.iter().any(|(holder, ..)| *holder == place) {
+            self.disconnect(why);
+        }
+        self.has_loss.store(true, Ordering::Release);
         self.conclude(place, Outcome::Lost);
+        self.outbox.nudge();
+    }
+
+    /// Whether a forwarded connection has ended since the last call.
+    #[inline]
+    pub(super) fn take_loss(&self) -> bool {
+        self.has_loss.load(Ordering::Relaxed) && self.has_loss.swap(false, Ordering::AcqRel)
     }
 }

@@ -9,6 +9,9 @@
 //! - `changes`: requests that change the cluster metadata
 //! - `visits`: the connection's forwarding state
 //! - `handle`: receives the responses of forwarded connections
+//! - `absent_owner`: requests for a queue whose owner node is unavailable
+//! - `remote_consumers`: suspends and resumes the consumers of such a queue
+//! - `stale_deliveries`: ignores the settlements of deliveries from a lost link
 //! - `publish`: publishes to queues on other nodes
 //! - `transactions`: transactions on the queues of another node
 
@@ -16,7 +19,7 @@ use super::{Cluster, PATIENCE};
 use crate::cluster::link::peer::Peer;
 use crate::queue::Place;
 use crate::runtime::outbox::Outbox;
-use crate::session::{Answer, Connection, Dispatcher, Effect};
+use crate::session::{Answer, Caller, Connection, Dispatcher, Effect, Role};
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Request, SessionEnd, Unsettled};
@@ -24,17 +27,21 @@ use fairlead_kernel::{SessionId, Time};
 use handle::ClientHandle;
 use mailbox::{Mailbox, Outcome};
 use parking_lot::Mutex;
+use remote_consumers::RemoteConsumers;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 use visits::Visit;
+mod absent_owner;
 pub(crate) mod changes;
 mod dispatcher;
 pub(crate) mod handle;
 pub(crate) mod mailbox;
 pub(crate) mod publish;
+pub(super) mod remote_consumers;
 mod requests;
+pub(crate) mod stale_deliveries;
 mod transactions;
 mod visits;
 
@@ -54,6 +61,7 @@ struct State {
     /// The requests that follow the pending operation of their session.
     behind: BTreeMap<SessionId, VecDeque<Request>>,
     visits: BTreeMap<Place, Visit>,
+    consumers: RemoteConsumers,
     /// Peers that the connection has published to since they last had room.
     published_to: BTreeMap<Place, Arc<Peer>>,
     /// Whether the home of exchanges may not have routed all publishes of the connection yet.
@@ -173,6 +181,17 @@ impl Client {
             .is_some_and(|peer| peer.ping(&self.mailbox(asked)))
     }
 
+    /// Dispatches a request for the first time.
+    fn begin(&self, connection: &mut Connection, mut asked: Asked, now: Time) -> Option<Event> {
+        self.remove_lost_visits(connection);
+        if let Err(refusal) = self.remove_stale_deliveries(connection, &mut asked, now) {
+            // The refusal follows the event that closes the connection, so the client does not take it as final.
+            connection.caller().send_later(Event::Reply { session: asked.session, result: Err(refusal) });
+            return None;
+        }
+        self.dispatch(connection, asked, now)
+    }
+
     fn go_on(
         &self,
         connection: &mut Connection,
@@ -187,9 +206,7 @@ impl Client {
                 self.go_on_in_round(connection, asked, nodes, so_far, outcome)
             }
             (Wait::Task, Outcome::Answered(answer)) => asked.reply(answer),
-            (Wait::Relayed, _) => {
-                self.dispatch(connection, Asked { until: now.after(PATIENCE), ..asked }, now)
-            }
+            (Wait::Relayed, _) => self.begin(connection, Asked { until: now.after(PATIENCE), ..asked }, now),
             (Wait::Known(answer), outcome) => {
                 changes::reply(connection, &asked, answer, !matches!(outcome, Outcome::NoMajority))
             }
@@ -246,6 +263,13 @@ impl Cluster {
         ready.into_iter().for_each(|(mut connection, unsettled, end)| connection.end(&unsettled, end, now));
         self.ending.lock().is_empty()
     }
+}
+
+/// Whether a connection's consumers and deliveries at a place are handled by `remote_consumers` and
+/// `stale_deliveries` if the link is lost. Other connections are closed: an HTTP request must fail instead of waiting,
+/// and a detached session has no task that could resume its consumers.
+fn outlasts_link(caller: &Caller, place: Place) -> bool {
+    matches!((caller.role(), place), (Role::Client, Place::Node(_)))
 }
 
 /// Puts the reply of `execute` into the outbox, before the deliveries that it has caused.

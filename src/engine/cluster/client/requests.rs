@@ -3,6 +3,7 @@
 //! A request that names a queue or a consumer goes to the queue's owner node. Settlements are split by node.
 //! A request for a whole session is executed locally, and then on each node that the session has used.
 
+use super::absent_owner::is_repeatable;
 use super::mailbox::Outcome;
 use super::{Asked, Client, Wait};
 use crate::cluster::{PATIENCE, owner_of};
@@ -78,6 +79,9 @@ impl Client {
             | Request::Grant { consumer, .. }
             | Request::TakeCredit { consumer }
             | Request::Flush { consumer } => {
+                if self.control_detached_consumer(connection, consumer, &asked) {
+                    return None;
+                }
                 if let Some(home) =
                     connection.subscriptions().get(consumer).and_then(|consumer| owner_of(consumer.cell()))
                 {
@@ -88,6 +92,7 @@ impl Client {
                     return self.forward_request(connection, asked, home.place, false);
                 }
             }
+            Request::CloseSession { .. } => self.state.lock().consumers.remove_session(session),
             Request::SetSessionWindow { .. } => {
                 for node in self.visited_by(session) {
                     self.tell_request(connection, node, session, asked.request.clone());
@@ -117,7 +122,7 @@ impl Client {
 
     fn dispatch_by_queue(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
         let (proposals, nodes) = (&self.cluster.proposals, self.cluster.nodes.load());
-        let (index, waiter) = (proposals.index(), self.waiter(&asked));
+        let (index, basis) = (proposals.index(), proposals.basis());
         let host = match connection.caller().opened_host() {
             Ok(host) => host,
             Err(refusal) => return asked.reply(Err(refusal)),
@@ -143,23 +148,23 @@ impl Client {
                     && nodes.has_majority()
                 {
                     // The queue is about to go with its run.
-                    proposals.wait_behind(index, waiter);
+                    proposals.wait_behind(index, self.waiter(&asked));
                     return self.wait(asked, Wait::Map);
                 }
                 let is_strict = matches!(asked.request, Request::DeleteQueue { if_drained: true, .. });
                 if let Err(reason) = self.cluster.check_feature(is_strict.then(|| "if-drained".to_owned())) {
                     return asked.reply(Err(reason.into()));
                 }
-                if let Request::Subscribe { consumer, settings, .. } = &asked.request {
+                let is_absent = !nodes.peers.contains_key(&node) && outlives_restart(queue.settings());
+                if is_absent || matches!(asked.request, Request::Subscribe { .. }) {
                     let Some(cell) = connection.caller().services().queues().get(queue.id()) else {
-                        return self.execute_here(connection, asked, now);
+                        // The queue was deleted a moment ago.
+                        return self.wait_for_map(asked);
                     };
-                    connection.subscriptions().add(
-                        (asked.session, *consumer),
-                        cell,
-                        Slot::REMOTE,
-                        settings.clone().into(),
-                    );
+                    if is_absent {
+                        return self.execute_without_owner(connection, asked, (cell, node), basis, now);
+                    }
+                    self.add_remote_consumer(connection, &asked, (cell, node), false);
                 }
                 return self.forward_request(connection, asked, node, false);
             }
@@ -208,7 +213,10 @@ impl Client {
         now: Time,
     ) -> Option<Event> {
         match (&asked.request, matches!(outcome, Outcome::Answered(Ok(_)))) {
-            (Request::Subscribe { consumer, .. }, false) => connection.subscriptions().forget(*consumer),
+            (Request::Subscribe { consumer, .. }, false) => {
+                connection.subscriptions().forget(*consumer);
+                self.state.lock().consumers.remove(*consumer);
+            }
             (Request::Subscribe { consumer, .. }, true) => {
                 if let Some(consumer) = connection.subscriptions().get_mut(*consumer) {
                     consumer.set_slot(self.mailbox(&asked).slot.lock().take().unwrap_or(Slot::REMOTE));
@@ -220,18 +228,28 @@ impl Client {
             _ => {}
         }
         let nodes = self.cluster.nodes.load();
-        // A declaration can be repeated, and its name is free soon if the queue goes with the node's run.
-        let is_freed = || {
-            let queue = connection.caller().host()?.topology().queue(queue_of(&asked.request)?).cloned();
-            let goes =
-                queue.map_or(self.cluster.settings.place.is_none(), |it| !outlives_restart(it.settings()));
-            declares_exclusive(&asked.request)
-                .filter(|_| goes && nodes.has_majority() && !self.handle.is_broken())
+        let may_repeat = || {
+            let host = connection.caller().host().zip(queue_of(&asked.request));
+            match host
+                .and_then(|(host, name)| Some(outlives_restart(host.topology().queue(name)?.settings())))
+            {
+                Some(true) => is_repeatable(&asked.request),
+                None if self.cluster.settings.place.is_some() => false,
+                // The queue is deleted with its node's incarnation, so its name is free soon.
+                Some(false) | None => declares_exclusive(&asked.request).is_some() && nodes.has_majority(),
+            }
         };
         match outcome {
             Outcome::Answered(_) => None,
             Outcome::Again if now < asked.until => self.dispatch(connection, asked, now),
-            Outcome::Lost if is_freed().is_some() => {
+            // The consumer has ended with the link.
+            Outcome::Lost if matches!(asked.request, Request::Unsubscribe { .. }) => {
+                connection
+                    .caller()
+                    .send_later(Event::Reply { session: asked.session, result: Ok(Reply::Done) });
+                None
+            }
+            Outcome::Lost if !self.handle.is_disconnected() && may_repeat() => {
                 self.dispatch(connection, Asked { until: now.after(PATIENCE), ..asked }, now)
             }
             Outcome::Lost | Outcome::Again | Outcome::Agreed(_) | Outcome::NoMajority => {

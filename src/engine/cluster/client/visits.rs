@@ -1,7 +1,7 @@
 //! The forwarding state of a connection. A forwarded connection is opened on another node with the first
 //! request for that node.
 
-use super::handle::Recipient;
+use super::handle::{Hold, Recipient};
 use super::mailbox::{Mailbox, Outcome};
 use super::requests::declares_exclusive;
 use super::{Asked, Client};
@@ -29,15 +29,18 @@ impl Drop for Visit {
     }
 }
 
-/// Whether a request may leave something with a guest that the client counts on.
-fn holds(request: &Request) -> bool {
-    match request {
-        Request::Subscribe { .. } => true,
-        Request::Get { acknowledge, .. } => *acknowledge,
+/// For how long the client cannot continue without what a request leaves with a guest, if it leaves anything.
+fn hold_of(request: &Request, outlasts_link: bool) -> Option<Hold> {
+    let lasts = match request {
+        Request::Subscribe { settings, .. } => settings.browse || !outlasts_link,
+        Request::Get { acknowledge, .. } => *acknowledge && !outlasts_link,
         Request::EnsureQueue { .. } => declares_exclusive(request) == Some(true),
-        Request::Branch { step, .. } => matches!(step, BranchStep::Start { .. }),
+        Request::Branch { step: BranchStep::Start { .. } | BranchStep::Resume, .. } => {
+            return Some(Hold::Transaction);
+        }
         _ => false,
-    }
+    };
+    lasts.then_some(Hold::Session)
 }
 
 impl Client {
@@ -50,12 +53,12 @@ impl Client {
     ) -> Result<Arc<Peer>, Refusal> {
         let (id, nodes) = (requester.caller.id(), self.cluster.nodes.load());
         let mut state = self.state.lock();
+        // Only `remove_lost_visits` makes way for a new guest, so that no request is checked for one and sent to another.
         if let Some(visit) = state.visits.get(&node).filter(|visit| visit.peer.is_closed()) {
             self.handle.lose(node, &visit.peer.away());
-            state.visits.remove(&node);
+            return Err(nodes.away(node));
         }
-        // A new guest would take settlements of the old one's deliveries for its own.
-        if self.handle.is_broken() {
+        if self.handle.is_disconnected() {
             return Err(nodes.away(node));
         }
         let visit = match state.visits.entry(node) {
@@ -77,6 +80,24 @@ impl Client {
         Ok(Arc::clone(&visit.peer))
     }
 
+    /// Forgets the guests whose links have closed. Their deliveries become stale, and their consumers are suspended.
+    pub(super) fn remove_lost_visits(&self, connection: &mut Connection) {
+        if !self.handle.take_loss() {
+            return;
+        }
+        let lost: Vec<_> =
+            self.state.lock().visits.extract_if(.., |_, visit| visit.peer.is_closed()).collect();
+        for (place, visit) in lost {
+            let why = visit.peer.away();
+            // The link may not have reported its end to this client yet.
+            self.handle.lose(place, &why);
+            let has_tag = self.handle.next_generation(place);
+            if !(self.suspend_consumers(connection, place) && has_tag) {
+                self.handle.disconnect(&why);
+            }
+        }
+    }
+
     /// Send a request that has an answer. The mailbox gets that, or hears that the node is lost.
     pub(super) fn ask(
         &self,
@@ -86,13 +107,23 @@ impl Client {
         create: bool,
         direct: bool,
     ) {
-        let (session, request) = (asked.session, asked.request.clone());
         let recipient = Recipient { mailbox: self.mailbox(asked), is_direct: direct };
+        self.send_request(connection, (node, asked.session), asked.request.clone(), create, recipient);
+    }
+
+    pub(super) fn send_request(
+        &self,
+        connection: &mut Connection,
+        (node, session): (Place, SessionId),
+        request: Request,
+        create: bool,
+        recipient: Recipient,
+    ) {
         if self.visit(&connection.requester(), node, session).is_err() {
             return recipient.mailbox.put(Outcome::Lost);
         }
-        if holds(&request) {
-            self.handle.hold(node, session);
+        if let Some(hold) = hold_of(&request, super::outlasts_link(connection.caller(), node)) {
+            self.handle.hold_for(node, session, hold);
         }
         if let Some(visit) = self.state.lock().visits.get_mut(&node) {
             visit.queued.push_back((ToGuest::Request { session, request, create }, recipient));

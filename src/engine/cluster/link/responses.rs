@@ -6,12 +6,13 @@ use super::wire::{FromGuest, Reader, Record, unreadable};
 use crate::cluster::Cluster;
 use crate::cluster::client::handle::ClientHandle;
 use crate::cluster::client::mailbox::Outcome;
+use crate::cluster::client::stale_deliveries::tag_sequence;
 use crate::queue::KEEP;
 use crate::services::Services;
 use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::Time;
 use fairlead_kernel::effect::{DeliveryBatch, Run};
-use fairlead_kernel::session::Event;
+use fairlead_kernel::session::{Delivery, Event};
 
 pub(in crate::cluster) struct Responses<'a> {
     pub(in crate::cluster) services: &'a Services,
@@ -76,7 +77,7 @@ impl Responses<'_> {
             FromGuest::Attached(slot) => client.set_slot(place, slot),
             FromGuest::Again => client.conclude(place, Outcome::Again),
             FromGuest::Deliveries(run) => {
-                let batch = &mut *self.arrived;
+                let (batch, generation) = (&mut *self.arrived, client.generation(place));
                 batch.clear(KEEP);
                 batch.begin(Run { count: 0, cost: 0, ..run });
                 // Only the sum of the costs matters: the queue gets it back as credit.
@@ -84,7 +85,10 @@ impl Responses<'_> {
                 for left in (1..=u64::from(run.count)).rev() {
                     let share = u32::try_from(cost / left).unwrap_or(u32::MAX);
                     cost -= u64::from(share);
-                    messages.delivery(&run, now, |delivery| batch.push_remote(delivery, share))?;
+                    messages.delivery(&run, now, |delivery| {
+                        let sequence = tag_sequence(delivery.sequence, generation);
+                        batch.push_remote(&Delivery { sequence, ..*delivery }, share);
+                    })?;
                 }
                 client.deliver(place, batch, run.consumer.is_none());
             }

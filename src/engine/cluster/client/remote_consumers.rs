@@ -1,0 +1,257 @@
+//! Consumers of queues on other nodes, which are suspended while their node is unavailable.
+//!
+//! A suspended consumer stays subscribed as far as its client knows. The connection's task subscribes it again when
+//! the node has a link. Consumers that cannot continue in this way have their connection closed instead, so that the
+//! client's library reconnects and declares again.
+
+use super::handle::Recipient;
+use super::mailbox::{Mailbox, Outcome};
+use super::{Asked, Client};
+use crate::queue::{Place, QueueCell};
+use crate::runtime::outbox::Outbox;
+use crate::session::Connection;
+use crate::store::outlives_restart;
+use fairlead_kernel::effect::Slot;
+use fairlead_kernel::session::{Event, Reply, Request};
+use fairlead_kernel::settings::ConsumerSettings;
+use fairlead_kernel::{ConnectionId, ConsumerId, Refusal, SessionId, Time};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Milliseconds between two attempts to resume suspended consumers.
+const RETRY_INTERVAL: u64 = 250;
+
+/// A connection's consumers on other nodes.
+#[derive(Default)]
+pub(super) struct RemoteConsumers {
+    by_id: BTreeMap<ConsumerId, RemoteConsumer>,
+    /// The number of consumers at which those that their queues have cancelled are removed.
+    prune_at: usize,
+    /// Whether a consumer may be suspended or resuming.
+    has_detached: bool,
+}
+
+struct RemoteConsumer {
+    session: SessionId,
+    queue: Arc<QueueCell>,
+    owner: Place,
+    settings: Box<ConsumerSettings>,
+    /// Whether the consumer can be suspended once it was attached.
+    can_suspend: bool,
+    phase: Phase,
+    /// The credit in messages and bytes that the client has granted while the consumer was not attached.
+    credit: Option<(Option<u32>, Option<u64>)>,
+}
+
+enum Phase {
+    Attached,
+    Suspended {
+        retry_at: Time,
+    },
+    /// The owner node's answer to the new subscription arrives in this mailbox.
+    Resuming(Arc<Mailbox>),
+}
+
+impl RemoteConsumers {
+    pub(super) fn remove(&mut self, consumer: ConsumerId) {
+        self.by_id.remove(&consumer);
+    }
+
+    pub(super) fn remove_session(&mut self, session: SessionId) {
+        self.by_id.retain(|_, consumer| consumer.session != session);
+    }
+}
+
+/// The connections with suspended consumers, and when they are woken next. Rank: leaf.
+#[derive(Default)]
+pub(in crate::cluster) struct SuspendedClients(Mutex<(BTreeMap<ConnectionId, Arc<Outbox>>, Time)>);
+
+impl SuspendedClients {
+    /// Wakes the connections if that is due. A connection registers again if its consumers stay suspended.
+    pub(in crate::cluster) fn wake_due(&self, now: Time) {
+        let mut state = self.0.lock();
+        if state.1 <= now {
+            let (outboxes, _) =
+                std::mem::replace(&mut *state, (BTreeMap::new(), now.after_milliseconds(RETRY_INTERVAL)));
+            drop(state);
+            outboxes.values().for_each(|outbox| outbox.nudge());
+        }
+    }
+}
+
+impl Client {
+    /// Records the consumer of a `Subscribe` request.
+    pub(super) fn add_remote_consumer(
+        &self,
+        connection: &mut Connection,
+        asked: &Asked,
+        (queue, owner): (Arc<QueueCell>, Place),
+        is_suspended: bool,
+    ) {
+        let (session, Request::Subscribe { consumer, settings, .. }) = (asked.session, &asked.request) else {
+            return;
+        };
+        connection.subscriptions().add(
+            (session, *consumer),
+            Arc::clone(&queue),
+            Slot::REMOTE,
+            settings.clone().into(),
+        );
+        if !super::outlasts_link(connection.caller(), owner) {
+            return;
+        }
+        let topology = queue.host.topology();
+        let stays = topology
+            .queue(&queue.name)
+            .is_some_and(|it| outlives_restart(it.settings()) && !it.settings().auto_delete);
+        // Only the owner node knows how much of the granted credit is left.
+        let can_suspend = stays && !settings.granted;
+        let phase = if is_suspended { Phase::Suspended { retry_at: Time(0) } } else { Phase::Attached };
+        let consumers = &mut self.state.lock().consumers;
+        if consumers.by_id.len() >= consumers.prune_at {
+            consumers.by_id.retain(|id, _| connection.subscriptions().get(*id).is_some());
+            consumers.prune_at = 2 * consumers.by_id.len() + 1;
+        }
+        let settings = settings.clone();
+        consumers.by_id.insert(
+            *consumer,
+            RemoteConsumer { session, queue, owner, settings, can_suspend, phase, credit: None },
+        );
+        if is_suspended {
+            consumers.has_detached = true;
+            connection.caller().outbox().nudge();
+        }
+    }
+
+    /// Suspends the consumers of a node whose link is lost. Returns false if one of them cannot continue later.
+    pub(super) fn suspend_consumers(&self, connection: &mut Connection, owner: Place) -> bool {
+        let consumers = &mut self.state.lock().consumers;
+        consumers.by_id.retain(|id, _| connection.subscriptions().get(*id).is_some());
+        let mut can_continue = true;
+        for consumer in consumers.by_id.values_mut().filter(|consumer| consumer.owner == owner) {
+            can_continue &= consumer.can_suspend || !matches!(consumer.phase, Phase::Attached);
+            consumer.phase = Phase::Suspended { retry_at: Time(0) };
+            consumers.has_detached = true;
+        }
+        can_continue
+    }
+
+    /// Executes a request for a consumer that is not attached. Returns false if the request is for the owner node.
+    pub(super) fn control_detached_consumer(
+        &self,
+        connection: &mut Connection,
+        id: ConsumerId,
+        asked: &Asked,
+    ) -> bool {
+        let consumers = &mut self.state.lock().consumers;
+        let Some(consumer) = consumers.by_id.get_mut(&id) else { return false };
+        match (&asked.request, &consumer.phase) {
+            (Request::Unsubscribe { .. }, phase) => {
+                let is_suspended = matches!(phase, Phase::Suspended { .. });
+                consumers.remove(id);
+                if !is_suspended {
+                    return false;
+                }
+                connection.subscriptions().mark_cancelled(id);
+            }
+            (_, Phase::Attached) => return false,
+            (Request::Grant { messages, bytes, .. }, _) => {
+                // `None` is unlimited credit.
+                let (had_messages, had_bytes) = consumer.credit.unwrap_or((Some(0), Some(0)));
+                consumer.credit = Some((
+                    had_messages.zip(*messages).map(|(had, more)| had.saturating_add(more)),
+                    had_bytes.zip(*bytes).map(|(had, more)| had.saturating_add(more)),
+                ));
+                return true;
+            }
+            _ => consumer.credit = None,
+        }
+        connection.caller().send_later(Event::Reply { session: asked.session, result: Ok(Reply::Done) });
+        true
+    }
+
+    /// Subscribes suspended consumers again if their node is back, and handles the node's answers.
+    pub(super) fn resume_consumers(&self, connection: &mut Connection, now: Time) {
+        if !self.state.lock().consumers.has_detached || self.handle.is_disconnected() {
+            return;
+        }
+        let mut consumers = std::mem::take(&mut self.state.lock().consumers);
+        consumers.by_id.retain(|id, consumer| self.resume_consumer(connection, *id, consumer, now));
+        consumers.has_detached =
+            consumers.by_id.values().any(|consumer| !matches!(consumer.phase, Phase::Attached));
+        if consumers.has_detached {
+            self.cluster
+                .suspended
+                .0
+                .lock()
+                .0
+                .insert(connection.id(), Arc::clone(connection.caller().outbox()));
+        }
+        self.state.lock().consumers = consumers;
+    }
+
+    /// Returns false if the consumer has ended.
+    fn resume_consumer(
+        &self,
+        connection: &mut Connection,
+        id: ConsumerId,
+        consumer: &mut RemoteConsumer,
+        now: Time,
+    ) -> bool {
+        let (session, owner) = (consumer.session, consumer.owner);
+        match &consumer.phase {
+            Phase::Attached => {}
+            // The session may be waiting for the lost answer to this very subscription.
+            Phase::Suspended { retry_at } if now < *retry_at || self.is_waiting(session) => {}
+            Phase::Suspended { .. }
+                if connection.caller().services().queues().get(consumer.queue.id()).is_none() =>
+            {
+                connection.caller().send_later(Event::ConsumerCancelled { session, consumer: id });
+                return false;
+            }
+            Phase::Suspended { .. } if !self.cluster.nodes.load().peers.contains_key(&owner) => {}
+            Phase::Suspended { .. } => {
+                let (queue, settings) = (consumer.queue.name.to_string(), consumer.settings.clone());
+                let mailbox = self.handle.new_mailbox();
+                consumer.phase = Phase::Resuming(Arc::clone(&mailbox));
+                let request = Request::Subscribe { consumer: id, queue, settings };
+                self.send_request(
+                    connection,
+                    (owner, session),
+                    request,
+                    false,
+                    Recipient { mailbox, is_direct: false },
+                );
+            }
+            Phase::Resuming(mailbox) => match mailbox.take() {
+                None => {}
+                Some(Outcome::Answered(Ok(_))) => {
+                    if let Some(subscription) = connection.subscriptions().get_mut(id) {
+                        subscription.set_slot(mailbox.slot.lock().take().unwrap_or(Slot::REMOTE));
+                    }
+                    consumer.phase = Phase::Attached;
+                    if let Some((messages, bytes)) = consumer.credit.take() {
+                        self.tell_request(
+                            connection,
+                            owner,
+                            session,
+                            Request::Grant { consumer: id, messages, bytes },
+                        );
+                    }
+                }
+                // Another consumer may have become exclusive. The client gets that refusal when it has reconnected.
+                Some(Outcome::Answered(Err(refusal)))
+                    if !refusal.is_outage() && !matches!(refusal, Refusal::NotFound(..)) =>
+                {
+                    self.handle.disconnect(&refusal);
+                }
+                // The node is lost again, or the queue is about to leave the cluster metadata.
+                Some(_) => {
+                    consumer.phase = Phase::Suspended { retry_at: now.after_milliseconds(RETRY_INTERVAL) }
+                }
+            },
+        }
+        true
+    }
+}
