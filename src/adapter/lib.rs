@@ -59,6 +59,9 @@ pub trait Adapter: Send + 'static {
     fn handle_error(&mut self, error: Self::Error, now: Time);
     /// Handles a reply or another event of the engine.
     fn handle_event(&mut self, event: Event, now: Time);
+    /// Stops accepting input until [`Event::Unblocked`], because of publishes that were already accepted. The client is
+    /// notified if the protocol allows that.
+    fn block_publisher(&mut self, reason: &str);
     /// Handles the timeouts that are due. `bounds` has the acknowledgement timeouts of queues.
     fn handle_timeout(&mut self, now: Time, bounds: &dyn SettlementBounds);
     /// Records that the client was alive at `time`.

@@ -68,6 +68,10 @@ impl Adapter for Connection {
         self.handle_event(event, now);
     }
 
+    fn block_publisher(&mut self, reason: &str) {
+        self.block_publisher(reason);
+    }
+
     #[inline]
     fn handle_timeout(&mut self, now: Time, bounds: &dyn SettlementBounds) {
         self.handle_timeout_within(now, bounds);

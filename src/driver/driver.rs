@@ -260,8 +260,17 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
 
     /// Tells the adapter why publishers are blocked, if they are. This is called in each iteration, because the event
     /// about a change may wait behind deliveries that the client does not read.
-    pub(crate) fn set_blocked(&mut self, reason: Option<&'static str>, now: Time) {
-        if let Some(event) = self.status.hold_publishes(reason) {
+    pub(crate) fn set_blocked(&mut self, engine: &Connection, now: Time) {
+        let remote_alarm = engine.remote_alarm();
+        if self.status.set_remote_alarm(remote_alarm.is_some()) {
+            match &remote_alarm {
+                Some(reason) => self.adapter.block_publisher(reason),
+                None => self.adapter.handle_event(Event::Unblocked, now),
+            }
+        }
+        if remote_alarm.is_none()
+            && let Some(event) = self.status.hold_publishes(engine.blocked())
+        {
             self.adapter.handle_event(event, now);
         }
     }

@@ -22,6 +22,8 @@ pub struct ConnectionStatus {
     refresh_at: Time,
     /// The reason that the adapter was last given for blocked publishers.
     held_back: Option<&'static str>,
+    /// Whether the adapter was last told that another node's alarm blocks it.
+    has_remote_alarm: bool,
     /// The first reason for the end of the connection.
     end_reason: Option<String>,
 }
@@ -35,6 +37,7 @@ impl ConnectionStatus {
             changed: false,
             refresh_at: Time(0),
             held_back: None,
+            has_remote_alarm: false,
             end_reason: None,
         }
     }
@@ -126,6 +129,17 @@ impl ConnectionStatus {
         self.held_back = reason;
         self.changed();
         Some(reason.map_or(Event::Unblocked, |reason| Event::Blocked { reason }))
+    }
+
+    /// Records whether another node's alarm blocks the connection. Returns whether that has changed.
+    pub fn set_remote_alarm(&mut self, is_blocked: bool) -> bool {
+        if is_blocked == self.has_remote_alarm {
+            return false;
+        }
+        // The end of the alarm unblocks the adapter completely, so a local reason has to be announced again.
+        (self.has_remote_alarm, self.held_back) = (is_blocked, None);
+        self.changed();
+        true
     }
 
     /// Notes an event of the engine. Returns whether the adapter needs it too.

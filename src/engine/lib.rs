@@ -45,6 +45,7 @@ pub use queue::REPLY_PREFIX;
 pub use runtime::LOW_ON_DISK;
 pub use runtime::LOW_ON_MEMORY;
 pub use runtime::LogLimit;
+pub use runtime::NodeAlarm;
 pub use runtime::{Clock, ClockHand};
 pub use runtime::{counters, events, outbox};
 pub use session::Caller;

@@ -42,6 +42,10 @@ impl Connection {
         }
     }
 
+    pub(crate) fn block_publisher(&mut self) {
+        self.flow.stalled |= self.is_open();
+    }
+
     /// Ends a session because a transfer stayed unsettled for too long.
     pub(super) fn settlement_timed_out(&mut self, channel: u16, milliseconds: u64, now: Time) {
         let text = format!("a transfer was not settled within {milliseconds} ms");

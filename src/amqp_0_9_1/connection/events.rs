@@ -87,7 +87,12 @@ impl Connection {
         }
     }
 
-    fn send_blocked(&mut self, reason: &'static str) {
+    pub(crate) fn block_publisher(&mut self, reason: &str) {
+        self.flow.stalled |= self.is_open();
+        self.send_blocked(reason);
+    }
+
+    fn send_blocked(&mut self, reason: &str) {
         let listens =
             self.opened.as_deref().is_some_and(|opened| opened.client.capabilities.connection_blocked);
         if listens && self.is_open() && !self.flow.notified {

@@ -171,7 +171,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         let now = self.broker.clock().now();
         self.turn_bytes = 0;
         self.engine.check_access(now);
-        self.driver.set_blocked(self.engine.blocked(), now);
+        self.driver.set_blocked(&self.engine, now);
         let mut moved = match self.read(context, now)? {
             Poll::Ready(Some(end)) => return Poll::Ready(Ok(Turn::End(end))),
             Poll::Ready(None) => true,

@@ -245,6 +245,12 @@ impl Broker {
         self.clustering.is_node()
     }
 
+    /// The resource alarms of the other nodes of the cluster.
+    #[must_use]
+    pub fn node_alarms(&self) -> Vec<crate::NodeAlarm> {
+        self.services.runtime().pressure().node_alarms()
+    }
+
     /// Whether clients can be served. A node first has to join its cluster.
     #[must_use]
     pub fn has_joined(&self) -> bool {

@@ -9,6 +9,7 @@
 //! - `group`: replicated queues
 //! - `departures`: messages that the broker itself sends to other nodes, such as dead letters
 //! - `addresses`: where clients can reach the nodes
+//! - `alarms`: the resource alarms of other nodes
 //! - `format`: features that are unavailable until all nodes are upgraded
 //! - `clustering`, `remote_queues`: the cluster's implementations of the other components' interfaces
 //!
@@ -19,6 +20,7 @@ use crate::queue::Place;
 use addresses::Addresses;
 use group::Groups;
 mod addresses;
+mod alarms;
 mod client;
 mod clustering;
 mod departures;
@@ -251,6 +253,7 @@ impl Cluster {
         self.propose_declarations(services);
         nodes.node_peers().for_each(|peer| peer.run_due(services, now));
         self.addresses.exchange(&nodes);
+        alarms::exchange(&nodes, services.runtime());
         self.suspended.wake_due(now);
         self.send_departures(services, now);
         now.after_milliseconds(if self.end_connections(now) { TICK } else { 2 })

@@ -24,7 +24,7 @@ pub use log_limit::LogLimit;
 pub use memory::LOW_ON_MEMORY;
 pub(crate) use memory::{Memory, OVERHEAD};
 pub(crate) use pressure::Alarms;
-pub use pressure::LOW_ON_DISK;
+pub use pressure::{LOW_ON_DISK, NodeAlarm};
 
 use crate::model::Settings;
 use crate::runtime::counters::Counters;

@@ -12,6 +12,7 @@ use fairlead_kernel::session::{Delivery, Event};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
@@ -31,6 +32,8 @@ pub struct Outbox {
     urgent: AtomicBool,
     /// Whether the connection's wait for its cluster is over.
     nudged: AtomicBool,
+    /// Whether `inner` holds a remote alarm. It spares the reader the lock.
+    has_remote_alarm: AtomicBool,
     /// Events that wait for the disk, with their journal positions in ascending order. Rank: leaf.
     held: Mutex<VecDeque<(Position, Event)>>,
 }
@@ -43,6 +46,8 @@ struct Inner {
     urgent: Option<Event>,
     /// The waker of a task that only an urgent event may wake.
     urgent_waker: Option<Waker>,
+    /// Describes the alarm of another node that blocks the connection.
+    remote_alarm: Option<Arc<str>>,
     contents: Contents,
 }
 
@@ -137,6 +142,24 @@ impl Outbox {
     #[inline]
     pub(crate) fn take_nudge(&self) -> bool {
         self.nudged.load(Ordering::Relaxed) && self.nudged.swap(false, Ordering::AcqRel)
+    }
+
+    /// Records that another node's alarm blocks the connection, or no longer does, and wakes the reader.
+    pub(crate) fn set_remote_alarm(&self, reason: Option<Arc<str>>) {
+        let mut inner = self.inner.lock();
+        self.has_remote_alarm.store(reason.is_some(), Ordering::Release);
+        inner.remote_alarm = reason;
+        drop(inner);
+        self.nudge();
+    }
+
+    #[inline]
+    pub(crate) fn remote_alarm(&self) -> Option<Arc<str>> {
+        if self.has_remote_alarm.load(Ordering::Acquire) {
+            self.inner.lock().remote_alarm.clone()
+        } else {
+            None
+        }
     }
 
     /// Put an event in front of all that is there, and wake the reader.
@@ -379,7 +402,6 @@ impl TakenEvents {
 mod tests {
     use super::*;
     use fairlead_kernel::session::CloseReason;
-    use std::sync::Arc;
     use std::sync::atomic::AtomicUsize;
 
     #[derive(Default)]

@@ -12,6 +12,8 @@ use crate::runtime::memory::LOW_ON_MEMORY;
 use fairlead_journal::Space;
 use fairlead_kernel::Time;
 use fairlead_kernel::session::Event;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 /// The reason given to clients when the disk is low, as RabbitMQ words it.
@@ -28,6 +30,17 @@ const SETTLING: u64 = 1000;
 /// Milliseconds between two checks in that time of whether consumers still free memory.
 const CHECK_INTERVAL: u64 = 50;
 
+/// The resource alarm of another node of the cluster. A node that is short of both resources reports its disk.
+#[derive(Clone, Debug)]
+pub struct NodeAlarm {
+    /// The node's name.
+    pub node: Arc<str>,
+    /// Whether the node is low on memory.
+    pub memory: bool,
+    /// Whether the node is low on disk space.
+    pub disk: bool,
+}
+
 /// The present alarms, and the bound for records that wait for the disk.
 #[derive(Debug)]
 pub(crate) struct Pressure {
@@ -42,6 +55,8 @@ pub(crate) struct Pressure {
     used_before: AtomicU64,
     /// Limits log lines about memory, because any publisher can cause them.
     lines: LogLimit,
+    /// Rank: leaf.
+    node_alarms: Mutex<Vec<NodeAlarm>>,
 }
 
 impl Pressure {
@@ -53,6 +68,7 @@ impl Pressure {
             check_at: AtomicU64::new(0),
             used_before: AtomicU64::new(0),
             lines: LogLimit::default(),
+            node_alarms: Mutex::default(),
         }
     }
 
@@ -91,6 +107,14 @@ impl Pressure {
             Space::Full => FULL,
         };
         self.flags.store((u8::from(memory) * MEMORY) | disk, Ordering::Relaxed);
+    }
+
+    pub(crate) fn node_alarms(&self) -> Vec<NodeAlarm> {
+        self.node_alarms.lock().clone()
+    }
+
+    pub(crate) fn set_node_alarms(&self, alarms: Vec<NodeAlarm>) {
+        *self.node_alarms.lock() = alarms;
     }
 
     /// Bytes that may wait for the disk before publishers are not read.

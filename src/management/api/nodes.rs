@@ -3,7 +3,7 @@
 use crate::access::Monitor;
 use crate::answers::{Answer, Fault};
 use crate::api::pages::{List, One, Paging};
-use crate::cluster::other_nodes;
+use crate::cluster::{alarm_of, other_nodes};
 use crate::lists::rates::{Figures, Kind, Sampling};
 use crate::metrics::process;
 use crate::model::broker::{
@@ -23,7 +23,7 @@ pub(crate) async fn all(State(state): State<AppState>, _: Monitor, paging: Pagin
         &names,
         |name| name,
         |name, sampling| match others.get(*name) {
-            Some(running) => other_node(name, *running),
+            Some(running) => other_node(&state, name, *running),
             None => this_node(&state, sampling),
         },
     )
@@ -41,7 +41,7 @@ pub(crate) async fn one(
     paging: Paging,
 ) -> Answer<One<Node>> {
     if let Some(running) = other_nodes(&state).get(&name) {
-        return paging.one(|_| other_node(&name, *running));
+        return paging.one(|_| other_node(&state, &name, *running));
     }
     check_node(&state, name)?;
     paging.one(|sampling| this_node(&state, sampling))
@@ -71,8 +71,16 @@ pub(crate) async fn memory(
     paging.one(|_| NodeMemory { memory: Memory::Known(Box::new(usage)) })
 }
 
-fn other_node(name: &str, running: bool) -> Node {
-    Node { name: name.into(), kind: NodeType::Disc, running, local: None }
+fn other_node(state: &AppState, name: &str, running: bool) -> Node {
+    let alarm = alarm_of(state, name);
+    Node {
+        name: name.into(),
+        kind: NodeType::Disc,
+        running,
+        mem_alarm: running.then(|| alarm.as_ref().is_some_and(|alarm| alarm.memory)),
+        disk_free_alarm: running.then(|| alarm.as_ref().is_some_and(|alarm| alarm.disk)),
+        local: None,
+    }
 }
 
 fn this_node(state: &AppState, sampling: &Sampling) -> Node {
@@ -101,11 +109,9 @@ fn this_node(state: &AppState, sampling: &Sampling) -> Node {
         mem_used,
         mem_used_details,
         mem_limit: overview.memory_limit,
-        mem_alarm: overview.memory_alarm,
         disk_free,
         disk_free_details,
         disk_free_limit: journal.as_ref().map(|journal| journal.free_mark),
-        disk_free_alarm: overview.disk_alarm,
         fd_used,
         fd_total,
         sockets_total: overview.connections_limit,
@@ -117,7 +123,14 @@ fn this_node(state: &AppState, sampling: &Sampling) -> Node {
         io_sync_count_details,
     };
     let kind = if journal.is_some() { NodeType::Disc } else { NodeType::Ram };
-    Node { name: Arc::clone(&state.options.node), kind, running: true, local: Some(local) }
+    Node {
+        name: Arc::clone(&state.options.node),
+        kind,
+        running: true,
+        mem_alarm: Some(overview.memory_alarm),
+        disk_free_alarm: Some(overview.disk_alarm),
+        local: Some(local),
+    }
 }
 
 /// The addresses where AMQP clients connect.

@@ -13,8 +13,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use fairlead_cluster::{Error, Node, NodeState, NodeStatus};
-use fairlead_engine::Broker;
 use fairlead_engine::report::NotReady;
+use fairlead_engine::{Broker, NodeAlarm};
 use fairlead_kernel::refusal::Unavailable;
 use schemars::JsonSchema;
 use std::collections::BTreeMap;
@@ -104,6 +104,18 @@ pub(crate) fn other_nodes(state: &AppState) -> BTreeMap<String, bool> {
     let status = cluster.node.status();
     let others = status.nodes.iter().filter(|node| node.name != status.name && is_member(node));
     others.map(|node| (full_name(&node.name), node.state == NodeState::Up)).collect()
+}
+
+/// The resource alarm of the other node with this full name, if it has one.
+pub(crate) fn alarm_of(state: &AppState, name: &str) -> Option<NodeAlarm> {
+    state
+        .options
+        .cluster
+        .as_ref()?
+        .broker
+        .node_alarms()
+        .into_iter()
+        .find(|alarm| full_name(&alarm.node) == name)
 }
 
 /// Refuses if one of these queues is on a node that is away.

@@ -87,6 +87,12 @@ pub(crate) struct Node {
     #[serde(rename = "type")]
     pub(crate) kind: NodeType,
     pub(crate) running: bool,
+    /// Absent for a node that is not running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) mem_alarm: Option<bool>,
+    /// Absent for a node that is not running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) disk_free_alarm: Option<bool>,
     #[serde(flatten)]
     pub(crate) local: Option<LocalNode>,
 }
@@ -114,7 +120,6 @@ pub(crate) struct LocalNode {
     pub(crate) mem_used: u64,
     pub(crate) mem_used_details: LazyDetails,
     pub(crate) mem_limit: u64,
-    pub(crate) mem_alarm: bool,
     /// Bytes, or null if the broker has no data directory.
     #[schemars(extend("nullable" = true))]
     pub(crate) disk_free: Option<u64>,
@@ -122,7 +127,6 @@ pub(crate) struct LocalNode {
     pub(crate) disk_free_details: Option<LazyDetails>,
     #[schemars(extend("nullable" = true))]
     pub(crate) disk_free_limit: Option<u64>,
-    pub(crate) disk_free_alarm: bool,
     #[schemars(extend("nullable" = true))]
     pub(crate) fd_used: Option<usize>,
     #[schemars(extend("nullable" = true))]

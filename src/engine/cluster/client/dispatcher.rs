@@ -159,6 +159,7 @@ impl Dispatcher for Client {
     fn poll_room(&self, connection: ConnectionId, context: &mut Context<'_>) -> Poll<()> {
         let mut state = self.state.lock();
         state.published_to.retain(|_, peer| !peer.has_room(connection, true, context.waker()));
+        state.published_to.values().for_each(|peer| peer.report_alarm_to(connection, self.handle.outbox()));
         let has_room = |visit: &Visit| visit.peer.has_room(connection, false, context.waker());
         if state.published_to.is_empty() && state.visits.values().all(has_room) {
             Poll::Ready(())

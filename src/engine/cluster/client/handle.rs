@@ -55,6 +55,10 @@ impl ClientHandle {
         ClientHandle { outbox: Arc::clone(outbox), state: Mutex::default(), has_loss: AtomicBool::new(false) }
     }
 
+    pub(super) fn outbox(&self) -> &Arc<Outbox> {
+        &self.outbox
+    }
+
     pub(super) fn new_mailbox(&self) -> Arc<Mailbox> {
         Mailbox::new(&self.outbox)
     }

@@ -158,6 +158,7 @@ impl Link for OpenLink {
         });
         cluster.groups.link_closed(*run);
         let (Some(serving), Some(state)) = (serving, peer.close()) else { return };
+        peer.set_alarm(None);
         let now = services.clock().now();
         serving.end(now);
         cluster.conclude(services, state.unconfirmed.into_values().collect(), Fate::Unknown(end), now);

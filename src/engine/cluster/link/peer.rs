@@ -3,9 +3,9 @@
 
 use super::calls::{Call, Returned, SentFigures};
 use super::frames::Frames;
-use super::wire::Alarm;
 use super::wire::{Record, Writer};
 use crate::cluster::addresses::LinkAddresses;
+use crate::cluster::alarms::LinkAlarms;
 use crate::cluster::client::handle::ClientHandle;
 use crate::cluster::client::mailbox::Mailbox;
 use crate::cluster::client::publish::Confirm;
@@ -50,8 +50,8 @@ pub(crate) struct Peer {
     pub(in crate::cluster) figures: Mutex<SentFigures>,
     /// Rank: above `state`.
     pub(in crate::cluster) addresses: Mutex<LinkAddresses>,
-    /// The node that blocks publishes to this place, and why. Rank: leaf.
-    alarm: Mutex<Option<(Arc<str>, Alarm)>>,
+    /// Rank: below `state`, above an outbox.
+    pub(in crate::cluster) alarms: Mutex<LinkAlarms>,
 }
 
 #[derive(Debug, Default)]
@@ -82,7 +82,7 @@ impl Peer {
             owed: AtomicU64::new(0),
             figures: Mutex::default(),
             addresses: Mutex::default(),
-            alarm: Mutex::default(),
+            alarms: Mutex::default(),
         }
     }
 
@@ -96,17 +96,6 @@ impl Peer {
         match self.place {
             Place::Node(_) => Unavailable::Node(self.name.to_string()).into(),
             Place::Group(_) => Unavailable::Leader.into(),
-        }
-    }
-
-    /// The name of the node whose alarm blocks publishes to this place, and the alarm.
-    pub(crate) fn alarm(&self) -> Option<(Arc<str>, Alarm)> {
-        self.alarm.lock().clone()
-    }
-
-    pub(crate) fn set_alarm(&self, alarm: Option<(Arc<str>, Alarm)>) {
-        if std::mem::replace(&mut *self.alarm.lock(), alarm.clone()) != alarm {
-            self.make_room(0);
         }
     }
 
@@ -203,6 +192,7 @@ impl Peer {
 
     pub(crate) fn remove_client(&self, connection: ConnectionId) {
         self.with(|state| (state.clients.remove(&connection), state.paused.remove(&connection)));
+        self.stop_reporting_alarm_to(connection);
     }
 
     pub(crate) fn has_credit(&self) -> bool {
@@ -220,7 +210,8 @@ impl Peer {
     /// Whether a connection may send more. If not, it is woken when that may have changed.
     pub(crate) fn has_room(&self, connection: ConnectionId, publishes: bool, waker: &Waker) -> bool {
         self.with(|state| {
-            let room = state.frames.full_bytes() < UNSENT && (!publishes || self.has_credit());
+            let room = state.frames.full_bytes() < UNSENT
+                && (!publishes || (self.has_credit() && self.alarm().is_none()));
             if !room {
                 state.paused.insert(connection, waker.clone());
             }
