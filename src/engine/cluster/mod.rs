@@ -255,8 +255,8 @@ impl Cluster {
         self.addresses.exchange(&nodes);
         alarms::exchange(&nodes, services.runtime());
         self.suspended.wake_due(now);
-        self.send_departures(services, now);
-        now.after_milliseconds(if self.end_connections(now) { TICK } else { 2 })
+        let has_departures = self.tend_departures(services, now);
+        now.after_milliseconds(if self.end_connections(now) && !has_departures { TICK } else { 2 })
     }
 }
 

@@ -43,6 +43,7 @@ pub use snapshot::{SavedEntry, SavedMessage, Snapshot};
 pub use state::Part;
 pub use steps::backlog::Backlog;
 pub use steps::dead_letter::kept::KeptLetter;
+pub use steps::dead_letter::waiting::RebuiltLetter;
 pub use steps::dead_letter::would_cycle;
 pub use steps::selection::Moving;
 pub use turn::{Attachment, Delivered, Got, NoWindows, QueueError, QueueGone, SharedWindows, Turn};

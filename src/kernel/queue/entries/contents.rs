@@ -3,7 +3,9 @@
 //! Every change of an entry goes through here, so that counts, cursors and memory agree.
 
 use super::chunk::Chunks;
-use super::entry::{ACQUIRED, Entry, ExpiryCheck, FETCHING, LEAVING, MessageLocation, REDELIVERED};
+use super::entry::{
+    ACQUIRED, Entry, ExpiryCheck, FETCHING, LEAVING, MessageLocation, REDELIVERED, SET_ASIDE,
+};
 use super::labels;
 use super::message_memory::{keep_message, shared_size, to_u32, view};
 use super::page_list::PageList;
@@ -54,6 +56,8 @@ pub(crate) struct Contents {
     pub(crate) unsettled: Volume,
     /// About to be removed.
     pub(crate) leaving: Volume,
+    /// The part of `leaving` that waits for unavailable targets.
+    pub(crate) set_aside: Volume,
     /// Bytes of all messages that were let in, including those that went to a consumer without becoming an
     /// entry.
     pub(crate) entered_bytes: u64,
@@ -289,6 +293,7 @@ impl Contents {
         if entry.has(reason) {
             if reason == LEAVING {
                 self.leaving.remove_one(size);
+                self.end_setting_aside(entry_index);
             } else {
                 self.unsettled.remove_one(size);
             }
@@ -364,6 +369,7 @@ impl Contents {
             ready,
             unsettled,
             leaving,
+            set_aside,
             expiring,
             released,
             shared_bytes,
@@ -377,6 +383,9 @@ impl Contents {
                     let volume = if entry.has(ACQUIRED) {
                         &mut *unsettled
                     } else if entry.has(LEAVING) {
+                        if entry.has(SET_ASIDE) {
+                            set_aside.remove_one(entry.size);
+                        }
                         &mut *leaving
                     } else {
                         &mut *ready

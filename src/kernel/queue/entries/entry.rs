@@ -30,6 +30,10 @@ pub(crate) const ACQUIRED: u8 = 2;
 pub(crate) const LEAVING: u8 = 4;
 /// The store was asked for the message.
 pub(crate) const FETCHING: u8 = 8;
+/// The entry is leaving, and its dead letter waits for a target that is unavailable.
+pub(crate) const SET_ASIDE: u8 = 16;
+/// The entry's latest dead letter went to the alternate exchange.
+pub(crate) const TO_ALTERNATE: u8 = 32;
 
 /// Each of these flags makes an entry not ready.
 const HELD: u8 = ACQUIRED | LEAVING;

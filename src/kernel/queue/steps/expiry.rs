@@ -55,7 +55,9 @@ impl Queue {
     /// When the queue expires because nobody uses it.
     pub(crate) fn idle_end(&self) -> Option<Time> {
         let expires = self.state.limits.expires?;
-        (self.consumers.len() == 0 && !self.emptying).then(|| self.last_used.after_milliseconds(expires))
+        // Dead letters that are set aside would be deleted with the queue.
+        (self.consumers.len() == 0 && !self.emptying && self.state.contents.set_aside.messages == 0)
+            .then(|| self.last_used.after_milliseconds(expires))
     }
 
     /// Drop or dead-letter the first entries of each level that have expired.

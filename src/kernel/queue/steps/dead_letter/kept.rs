@@ -3,7 +3,7 @@
 //! Its entry remains in the state *leaving*, so the log still has it. Each attempt builds the letter again, which lets a
 //! corrected policy redirect it.
 
-use crate::command::{Command, CommandLog, DropReason, SequenceRange, push_sequence};
+use crate::command::{CommandLog, DropReason, SequenceRange, push_sequence};
 use crate::effect::DeadLetter;
 use crate::message::DeathReason;
 use crate::queue::{Queue, STEP_LIMIT, Turn};
@@ -60,6 +60,11 @@ impl Queue {
         if self.is_gone() {
             return;
         }
+        for letter in &letters {
+            if let Some(entry_index) = self.state.contents.find(letter.sequence) {
+                self.state.contents.end_setting_aside(entry_index);
+            }
+        }
         let kept = self.kept_letters.get_or_insert_default();
         if kept.letters.is_empty() {
             kept.retry_at = turn.now.after_milliseconds(kept.pause.max(MIN_PAUSE));
@@ -104,10 +109,13 @@ impl Queue {
         let KeptLetter { sequence, reason, taken_by } = letter;
         let Some(entry_index) = self.state.contents.find(sequence) else { return };
         let Some(message) = self.state.contents.message(entry_index) else {
-            return self.commit(
-                &Command::Drop { ids: &[SequenceRange::one(sequence)], reason: reason.into() },
-                turn,
-            );
+            // The letter was set aside before it was refused.
+            self.fetch_leaving(entry_index, turn);
+            return self.kept_letters.get_or_insert_default().letters.push_back(KeptLetter {
+                sequence,
+                reason,
+                taken_by,
+            });
         };
         turn.effects.dead_letters.push(DeadLetter {
             queue: self.id,

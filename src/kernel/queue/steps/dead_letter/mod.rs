@@ -1,11 +1,13 @@
 //! Dead letters: messages that leave a queue for its dead-letter exchange or its alternate exchange.
 
 pub(crate) mod kept;
+pub(crate) mod waiting;
 
 use crate::effect::DeadLetter;
 use crate::ids::Time;
 use crate::message::{Death, DeathReason, HeadReader, History, Message, MessageView, Overlay};
 use crate::queue::entries::contents::{Contents, EntryIndex};
+use crate::queue::entries::entry::TO_ALTERNATE;
 use crate::queue::{Queue, STEP_LIMIT, Turn};
 use std::sync::Arc;
 
@@ -125,7 +127,8 @@ impl Contents {
     /// of any length may expire at once, and its dead letters are in memory until their target queues have
     /// recorded them.
     pub(crate) fn may_send_more(&self, steps: u64) -> bool {
-        self.leaving.messages < steps * STEP_LIMIT as u64 && self.leaving.bytes < steps * BYTES_ON_THE_WAY
+        self.leaving.messages - self.set_aside.messages < steps * STEP_LIMIT as u64
+            && self.leaving.bytes - self.set_aside.bytes < steps * BYTES_ON_THE_WAY
     }
 }
 
@@ -174,6 +177,8 @@ impl Queue {
         alternate: Option<Arc<str>>,
         turn: &mut Turn<'_, L, W>,
     ) {
+        let flags = &mut self.state.contents.at_mut(entry_index).flags;
+        *flags = if alternate.is_some() { *flags | TO_ALTERNATE } else { *flags & !TO_ALTERNATE };
         if let Some(message) = self.state.contents.message(entry_index) {
             let entry = self.state.contents.at(entry_index);
             let (message, expires) = match alternate {

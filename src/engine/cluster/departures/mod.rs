@@ -4,6 +4,10 @@
 //! A message from a queue stays in that queue until all its targets have confirmed it. It waits while a
 //! target's node is unavailable, and is resent if a link closes before the confirm, so it arrives at least
 //! once. Other messages have no source queue to hold them, so they are dropped if they cannot be sent soon.
+//!
+//! - `backlog`: the transfers that wait for one place
+
+mod backlog;
 
 use super::Cluster;
 use super::link::Fate;
@@ -11,36 +15,43 @@ use super::link::wire::{Record, time_left};
 use crate::cluster::link::peer::{Peer, Unconfirmed};
 use crate::cluster::owner_of;
 use crate::queue::Place;
-use crate::queue::{Leaving, QueueCell, Scratch, conclude};
+use crate::queue::{Cause, Leaving, QueueCell, Scratch, conclude};
 use crate::runtime::Runtime;
 use crate::services::Services;
+use backlog::Backlog;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::session::Publish;
-use fairlead_kernel::{QueueId, SessionId, Time};
+use fairlead_kernel::{QueueId, Sequence, SessionId, Time};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A message that no queue holds is dropped if this many wait for its node.
 const WAITING_MOST: usize = 65_536;
+/// The approximate memory of a transfer without its message, including its targets and its source.
+const RECORD_BYTES: usize = size_of::<Departure>() + size_of::<Source>() + 64;
 
-/// Messages that wait for each node. Rank: above a peer.
+/// Messages that wait for each node. Rank: above a queue and a peer.
 #[derive(Default)]
-pub(super) struct Departures(Mutex<BTreeMap<Place, VecDeque<Departure>>>);
+pub(super) struct Departures(Mutex<BTreeMap<Place, Backlog>>);
 
 /// A message on its way to queues of one node.
 #[derive(Debug)]
 pub(crate) struct Departure {
     node: Place,
     targets: Vec<Arc<QueueCell>>,
-    message: Arc<Message>,
+    /// `None` while only the source queue has the message, on disk.
+    message: Option<Arc<Message>>,
+    created: Time,
     expires: Time,
     priority: u8,
     /// The entry that the message leaves, shared with its other departures. Rank: leaf.
     source: Option<Arc<Mutex<Source>>>,
     /// Whether a target that has gone counts as a refusal, so that the message stays in its source.
     must_arrive: bool,
+    /// Whether the source queue has set the entry aside.
+    is_set_aside: bool,
 }
 
 /// The queue that a message leaves, and its entry there.
@@ -48,12 +59,18 @@ pub(crate) type Source = (Arc<QueueCell>, Leaving);
 
 impl Departure {
     fn bytes(&self) -> i64 {
-        (self.message.head.len() + Message::view(&self.message).body.len() + size_of::<Departure>()) as i64
+        let message = self.message.as_ref().map_or(0, |it| it.head.len() + Message::view(it).body.len());
+        (message + RECORD_BYTES) as i64
     }
 
-    /// Returns itself if the link is closed.
+    fn source_entry(&self) -> Option<(Arc<QueueCell>, Sequence, Cause)> {
+        let (queue, leaving) = &*self.source.as_ref()?.lock();
+        Some((Arc::clone(queue), leaving.sequence, leaving.cause))
+    }
+
+    /// Returns itself if the link is closed or the message is not in memory.
     fn send(self, peer: &Peer, now: Time) -> Option<Unconfirmed> {
-        let message = Arc::clone(&self.message);
+        let Some(message) = self.message.clone() else { return Some(Unconfirmed::Departure(Box::new(self))) };
         let entry =
             NewEntry { message: Message::view(&message), expires: self.expires, priority: self.priority };
         let publish = Publish { mandatory: self.must_arrive, ..as_publish(&entry, now) };
@@ -74,16 +91,6 @@ pub(super) fn as_publish<'m>(entry: &NewEntry<'m>, now: Time) -> Publish<'m> {
         extra_keys: false,
         user_id: None,
         confirm: None,
-    }
-}
-
-/// Send what waits for a peer, as far as its credit goes. Without credit, messages go one by one: else two
-/// nodes whose memory is full of them would wait for each other.
-fn send(waiting: &mut VecDeque<Departure>, peer: &Peer, now: Time) {
-    while let Some(departure) = waiting.pop_front_if(|_| peer.has_credit() || peer.has_confirmed_all()) {
-        if let Some(Unconfirmed::Departure(unsent)) = departure.send(peer, now) {
-            return waiting.push_front(*unsent);
-        }
     }
 }
 
@@ -112,40 +119,72 @@ impl Cluster {
             let departure = Departure {
                 node,
                 targets,
-                message: message.to_shared(),
+                message: Some(message.to_shared()),
+                created: now,
                 expires,
                 priority,
                 source,
                 must_arrive,
+                is_set_aside: false,
             };
             let mut all = self.departures.0.lock();
             let (waiting, peer) = (all.entry(node).or_default(), nodes.peers.get(&node));
             if departure.source.is_some() || (peer.is_some() && waiting.len() < WAITING_MOST) {
                 runtime.memory_changed(departure.bytes());
-                waiting.push_back(departure);
-                peer.inspect(|peer| send(waiting, peer, now));
+                if waiting.push(departure, peer.is_some()) {
+                    runtime.janitor().wake();
+                }
+                peer.inspect(|peer| waiting.send(peer, now));
             }
         }
         count > 0
     }
 
-    /// Send what waits. Messages whose queues have gone need not wait for their node.
+    /// Sends the transfers that are ready, after credit has arrived.
     pub(crate) fn send_departures(&self, services: &Services, now: Time) {
+        let nodes = self.nodes.load();
+        for (place, backlog) in self.departures.0.lock().iter_mut() {
+            let Some(peer) = nodes.peers.get(place) else { continue };
+            backlog.send(peer, now);
+            if backlog.can_refill() {
+                services.runtime().janitor().wake();
+            }
+        }
+    }
+
+    /// Moves waiting transfers between memory and disk, and sends them. Transfers whose queues were deleted need not
+    /// wait for their node. Returns true if there is more to do soon.
+    pub(super) fn tend_departures(&self, services: &Services, now: Time) -> bool {
         let nodes = self.nodes.load();
         let is_gone =
             |cell: &Arc<QueueCell>| nodes.has_gone(cell) || services.queues().get(cell.id()).is_none();
-        let mut done = Vec::new();
-        self.departures.0.lock().retain(|node, waiting| {
-            match nodes.peers.get(node) {
-                Some(peer) => send(waiting, peer, now),
-                None => done
-                    .extend(std::iter::from_fn(|| waiting.pop_front_if(|it| it.targets.iter().all(is_gone)))),
+        let (mut done, mut has_more) = (Vec::new(), false);
+        let mut all = self.departures.0.lock();
+        // Expiry is not stopped by the memory alarm, so the records of its letters need a limit of their own.
+        let stored_bytes = (all.values().map(Backlog::stored).sum::<usize>() * RECORD_BYTES) as u64;
+        let may_grow = stored_bytes < services.runtime().memory().stop_above() / 4;
+        all.retain(|place, backlog| {
+            let (peer, had_stored) = (nodes.peers.get(place), backlog.stored() > 0);
+            if let Some(peer) = peer {
+                backlog.send(peer, now);
+                has_more |= backlog.refill(services, now);
+                backlog.send(peer, now);
+                backlog.release_queues_if_stalled(services, peer, now);
             }
-            !waiting.is_empty()
+            has_more |= backlog.set_aside(services, peer.is_some(), may_grow, now);
+            if peer.is_none() {
+                done.extend(backlog.take_while(|departure| departure.targets.iter().all(is_gone)));
+                if !had_stored && backlog.stored() > 0 {
+                    tracing::warn!("dead letters wait in their source queues: {}", nodes.away(*place));
+                }
+            }
+            backlog.len() > 0 || peer.is_some_and(|peer| !peer.has_confirmed_all())
         });
+        drop(all);
         let (staying, others) = done.into_iter().partition(|departure| departure.must_arrive);
         self.conclude_departures(services, staying, Fate::Refused, now);
         self.conclude_departures(services, others, Fate::Taken, now);
+        has_more
     }
 
     pub(super) fn conclude_departures(

@@ -1,0 +1,218 @@
+//! The outbound transfers that wait for one place, in order.
+//!
+//! Transfers normally wait in memory for a moment, and the limit of dead letters in flight slows their queues down.
+//! If the place is unavailable or far behind, dead letters are set aside in their source queues instead: the queues
+//! continue, and persistent messages wait only on disk. They are read again when the place accepts them.
+
+use super::Departure;
+use crate::cluster::TICK;
+use crate::cluster::link::peer::{CREDIT, Peer, Unconfirmed};
+use crate::queue::{Cause, QueueCell};
+use crate::services::Services;
+use fairlead_kernel::queue::RebuiltLetter;
+use fairlead_kernel::{Sequence, Time};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// Dead letters for an available place are set aside only if this many bytes already wait for it in memory.
+const MAX_READY_BYTES: u64 = 16 << 20;
+/// The most transfers that one call sets aside or reads, because all backlogs are locked meanwhile.
+const BATCH: usize = 2048;
+/// A place is stalled if its oldest message stays unconfirmed for this many milliseconds.
+const STALLED_AFTER: u64 = 1000;
+
+/// The three lists are consecutive parts of one sequence.
+#[derive(Default)]
+pub(super) struct Backlog {
+    /// Transfers that have their messages, and are sent as credit allows.
+    ready: VecDeque<Departure>,
+    ready_bytes: u64,
+    /// Transfers that were set aside if that was possible.
+    stored: VecDeque<Departure>,
+    /// Transfers that the timer task has yet to set aside.
+    recent: VecDeque<Departure>,
+    /// The number of the link's oldest unconfirmed message, and when to check whether it still is that.
+    stall_check: (Option<u64>, Time),
+}
+
+impl Backlog {
+    pub(super) fn len(&self) -> usize {
+        self.ready.len() + self.stored.len() + self.recent.len()
+    }
+
+    pub(super) fn stored(&self) -> usize {
+        self.stored.len()
+    }
+
+    /// Adds a new transfer. Returns true if the timer task has to be woken for it.
+    pub(super) fn push(&mut self, departure: Departure, is_linked: bool) -> bool {
+        if is_linked && self.len() == self.ready.len() && self.ready_bytes < MAX_READY_BYTES {
+            self.push_ready(departure);
+            return false;
+        }
+        self.recent.push_back(departure);
+        self.recent.len() == 1
+    }
+
+    fn push_ready(&mut self, departure: Departure) {
+        self.ready_bytes += departure.bytes().unsigned_abs();
+        self.ready.push_back(departure);
+    }
+
+    /// Takes back a transfer that was not confirmed.
+    pub(super) fn push_front(&mut self, departure: Departure) {
+        self.ready_bytes += departure.bytes().unsigned_abs();
+        self.ready.push_front(departure);
+    }
+
+    /// Sends as far as the peer's credit goes. Without credit, messages go one by one. Otherwise two nodes whose
+    /// memory is full of them would wait for each other.
+    pub(super) fn send(&mut self, peer: &Peer, now: Time) {
+        while let Some(departure) = self.ready.pop_front_if(|_| peer.has_credit() || peer.has_confirmed_all())
+        {
+            self.ready_bytes -= departure.bytes().unsigned_abs();
+            if let Some(Unconfirmed::Departure(unsent)) = departure.send(peer, now) {
+                return self.push_front(*unsent);
+            }
+        }
+    }
+
+    /// Removes the first transfers of an unavailable place as long as `is_done` holds for them.
+    pub(super) fn take_while(
+        &mut self,
+        is_done: impl Fn(&Departure) -> bool,
+    ) -> impl Iterator<Item = Departure> {
+        std::iter::from_fn(move || self.stored.pop_front_if(|it| self.ready.is_empty() && is_done(it)))
+    }
+
+    /// Sets transfers aside that cannot be sent soon. Returns true if more are left.
+    pub(super) fn set_aside(
+        &mut self,
+        services: &Services,
+        is_linked: bool,
+        may_grow: bool,
+        now: Time,
+    ) -> bool {
+        for _ in 0..BATCH {
+            if let Some(mut departure) = self.ready.pop_back_if(|_| !is_linked) {
+                self.ready_bytes -= departure.bytes().unsigned_abs();
+                departure.set_aside(services, now);
+                self.stored.push_front(departure);
+            } else if let Some(mut departure) = self.recent.pop_front_if(|_| may_grow) {
+                departure.set_aside(services, now);
+                self.stored.push_back(departure);
+            } else {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Lets the source queues continue if a linked place confirms nothing, as a silent node or a group without a leader
+    /// does. The letters that are in flight or ready keep their messages.
+    pub(super) fn release_queues_if_stalled(&mut self, services: &Services, peer: &Peer, now: Time) {
+        let oldest = peer.with(|state| state.unconfirmed.keys().next().copied()).flatten();
+        if oldest != self.stall_check.0 {
+            self.stall_check = (oldest, now.after_milliseconds(STALLED_AFTER));
+        }
+        if oldest.is_none() || now < self.stall_check.1 {
+            return;
+        }
+        self.stall_check.1 = now.after_milliseconds(TICK / 2);
+        let mut entries: Vec<_> = self.ready.iter_mut().filter_map(Departure::begin_setting_aside).collect();
+        peer.with(|state| {
+            for unconfirmed in state.unconfirmed.values_mut() {
+                if let Unconfirmed::Departure(departure) = unconfirmed {
+                    entries.extend(departure.begin_setting_aside());
+                }
+            }
+        });
+        for (queue, sequence) in entries {
+            services.queues().step(&queue, now, |q| q.queue.set_dead_letter_aside(sequence, &mut q.turn));
+        }
+    }
+
+    pub(super) fn can_refill(&self) -> bool {
+        self.ready.is_empty() && self.len() > 0
+    }
+
+    /// Makes the next transfers ready, up to one link's credit. Returns true if it should be called again soon.
+    pub(super) fn refill(&mut self, services: &Services, now: Time) -> bool {
+        for _ in 0..BATCH {
+            let list = if self.stored.is_empty() { &mut self.recent } else { &mut self.stored };
+            let Some(mut next) = list.pop_front_if(|_| self.ready_bytes < CREDIT) else { return false };
+            match next.reload(services, now) {
+                Reload::Done => self.push_ready(next),
+                Reload::Gone => services.runtime().memory_changed(-next.bytes()),
+                Reload::Pending(bytes) => {
+                    self.stored.push_front(next);
+                    self.read_ahead(services, bytes, now);
+                    break;
+                }
+            }
+        }
+        true
+    }
+
+    /// Asks for the messages after the first one, which has `bytes`.
+    fn read_ahead(&mut self, services: &Services, mut bytes: u64, now: Time) {
+        for departure in self.stored.iter_mut().take(BATCH).skip(1) {
+            if bytes >= CREDIT {
+                break;
+            }
+            bytes += match departure.reload(services, now) {
+                Reload::Pending(more) => more,
+                Reload::Done | Reload::Gone => departure.bytes().unsigned_abs(),
+            };
+        }
+    }
+}
+
+enum Reload {
+    Done,
+    /// This many bytes are being read from disk.
+    Pending(u64),
+    /// The source queue no longer has the message.
+    Gone,
+}
+
+impl Departure {
+    /// The source entry of a dead letter that was not set aside before.
+    fn begin_setting_aside(&mut self) -> Option<(Arc<QueueCell>, Sequence)> {
+        if std::mem::replace(&mut self.is_set_aside, true) {
+            return None;
+        }
+        let (queue, sequence, Cause::Death(_)) = self.source_entry()? else { return None };
+        Some((queue, sequence))
+    }
+
+    fn set_aside(&mut self, services: &Services, now: Time) {
+        let Some((queue, sequence, Cause::Death(_))) = self.source_entry() else { return };
+        if services.queues().step(&queue, now, |q| q.queue.set_dead_letter_aside(sequence, &mut q.turn)) {
+            let before = self.bytes();
+            self.message = None;
+            services.runtime().memory_changed(self.bytes() - before);
+        }
+    }
+
+    fn reload(&mut self, services: &Services, now: Time) -> Reload {
+        let (None, Some((queue, sequence, Cause::Death(reason)))) = (&self.message, self.source_entry())
+        else {
+            return Reload::Done;
+        };
+        let death = (reason, self.created);
+        match services
+            .queues()
+            .step(&queue, now, |q| q.queue.rebuild_dead_letter(sequence, death, &mut q.turn))
+        {
+            RebuiltLetter::Ready(message) => {
+                let before = self.bytes();
+                self.message = Some(message);
+                services.runtime().memory_changed(self.bytes() - before);
+                Reload::Done
+            }
+            RebuiltLetter::Loading(bytes) => Reload::Pending(bytes.into()),
+            RebuiltLetter::Gone => Reload::Gone,
+        }
+    }
+}

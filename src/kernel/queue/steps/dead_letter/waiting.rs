@@ -1,0 +1,100 @@
+//! Dead letters whose targets are unavailable for a long time.
+//!
+//! Such an entry stays in the state *leaving*, but is *set aside*: it does not count against the limit of letters in
+//! flight, so the queue continues to expire and deliver other messages. If the store has its message, the message
+//! leaves memory, and the letter is built again when the target is back.
+
+use super::to_alternate;
+use crate::effect::Fetch;
+use crate::message::{DeathReason, Message};
+use crate::queue::entries::contents::{Contents, EntryIndex};
+use crate::queue::entries::entry::{Entry, FETCHING, LEAVING, MessageLocation, SET_ASIDE, TO_ALTERNATE};
+use crate::queue::entries::message_memory::release_message;
+use crate::queue::{Queue, Turn};
+use crate::{Sequence, Time};
+use std::sync::Arc;
+
+/// The result of [`Queue::rebuild_dead_letter`].
+#[derive(Debug, PartialEq)]
+pub enum RebuiltLetter {
+    /// The message for the targets.
+    Ready(Arc<Message>),
+    /// The store was asked for the message, which has this many bytes. Ask again later.
+    Loading(u32),
+    /// The entry is no longer leaving: its queue was deleted, or its message was unreadable.
+    Gone,
+}
+
+impl Contents {
+    /// Lets a letter count against the limit of letters in flight again.
+    pub(crate) fn end_setting_aside(&mut self, entry_index: EntryIndex) {
+        let entry = self.at_mut(entry_index);
+        if entry.has(SET_ASIDE) {
+            entry.flags &= !SET_ASIDE;
+            let size = entry.size;
+            self.set_aside.remove_one(size);
+        }
+    }
+}
+
+impl Queue {
+    fn find_leaving(&mut self, sequence: Sequence) -> Option<EntryIndex> {
+        self.state.contents.find(sequence).filter(|index| self.state.contents.at(*index).has(LEAVING))
+    }
+
+    /// Sets a dead letter aside. Returns true if its message is now only in the store. The caller should then drop
+    /// its copy, and call [`Queue::rebuild_dead_letter`] when it can send the letter.
+    pub fn set_dead_letter_aside<L, W>(&mut self, sequence: Sequence, turn: &mut Turn<'_, L, W>) -> bool {
+        let Some(entry_index) = self.find_leaving(sequence) else { return false };
+        // The letters of an auto-delete queue have to outlive it.
+        let may_unload = !self.needs_messages() && !self.settings.auto_delete;
+        // Expired entries may have waited for this letter, and consumers for the entries after them.
+        turn.effects.more |= !self.state.contents.may_send_more(1);
+        let Contents { levels, chunks, shared_bytes, set_aside, .. } = &mut self.state.contents;
+        let entry = levels[entry_index.level_index].at_mut(entry_index.place);
+        if !entry.has(SET_ASIDE) {
+            entry.flags |= SET_ASIDE;
+            set_aside.add_one(entry.size);
+        }
+        let unloads = may_unload && entry.position != 0;
+        if unloads {
+            release_message(
+                chunks,
+                shared_bytes,
+                &std::mem::replace(&mut entry.location, MessageLocation::Stored),
+            );
+        }
+        unloads
+    }
+
+    /// Builds a letter that was set aside. `died` is the time of its death.
+    pub fn rebuild_dead_letter<L, W>(
+        &mut self,
+        sequence: Sequence,
+        (reason, died): (DeathReason, Time),
+        turn: &mut Turn<'_, L, W>,
+    ) -> RebuiltLetter {
+        let Some(entry_index) = self.find_leaving(sequence) else { return RebuiltLetter::Gone };
+        let contents = &self.state.contents;
+        match contents.message(entry_index) {
+            Some(message) if contents.at(entry_index).has(TO_ALTERNATE) => {
+                RebuiltLetter::Ready(to_alternate(&message, &self.name, reason))
+            }
+            Some(message) => RebuiltLetter::Ready(self.dead_message(&message, reason, died)),
+            None => {
+                self.fetch_leaving(entry_index, turn);
+                RebuiltLetter::Loading(self.state.contents.at(entry_index).size)
+            }
+        }
+    }
+
+    /// Asks the store for the message of a leaving entry, unless that was done already.
+    pub(super) fn fetch_leaving<L, W>(&mut self, entry_index: EntryIndex, turn: &mut Turn<'_, L, W>) {
+        let entry = self.state.contents.at_mut(entry_index);
+        if !entry.has(FETCHING) {
+            entry.flags |= FETCHING;
+            let Entry { sequence, position, size: length, .. } = *entry;
+            turn.effects.fetches.push(Fetch { sequence, position, length });
+        }
+    }
+}
