@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 const SUMMARY: [&str; 7] = ["name", "cluster", "phase", "leader", "has_majority", "cut_off", "waiting_for"];
 const NODES: [&str; 8] = ["name", "state", "address", "voter", "run", "applied", "format", "problem"];
+const QUEUES: [&str; 6] = ["vhost", "name", "messages", "bindings", "redeclared", "error"];
 
 /// A cluster command.
 #[derive(Debug, Subcommand)]
@@ -21,6 +22,9 @@ pub enum Cluster {
         /// directory again
         #[arg(long)]
         lost: bool,
+        /// Declare the node's durable queues again, empty and with their bindings
+        #[arg(long)]
+        redeclare: bool,
     },
     /// Bootstrap the cluster without waiting for peers that were never started
     Found {
@@ -42,10 +46,9 @@ impl Cluster {
                 let text = tables(&status).ok_or_else(|| api.unexpected("a list of nodes was expected"))?;
                 (status, text)
             }
-            Cluster::Forget { node, lost } => (
-                api.post("cluster/forget", &json!({ "name": node, "lost": lost }))?,
-                format!("removed node {node:?}\n"),
-            ),
+            Cluster::Forget { node, lost, redeclare } => {
+                return forget(api, node, (*lost, *redeclare), as_json);
+            }
             Cluster::Found { without } => (
                 api.post("cluster/found", &json!({ "without": without }))?,
                 format!("cluster bootstrap no longer waits for {}\n", without.join(", ")),
@@ -53,6 +56,21 @@ impl Cluster {
         };
         Ok(if as_json { format!("{answer:#}\n") } else { text })
     }
+}
+
+fn forget(api: &Api, node: &str, (lost, redeclare): (bool, bool), as_json: bool) -> Result<String, CtlError> {
+    let path = if redeclare { "cluster/forget/redeclare" } else { "cluster/forget" };
+    let answer = api.post(path, &json!({ "name": node, "lost": lost }))?;
+    let queues = answer["queues"].as_array().map_or(&[][..], Vec::as_slice);
+    let text = match queues {
+        _ if as_json => format!("{answer:#}\n"),
+        [] => format!("removed node {node:?}\n"),
+        _ => format!("removed node {node:?} and deleted its queues:\n{}", table::render(&QUEUES, queues)),
+    };
+    if queues.iter().any(|queue| queue["error"].is_string()) {
+        return Err(CtlError::NotRedeclared(text));
+    }
+    Ok(text)
 }
 
 fn tables(status: &Value) -> Option<String> {

@@ -86,6 +86,13 @@ fn broker_routes(routes: &mut Routes) {
         .post(&["/api/cluster/forget"], cluster::forget, "Permanently remove a stopped node and its queues")
         .may_fail_with(StatusCode::CONFLICT);
     routes
+        .post(
+            &["/api/cluster/forget/redeclare"],
+            cluster::forget_and_redeclare,
+            "Permanently remove a stopped node, and declare its durable queues again",
+        )
+        .may_fail_with(StatusCode::CONFLICT);
+    routes
         .post(&["/api/cluster/found"], cluster::found, "Bootstrap the cluster without unstarted peers")
         .may_fail_with(StatusCode::CONFLICT);
     routes.get(&["/api/configuration"], configuration::configuration, "Show the active configuration");

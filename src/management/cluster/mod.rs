@@ -1,8 +1,12 @@
 //! `/api/cluster`: the cluster status as this node sees it, and the commands to bootstrap the cluster and remove a node.
 //!
+//! - `forget`: removes a node.
 //! - `metrics`: the cluster status as Prometheus metrics.
 
+mod forget;
 mod metrics;
+
+pub(crate) use forget::{forget, forget_and_redeclare};
 
 use crate::AppState;
 use crate::access::{Administrator, Caller};
@@ -165,21 +169,6 @@ pub(crate) async fn status(
     Ok(Json(model::cluster::Cluster::new(status, map)))
 }
 
-/// The node to remove.
-#[derive(JsonSchema)]
-pub(crate) struct Forget {
-    name: String,
-    /// Remove the node even if the cluster has no majority.
-    #[serde(default)]
-    lost: bool,
-}
-
-impl FromFields for Forget {
-    fn read(fields: &Fields) -> Result<Self, Fault> {
-        Ok(Forget { name: fields.needed_text("name")?, lost: fields.flag("lost")? })
-    }
-}
-
 /// The peers to bootstrap the cluster without.
 #[derive(JsonSchema)]
 pub(crate) struct Found {
@@ -193,23 +182,6 @@ impl FromFields for Found {
         };
         Ok(Found { without: fields.words("without")?.filter(|names| !names.is_empty()).ok_or_else(missing)? })
     }
-}
-
-/// Removes a node that will never come back, and its queues.
-pub(crate) async fn forget(
-    State(state): State<AppState>,
-    Administrator(by): Administrator,
-    body: Body<Forget>,
-) -> Answer<Json<Empty>> {
-    let Forget { name, lost } = body.parse()?;
-    let node = of(&state)?.node.clone();
-    // In a task of its own, so that it is finished and audited also if the client leaves.
-    let forgetting = tokio::spawn(async move {
-        node.forget(&name, lost).await?;
-        warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, node = name, lost, "node removed from the cluster");
-        Ok(Json(Empty {}))
-    });
-    forgetting.await.map_err(|_| Fault::Ending)?
 }
 
 /// Founds the cluster without peers that were never started.

@@ -1,0 +1,205 @@
+//! `POST /api/cluster/forget`: removes a node, reports the queues that are deleted with it, and can declare them again.
+
+use super::{full_name, of, other_nodes};
+use crate::AppState;
+use crate::access::Administrator;
+use crate::answers::{Answer, Fault};
+use crate::api::fields::{Body, Fields, FromFields};
+use axum::Json;
+use axum::extract::State;
+use fairlead_cluster::Node;
+use fairlead_engine::administration::Command;
+use fairlead_engine::events::Actor;
+use fairlead_engine::report::{BindingReport, ExchangeReport, QueueReport};
+use fairlead_kernel::settings::{Binding, Destination};
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tracing::warn;
+
+/// The node to remove.
+#[derive(JsonSchema)]
+pub(crate) struct Forget {
+    name: String,
+    /// Remove the node even if the cluster has no majority.
+    #[serde(default)]
+    lost: bool,
+}
+
+impl FromFields for Forget {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(Forget { name: fields.needed_text("name")?, lost: fields.flag("lost")? })
+    }
+}
+
+/// The result of removing a node.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Forgotten {
+    /// The queues that were deleted with the node.
+    queues: Vec<ForgottenQueue>,
+}
+
+/// A queue that was deleted with its node.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ForgottenQueue {
+    vhost: Arc<str>,
+    name: Arc<str>,
+    /// The last known number of messages.
+    messages: u64,
+    /// The number of bindings that led to the queue.
+    bindings: usize,
+    /// Whether the queue and all its bindings were declared again.
+    redeclared: bool,
+    /// Why the queue or one of its bindings could not be declared again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+}
+
+/// A virtual host, and a name in it.
+type Key = (Arc<str>, String);
+
+/// What the removal of a node may delete.
+struct Definitions {
+    /// The queues of all other nodes, because one request removes all nodes that are lost together.
+    queues: Vec<QueueReport>,
+    /// The bindings of each queue.
+    bindings: HashMap<Key, Vec<Binding>>,
+    /// These exchanges are deleted with their last binding.
+    auto_delete_exchanges: HashMap<Key, ExchangeReport>,
+}
+
+impl Definitions {
+    fn read(state: &AppState) -> Definitions {
+        let mut bindings: HashMap<Key, Vec<Binding>> = HashMap::new();
+        for BindingReport { vhost, binding } in state.source.bindings() {
+            // The default exchange binds every queue by itself.
+            if let Destination::Queue(queue) = &binding.destination
+                && !binding.source.is_empty()
+            {
+                bindings.entry((vhost, queue.clone())).or_default().push(binding);
+            }
+        }
+        let exchanges = state.source.exchanges().into_iter().filter(|exchange| exchange.settings.auto_delete);
+        Definitions {
+            queues: state.source.queues().into_iter().filter(|queue| queue.node.is_some()).collect(),
+            bindings,
+            auto_delete_exchanges: exchanges
+                .map(|it| ((Arc::clone(&it.vhost), it.name.to_string()), it))
+                .collect(),
+        }
+    }
+
+    fn bindings_of(&self, queue: &QueueReport) -> &[Binding] {
+        self.bindings.get(&(Arc::clone(&queue.vhost), queue.name.to_string())).map_or(&[], Vec::as_slice)
+    }
+
+    /// The commands that declare a queue again.
+    fn commands_for(&self, queue: &QueueReport) -> Vec<Command> {
+        let vhost = || queue.vhost.to_string();
+        let settings = Box::new((*queue.settings).clone());
+        let mut commands =
+            vec![Command::DeclareQueue { vhost: vhost(), name: queue.name.to_string(), settings }];
+        for binding in self.bindings_of(queue) {
+            let name = binding.source.clone();
+            if let Some(exchange) = self.auto_delete_exchanges.get(&(Arc::clone(&queue.vhost), name.clone()))
+            {
+                commands.push(Command::DeclareExchange {
+                    vhost: vhost(),
+                    name,
+                    settings: (*exchange.settings).clone(),
+                });
+            }
+            commands.push(Command::Bind { vhost: vhost(), binding: binding.clone() });
+        }
+        commands
+    }
+}
+
+/// Removes a node that will never come back, and its queues.
+pub(crate) async fn forget(
+    State(state): State<AppState>,
+    Administrator(by): Administrator,
+    body: Body<Forget>,
+) -> Answer<Json<Forgotten>> {
+    remove_in_task(state, body.parse()?, false, by).await
+}
+
+/// Also declares the node's durable queues again. This is a route instead of a field, because an older version would
+/// ignore the field and delete the queues for good.
+pub(crate) async fn forget_and_redeclare(
+    State(state): State<AppState>,
+    Administrator(by): Administrator,
+    body: Body<Forget>,
+) -> Answer<Json<Forgotten>> {
+    remove_in_task(state, body.parse()?, true, by).await
+}
+
+/// A task of its own finishes and audits the removal even if the client disconnects.
+async fn remove_in_task(
+    state: AppState,
+    request: Forget,
+    redeclare: bool,
+    by: Actor,
+) -> Answer<Json<Forgotten>> {
+    tokio::spawn(remove_node(state, request, redeclare, by)).await.map_err(|_| Fault::Ending)?.map(Json)
+}
+
+async fn remove_node(
+    state: AppState,
+    Forget { name, lost }: Forget,
+    redeclare: bool,
+    by: Actor,
+) -> Answer<Forgotten> {
+    let (node, before) = (&of(&state)?.node, Definitions::read(&state));
+    node.forget(&name, lost).await?;
+    warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, node = name, lost, "node removed from the cluster");
+    wait_until_applied(node).await;
+    let members = other_nodes(&state);
+    let is_deleted = |queue: &&QueueReport| {
+        queue.node.as_deref().is_some_and(|owner| !members.contains_key(&full_name(owner)))
+            && state.source.queue(&queue.vhost, &queue.name).is_none()
+    };
+    let deleted: Vec<&QueueReport> = before.queues.iter().filter(is_deleted).collect();
+    let mut queues = Vec::new();
+    for queue in deleted {
+        let is_wanted = redeclare && queue.settings.durable && queue.settings.exclusive.is_none();
+        let error = if is_wanted { execute_all(&state, before.commands_for(queue), &by).await } else { None };
+        let (messages, redeclared) = (queue.ready + queue.unacknowledged, is_wanted && error.is_none());
+        let bindings = before.bindings_of(queue).len();
+        warn!(
+            vhost = &*queue.vhost,
+            queue = &*queue.name,
+            messages,
+            bindings,
+            redeclared,
+            error,
+            "a queue was deleted with its node"
+        );
+        let (vhost, name) = (Arc::clone(&queue.vhost), Arc::clone(&queue.name));
+        queues.push(ForgottenQueue { vhost, name, messages, bindings, redeclared, error });
+    }
+    Ok(Forgotten { queues })
+}
+
+/// Waits for at most 10 s until this node's topology shows everything that is committed.
+async fn wait_until_applied(node: &Node) {
+    let committed = node.status().committed;
+    for _ in 0..1000 {
+        if node.status().applied >= committed {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Executes commands until one fails, and returns its error.
+async fn execute_all(state: &AppState, commands: Vec<Command>, by: &Actor) -> Option<String> {
+    for command in commands {
+        if let Err(fault) = state.administration.administer(command, Some(by.clone())).await {
+            return Some(fault.to_string());
+        }
+    }
+    None
+}
