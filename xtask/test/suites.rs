@@ -106,7 +106,7 @@ pub static ALL: &[Suite] = &[
     pytest(
         "cluster",
         "cluster",
-        &[(Core, &[Python]), (Extended, &[QpidPython]), (Long, &[NetworkFaults, EarlierRelease])],
+        &[(Core, &[Python]), (Extended, &[QpidPython, Libraries]), (Long, &[NetworkFaults, EarlierRelease])],
     ),
     pytest("durability", "storage/durability", &[(Core, &[Python]), (Extended, &[QpidPython])]),
     pytest(

@@ -1,0 +1,204 @@
+"""Clients and administrators of the other nodes while the owner node of a queue is unavailable."""
+
+import signal
+
+import pika
+import pytest
+
+from cluster.members import PERSISTENT, together
+from support.steps import Inbox, channel_refused, connection_refused, consumers, depth, get_one, is_empty
+from support.waiting import pump_until, until
+
+
+@pytest.fixture
+def nodes(members):
+    """Three nodes. The last one has the durable queue `far`."""
+    nodes = members.started(3)
+    nodes[2].channel().queue_declare("far", durable=True)
+    return nodes
+
+
+def take_down(nodes, how=signal.SIGKILL):
+    nodes[2].end(how)
+    until(lambda: all(node.states()["c3"] == "down" for node in nodes[:2]), "c3 is declared down")
+
+
+def bring_back(nodes):
+    nodes[2].start()
+    together(*nodes)
+
+
+def publish(node, *bodies, properties=PERSISTENT):
+    channel = node.channel()
+    for body in bodies:
+        channel.basic_publish("", "far", body, properties)
+
+
+@pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed"])
+def test_a_consumer_continues_after_each_restart_of_its_queues_node(nodes, how):
+    channel = nodes[0].channel()
+    channel.basic_qos(prefetch_count=1)
+    inbox = Inbox(channel, "far")
+    for number in range(3):
+        if number > 0:
+            take_down(nodes, how)
+            bring_back(nodes)
+        publish(nodes[1], str(number), "next")
+        assert inbox.wait(2 * number + 1)[-1] == str(number).encode()
+        assert depth(channel, "far") == 1, "the prefetch limit applies"
+        channel.basic_ack(inbox.messages[-1].method.delivery_tag)
+        inbox.wait(2 * number + 2)
+        channel.basic_ack(inbox.messages[-1].method.delivery_tag)
+        # The confirm of a later message shows that the acknowledgement is on disk.
+        channel.queue_declare("far", durable=True)
+        nodes[2].channel().queue_declare(f"barrier.{number}", durable=True)
+    assert (len(inbox.settled()), consumers(channel, "far"), inbox.cancelled) == (6, 1, False)
+
+
+def test_a_client_declares_binds_and_subscribes_while_the_node_is_down(nodes):
+    publish(nodes[2], "before")
+    take_down(nodes)
+    channel = nodes[0].channel()
+    channel.queue_declare("far", durable=True)
+    channel.queue_declare("far", passive=True)
+    channel.queue_bind("far", "amq.direct", "key")
+    cancelled, inbox = Inbox(channel, "far"), Inbox(channel, "far")
+    channel.basic_cancel(cancelled.tag)
+    with channel_refused(406):
+        nodes[0].channel().queue_declare("far", durable=False)
+    bring_back(nodes)
+    channel.basic_publish("amq.direct", "key", "after", mandatory=True)
+    assert (inbox.wait(2), cancelled.bodies, consumers(channel, "far")) == ([b"before", b"after"], [], 1)
+
+
+def test_a_subscription_that_waits_for_a_silent_node_outlasts_its_death(nodes):
+    nodes[2].pause()
+    channel, bodies, replies = nodes[0].channel(), [], []
+    channel._impl.basic_consume("far", lambda *delivery: bodies.append(delivery[-1]), callback=replies.append)
+    channel.connection.channel()
+    take_down(nodes)
+    pump_until(channel.connection, lambda: replies, "basic.consume-ok")
+    bring_back(nodes)
+    publish(nodes[1], "after")
+    assert pump_until(channel.connection, lambda: bodies) == [b"after"]
+
+
+def test_the_consumer_of_a_transient_queue_is_disconnected_so_that_it_declares_again(nodes):
+    nodes[2].channel().queue_declare("transient")
+    inbox = Inbox(nodes[0].channel(), "transient")
+    take_down(nodes)
+    with connection_refused(320):
+        inbox.wait(1)
+
+
+def test_a_stale_acknowledgement_settles_no_other_message(nodes):
+    # The restart loses this transient message, and the queue gives its sequence to the next one.
+    publish(nodes[1], "lost", properties=None)
+    channel = nodes[0].channel()
+    inbox = Inbox(channel, "far")
+    inbox.wait(1)
+    take_down(nodes)
+    bring_back(nodes)
+    publish(nodes[1], "held", "acknowledged")
+    assert inbox.wait(3) == [b"lost", b"held", b"acknowledged"]
+    for index in (0, 2):
+        channel.basic_ack(inbox.messages[index].method.delivery_tag)
+    channel.close()
+    other = nodes[1].channel()
+    assert get_one(other, "far").body == b"held" and is_empty(other, "far")
+
+
+def test_a_transaction_does_not_commit_without_its_stale_acknowledgement(nodes):
+    publish(nodes[1], "job")
+    nodes[2].channel().queue_declare("results", durable=True)
+    channel = nodes[0].channel(confirms=False)
+    channel.tx_select()
+    job = get_one(channel, "far", auto_ack=False)
+    take_down(nodes)
+    bring_back(nodes)
+    channel.basic_publish("", "results", "result", PERSISTENT)
+    channel.basic_ack(job.method.delivery_tag)
+    with connection_refused(320):
+        channel.tx_commit()
+    other = nodes[1].channel()
+    assert (depth(other, "far"), depth(other, "results")) == (1, 0)
+
+
+def test_clients_that_hold_nothing_stay_connected(nodes):
+    nodes[2].channel().queue_declare("deleted")
+    empty, acknowledged, cancelled, deleted, committed = channels = [nodes[0].channel(confirms=False) for _ in range(5)]
+    assert empty.basic_get("far")[0] is None
+    committed.tx_select()
+    committed.basic_publish("", "far", "one")
+    committed.tx_commit()
+    acknowledged.basic_ack(get_one(acknowledged, "far", auto_ack=False).method.delivery_tag)
+    cancelled.basic_cancel(Inbox(cancelled, "far").tag)
+    inbox = Inbox(deleted, "deleted")
+    nodes[1].channel().queue_delete("deleted")
+    pump_until(deleted.connection, lambda: inbox.cancelled, "basic.cancel")
+    own = [channel.queue_declare("", exclusive=True).method.queue for channel in channels]
+    take_down(nodes)
+    assert [depth(channel, queue) for channel, queue in zip(channels, own, strict=True)] == [0] * 5
+    bring_back(nodes)
+    committed.basic_publish("", "far", "two", PERSISTENT)
+    committed.tx_commit()
+    assert get_one(empty, "far").body == b"two"
+
+
+def test_the_queue_of_a_node_that_is_down_can_be_unbound(nodes):
+    channel = nodes[0].channel()
+    for exchange in ("amq.fanout", "amq.direct"):
+        channel.queue_bind("far", exchange, "key")
+    take_down(nodes)
+    with pytest.raises(pika.exceptions.NackError):
+        channel.basic_publish("amq.fanout", "", "refused")
+    channel.queue_unbind("far", "amq.fanout", "key")
+    nodes[1].api.delete("bindings/%2F/e/amq.direct/q/far/key")
+    for exchange in ("amq.fanout", "amq.direct"):
+        channel.basic_publish(exchange, "key", "confirmed")
+    bring_back(nodes)
+    assert [binding["source"] for binding in nodes[2].api.get("queues/%2F/far/bindings")] == [""]
+
+
+def test_an_administrator_deletes_the_queue_of_a_node_that_is_down(nodes):
+    publish(nodes[2], "deleted")
+    take_down(nodes)
+    inbox = Inbox(nodes[0].channel(), "far")
+    with channel_refused(404):
+        nodes[0].channel().queue_delete("far")
+    nodes[1].api.refused(503, "DELETE", "queues/%2F/far?if-empty=true")
+    nodes[1].api.delete("queues/%2F/far")
+    pump_until(inbox.channel.connection, lambda: inbox.cancelled, "basic.cancel")
+    inbox.channel.queue_declare("far", durable=True)
+    bring_back(nodes)
+    assert [(it["name"], it["node"], it["messages"]) for it in nodes[2].api.get("queues")] == [("far", "fairlead@c1", 0)]
+    assert is_empty(nodes[2].channel(), "far")
+
+
+def test_forget_names_the_queues_that_it_deletes(nodes):
+    nodes[1].channel().queue_declare("kept", durable=True)
+    nodes[2].channel().queue_bind("far", "amq.topic", "orders")
+    publish(nodes[2], "one", "two")
+    until(lambda: nodes[0].api.get("queues/%2F/far")["messages"] == 2, "c1 has the count")
+    take_down(nodes)
+    assert [line.split() for line in nodes[0].ctl("forget", "c3").splitlines()[2:]] == [["/", "far", "2", "1", "false", "-"]]
+    nodes[0].logs("a queue was deleted with its node", "far")
+    assert [queue["name"] for queue in nodes[0].api.get("queues")] == ["kept"]
+
+
+def test_the_queues_of_a_lost_disk_are_declared_again_with_their_bindings(members, nodes):
+    c1, c2, c3 = nodes
+    channel = c3.channel()
+    channel.exchange_declare("events", "fanout", durable=True, auto_delete=True)
+    channel.queue_declare("orders", durable=True, arguments={"x-max-length": 7})
+    channel.queue_bind("orders", "amq.topic", "orders.*")
+    channel.queue_bind("orders", "events")
+    channel.basic_publish("", "orders", "lost", PERSISTENT)
+    take_down(nodes)
+    listed = [line.split() for line in c1.ctl("forget", "c3", "--redeclare").splitlines()[2:]]
+    assert sorted((row[1], *row[3:]) for row in listed) == [("far", "0", "true", "-"), ("orders", "2", "true", "-")]
+    *_, replacement = together(c1, c2, members.one("c3", c3.section["peers"]).start())
+    channel = replacement.channel()
+    channel.basic_publish("amq.topic", "orders.new", "by topic", mandatory=True)
+    channel.basic_publish("events", "", "by fanout", mandatory=True)
+    assert channel.queue_declare("orders", durable=True, arguments={"x-max-length": 7}).method.message_count == 2

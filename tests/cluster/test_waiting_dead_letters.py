@@ -1,0 +1,95 @@
+"""Dead letters whose target queue is on a node that is unavailable."""
+
+import signal
+
+import pika
+import pytest
+
+from cluster.members import PERSISTENT, start, together
+from support.steps import Inbox, depth, get_one, wait_depth
+from support.waiting import until
+
+TO_DEAD = {"x-dead-letter-exchange": "amq.fanout"}
+
+
+@pytest.fixture
+def nodes(members):
+    """Three nodes with little memory. Dead letters go to `near` on the first one, and to `far` on the last one."""
+    nodes = members.planned(3, node_timeout="5 min")
+    nodes[0].settings["memory"] = {"page_out_above": "8 MiB", "stop_publishers_above": "40 MiB"}
+    nodes[0].settings["limits"] = {"message_size": "4 MiB", "incomplete_message_bytes": "8 MiB"}
+    together(*start(*nodes))
+    for node, queue in ((nodes[0], "near"), (nodes[2], "far")):
+        channel = node.channel()
+        channel.queue_declare(queue, durable=True)
+        channel.queue_bind(queue, "amq.fanout")
+    return nodes
+
+
+def take_down(nodes):
+    nodes[2].end(signal.SIGTERM)
+    until(lambda: nodes[0].states()["c3"] == "down", "c3 is declared down")
+
+
+def waiting(node, queue):
+    return node.api.get(f"queues/%2F/{queue}")["messages_dlx"]
+
+
+def publish(channel, queue, count, size, properties):
+    bodies = [str(number).encode().ljust(size) for number in range(count)]
+    for body in bodies:
+        channel.basic_publish("", queue, body, properties)
+    return bodies
+
+
+@pytest.mark.parametrize(("count", "size", "mode"), [(300, 50_000, 2), (2500, 10, 1)], ids=["large and persistent", "small and transient"])
+@pytest.mark.parametrize("is_silent", [False, True], ids=["down", "silent"])
+def test_a_queue_delivers_while_its_expired_messages_wait(nodes, count, size, mode, is_silent):
+    c1, _, c3 = nodes
+    channel = c1.channel(confirms=False)
+    channel.queue_declare("work", durable=True, arguments=TO_DEAD)
+    c3.pause() if is_silent else take_down(nodes)
+    bodies = publish(channel, "work", count, size, pika.BasicProperties(delivery_mode=mode, expiration="1"))
+    until(lambda: waiting(c1, "work") == count, "all have expired")
+    channel.basic_publish("", "work", "fresh")
+    assert Inbox(channel, "work", auto_ack=True).wait(1) == [b"fresh"]
+    c3.process.send_signal(signal.SIGCONT) if is_silent else c3.start()
+    inbox = Inbox(c3.channel(), "far", auto_ack=True)
+    assert inbox.wait(count) == bodies
+    deaths = [message.properties.headers["x-death"] for message in inbox.messages]
+    assert {(death["queue"], death["reason"], death["count"]) for (death,) in deaths} == {("work", "expired", 1)}
+    until(lambda: waiting(c1, "work") == 0, "the source has dropped them")
+    assert (depth(channel, "near"), depth(channel, "far")) == (count, 0)
+
+
+def test_displaced_messages_wait_on_disk_and_survive_a_restart(nodes):
+    c1, _, c3 = nodes
+    channel = c1.channel()
+    channel.queue_unbind("near", "amq.fanout", "near")
+    channel.queue_declare("ring", durable=True, arguments={**TO_DEAD, "x-max-length": 10})
+    take_down(nodes)
+    bodies = publish(channel, "ring", 1500, 50_000, PERSISTENT)
+    until(lambda: waiting(c1, "ring") == 1490, "the queue shows them")
+    until(lambda: c1.api.get("nodes/fairlead@c1")["mem_used"] < 4 << 20, "they have left memory")
+    assert c1.metrics()["fairlead_memory_alarms_total"] == 0
+    c1.logs("dead letters wait", "c3")
+    c1.kill()
+    c1.start()
+    until(lambda: waiting(c1, "ring") == 1490, "they wait again")
+    together(c1, c3.start())
+    assert Inbox(c3.channel(), "far", auto_ack=True).wait(1490) == bodies[:1490]
+
+
+def test_a_queue_does_not_expire_before_its_dead_letters_have_left(nodes):
+    c1, _, c3 = nodes
+    take_down(nodes)
+    channel = c1.channel()
+    channel.queue_declare("delay", durable=True, arguments={**TO_DEAD, "x-message-ttl": 0, "x-expires": 2000})
+    channel.basic_publish("", "delay", "job", PERSISTENT)
+    wait_depth(channel, "near", 1)
+    channel.queue_declare("clock", arguments={"x-expires": 2500})
+    names = lambda: {queue["name"] for queue in c1.api.get("queues")}  # noqa: E731
+    until(lambda: "clock" not in names(), "a younger queue has expired")
+    together(c1, c3.start())
+    assert get_one(channel, "far").body == b"job"
+    until(lambda: "delay" not in names(), "the queue expires")
