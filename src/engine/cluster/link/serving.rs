@@ -103,6 +103,10 @@ impl Serving {
         }
     }
 
+    pub(in crate::cluster) fn has_guests(&self) -> bool {
+        !self.guests.is_empty()
+    }
+
     pub(in crate::cluster) fn guest(&mut self, connection: ConnectionId) -> Option<&mut Guest> {
         self.guests.get_mut(&connection)
     }
