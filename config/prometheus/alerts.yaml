@@ -75,7 +75,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} reports {{ $value }} nodes in state {{ $labels.state }}: their queues are unavailable"
+          summary: "{{ $labels.instance }} reports {{ $value }} nodes in state {{ $labels.state }}: their local queues are unavailable"
           runbook: docs/operating/alerts.md#fairleadclusternodeaway
       - alert: FairleadClusterNoLeader
         expr: fairlead_cluster_has_leader == 0
@@ -84,6 +84,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no cluster leader: declarations are unavailable"
           runbook: docs/operating/alerts.md#fairleadclusternoleader
+      - alert: FairleadGroupNoLeader
+        expr: fairlead_groups_without_leader > 0
+        for: 10s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reaches no leader for {{ $value }} groups: their replicated queues are unavailable"
+          runbook: docs/operating/alerts.md#fairleadgroupnoleader
       - alert: FairleadClusterNodeNotServing
         expr: fairlead_cluster_cut_off == 1 or fairlead_cluster_joined == 0
         for: 30s

@@ -3,6 +3,7 @@
 use super::Call;
 use crate::api::{CtlError, segment};
 use clap::{Args, ValueEnum};
+use serde_json::Value;
 
 /// A filter for a list.
 #[derive(Args, Debug, Default)]
@@ -129,6 +130,15 @@ impl Call<'_> {
             let permissions = self.api.get(&Kind::Permissions.path(Some(vhost)))?;
             users.retain(|user| super::rows_of(&permissions).iter().any(|it| it["user"] == user["name"]));
         }
-        Ok(self.table(kind.columns(), &rows))
+        Ok(self.items(kind, &rows))
+    }
+
+    /// Prints objects of one kind. Queues have further columns if one of them is replicated.
+    pub(super) fn items(&self, kind: Kind, rows: &Value) -> String {
+        let mut columns = kind.columns().to_vec();
+        if kind == Kind::Queues && super::rows_of(rows).iter().any(|row| row["group"].is_u64()) {
+            columns.extend(["state", "leader", "members", "online"]);
+        }
+        self.table(&columns, rows)
     }
 }

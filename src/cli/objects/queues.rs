@@ -75,9 +75,7 @@ impl Queues {
     pub(super) fn run(&self, call: &Call<'_>) -> Result<String, CtlError> {
         match self {
             Queues::List(filter) => call.list(Kind::Queues, filter),
-            Queues::Show(queue) => {
-                Ok(call.table(Kind::Queues.columns(), &call.api.get(&queue.path(Kind::Queues))?))
-            }
+            Queues::Show(queue) => Ok(call.items(Kind::Queues, &call.api.get(&queue.path(Kind::Queues))?)),
             Queues::Declare(it) => {
                 call.put(&it.named.path(Kind::Queues), &it.body(), &it.named.words("queue"))
             }

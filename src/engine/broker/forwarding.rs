@@ -309,6 +309,12 @@ impl Broker {
         self.clustering.group_reports()
     }
 
+    /// The times from proposing an entry to applying it, in the groups that this node has led.
+    #[must_use]
+    pub fn group_commit_seconds(&self) -> crate::report::Distribution {
+        self.clustering.group_commit_seconds()
+    }
+
     /// Digests of this node's replicas, with which a simulation compares the nodes.
     #[must_use]
     pub fn replica_hashes(&self) -> Vec<crate::cluster::ReplicaHashes> {

@@ -15,7 +15,7 @@ use crate::queue::{NoRemoteQueues, Owner, QueueCell, RemoteQueues};
 use crate::runtime::BoxFuture;
 use crate::services::Services;
 use crate::session::{Dispatcher, LocalDispatcher};
-use crate::store::RecoveredQueues;
+use crate::store::{Distribution, RecoveredQueues};
 use fairlead_cluster_api::Application;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{Refusal, Time};
@@ -111,6 +111,10 @@ impl Clustering {
 
     pub(crate) fn group_reports(&self) -> Vec<GroupReport> {
         self.0.as_ref().map(|cluster| cluster.group_reports()).unwrap_or_default()
+    }
+
+    pub(crate) fn group_commit_seconds(&self) -> Distribution {
+        self.0.as_ref().map(|cluster| cluster.group_commit_seconds()).unwrap_or_default()
     }
 
     pub(crate) fn replica_hashes(&self) -> Vec<ReplicaHashes> {

@@ -32,7 +32,7 @@ mod remote_queues;
 
 pub use addresses::NodeAddresses;
 pub(crate) use clustering::Clustering;
-pub use group::{GroupReport, ReplicaHashes, ReplicaReport, Replicate};
+pub use group::{GroupReport, Lag, ReplicaHashes, ReplicaReport, Replicate};
 
 #[cfg(feature = "fuzzing")]
 pub use link::fuzzing::decode_frame;

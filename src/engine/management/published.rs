@@ -6,10 +6,11 @@ use crate::management::report::{
     QueueReport, Rates,
 };
 use crate::management::samples::Samples;
+use crate::model::group_of;
 use crate::queue::{QueueCell, TotalTraffic};
 use crate::runtime::counters::Counter;
 use crate::services::Services;
-use crate::store::JournalReport;
+use crate::store::{JournalReport, outlives_restart};
 use crate::topology::VirtualHost;
 use crate::transaction::BranchReport;
 use fairlead_journal::Space;
@@ -42,8 +43,10 @@ impl Reports {
         self.services.hosts().load().values().cloned().collect()
     }
 
+    /// One cell for each queue. A queue that this node leads takes the place of its proxy.
     fn cells(&self) -> Vec<Arc<QueueCell>> {
-        self.services.queues().load().values().cloned().collect()
+        let (all, led) = (self.services.queues().load(), self.services.queues().led().load());
+        all.values().filter(|cell| !led.contains_key(&cell.id())).chain(led.values()).cloned().collect()
     }
 
     pub(crate) fn queue_report(
@@ -52,12 +55,16 @@ impl Reports {
         record: &QueueRecord,
         cell: &QueueCell,
     ) -> QueueReport {
-        let figures = &cell.figures;
-        let history = figures.samples.lock().clone();
+        // A leader has newer statistics than its own proxy, but the history is sampled from the proxy.
+        let led = self.services.queues().led().get(cell.id());
+        let figures = &led.as_deref().unwrap_or(cell).figures;
+        let history = cell.figures.samples.lock().clone();
         let [_, _, published, delivered, _, acknowledged, _] = history.rates();
         let owner = record.settings().exclusive.and_then(|id| self.services.connections().get(id));
         QueueReport {
             node: self.services.queues().remote().owner_name(cell.placement()),
+            group: group_of(cell.id()).map(|group| group.0),
+            runs_here: cell.is_local() || led.is_some(),
             vhost: Arc::clone(host.name()),
             name: Arc::clone(record.name()),
             settings: Arc::clone(record.settings()),
@@ -86,7 +93,7 @@ impl Reports {
             exhausted: read(&figures.unconsumed.exhausted),
             dead_lettered: read(&figures.unconsumed.dead_lettered),
             traffic: figures.traffic(),
-            exclusive: record.settings().exclusive.is_some() || cell.is_owned(),
+            exclusive: record.settings().exclusive.is_some() || led.as_deref().unwrap_or(cell).is_owned(),
         }
     }
 
@@ -146,7 +153,7 @@ impl Reports {
         self.overview_of(&self.cells())
     }
 
-    /// Like [`Reports::overview`], without the queues of other nodes, so that the sums of all nodes can be
+    /// Like [`Reports::overview`], without the queues that other nodes own or lead, so that the sums of all nodes can be
     /// added.
     pub fn own_overview(&self) -> Overview {
         let mut cells = self.cells();
@@ -176,6 +183,14 @@ impl Reports {
             }
         }
         reports
+    }
+
+    /// The number of queues in the cluster that survive a restart but are not replicated.
+    pub fn local_durable_queues(&self) -> usize {
+        let is_counted = |record: &&Arc<QueueRecord>| {
+            group_of(record.id()).is_none() && outlives_restart(record.settings())
+        };
+        self.all_hosts().iter().map(|host| host.topology().queues().filter(is_counted).count()).sum()
     }
 
     /// One queue.

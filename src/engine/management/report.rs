@@ -79,8 +79,13 @@ pub struct Rates {
 /// A queue's settings and figures.
 #[derive(Clone, Debug)]
 pub struct QueueReport {
-    /// The other node on which the queue lives; `None` if it lives in this broker.
+    /// The other node that owns a local queue, or the node that leads a replicated one. `None` if this broker owns
+    /// the queue, or if its group has no leader.
     pub node: Option<Arc<str>>,
+    /// The group of a replicated queue.
+    pub group: Option<u8>,
+    /// Whether this broker runs the queue, as its owner or as the leader of its group.
+    pub runs_here: bool,
     /// The virtual host.
     pub vhost: Arc<str>,
     /// The queue's name.

@@ -36,7 +36,7 @@ pub struct Scan {
 }
 
 impl Scan {
-    /// Begins a scan with the rights of a connection. `None` if the queue lives on another node.
+    /// Begins a scan with the rights of a connection. `None` if another node owns or leads the queue.
     ///
     /// # Errors
     /// The queue does not exist, or belongs to another connection.
@@ -46,8 +46,10 @@ impl Scan {
         selector: Option<Selector>,
     ) -> Result<Option<Scan>, Refusal> {
         let cell = connection.caller().queue(queue)?;
+        let services = connection.caller().shared_services();
+        let cell = services.queues().led().get(cell.id()).unwrap_or(cell);
         Ok(cell.is_local().then(|| Scan {
-            services: connection.caller().shared_services(),
+            services,
             until: cell.with_log(|queue, _| queue.next_sequence()),
             cell,
             selector,

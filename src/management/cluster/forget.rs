@@ -62,7 +62,7 @@ type Key = (Arc<str>, String);
 
 /// What the removal of a node may delete.
 struct Definitions {
-    /// The queues of all other nodes, because one request removes all nodes that are lost together.
+    /// All queues that are not local to this node, because one request removes all nodes that are lost together.
     queues: Vec<QueueReport>,
     /// The bindings of each queue.
     bindings: HashMap<Key, Vec<Binding>>,
@@ -83,7 +83,12 @@ impl Definitions {
         }
         let exchanges = state.source.exchanges().into_iter().filter(|exchange| exchange.settings.auto_delete);
         Definitions {
-            queues: state.source.queues().into_iter().filter(|queue| queue.node.is_some()).collect(),
+            queues: state
+                .source
+                .queues()
+                .into_iter()
+                .filter(|it| it.node.is_some() || it.group.is_some())
+                .collect(),
             bindings,
             auto_delete_exchanges: exchanges
                 .map(|it| ((Arc::clone(&it.vhost), it.name.to_string()), it))
@@ -158,7 +163,9 @@ async fn remove_node(
     wait_until_applied(node).await;
     let members = other_nodes(&state);
     let is_deleted = |queue: &&QueueReport| {
-        queue.node.as_deref().is_some_and(|owner| !members.contains_key(&full_name(owner)))
+        // A replicated queue is deleted with its last replica.
+        (queue.group.is_some()
+            || queue.node.as_deref().is_some_and(|owner| !members.contains_key(&full_name(owner))))
             && state.source.queue(&queue.vhost, &queue.name).is_none()
     };
     let deleted: Vec<&QueueReport> = before.queues.iter().filter(is_deleted).collect();

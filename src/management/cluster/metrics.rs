@@ -4,6 +4,7 @@ use super::{Cluster, is_member};
 use crate::MetricsError;
 use crate::metrics::journal::{counter, gauge, histogram};
 use fairlead_cluster::{CommitTimes, NodeState, Status};
+use fairlead_engine::cluster::GroupReport;
 use fairlead_engine::report::Distribution;
 use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
@@ -69,7 +70,20 @@ impl Cluster {
                 &times,
             ),
         ];
-        families.extend(of_nodes(&status)?);
+        let groups = self.broker.groups();
+        families.push(gauge(
+            "groups_without_leader",
+            "Groups of replicated queues whose leader is missing or unreachable from this node.",
+            groups.iter().filter(|group| group.leader.is_none()).count() as f64,
+        ));
+        families.push(histogram(
+            "group_commit_seconds",
+            "Time from proposing an entry to applying it, in the groups that this node leads.",
+            &self.broker.group_commit_seconds(),
+        ));
+        families.extend(of_nodes(&status)?.into_iter().chain(of_groups(&groups)?));
+        // Prometheus reports a metric without series as an error.
+        families.retain(|family| !family.get_metric().is_empty());
         Ok(families)
     }
 }
@@ -87,10 +101,23 @@ fn of_nodes(status: &Status) -> Result<Vec<MetricFamily>, MetricsError> {
         bytes.with_label_values(&["sent", &peer.name]).inc_by(peer.sent_bytes);
         bytes.with_label_values(&["received", &peer.name]).inc_by(peer.received_bytes);
     }
-    Ok(nodes
-        .collect()
-        .into_iter()
-        .chain(bytes.collect())
-        .filter(|family| !family.get_metric().is_empty())
-        .collect())
+    Ok([nodes.collect(), bytes.collect()].concat())
+}
+
+fn of_groups(groups: &[GroupReport]) -> Result<Vec<MetricFamily>, MetricsError> {
+    let leader = Opts::new("fairlead_group_leader", "1 while this node leads a group of replicated queues.");
+    let leader = IntGaugeVec::new(leader, &["group"])?;
+    let behind = Opts::new("fairlead_group_behind_bytes", "Bytes of the leader's log that a replica lacks.");
+    let behind = IntGaugeVec::new(behind, &["group", "replica"])?;
+    for group in groups {
+        let id = group.id.to_string();
+        leader.with_label_values(&[&id]).set(group.leads.into());
+        // Only the leader exports the lag, so that each replica has one series in the cluster.
+        for replica in group.replicas.iter().filter(|_| group.leads) {
+            if let Some(lag) = replica.lag {
+                behind.with_label_values(&[&*id, &*replica.node]).set(lag.bytes as i64);
+            }
+        }
+    }
+    Ok([leader.collect(), behind.collect()].concat())
 }

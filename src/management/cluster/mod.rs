@@ -78,7 +78,7 @@ impl Cluster {
             .iter()
             .any(|node| node.name != status.name && is_member(node) && node.state != NodeState::Up)
         {
-            add(false, "node_away", "another node is unavailable, so its queues cannot be used");
+            add(false, "node_away", "another node is unavailable, so its local queues cannot be used");
         }
         reasons
     }
@@ -89,6 +89,12 @@ impl Cluster {
         let voters = || status.nodes.iter().filter(|node| node.voter);
         let others = voters().filter(|node| node.name != status.name && node.state == NodeState::Up);
         voters().count() > 1 && 2 * others.count() <= voters().count()
+    }
+
+    /// The groups that would lose their majority if this node stopped.
+    pub(crate) fn dependent_groups(&self) -> Vec<u8> {
+        let name = self.node.status().name;
+        self.broker.groups().iter().filter(|group| group.needs(&name)).map(|group| group.id).collect()
     }
 
     /// The cluster's identity, once it is founded.
@@ -122,10 +128,17 @@ pub(crate) fn alarm_of(state: &AppState, name: &str) -> Option<NodeAlarm> {
         .find(|alarm| full_name(&alarm.node) == name)
 }
 
-/// Refuses if one of these queues is on a node that is away.
+/// The groups of replicated queues. A single broker has none.
+pub(crate) fn groups(state: &AppState) -> Vec<fairlead_engine::cluster::GroupReport> {
+    state.options.cluster.as_ref().map(|cluster| cluster.broker.groups()).unwrap_or_default()
+}
+
+/// Refuses if one of these queues is local to a node that is unavailable. A replicated queue waits for a leader instead.
 pub(crate) fn check_homes(state: &AppState, vhost: &str, queues: &[String]) -> Result<(), Fault> {
     let others = other_nodes(state);
-    let mut homes = queues.iter().filter_map(|name| state.source.queue(vhost, name)?.node);
+    let mut homes = queues
+        .iter()
+        .filter_map(|name| state.source.queue(vhost, name).filter(|it| it.group.is_none())?.node);
     let away = homes.find(|home| others.get(&full_name(home)) != Some(&true));
     away.map_or(Ok(()), |home| Err(Fault::Refused(Unavailable::Node(home.to_string()).into())))
 }
@@ -164,9 +177,10 @@ pub(crate) async fn status(
     let cluster = of(&state)?;
     let status = cluster.node.status();
     // The hash takes the longer the more is declared.
-    let broker = Arc::clone(&cluster.broker);
-    let map = tokio::task::spawn_blocking(move || broker.map_hash()).await.map_err(|_| Fault::Ending)?;
-    Ok(Json(model::cluster::Cluster::new(status, map)))
+    let (broker, groups) = (Arc::clone(&cluster.broker), cluster.broker.groups());
+    let read = move || (broker.map_hash(), state.source.local_durable_queues());
+    let (map, local) = tokio::task::spawn_blocking(read).await.map_err(|_| Fault::Ending)?;
+    Ok(Json(model::cluster::Cluster::new(status, map, groups, local)))
 }
 
 /// The peers to bootstrap the cluster without.

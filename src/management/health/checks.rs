@@ -92,18 +92,23 @@ pub(crate) async fn ready_to_serve(state: State<AppState>) -> Check {
     if answer.status == CheckStatus::Ok { below_connection_limit(state).await } else { answer }
 }
 
-/// Fails if the others need this node for their majority. For a single broker, RabbitMQ answers the same.
+/// Fails if the cluster or a group needs this node for its majority. For a single broker, RabbitMQ answers the same.
 pub(crate) async fn not_critical(State(state): State<AppState>) -> Check {
     match &state.options.cluster {
         None => Check { reason: Some("single node cluster".to_owned()), ..Check::passed() },
         Some(cluster) if cluster.is_critical() => {
             Check::failed("the cluster would lose its majority if this node stopped")
         }
-        Some(_) => Check::passed(),
+        Some(cluster) => match &cluster.dependent_groups()[..] {
+            [] => Check::passed(),
+            groups => Check::failed(&format!(
+                "the groups {groups:?} of replicated queues would lose their majority if this node stopped: their other replicas are unavailable or behind"
+            )),
+        },
     }
 }
 
-/// Succeeds at once, because a queue never leaves its node.
+/// Succeeds at once, because leadership returns to the preferred nodes automatically.
 pub(crate) async fn rebalance(_: Administrator) -> NoContent {
     NoContent
 }

@@ -8,6 +8,7 @@ use crate::model::policies::PolicyDefinition;
 use crate::model::topology::{Queue, QueueArguments};
 use crate::{AppState, cluster};
 use fairlead_engine::administration::PolicyReport;
+use fairlead_engine::cluster::GroupReport;
 use fairlead_engine::report::{ConsumerReport, QueueReport};
 use fairlead_kernel::settings::QueueKind;
 use std::collections::{BTreeMap, HashMap};
@@ -16,11 +17,36 @@ use std::sync::Arc;
 /// A virtual host, and a name in it.
 type Key = (Arc<str>, Arc<str>);
 
+/// The fields of a queue that say where it is.
+#[derive(Clone)]
+struct Location {
+    node: Arc<str>,
+    is_up: bool,
+    leader: Option<Option<Arc<str>>>,
+    members: Option<Vec<Arc<str>>>,
+    online: Option<Vec<Arc<str>>>,
+}
+
+impl Location {
+    fn of_group(group: &GroupReport) -> Location {
+        let name = |node: &str| Arc::from(cluster::full_name(node));
+        let replicas = || group.replicas.iter();
+        Location {
+            node: name(group.leader.as_ref().unwrap_or(&group.preferred)),
+            is_up: group.leader.is_some(),
+            leader: Some(group.leader.as_deref().map(name)),
+            members: Some(replicas().map(|it| name(&it.node)).collect()),
+            online: Some(replicas().filter(|it| it.online).map(|it| name(&it.node)).collect()),
+        }
+    }
+}
+
 /// The data that all queues of a response share.
 pub(crate) struct QueueBuilder<'a> {
     node: &'a Arc<str>,
     /// Whether each of the other nodes is up.
     others: BTreeMap<String, bool>,
+    groups: BTreeMap<u8, Location>,
     statistics: Statistics,
     policies: HashMap<Key, PolicyDefinition>,
     operator_policies: HashMap<Key, PolicyDefinition>,
@@ -38,6 +64,10 @@ impl<'a> QueueBuilder<'a> {
         QueueBuilder {
             node: &state.options.node,
             others: cluster::other_nodes(state),
+            groups: cluster::groups(state)
+                .iter()
+                .map(|group| (group.id, Location::of_group(group)))
+                .collect(),
             statistics,
             policies: definitions(state.administration.policies()),
             operator_policies: definitions(state.administration.operator_policies()),
@@ -71,16 +101,32 @@ impl<'a> QueueBuilder<'a> {
         Queue { consumer_details: Some(consumers.collect()), ..self.queue(report, sampling) }
     }
 
-    fn settings(&self, report: &QueueReport) -> Queue {
-        let settings = &report.settings;
+    fn location(&self, report: &QueueReport) -> Location {
+        if let Some(location) = report.group.and_then(|group| self.groups.get(&group)) {
+            return location.clone();
+        }
         let node =
             report.node.as_deref().map_or_else(|| Arc::clone(self.node), |it| cluster::full_name(it).into());
         let is_up = report.node.is_none() || self.others.get(&*node) == Some(&true);
-        let leader = (settings.kind == QueueKind::Quorum).then(|| Arc::clone(&node));
+        // A quorum queue that is not replicated has its owner node as the only member.
+        let only = (report.settings.kind == QueueKind::Quorum).then(|| Arc::clone(&node));
+        Location {
+            node,
+            is_up,
+            members: only.clone().map(|node| vec![node]),
+            online: only.clone().map(|node| if is_up { vec![node] } else { Vec::new() }),
+            leader: only.map(Some),
+        }
+    }
+
+    fn settings(&self, report: &QueueReport) -> Queue {
+        let settings = &report.settings;
+        let Location { node, is_up, leader, members, online } = self.location(report);
         Queue {
             name: Arc::clone(&report.name),
             vhost: Arc::clone(&report.vhost),
             node,
+            group: report.group,
             kind: settings.kind.into(),
             state: if is_up { "running" } else { "down" },
             durable: settings.durable,
@@ -91,8 +137,8 @@ impl<'a> QueueBuilder<'a> {
             policy: report.policy.clone(),
             operator_policy: report.operator_policy.clone(),
             effective_policy_definition: self.effective_definition(report),
-            members: leader.clone().map(|node| vec![node]),
-            online: leader.clone().map(|node| if is_up { vec![node] } else { Vec::new() }),
+            members,
+            online,
             leader,
             messages: None,
             messages_details: None,

@@ -103,6 +103,10 @@ impl<'a, const N: usize> Figures<'a, N> {
             value += self.now[index];
             rate += self.rates[index];
         }
+        if matches!(kind, Kind::Messages) {
+            // The counters of a queue start again when its leader changes or its owner node restarts.
+            rate = f64::max(rate, 0.0);
+        }
         let Some(range) = self.sampling.ranges[kind as usize] else {
             return (value, LazyDetails { rate, samples: None });
         };

@@ -42,7 +42,7 @@ pub(crate) async fn metrics(State(state): State<AppState>) -> Scrape {
         Err(error) => return Scrape(Err(error)),
     }
     let mut queues = source.queues();
-    queues.retain(|queue| queue.node.is_none());
+    queues.retain(|queue| queue.runs_here);
     Scrape(render(&source.own_overview(), families, queues, state.options.queue_metrics))
 }
 
@@ -272,6 +272,8 @@ mod tests {
     fn queue(name: &str, ready: u64) -> QueueReport {
         QueueReport {
             node: None,
+            group: None,
+            runs_here: true,
             vhost: "/".into(),
             name: name.into(),
             settings: Arc::default(),

@@ -4,8 +4,10 @@
 //! there. The CLI parses this JSON back into those types.
 
 use fairlead_cluster::{self as source, NodeStatus, Status};
+use fairlead_engine::cluster::{GroupReport, ReplicaReport};
 use schemars::JsonSchema;
 use serde::Serialize;
+use std::sync::Arc;
 
 /// The cluster as one node sees it. Ids have 16 hexadecimal digits, and indexes refer to the Raft log.
 #[derive(Serialize, JsonSchema)]
@@ -46,7 +48,65 @@ pub(crate) struct Cluster {
     refused_connections: u64,
     commit_times: CommitTimes,
     nodes: Vec<ClusterNode>,
+    /// The Raft groups of replicated queues.
+    groups: Vec<Group>,
+    /// The number of durable queues that are not replicated. Exclusive queues are not counted.
+    local_durable_queues: usize,
     map: Option<MetadataHash>,
+}
+
+/// A Raft group of replicated queues, as seen by the node that serves the request.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Group {
+    id: u8,
+    /// Null if there is no leader, or if this node cannot reach it.
+    leader: Option<Arc<str>>,
+    /// The node that should lead.
+    preferred: Arc<str>,
+    /// The number of queues.
+    queues: usize,
+    /// The Raft term. Null if this node has no replica.
+    term: Option<u64>,
+    /// The index of the last entry that this node has applied. Null if this node has no replica.
+    applied: Option<u64>,
+    replicas: Vec<Replica>,
+}
+
+/// One copy of a group.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Replica {
+    node: Arc<str>,
+    /// Whether this node can reach the replica.
+    online: bool,
+    /// False until a new replica has caught up.
+    voter: bool,
+    /// Whether the replica cannot read some of its messages.
+    damaged: bool,
+    /// Whether the replica is online, undamaged and caught up.
+    current: bool,
+    /// The bytes of the leader's retained log that the replica lacks. Null without a leader.
+    behind_bytes: Option<u64>,
+    /// Whether the replica lacks more than the leader's log retains.
+    needs_snapshot: bool,
+}
+
+impl Group {
+    fn new(report: GroupReport) -> Group {
+        let GroupReport { id, leader, leads: _, preferred, queues, replicas, position } = report;
+        let (term, applied) = position.unzip();
+        let replicas = replicas.into_iter().map(Replica::new).collect();
+        Group { id, leader, preferred, queues, term, applied, replicas }
+    }
+}
+
+impl Replica {
+    fn new(report: ReplicaReport) -> Replica {
+        let current = report.is_current();
+        let ReplicaReport { node, online, voter, damaged, lag } = report;
+        let (behind_bytes, needs_snapshot) =
+            (lag.map(|lag| lag.bytes), lag.is_some_and(|lag| lag.needs_snapshot));
+        Replica { node, online, voter, damaged, current, behind_bytes, needs_snapshot }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
@@ -108,7 +168,12 @@ pub(crate) enum NodeState {
 
 impl Cluster {
     /// `map` is a log index and the hash of the metadata at that index.
-    pub(crate) fn new(status: Status, map: Option<(u64, u64)>) -> Cluster {
+    pub(crate) fn new(
+        status: Status,
+        map: Option<(u64, u64)>,
+        groups: Vec<GroupReport>,
+        local_durable_queues: usize,
+    ) -> Cluster {
         let Status {
             name,
             id,
@@ -165,6 +230,8 @@ impl Cluster {
             refused_connections,
             commit_times: CommitTimes { count, seconds, buckets: buckets.into() },
             nodes: nodes.into_iter().map(ClusterNode::new).collect(),
+            groups: groups.into_iter().map(Group::new).collect(),
+            local_durable_queues,
             map: map.map(|(index, hash)| MetadataHash { index, hash: format!("{hash:016x}") }),
         }
     }

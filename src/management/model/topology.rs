@@ -70,10 +70,11 @@ impl From<QueueKind> for QueueType {
 pub(crate) struct Queue {
     pub(crate) name: Arc<str>,
     pub(crate) vhost: Arc<str>,
+    /// The owner node, or the leader of a replicated queue. Without a leader, it is the node that should lead.
     pub(crate) node: Arc<str>,
     #[serde(rename = "type")]
     pub(crate) kind: QueueType,
-    /// `running`, or `down` while the node of the queue is unavailable.
+    /// `running`, or `down` while the owner node is unavailable or the queue's group has no leader.
     pub(crate) state: &'static str,
     pub(crate) durable: bool,
     pub(crate) auto_delete: bool,
@@ -85,13 +86,17 @@ pub(crate) struct Queue {
     pub(crate) policy: Option<Arc<str>>,
     pub(crate) operator_policy: Option<Arc<str>>,
     pub(crate) effective_policy_definition: PolicyDefinition,
-    /// Only for quorum queues.
+    /// The number of the group. Only for replicated queues.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) leader: Option<Arc<str>>,
-    /// Only for quorum queues.
+    pub(crate) group: Option<u8>,
+    /// Only for replicated queues and quorum queues. Null while there is no leader.
+    #[schemars(extend("nullable" = true))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) leader: Option<Option<Arc<str>>>,
+    /// The nodes that have a replica. Only for replicated queues and quorum queues.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) members: Option<Vec<Arc<str>>>,
-    /// Only for quorum queues.
+    /// The members that are reachable. Only for replicated queues and quorum queues.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) online: Option<Vec<Arc<str>>>,
     #[serde(skip_serializing_if = "Option::is_none")]

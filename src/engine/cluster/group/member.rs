@@ -5,6 +5,7 @@ use super::OnStop;
 use super::host::Host;
 use super::message::{GroupMessage, Route, ToSource, send};
 use super::plan::GroupPlan;
+use super::progress::{self, Progress};
 use super::replica::Replica;
 use super::source::Source;
 use crate::cluster::clustering::Node;
@@ -36,6 +37,8 @@ pub(super) struct Member {
     source: Mutex<Source>,
     /// Rank: leaf.
     declared: Mutex<Declared>,
+    /// Rank: leaf.
+    progress: Mutex<Progress>,
     signal: Arc<Signal>,
     /// Wakes the task through `signal`.
     waker: Waker,
@@ -92,6 +95,7 @@ impl Member {
             source: Mutex::new(Source::new(Arc::clone(&peer), node.services.clock().now())),
             peer,
             declared: Mutex::default(),
+            progress: Mutex::default(),
             waker: Arc::clone(&signal).into(),
             signal,
             is_tick_due: AtomicBool::new(true),
@@ -122,6 +126,10 @@ impl Member {
 
     pub(super) fn queue_count(&self) -> usize {
         self.declared().queues.len()
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        self.progress.lock().clone()
     }
 
     pub(super) fn set_declared(&self, queue: QueueId, head: Option<QueueHead>) {
@@ -199,6 +207,10 @@ impl Member {
                     Ok(())
                 })
                 .unwrap_or(Ok(())),
+            GroupMessage::Lags(lags) => {
+                self.progress.lock().set_lags(lags, node.services.clock().now());
+                Ok(())
+            }
         }
     }
 
@@ -269,6 +281,7 @@ impl Member {
             plan.iter().for_each(|plan| replica.tick(scope, plan));
             replica.advance(scope);
         }
+        plan.iter().for_each(|plan| progress::publish(scope, &self.progress, slot.as_ref(), plan));
         if is_leaving
             && !slot.as_ref().is_some_and(Replica::has_work_to_hand_over)
             && !self.has_handed_over.swap(true, Ordering::AcqRel)

@@ -3,6 +3,7 @@
 //! The records of a group link travel inside these messages, over the link between the two nodes or within
 //! the process.
 
+use super::progress::Lags;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::link::wire::Record;
 use crate::runtime::events::Actor;
@@ -18,6 +19,8 @@ use std::sync::Arc;
 pub(crate) enum GroupMessage {
     ToSource(Conversation, ToSource),
     ToLeader(Conversation, ToLeader),
+    /// The sender leads, and has measured how far its replicas are behind.
+    Lags(Lags),
 }
 
 #[derive(Debug, Serialize, Deserialize)]

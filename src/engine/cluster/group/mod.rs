@@ -9,7 +9,7 @@
 //! - `source`, `ledger`, `message`: the link to a group, which outlives its leaders
 //! - `replica`, `host`, `steering`: this node's copy of a group, its interface to Raft, and its upkeep
 //! - `leader`: the work of a leader
-//! - `report`: the state of the groups for operators
+//! - `progress`, `report`: the state of the groups for operators
 //!
 //! Locks are taken in this order: a node link, a replica, a source, and then those of the other components.
 
@@ -20,6 +20,7 @@ mod member;
 mod message;
 mod placement;
 mod plan;
+mod progress;
 mod replica;
 mod report;
 mod source;
@@ -28,6 +29,7 @@ mod steering;
 pub(crate) use message::GroupMessage;
 pub use placement::Replicate;
 pub(crate) use plan::{Layout, LayoutChange};
+pub use progress::Lag;
 pub use report::{GroupReport, ReplicaHashes, ReplicaReport};
 
 use super::clustering::Node;
@@ -68,6 +70,7 @@ pub(super) struct Groups {
     declared_queues: AtomicU64,
     /// The memory of the applied entries that all replicas keep for others.
     retained_bytes: AtomicUsize,
+    commit_times: progress::CommitTimes,
     is_leaving: AtomicBool,
     /// When the next tick is due, and the next copy of statistics. Rank: leaf.
     due: Mutex<(Time, Time)>,

@@ -3,8 +3,10 @@
 use super::member::Member;
 use super::message::Route;
 use super::plan::GroupPlan;
+use super::progress::Lag;
 use crate::cluster::{Cluster, Nodes};
 use crate::model::Place;
+use crate::store::Distribution;
 use fairlead_cluster_api::NodeId;
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_kernel::QueueId;
@@ -20,6 +22,8 @@ pub struct GroupReport {
     pub id: u8,
     /// The node that serves this node's clients. `None` if there is no leader, or this node cannot reach it.
     pub leader: Option<Arc<str>>,
+    /// Whether this node's replica leads.
+    pub leads: bool,
     /// The node that should lead.
     pub preferred: Arc<str>,
     /// The number of queues.
@@ -41,10 +45,26 @@ pub struct ReplicaReport {
     pub voter: bool,
     /// Whether the replica cannot read some of its messages.
     pub damaged: bool,
-    /// The bytes of the leader's retained log that the replica lacks. Only the leader knows them.
-    pub behind_bytes: Option<u64>,
-    /// Whether the replica lacks more than the leader's log retains. Only the leader knows that.
-    pub needs_snapshot: bool,
+    /// How far the replica was behind at most a few seconds ago. `None` unless a leader has reported that.
+    pub lag: Option<Lag>,
+}
+
+impl GroupReport {
+    /// Whether the group has a voter on this node, and the other voters that are current are not a majority.
+    #[must_use]
+    pub fn needs(&self, node: &str) -> bool {
+        let voters = || self.replicas.iter().filter(|replica| replica.voter);
+        let others = voters().filter(|replica| *replica.node != *node && replica.is_current());
+        voters().any(|replica| *replica.node == *node) && 2 * others.count() <= voters().count()
+    }
+}
+
+impl ReplicaReport {
+    /// Whether the replica is running, intact and caught up.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.online && !self.damaged && self.lag.is_some_and(|lag| lag.is_caught_up)
+    }
 }
 
 fn name_of(nodes: &Nodes, node: NodeId) -> Arc<str> {
@@ -66,6 +86,7 @@ fn leader_of(nodes: &Nodes, member: &Member) -> Option<Arc<str>> {
 }
 
 fn report(nodes: &Nodes, member: &Member, plan: &GroupPlan) -> GroupReport {
+    let progress = member.progress();
     let mut replicas: Vec<_> = plan
         .nodes
         .iter()
@@ -74,29 +95,18 @@ fn report(nodes: &Nodes, member: &Member, plan: &GroupPlan) -> GroupReport {
             online: Some(*node) == nodes.own || nodes.peers.contains_key(&Place::Node(*node)),
             voter: plan.voters.contains(replica),
             damaged: plan.damaged.contains(replica),
-            behind_bytes: None,
-            needs_snapshot: false,
+            lag: progress.lags.get(replica).copied(),
         })
         .collect();
-    let position = member.with_replica(None, |own| {
-        let purged = own.log.stored(&own.state.applied).purged.map(|purged| purged.index);
-        for (report, replica) in
-            replicas.iter_mut().zip(plan.nodes.keys()).filter(|_| own.leadership().is_some())
-        {
-            let matched = own.steering.raft().and_then(|raft| raft.matched().get(replica).copied());
-            report.behind_bytes = Some(own.log.bytes_from(matched.map_or(0, |index| index + 1)));
-            report.needs_snapshot = matched < purged;
-        }
-        (own.steering.view().term, own.state.applied.last.map_or(0, |last| last.index))
-    });
     replicas.sort_by(|left, right| left.node.cmp(&right.node));
     GroupReport {
         id: member.id().0,
         leader: leader_of(nodes, member),
+        leads: progress.leads,
         preferred: name_of(nodes, plan.preferred),
         queues: member.queue_count(),
         replicas,
-        position,
+        position: progress.position,
     }
 }
 
@@ -109,6 +119,10 @@ impl Cluster {
             .iter()
             .filter_map(|(id, plan)| Some(report(&nodes, known.groups.get(id)?, plan)))
             .collect()
+    }
+
+    pub(in crate::cluster) fn group_commit_seconds(&self) -> Distribution {
+        self.groups.commit_times.in_seconds()
     }
 
     /// The name of the node that leads a group.

@@ -282,7 +282,7 @@ impl Steering {
         }
     }
 
-    fn is_caught_up(&self, replica: ReplicaId, state: &GroupState) -> bool {
+    pub(super) fn is_caught_up(&self, replica: ReplicaId, state: &GroupState) -> bool {
         self.matched(replica)
             .is_some_and(|index| index + NEARLY >= state.applied.last.map_or(0, |last| last.index))
     }

@@ -27,7 +27,7 @@ use fairlead_cluster_api::replication::ReplicaId;
 use fairlead_cluster_api::{RunId, Unreadable};
 use fairlead_kernel::{QueueId, Time};
 use queues::LedQueues;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -53,6 +53,8 @@ pub(super) struct Leadership {
     entry: Arc<OpenEntry>,
     /// The number of the last proposed entry.
     proposed: u64,
+    /// When each entry was proposed that is not applied yet.
+    proposed_at: VecDeque<Time>,
     queues: LedQueues,
     attachments: BTreeMap<RunId, Attachment>,
     conversations: u64,
@@ -85,6 +87,7 @@ impl Leadership {
             queues: LedQueues::new(Arc::clone(&entry)),
             entry,
             proposed: 0,
+            proposed_at: VecDeque::new(),
             attachments: BTreeMap::new(),
             conversations: 0,
             gone: BTreeSet::new(),
@@ -205,6 +208,10 @@ impl Leadership {
     /// Moves through the phases as far as possible, and sends the output whose commands are applied.
     pub(super) fn advance(&mut self, scope: Scope<'_>, stored: Stored<'_>) {
         let applied = stored.state.number;
+        let committed = self.proposed_at.len().saturating_sub((self.proposed - applied) as usize);
+        for time in self.proposed_at.drain(..committed) {
+            scope.node.cluster.groups.commit_times.add(scope.now.since(time));
+        }
         match self.phase {
             Phase::AwaitingMetadata | Phase::Closed(_) => return,
             Phase::Collecting(until) if until <= scope.now || self.has_all_claims(stored.state) => {
@@ -298,7 +305,10 @@ impl Leadership {
             metadata_version: scope.node.cluster.groups.metadata_version.load(Ordering::SeqCst),
             retain_from,
         };
-        self.entry.take(header, in_flight < IN_FLIGHT_SMALL).inspect(|_| self.proposed += 1)
+        self.entry.take(header, in_flight < IN_FLIGHT_SMALL).inspect(|_| {
+            self.proposed += 1;
+            self.proposed_at.push_back(scope.now);
+        })
     }
 
     /// Ends the epoch. The replica's queues keep only what is applied.
