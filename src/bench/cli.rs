@@ -52,7 +52,7 @@ pub struct Compare {
     #[command(flatten)]
     pub broker: Broker,
     /// A running broker to compare with; may be repeated
-    #[arg(long, required_unless_present_any = ["peer_binary", "peer_nodes"], value_name = "URL")]
+    #[arg(long, required_unless_present_any = ["peer_binary", "peer_nodes", "rabbitmq"], value_name = "URL")]
     pub peer: Vec<Address>,
     /// Another Fairlead binary to start and compare with, such as an older version; may be repeated. The
     /// results call the first one `peer 1`. --binary-arg does not apply to it
@@ -61,6 +61,9 @@ pub struct Compare {
     /// Two running nodes of one cluster to compare with: consumers use the first, publishers the second
     #[arg(long, num_args = 2, value_name = "URL")]
     pub peer_nodes: Vec<Address>,
+    /// With --nodes 3: a conda environment with rabbitmq-server, of which three nodes are started to compare with
+    #[arg(long, value_name = "DIRECTORY")]
+    pub rabbitmq: Option<PathBuf>,
     /// Measure the relay too
     #[arg(long)]
     pub limit: bool,
@@ -84,9 +87,9 @@ pub struct Broker {
     #[arg(long, value_enum, default_value = "plain", requires = "binary", conflicts_with = "url")]
     pub transport: Vec<Transport>,
     /// Number of nodes of --binary to start. With 2, publishers use one node and consumers the other, both on
-    /// the broker's core, and only transient flows and latency are run. If given twice, both are measured in
-    /// turn and compared
-    #[arg(long, default_value = "1", value_parser = clap::value_parser!(u8).range(1..=2))]
+    /// the broker's core, and only transient flows and latency are run. With 3, only persistent-* is run, on
+    /// quorum queues that must have three members. If given twice, both are measured in turn and compared
+    #[arg(long, default_value = "1", value_parser = clap::value_parser!(u8).range(1..=3))]
     #[arg(requires = "binary", conflicts_with = "url")]
     pub nodes: Vec<u8>,
     /// An argument for --binary, such as --binary-arg=--config=FILE; may be repeated

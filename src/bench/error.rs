@@ -84,10 +84,23 @@ pub enum Error {
         /// How.
         fault: String,
     },
+    /// A queue of a three-node cluster does not have three replicas.
+    #[error(
+        "{target}: not measured, because queue {queue} is not replicated: the HTTP API reports {found}, \
+         expected three members"
+    )]
+    NotReplicated {
+        /// The broker.
+        target: String,
+        /// The queue's name.
+        queue: String,
+        /// What the API reports instead.
+        found: String,
+    },
     /// A wrong word on the command line.
     #[error("{0}")]
     Usage(String),
-    /// Ctrl-C.
+    /// SIGINT or SIGTERM.
     #[error("interrupted")]
     Interrupted,
 }

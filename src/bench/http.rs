@@ -1,6 +1,7 @@
-//! A minimal HTTP client for a broker's `/metrics` and `/health/ready`.
+//! A minimal HTTP client for a broker's `/metrics`, `/health/ready` and `/api`.
 
 use crate::error::Error;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -23,10 +24,20 @@ pub struct Answer {
 
 /// Asks for `path` on that port of this machine.
 pub async fn get(port: u16, path: &str) -> Result<Answer, Error> {
+    request(port, path, "").await
+}
+
+/// Like [`get`], as the default user of a broker that was started for the measurement.
+pub async fn get_as_guest(port: u16, path: &str) -> Result<Answer, Error> {
+    request(port, path, &format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode("guest:guest"))).await
+}
+
+async fn request(port: u16, path: &str, headers: &str) -> Result<Answer, Error> {
     let failed = |source| Error::System { action: format!("get {path} from port {port}"), source };
     let asked = async {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
-        let request = format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\r\n");
+        let request =
+            format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n{headers}Connection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
         let mut answer = Vec::new();
         stream.take(ANSWER_MAX).read_to_end(&mut answer).await?;

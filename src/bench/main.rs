@@ -51,6 +51,9 @@ fn main() -> ExitCode {
             Ok(ExitCode::SUCCESS)
         }
         Command::Run(run) => measure(sources(&run.broker, Vec::new(), run.limit), &run.common),
+        Command::Compare(compare) if compare.rabbitmq.is_some() && !compare.broker.nodes.contains(&3) => Err(
+            Error::Usage("--rabbitmq starts three nodes; expected --binary with --nodes 3 too".to_owned()),
+        ),
         Command::Compare(compare) => {
             measure(sources(&compare.broker, peers(&compare), compare.limit), &compare.common)
         }
@@ -82,7 +85,12 @@ fn sources(broker: &Broker, peers: Vec<Source>, limit: bool) -> Vec<Source> {
         };
         for &nodes in &broker.nodes {
             let second = || (nodes == 2).then_some(SecondNode::Started);
-            let source = |&protocol| Source { place: place.clone(), protocol, second: second() };
+            let source = |&protocol| Source {
+                place: place.clone(),
+                protocol,
+                second: second(),
+                replicated: nodes == 3,
+            };
             sources.extend(broker.protocol.iter().map(source));
         }
     }
@@ -105,11 +113,18 @@ fn peers(compare: &Compare) -> Vec<Source> {
         second: Some(SecondNode::Url(Box::new(second))),
         ..usual(Place::Url(first))
     });
-    binaries.chain(compare.peer.iter().cloned().map(Place::Url)).map(usual).chain(clusters).collect()
+    let rabbitmq =
+        compare.rabbitmq.clone().map(|path| Source { replicated: true, ..usual(Place::RabbitMq(path)) });
+    binaries
+        .chain(compare.peer.iter().cloned().map(Place::Url))
+        .map(usual)
+        .chain(clusters)
+        .chain(rabbitmq)
+        .collect()
 }
 
 fn usual(place: Place) -> Source {
-    Source { place, protocol: Protocol::default(), second: None }
+    Source { place, protocol: Protocol::default(), second: None, replicated: false }
 }
 
 fn measure(sources: Vec<Source>, common: &Common) -> Result<ExitCode, Error> {

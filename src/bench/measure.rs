@@ -266,7 +266,7 @@ pub fn median(samples: &[Sample]) -> Sample {
 #[derive(Debug)]
 pub struct Stopwatch {
     broker: Option<Process>,
-    second: Option<Process>,
+    others: Vec<Process>,
     began: Instant,
     broker_before: Duration,
     generator_before: Duration,
@@ -281,17 +281,17 @@ impl Stopwatch {
         }
         Ok(Self {
             broker,
-            second: None,
+            others: Vec::new(),
             broker_before: broker.map_or(Ok(Duration::ZERO), Process::cpu_time)?,
             generator_before: Process::this().cpu_time()?,
             began: Instant::now(),
         })
     }
 
-    /// Counts the CPU time of a second node too. Memory stays that of the first.
-    pub fn with_second(self, second: Option<Process>) -> Result<Self, Error> {
-        let before = second.map_or(Ok(Duration::ZERO), Process::cpu_time)?;
-        Ok(Self { second, broker_before: self.broker_before + before, ..self })
+    /// Counts the CPU time of the other nodes too. Memory stays that of the first.
+    pub fn with_others(self, others: Vec<Process>) -> Result<Self, Error> {
+        let before = total_cpu_time(&others)?;
+        Ok(Self { others, broker_before: self.broker_before + before, ..self })
     }
 
     /// The time since.
@@ -311,7 +311,7 @@ impl Stopwatch {
         let generator = (Process::this().cpu_time()? - self.generator_before).as_secs_f64();
         sample.put(Metric::GeneratorCpuShare, generator / seconds);
         if let Some(broker) = self.broker {
-            let now = broker.cpu_time()? + self.second.map_or(Ok(Duration::ZERO), Process::cpu_time)?;
+            let now = broker.cpu_time()? + total_cpu_time(&self.others)?;
             let used = now.saturating_sub(self.broker_before).as_secs_f64();
             sample.put(Metric::BrokerCpuShare, used / seconds);
             if count > 0 {
@@ -320,6 +320,10 @@ impl Stopwatch {
         }
         sample.put_memory(self.broker)
     }
+}
+
+fn total_cpu_time(processes: &[Process]) -> Result<Duration, Error> {
+    processes.iter().map(|process| process.cpu_time()).sum()
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Runs scenarios against targets, alternately, and collects the results.
 
 use crate::error::Error;
+use crate::machine::signals::{self, interruptible};
 use crate::measure::{Sample, median};
 use crate::progress::Progress;
 use crate::report::value;
@@ -45,12 +46,21 @@ pub struct Runner<'a> {
 impl Runner<'_> {
     /// Runs all scenarios, in each all rounds, in each round all targets.
     pub async fn run(&self) -> Result<Vec<Row>, Error> {
+        if self.steps() == 0 {
+            return Err(Error::Usage(
+                "no selected scenario can run on these targets; expected flows or latency for two nodes, and \
+                 persistent-* for three"
+                    .to_owned(),
+            ));
+        }
+        signals::listen()?;
         let progress = Progress::new(self.steps());
-        // What runs already is looked at before anything is measured; what is started, when it is first needed.
+        // Other brokers are opened first, so that a wrong URL or path fails before anything is measured. Fairlead
+        // is started when it is first needed.
         let mut opened: Vec<Option<Target>> = Vec::new();
         for source in self.sources {
-            let running = matches!(source.place, Place::Url(_));
-            opened.push(if running { Some(source.open(self.core, None).await?) } else { None });
+            let early = matches!(source.place, Place::Url(_) | Place::RabbitMq(_));
+            opened.push(if early { Some(interruptible(source.open(self.core, None)).await?) } else { None });
         }
         let mut rows = Vec::new();
         for scenario in self.scenarios {
@@ -118,11 +128,11 @@ impl Runner<'_> {
         let target = if startable && scenario.wants_fresh() {
             let core = self.core.filter(|_| scenario.pinned());
             let configuration = scenario.configuration(self.settings);
-            fresh = self.sources[source].open(core, configuration.as_deref()).await?;
+            fresh = interruptible(self.sources[source].open(core, configuration.as_deref())).await?;
             &mut fresh
         } else {
             if opened[source].is_none() {
-                opened[source] = Some(self.sources[source].open(self.core, None).await?);
+                opened[source] = Some(interruptible(self.sources[source].open(self.core, None)).await?);
             }
             opened[source].as_mut().ok_or_else(|| Error::Usage("no target".to_owned()))?
         };

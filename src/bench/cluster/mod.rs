@@ -1,11 +1,25 @@
-//! Two nodes as one target: publishers use one, consumers the other.
+//! Several nodes as one target. Of two nodes, publishers use one and consumers the other. Of three nodes, all
+//! clients use the first, and the queues are replicated.
+//!
+//! - `rabbitmq`: starts three nodes of RabbitMQ.
+//! - `replicas`: checks that a queue has three members.
+
+mod rabbitmq;
+mod replicas;
+
+pub use rabbitmq::RabbitMq;
+pub use replicas::check_members;
 
 use crate::error::Error;
 use crate::http;
 use crate::target::Target;
 use fairlead_client::Address;
+use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::{Duration, Instant};
+
+/// The number of nodes in a cluster with replicated queues.
+pub const REPLICAS: usize = 3;
 
 /// How long started nodes may take to form their cluster.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -19,18 +33,24 @@ pub enum SecondNode {
     Url(Box<Address>),
 }
 
-/// The configurations of two nodes on free ports of this machine.
-pub fn configurations() -> Result<[String; 2], Error> {
-    let free = || {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        listener.local_addr().map(|address| (address, listener))
+/// The configurations of two or three nodes on free ports of this machine. Three nodes replicate their queues.
+pub fn configurations(count: usize) -> Result<Vec<String>, Error> {
+    let nodes: Vec<(char, u16)> = ('a'..='z').zip(free_ports(count)?).collect();
+    let peers: Vec<String> = nodes.iter().map(|(name, port)| format!("{name}: '127.0.0.1:{port}'")).collect();
+    let peers = peers.join(", ");
+    let replicate = if count == REPLICAS { ", replicate: durable" } else { "" };
+    let configuration = |(name, port): &(char, u16)| {
+        format!("cluster: {{name: {name}, listen: '127.0.0.1:{port}', peers: {{{peers}}}{replicate}}}\n")
     };
-    let free = || free().map_err(Error::system("find a free port"));
-    // Both ports are held at once, so they differ.
-    let ((a, _first), (b, _second)) = (free()?, free()?);
-    Ok([("a", a), ("b", b)].map(|(name, own)| {
-        format!("cluster: {{name: {name}, listen: '{own}', peers: {{a: '{a}', b: '{b}'}}}}\n")
-    }))
+    Ok(nodes.iter().map(configuration).collect())
+}
+
+fn free_ports(count: usize) -> Result<Vec<u16>, Error> {
+    // All ports are held at once, so they differ.
+    let listeners: io::Result<Vec<_>> =
+        (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect();
+    let ports = listeners.and_then(|all| all.iter().map(|it| Ok(it.local_addr()?.port())).collect());
+    ports.map_err(Error::system("find a free port"))
 }
 
 /// Waits until a started node has joined its cluster.

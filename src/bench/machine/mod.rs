@@ -7,6 +7,7 @@ pub mod disk;
 pub mod listener;
 pub mod pin;
 pub mod process;
+pub mod signals;
 
 use crate::error::Error;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -37,6 +37,14 @@ pub fn started_on<T>(core: usize, start: impl FnOnce() -> T) -> Result<T, Error>
     Ok(started)
 }
 
+/// Like [`started_on`], if a core is given.
+pub fn on_core<T>(core: Option<usize>, start: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    match core {
+        Some(core) => started_on(core, start)?,
+        None => start(),
+    }
+}
+
 /// The numbers of the cores that this thread may use.
 pub fn affinity() -> Result<Vec<usize>, Error> {
     let set = of_thread(None)?;

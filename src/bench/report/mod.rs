@@ -22,12 +22,12 @@ pub struct Ratio {
     pub better: f64,
 }
 
-/// The first target beside each other one, by each scenario's main figure and by CPU time a message.
+/// The first target beside each other one, by the measurements that each scenario compares.
 pub fn ratios(rows: &[Row]) -> Vec<Ratio> {
     let mut ratios = Vec::new();
     for first in rows.iter().filter(|row| row.source == 0) {
         for other in rows.iter().filter(|row| row.source > 0 && row.scenario.name == first.scenario.name) {
-            let metrics = [first.scenario.main, Metric::BrokerCpuPerMillion];
+            let metrics = first.scenario.compared();
             ratios.extend(metrics.into_iter().filter_map(|metric| ratio(first, other, metric)));
         }
     }

@@ -189,7 +189,7 @@ async fn measure(
     tokio::time::sleep(settings.warm_up).await;
     report("measuring");
     let before = received(lanes);
-    let stopwatch = Stopwatch::start(target.process)?.with_second(target.second_process())?;
+    let stopwatch = Stopwatch::start(target.process)?.with_others(target.other_processes())?;
     tokio::time::sleep(settings.duration).await;
     let counts: Vec<u64> =
         received(lanes).iter().zip(&before).map(|(after, before)| after - before).collect();

@@ -17,11 +17,12 @@ mod watch;
 mod work_queue;
 
 use crate::error::Error;
+use crate::machine::signals::interruptible;
 use crate::measure::{Metric, Sample};
 use crate::settings::Settings;
 use crate::target::{Place, Source, Target};
 use crate::wire::Protocol;
-use watch::{interruptible, within};
+use watch::within;
 
 /// Something that can be measured.
 #[derive(Debug)]
@@ -155,6 +156,13 @@ impl Scenario {
         Ok(ALL.iter().filter(|scenario| wanted.iter().any(|word| matches(word, scenario))).collect())
     }
 
+    /// The measurements by which targets are compared. With one unconfirmed message, the latency is among them.
+    pub fn compared(&self) -> Vec<Metric> {
+        let is_serial = matches!(self.work, Work::Persistent(persistent::Shape { window: 1, .. }));
+        let latency = is_serial.then_some(Metric::LatencyP50);
+        [self.main].into_iter().chain(latency).chain([Metric::BrokerCpuPerMillion]).collect()
+    }
+
     /// Whether it is run where none is named.
     fn usual(&self) -> bool {
         match self.work {
@@ -171,7 +179,10 @@ impl Scenario {
 
     /// Whether it can be run against such a target.
     pub fn suits(&self, source: &Source) -> bool {
-        let Source { place, protocol, second } = source;
+        let Source { place, protocol, second, replicated } = source;
+        if *replicated {
+            return matches!(self.work, Work::Persistent(_));
+        }
         if second.is_some() {
             return matches!(self.work, Work::Flow(_) | Work::Latency);
         }

@@ -1,7 +1,7 @@
 //! The queues and exchanges that a round declares, and their removal.
 
-use super::watch::interruptible;
 use crate::error::Error;
+use crate::machine::signals::interruptible;
 use crate::target::Target;
 use fairlead_amqp_0_9_1::codec::TableWriter;
 use fairlead_client::{Connection, Exchange, Queue};

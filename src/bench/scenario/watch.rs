@@ -1,4 +1,4 @@
-//! Runs work with a timeout, so that it can be interrupted and sampled while it runs.
+//! Runs work with a timeout, and samples it while it runs.
 
 use crate::error::Error;
 use crate::target::Target;
@@ -9,14 +9,6 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 /// How often work is looked at.
 const EVERY: Duration = Duration::from_millis(100);
-
-/// Awaits `work`, and ends it on Ctrl-C.
-pub async fn interruptible<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    tokio::select! {
-        result = work => result,
-        _ = tokio::signal::ctrl_c() => Err(Error::Interrupted),
-    }
-}
 
 /// Awaits `work` for so long at most. `target` is the broker's name, for the error.
 pub async fn within<T>(

@@ -99,6 +99,15 @@ fn messages_go_from_one_node_to_another() {
 }
 
 #[test]
+fn three_nodes_are_not_measured_without_replication() {
+    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("replicate-none.yaml");
+    std::fs::write(&path, "cluster: {replicate: none}\n").unwrap();
+    let argument = format!("--binary-arg=--config={}", path.display());
+    let (succeeded, result) = run("persistent-1", &["--nodes", "3", &argument]).unwrap();
+    assert!(!succeeded && result.to_string().contains("is not replicated"), "{result}");
+}
+
+#[test]
 fn a_backlog_outlives_a_kill_and_is_drained() {
     let figures = [
         "start_milliseconds",

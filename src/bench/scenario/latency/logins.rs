@@ -6,9 +6,10 @@
 
 use crate::amqp_0_10::{Scram, Session};
 use crate::error::Error;
+use crate::machine::signals::interruptible;
 use crate::measure::{Metric, Sample};
 use crate::scenario::Report;
-use crate::scenario::watch::{interruptible, within};
+use crate::scenario::watch::within;
 use crate::settings::Settings;
 use crate::target::Target;
 use std::rc::Rc;

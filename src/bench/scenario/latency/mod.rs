@@ -87,7 +87,7 @@ pub async fn run(target: &Target, settings: &Settings, report: Report<'_>) -> Re
         let schedule = Schedule::new(settings, Instant::now());
         let pulse = Pulse::default();
         let mut receiver = Receiver::new(schedule, &pulse)?;
-        let stopwatch = Stopwatch::start(target.process)?.with_second(target.second_process())?;
+        let stopwatch = Stopwatch::start(target.process)?.with_others(target.other_processes())?;
         let (sent, received) = tokio::join!(
             send(&mut publisher, &queue, schedule, &pulse),
             tokio::time::timeout(

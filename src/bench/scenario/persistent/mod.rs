@@ -40,7 +40,7 @@ pub struct Shape {
     pub publishers: usize,
     /// Messages that each has unconfirmed at most.
     pub window: usize,
-    /// Of brokers other than Fairlead the queues are quorum queues. Fairlead's are durable classic ones in any case.
+    /// Whether single brokers other than Fairlead get quorum queues. Three nodes always get them.
     pub quorum: bool,
 }
 
@@ -57,9 +57,10 @@ pub async fn run(
     let (mut sample, work) = with_objects(target, async |objects| {
         report("setting up");
         let mut control = target.connect(0).await?;
-        let quorum = shape.quorum && !target.is_fairlead();
+        let quorum = target.is_replicated() || shape.quorum && !target.is_fairlead();
         let queues = objects.durable_queues(&mut control, shape.publishers, quorum).await;
         let queues = queues.map_err(|source| target.failed(source))?;
+        target.check_replicas(&queues).await?;
         let mut publishers = Vec::new();
         let mut consumers = JoinSet::new();
         for queue in &queues {
@@ -79,7 +80,8 @@ pub async fn run(
         within(patience, &target.name, measure(publishers, target, settings)).await
     })
     .await?;
-    if let (Some(work), Some(folder)) = (work, target.folder()) {
+    // The limit of the disk is that of one writer, so it says nothing about three nodes that share the disk.
+    if let (Some(work), Some(folder), false) = (work, target.folder(), target.is_replicated()) {
         report("measuring the disk");
         disk_limit::run(work, folder, target.core(), settings.duration, &mut sample)?;
     }
@@ -131,7 +133,7 @@ async fn measure(
     }
     let before = confirmed(&publishers);
     let storage = Storage::look(target).await?;
-    let stopwatch = Stopwatch::start(target.process)?;
+    let stopwatch = Stopwatch::start(target.process)?.with_others(target.other_processes())?;
     let mut publishers = run_all(publishers, settings.duration, target).await?;
     let count = confirmed(&publishers) - before;
     let mut sample = Sample::default();

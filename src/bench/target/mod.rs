@@ -1,11 +1,17 @@
 //! The target of a measurement: a broker at a URL, a fresh Fairlead from its binary, or the relay.
+//!
+//! - `source`: finds or starts a target with all its nodes.
+
+mod source;
+
+pub use source::{Place, Source};
 
 use crate::amqp_0_10::Session;
-use crate::cluster::{self, SecondNode};
+use crate::cluster::{self, RabbitMq};
 use crate::error::Error;
 use crate::folder::Folder;
 use crate::machine::listener::process_of;
-use crate::machine::pin::{Pinned, started_on};
+use crate::machine::pin::{Pinned, on_core};
 use crate::machine::process::Process;
 use crate::program::Program;
 use crate::settings::Settings;
@@ -20,70 +26,6 @@ use std::time::Instant;
 
 /// Counts the sessions of this process.
 static SESSION: AtomicU32 = AtomicU32::new(0);
-
-/// Where a target comes from, and how it is spoken to: so which scenarios it can run.
-#[derive(Clone, Debug)]
-pub struct Source {
-    /// Where from.
-    pub place: Place,
-    /// How messages go through it.
-    pub protocol: Protocol,
-    /// The publishers' node, if it is a cluster.
-    pub second: Option<SecondNode>,
-}
-
-/// Where a target comes from.
-#[derive(Clone, Debug)]
-pub enum Place {
-    /// A running broker.
-    Url(Address),
-    /// A Fairlead, started for the measurement.
-    Binary(FairleadBinary),
-    /// The relay, started for the measurement: it only moves messages.
-    Relay,
-}
-
-impl Source {
-    /// Finds or starts the target, on that core if one is given, and asks its name, so that a wrong address is told
-    /// before anything is measured. `configuration` is for a Fairlead that is started.
-    pub async fn open(&self, core: Option<usize>, configuration: Option<&str>) -> Result<Target, Error> {
-        let open = |configuration: Option<&str>| match &self.place {
-            Place::Url(address) => Target::at(address.clone(), core),
-            Place::Binary(binary) => Target::fairlead(binary, core, configuration),
-            Place::Relay => Target::relay(core),
-        };
-        let (mut target, second) = match &self.second {
-            None => (open(configuration)?, None),
-            Some(SecondNode::Url(address)) => {
-                (open(configuration)?, Some(Target::at(Address::clone(address), core)?))
-            }
-            Some(SecondNode::Started) => {
-                let [first, second] = cluster::configurations()?;
-                let (first, second) = (open(Some(&first))?, open(Some(&second))?);
-                tokio::try_join!(cluster::joined(&first), cluster::joined(&second))?;
-                (first, Some(second))
-            }
-        };
-        target.identify().await?;
-        if let Place::Binary(FairleadBinary { peer: Some(number), .. }) = &self.place {
-            target.name.push_str(&format!(" peer {number}"));
-        }
-        target.protocol = self.protocol;
-        if target.protocol == Protocol::Amqp010 {
-            target.name.push_str(" by 0-10");
-        }
-        if target.address.tls.is_some() {
-            target.name.push_str(" with TLS");
-        }
-        if let Some(mut second) = second {
-            second.identify().await?;
-            second.protocol = self.protocol;
-            target.second = Some(Box::new(second));
-            target.name.push_str(", 2 nodes");
-        }
-        Ok(target)
-    }
-}
 
 /// How to start a Fairlead.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,10 +55,20 @@ pub struct Target {
     pub http: Option<u16>,
     /// The publishers' node, if this is one of a cluster.
     second: Option<Box<Target>>,
+    /// The other nodes, if this is the first of three.
+    replicas: Option<Replicas>,
     // In this order: the core is given back before the program ends, and that before its folder goes.
     _pinned: Option<Pinned>,
     program: Option<Program>,
     launch: Option<Launch>,
+}
+
+/// The nodes that hold the other replicas of a target's queues.
+#[derive(Debug)]
+enum Replicas {
+    Fairlead(Vec<Target>),
+    /// The whole cluster, including the target's own node.
+    RabbitMq(RabbitMq),
 }
 
 /// How a Fairlead was started, and so can be again.
@@ -167,6 +119,7 @@ impl Target {
             process,
             http: None,
             second: None,
+            replicas: None,
             _pinned: pinned,
             program: None,
             launch: None,
@@ -192,7 +145,7 @@ impl Target {
         let tls =
             (binary.transport == Transport::Tls).then(|| tls::prepare(launch.folder.path())).transpose()?;
         let program = launch.start()?;
-        let mut target = Self::started("fairlead", 0, &program);
+        let mut target = Self::started("fairlead", 0, Some(program.process()));
         target.address.tls = tls;
         target.launch = Some(launch);
         target.runs(program)?;
@@ -216,12 +169,13 @@ impl Target {
         let mut command = Command::new(myself);
         command.arg("relay");
         let program = on_core(core, || Program::start(command, "relay ready"))?;
-        let mut target = Self::started("relay", program.number_after("listening on port")?, &program);
+        let mut target =
+            Self::started("relay", program.number_after("listening on port")?, Some(program.process()));
         target.program = Some(program);
         Ok(target)
     }
 
-    fn started(name: &str, port: u16, program: &Program) -> Self {
+    fn started(name: &str, port: u16, process: Option<Process>) -> Self {
         let address = Address {
             host: Ipv4Addr::LOCALHOST.to_string(),
             port,
@@ -230,7 +184,6 @@ impl Target {
             vhost: "/".to_owned(),
             tls: None,
         };
-        let process = Some(program.process());
         Self {
             name: name.to_owned(),
             address,
@@ -238,6 +191,7 @@ impl Target {
             process,
             http: None,
             second: None,
+            replicas: None,
             _pinned: None,
             program: None,
             launch: None,
@@ -254,9 +208,35 @@ impl Target {
         if settings.queues_with_publishers { self.for_publishers() } else { self }
     }
 
-    /// The process of the second node, if there is one that may be looked at.
-    pub fn second_process(&self) -> Option<Process> {
-        self.second.as_ref()?.process
+    /// The processes of the other nodes, as far as they can be measured.
+    pub fn other_processes(&self) -> Vec<Process> {
+        match &self.replicas {
+            Some(Replicas::Fairlead(nodes)) => nodes.iter().filter_map(|node| node.process).collect(),
+            Some(Replicas::RabbitMq(cluster)) => cluster.processes().skip(1).collect(),
+            None => self.second.iter().filter_map(|node| node.process).collect(),
+        }
+    }
+
+    /// Whether it is a cluster of three nodes, whose queues must be replicated.
+    pub fn is_replicated(&self) -> bool {
+        self.replicas.is_some()
+    }
+
+    /// In a cluster of three nodes, checks that each queue has three members.
+    pub async fn check_replicas(&self, queues: &[String]) -> Result<(), Error> {
+        let port = match &self.replicas {
+            Some(Replicas::Fairlead(_)) => self.http.ok_or_else(|| {
+                Error::Usage(
+                    "--nodes 3 needs the HTTP API on 127.0.0.1 to check the queues' members".to_owned(),
+                )
+            })?,
+            Some(Replicas::RabbitMq(cluster)) => cluster.http,
+            None => return Ok(()),
+        };
+        for queue in queues {
+            cluster::check_members(&self.name, port, queue).await?;
+        }
+        Ok(())
     }
 
     /// The folder of a Fairlead that was started here; what it keeps is in it.
@@ -365,13 +345,6 @@ impl Target {
 
 fn is_local(address: &Address) -> bool {
     address.host == "localhost" || address.host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-}
-
-fn on_core<T>(core: Option<usize>, start: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-    match core {
-        Some(core) => started_on(core, start)?,
-        None => start(),
-    }
 }
 
 fn not_ours() -> Error {

@@ -1,0 +1,110 @@
+//! Where a target comes from, and how it is found or started with all its nodes.
+
+use super::{FairleadBinary, Replicas, Target};
+use crate::cluster::{self, REPLICAS, RabbitMq, SecondNode};
+use crate::error::Error;
+use crate::wire::Protocol;
+use fairlead_client::Address;
+use std::path::PathBuf;
+
+/// Where a target comes from, and how it is spoken to: so which scenarios it can run.
+#[derive(Clone, Debug)]
+pub struct Source {
+    /// Where from.
+    pub place: Place,
+    /// How messages go through it.
+    pub protocol: Protocol,
+    /// The publishers' node, if it is a cluster of two nodes.
+    pub second: Option<SecondNode>,
+    /// Whether three nodes are started, and their queues are replicated.
+    pub replicated: bool,
+}
+
+/// Where a target comes from.
+#[derive(Clone, Debug)]
+pub enum Place {
+    /// A running broker.
+    Url(Address),
+    /// A Fairlead, started for the measurement.
+    Binary(FairleadBinary),
+    /// Three nodes of RabbitMQ, started from this conda environment.
+    RabbitMq(PathBuf),
+    /// The relay, started for the measurement: it only moves messages.
+    Relay,
+}
+
+impl Source {
+    /// Finds or starts the target, on that core if one is given, and asks its name, so that a wrong address is told
+    /// before anything is measured. `configuration` is for a Fairlead that is started.
+    pub async fn open(&self, core: Option<usize>, configuration: Option<&str>) -> Result<Target, Error> {
+        let (mut target, second) = match &self.second {
+            None if self.replicated => (self.start_replicated(core).await?, None),
+            None => (self.open_node(core, configuration).await?, None),
+            Some(SecondNode::Url(address)) => {
+                (self.open_node(core, configuration).await?, Some(Target::at(Address::clone(address), core)?))
+            }
+            Some(SecondNode::Started) => {
+                let mut nodes = self.start_nodes(core, 2).await?;
+                (nodes.remove(0), nodes.pop())
+            }
+        };
+        target.identify().await?;
+        if let Place::Binary(FairleadBinary { peer: Some(number), .. }) = &self.place {
+            target.name.push_str(&format!(" peer {number}"));
+        }
+        target.protocol = self.protocol;
+        if target.protocol == Protocol::Amqp010 {
+            target.name.push_str(" by 0-10");
+        }
+        if target.address.tls.is_some() {
+            target.name.push_str(" with TLS");
+        }
+        if let Some(mut second) = second {
+            second.identify().await?;
+            second.protocol = self.protocol;
+            target.second = Some(Box::new(second));
+            target.name.push_str(", 2 nodes");
+        }
+        if self.replicated {
+            target.name.push_str(", 3 nodes");
+        }
+        Ok(target)
+    }
+
+    /// Finds or starts the node that clients connect to. RabbitMQ's other nodes are started with it.
+    async fn open_node(&self, core: Option<usize>, configuration: Option<&str>) -> Result<Target, Error> {
+        match &self.place {
+            Place::Url(address) => Target::at(address.clone(), core),
+            Place::Binary(binary) => Target::fairlead(binary, core, configuration),
+            Place::Relay => Target::relay(core),
+            Place::RabbitMq(environment) => {
+                let cluster = RabbitMq::start(environment, core).await?;
+                let mut target = Target::started("RabbitMQ", cluster.amqp, cluster.processes().next());
+                target.replicas = Some(Replicas::RabbitMq(cluster));
+                Ok(target)
+            }
+        }
+    }
+
+    async fn start_replicated(&self, core: Option<usize>) -> Result<Target, Error> {
+        if let Place::RabbitMq(_) = self.place {
+            return self.open_node(core, None).await;
+        }
+        let mut nodes = self.start_nodes(core, REPLICAS).await?;
+        let mut first = nodes.remove(0);
+        first.replicas = Some(Replicas::Fairlead(nodes));
+        Ok(first)
+    }
+
+    /// Starts the nodes of a Fairlead cluster, and waits until all are ready.
+    async fn start_nodes(&self, core: Option<usize>, count: usize) -> Result<Vec<Target>, Error> {
+        let mut nodes = Vec::new();
+        for configuration in cluster::configurations(count)? {
+            nodes.push(self.open_node(core, Some(&configuration)).await?);
+        }
+        for node in &nodes {
+            cluster::joined(node).await?;
+        }
+        Ok(nodes)
+    }
+}
