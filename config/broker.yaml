@@ -77,6 +77,10 @@ cluster:
   # A mapping from node name to HOST:PORT for all nodes, including this one; at most 64 nodes.
   # For example: `{c1: "mq1:5680", c2: "mq2:5680"}`.
   peers: {}
+  # Up to 4 addresses at which AMQP 0-10 clients can reach this node when they fail over. Each is tcp:HOST:PORT or
+  # ssl:HOST:PORT, where HOST is a name or an IPv4 address. For example: `["tcp:mq1:5672", "ssl:mq1:5671"]`.
+  # If empty, the node advertises its host in cluster.peers with the ports of listeners.amqp and tls.amqp.
+  advertise: []
   # The path of a file with a secret of 16 to 4096 bytes that all nodes share. Peers without the secret cannot connect.
   # The secret does not encrypt traffic.
   secret_file: ""

@@ -6,12 +6,14 @@
 //! - `handshake`: the phases before the connection is open.
 //! - `session`: the state of each session.
 //! - `translate`: turns this protocol's arguments and properties into the kernel's, and back.
+//! - `failover`: the list of a cluster's nodes for clients.
 //! - `error`: errors of the peer and refusals of the engine, as codes and texts.
 
 mod adapter;
 pub mod codec;
 pub mod connection;
 mod error;
+pub mod failover;
 mod handshake;
 mod session;
 pub mod spec;

@@ -3,6 +3,7 @@
 //! - `cli`: the commands.
 //! - `cluster`: sockets and files of a cluster node.
 //! - `config`: reads the configuration.
+//! - `failover`: tells AMQP 0-10 clients the addresses of the cluster's nodes.
 //! - `lifecycle`: starts, reloads and stops the broker.
 //! - `net`: accepts connections and detects their protocol.
 //! - `logging`: writes log lines.
@@ -10,6 +11,7 @@
 mod cli;
 mod cluster;
 mod config;
+mod failover;
 mod lifecycle;
 mod logging;
 mod net;

@@ -73,6 +73,7 @@ impl Connection {
         session.state = State::Ending;
         self.incomplete_bytes -= session.assembly.clear();
         let unsettled = session.take_unsettled();
+        session.failover_bindings.clear();
         let (id, scoped) = (session.id(), session.scoped.take());
         scoped.for_each(|request| self.ask(id, request, None, OnReply::UnboundAtEnd));
         self.ask(id, Request::CloseSession { end, unsettled }, None, on_reply);

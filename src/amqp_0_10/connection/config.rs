@@ -1,6 +1,8 @@
 //! Settings of connections, and facts about a peer.
 
+use crate::failover::Failover;
 use fairlead_kernel::ids::ConnectionId;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The settings that all connections of a listener share.
@@ -42,6 +44,8 @@ pub struct ConnectionConfig {
     pub handshake_timeout: Duration,
     /// The time from our connection.close to the peer's close-ok.
     pub close_timeout: Duration,
+    /// The source of `known-hosts` and of the exchange `amq.failover`. `None` for a single broker.
+    pub failover: Option<Arc<dyn Failover>>,
 }
 
 impl Default for ConnectionConfig {
@@ -64,6 +68,7 @@ impl Default for ConnectionConfig {
             session_replay_bytes: 4 << 20,
             handshake_timeout: Duration::from_secs(10),
             close_timeout: Duration::from_secs(10),
+            failover: None,
         }
     }
 }

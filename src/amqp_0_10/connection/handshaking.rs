@@ -4,6 +4,7 @@ use super::replies::OnReply;
 use super::{Connection, Phase};
 use crate::codec::{Array, Map, array_of_str16};
 use crate::error::ProtocolError;
+use crate::failover::known_hosts;
 use crate::handshake::{Login, server_properties};
 use crate::spec::Control;
 use crate::spec::connection::{CloseCode, CloseOk, OpenOk, Secure, Start, Tune};
@@ -123,7 +124,7 @@ impl Connection {
                 self.opened = Some(Box::new(phase.entered()));
                 self.phase = Phase::Open;
                 self.timers.clear_deadline();
-                self.send_control(0, &OpenOk::default());
+                self.send_open_ok();
             }
             Err(refusal @ (Refusal::ForbiddenHost(_) | Refusal::TooMany { .. })) => {
                 self.refuse_connection(CloseCode::CONNECTION_FORCED, &refusal, now);
@@ -139,6 +140,12 @@ impl Connection {
                 }
             }
         }
+    }
+
+    fn send_open_ok(&mut self) {
+        let urls = self.config.failover.as_ref().map(|failover| failover.known_hosts()).unwrap_or_default();
+        let hosts = known_hosts(&urls, self.frame_max);
+        self.send_control(0, &OpenOk { known_hosts: hosts.as_deref().map(Array::from_content) });
     }
 
     fn refuse_connection(&mut self, code: CloseCode, refusal: &Refusal, now: Time) {

@@ -1,6 +1,7 @@
 //! Tracks requests that wait for a reply from the engine, and handles each reply.
 
 use super::Connection;
+use super::commands::FailoverStep;
 use crate::codec::{Composite, Map, SequenceSetBuffer, Struct32};
 use crate::error::{Fault, ProtocolError, of_refusal};
 use crate::session::{Scoped, scoped};
@@ -90,6 +91,7 @@ pub(super) enum OnReply {
     /// A binding of an ended session was removed, or did not exist.
     UnboundAtEnd,
     BindingFound,
+    Failover(FailoverStep),
     /// Answers a step of a branch of a distributed transaction, or the list of all branches.
     Branch {
         step: Option<BranchStep>,
@@ -147,7 +149,11 @@ impl Connection {
             OnReply::SessionDetached(_) | OnReply::SessionFailed(_) | OnReply::UnboundAtEnd => {}
             on_reply => {
                 let (number, end) = (number.unwrap_or_default(), SessionEnd::after(&result));
-                if let Err(fault) = self.finish(channel, number, on_reply, result) {
+                let finished = match on_reply {
+                    OnReply::Failover(step) => self.failover_answered(channel, number, step, result),
+                    on_reply => self.finish(channel, number, on_reply, result),
+                };
+                if let Err(fault) = finished {
                     let error = ProtocolError::session(channel, fault, Some(number as u32), 0);
                     self.handle_error_with(error, end, now);
                 }
@@ -334,7 +340,7 @@ impl Connection {
         );
     }
 
-    fn binding_found(&mut self, channel: u16, number: u64, found: BindingFound) {
+    pub(super) fn binding_found(&mut self, channel: u16, number: u64, found: BindingFound) {
         let there = found.exchange && found.queue;
         self.send_result(
             channel,

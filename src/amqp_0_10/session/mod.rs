@@ -27,9 +27,11 @@ pub(crate) use subscriptions::{FlowMode, Subscription, Subscriptions};
 use to_accept::ToAccept;
 
 use crate::error::Fault;
+use crate::failover::FailoverBinding;
 use crate::spec::execution::ErrorCode;
 use fairlead_kernel::ids::{ConnectionId, SessionId};
 use fairlead_kernel::session::Unsettled;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// ```text
@@ -62,6 +64,8 @@ pub(crate) struct Session {
     pub(crate) subscriptions: Subscriptions,
     /// Bindings that end with the session.
     pub(crate) scoped: ScopedBindings,
+    /// Bindings to `amq.failover`, by queue. They also end with the session.
+    pub(crate) failover_bindings: BTreeMap<String, Box<dyn FailoverBinding>>,
     /// The peer's transfers that it wants accepted.
     pub(crate) to_accept: ToAccept,
     /// How long the session is kept when it is detached; zero means not at all.
@@ -89,6 +93,7 @@ impl Session {
             outgoing: Outgoing::default(),
             subscriptions: Subscriptions::default(),
             scoped: ScopedBindings::default(),
+            failover_bindings: BTreeMap::new(),
             to_accept: ToAccept::default(),
             timeout: Duration::ZERO,
             replay: None,

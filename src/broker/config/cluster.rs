@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// The longest message in a cluster, in bytes. It has to fit into one frame of a link.
 const MESSAGE_MAX: u64 = 3 << 30;
+/// The most addresses in `cluster.advertise`.
+pub const ADVERTISED_MAX: usize = 4;
 const NAME: &str = "a name of 1 to 63 letters, digits, '-', '_' and '.'";
 
 /// This broker as a node of a cluster.
@@ -23,6 +25,8 @@ pub struct Cluster {
     pub listen: SocketAddr,
     /// `HOST:PORT` of all nodes by name, this one included.
     pub peers: BTreeMap<String, String>,
+    /// `TRANSPORT:HOST:PORT` at which clients reach this node. If empty, the listeners decide.
+    pub advertise: Vec<String>,
     /// The file with the shared secret.
     pub secret_file: Option<PathBuf>,
     /// Mutual TLS, if it is on.
@@ -66,6 +70,11 @@ impl Cluster {
         let name = section.optional("name", node_name);
         let listen = section.optional("listen", address);
         let peers = section.free("peers", peer);
+        let advertise = section.values("advertise", client_address);
+        if advertise.len() > ADVERTISED_MAX {
+            let count = advertise.len();
+            section.fault("advertise", format!("{count} addresses, expected at most {ADVERTISED_MAX}"));
+        }
         let secret_file = file(section, "secret_file");
         let tls = section.section("tls", ClusterTls::read);
         let node_timeout =
@@ -76,10 +85,21 @@ impl Cluster {
         let replicate = section.optional("replicate", choice(&kinds)).unwrap_or_default();
         let (name, listen, peers) = (name?, listen?, BTreeMap::from_iter(peers?));
         if !name.is_empty() {
-            return Some(Cluster { name, listen, peers, secret_file, tls, node_timeout, place, replicate });
+            return Some(Cluster {
+                name,
+                listen,
+                peers,
+                advertise,
+                secret_file,
+                tls,
+                node_timeout,
+                place,
+                replicate,
+            });
         }
         let given = [
             ("peers", !peers.is_empty()),
+            ("advertise", !advertise.is_empty()),
             ("secret_file", secret_file.is_some()),
             ("tls", tls.is_some()),
             ("place", place.is_some()),
@@ -186,6 +206,20 @@ fn node_name(value: &Value) -> Parsed<String> {
     Some(text(value)?)
         .filter(|name| name.is_empty() || is_name(name, 63))
         .ok_or_else(|| unexpected(value, NAME))
+}
+
+/// Whether Qpid's clients can parse an address. They split it at colons, so the host cannot be an IPv6 address.
+pub fn is_client_address(address: &str) -> bool {
+    let parts: Vec<&str> = address.splitn(3, ':').collect();
+    let ["tcp" | "ssl", host, port] = parts[..] else { return false };
+    let is_port = port.parse().is_ok_and(|number: u16| number != 0 && number.to_string() == port);
+    is_name(host, 253) && host != "0.0.0.0" && is_port
+}
+
+fn client_address(value: &Value) -> Parsed<String> {
+    text(value).ok().filter(|address| is_client_address(address)).ok_or_else(|| {
+        unexpected(value, "tcp:HOST:PORT or ssl:HOST:PORT, where HOST is a name or an IPv4 address")
+    })
 }
 
 fn peer(name: &str, value: &Value) -> Parsed<String> {

@@ -26,7 +26,7 @@ mod warnings;
 mod yaml;
 
 pub use access::{Authentication, Credential, Mechanism, User};
-pub use cluster::{Cluster, host_of};
+pub use cluster::{ADVERTISED_MAX, Cluster, host_of, is_client_address};
 pub use declared::Topology;
 pub use declared::policies::VhostPolicy;
 pub use difference::AT_RESTART;

@@ -32,6 +32,7 @@ mod translate;
 
 use crate::cluster::{Credentials, SetupError};
 use crate::config::{Config, Overrides};
+use crate::failover::{FailoverExchange, Listeners};
 use crate::logging::Levels;
 use crate::net::listener;
 use crate::net::server::{Service, Tls};
@@ -243,11 +244,13 @@ async fn serve(
     broker.set_token_verifier(Arc::<Keys>::clone(&current.keys));
     current.keys.refresh_issuers().await;
     tokio::spawn(Arc::clone(&current.keys).keep_current());
-    let (service, amqp) = listen(config, broker)?;
+    let failover = FailoverExchange::new(broker);
+    let (service, amqp) = listen(config, broker, failover.clone())?;
     // The agent starts before any client can connect and ask it.
     let address = amqp.local_addr()?;
     let agent = management::start(config, broker, address.port(), levels)?;
-    let accepting = accept(&current, &service, amqp, startup)?;
+    let (accepting, listeners) = accept(&current, &service, amqp, startup)?;
+    let _failover_updates = failover.map(|failover| failover.start(config, listeners));
     let life = Arc::new(Life::default());
     startup.serve_broker(Arc::clone(broker), http_options(&current, &life, cluster, address));
     let janitor = tokio::spawn(Arc::clone(broker).run_janitor());
@@ -262,6 +265,7 @@ async fn serve(
         }
     }
     service_manager::notify(Stage::Stopping);
+    broker.advertise(Vec::new());
     let timeouts = &current.config().timeouts;
     leave(&life, timeouts.leave, &mut signals).await;
     drop(accepting);
@@ -295,12 +299,16 @@ fn warn_if_open(config: &Config) {
 }
 
 /// Opens the AMQP port, and prepares everything that its connections need.
-fn listen(config: &Config, broker: &Arc<Broker>) -> Result<(Arc<Service>, TcpListener), StartError> {
+fn listen(
+    config: &Config,
+    broker: &Arc<Broker>,
+    failover: Option<Arc<FailoverExchange>>,
+) -> Result<(Arc<Service>, TcpListener), StartError> {
     let amqp = open_port("listeners.amqp", config.listeners.amqp)?;
     let service = Arc::new(Service {
         broker: Arc::clone(broker),
         amqp_0_9_1: ArcSwap::from_pointee(translate::amqp_0_9_1(config)),
-        amqp_0_10: ArcSwap::from_pointee(translate::amqp_0_10(config)),
+        amqp_0_10: ArcSwap::from_pointee(translate::amqp_0_10(config, failover.map(|it| it as _))),
         sessions: Arc::new(SessionRegistry::new(Arc::clone(broker), translate::detached_limits(config))),
         readers: READERS,
         name_key: name_key()?,
@@ -316,19 +324,21 @@ fn open_port(key: &'static str, address: SocketAddr) -> Result<TcpListener, Star
     listener::listen(address).map_err(|source| StartError::Listener { key, source })
 }
 
-/// Opens the ports for TLS, if it is on. AMQP clients are accepted until the result is dropped.
+/// Opens the ports for TLS, if it is on. AMQP clients are accepted until the returned tasks are dropped.
 fn accept(
     current: &CurrentConfig<'_>,
     service: &Arc<Service>,
     plain: TcpListener,
     startup: &Arc<StartupServer>,
-) -> Result<JoinSet<()>, StartError> {
+) -> Result<(JoinSet<()>, Listeners), StartError> {
+    let mut listeners = Listeners { plain: plain.local_addr()?, tls: None };
     let mut accepting = JoinSet::new();
     let mut on_plain_port = Tls::Off;
     if let (Some(tls), Some(acceptor)) = (&current.config().tls, &current.keys.tls) {
         let (amqp, http) = (open_port("tls.amqp", tls.amqp)?, open_port("tls.http", tls.http)?);
         tracing::info!("Listening for TLS on TCP/TCP6 port {}", amqp.local_addr()?.port());
         tracing::info!("HTTPS listening on {}", http.local_addr()?);
+        listeners.tls = Some(amqp.local_addr()?);
         startup.listeners.add("amqp/ssl", &amqp, Some(acceptor));
         accepting.spawn(Arc::clone(service).accept(amqp, Tls::Required(Arc::clone(acceptor))));
         tokio::spawn(fairlead_management::serve_tls(http, Arc::clone(startup), Arc::clone(acceptor)));
@@ -338,7 +348,7 @@ fn accept(
     }
     startup.listeners.add("amqp", &plain, None);
     accepting.spawn(Arc::clone(service).accept(plain, on_plain_port));
-    Ok(accepting)
+    Ok((accepting, listeners))
 }
 
 /// Creates a secret that only this process knows.

@@ -132,7 +132,8 @@ impl<'a> CurrentConfig<'a> {
         self.keys.tokens.store(tokens);
         service.broker.access_changed();
         service.amqp_0_9_1.store(Arc::new(translate::amqp_0_9_1(&new)));
-        service.amqp_0_10.store(Arc::new(translate::amqp_0_10(&new)));
+        let failover = service.amqp_0_10.load().failover.clone();
+        service.amqp_0_10.store(Arc::new(translate::amqp_0_10(&new, failover)));
         service.sessions.set_detached_limits(translate::detached_limits(&new));
         self.status.set_message_size(translate::message_size(&new));
         self.trust.send_replace(translate::trust(&new));

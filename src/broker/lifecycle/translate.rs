@@ -3,11 +3,13 @@
 use crate::config::{Config, Credential, Management, Mechanism, Product, User, machine_memory};
 use fairlead_amqp_0_9_1::connection::{ConnectionConfig, SaslMechanism};
 use fairlead_amqp_0_10::connection as of_0_10;
+use fairlead_amqp_0_10::failover::Failover;
 use fairlead_driver::sessions::DetachedLimits;
 use fairlead_engine::access::DeclaredAccess;
 use fairlead_engine::auth::{Authentication, DeclaredUser, Secret};
 use fairlead_engine::{DeclaredHost, Settings};
 use fairlead_management::{RABBITMQ_VERSION, Trust};
+use std::sync::Arc;
 
 /// The memory size that is assumed if the system does not tell it, in bytes.
 const UNKNOWN_MEMORY: u64 = 1 << 30;
@@ -98,7 +100,7 @@ fn declared_host(config: &Config, vhost: &str) -> DeclaredHost {
 }
 
 /// The settings of AMQP 0-10 connections.
-pub fn amqp_0_10(config: &Config) -> of_0_10::ConnectionConfig {
+pub fn amqp_0_10(config: &Config, failover: Option<Arc<dyn Failover>>) -> of_0_10::ConnectionConfig {
     let (limits, timeouts) = (&config.limits, &config.timeouts);
     let of_configuration = |mechanism: &Mechanism| match mechanism {
         Mechanism::Plain => Some(of_0_10::SaslMechanism::Plain),
@@ -127,6 +129,7 @@ pub fn amqp_0_10(config: &Config) -> of_0_10::ConnectionConfig {
         session_timeout_max: timeouts.session,
         session_replay_bytes: limits.session_replay_bytes,
         handshake_timeout: timeouts.handshake,
+        failover,
         ..of_0_10::ConnectionConfig::default()
     }
 }

@@ -1,13 +1,15 @@
 //! Exchanges and bindings: declare, delete, query, bind, unbind, bound.
 
-use super::{CommandContext, CommandResult, Connection, queue_name};
+use super::{CommandContext, CommandResult, Connection, FailoverStep, queue_name};
 use crate::connection::replies::OnReply;
+use crate::error::of_refusal;
 use crate::session::scoped;
 use crate::spec::exchange::{Bind, Bound, Declare, Delete, Query, Unbind};
 use crate::translate::declared::{
     binding, check_new_exchange, exchange_kind, exchange_name, exchange_settings,
 };
 use crate::translate::to_map;
+use fairlead_kernel::refusal::Refusal;
 use fairlead_kernel::session::Request;
 
 impl Connection {
@@ -16,6 +18,9 @@ impl Connection {
         context: CommandContext,
         command: &Declare<'_>,
     ) -> CommandResult {
+        if self.is_failover_exchange(command.exchange) {
+            return Self::failover_declare(command);
+        }
         let name = command.exchange.unwrap_or_default().to_owned();
         // As with qpidd, the default exchange can be declared like any existing one, because JMS declares the
         // exchange of each destination.
@@ -32,6 +37,9 @@ impl Connection {
 
     pub(super) fn exchange_delete(&mut self, context: CommandContext, command: &Delete<'_>) -> CommandResult {
         let name = exchange_name(command.exchange)?.to_owned();
+        if self.is_failover_exchange(command.exchange) {
+            return Err(of_refusal(&Refusal::SystemExchange(name)));
+        }
         let asked = Request::IsAlternate { name: name.clone() };
         let request = Request::DeleteExchange { name, if_unused: command.if_unused };
         let on_reply = OnReply::DeleteUnless { request: Box::new(request) };
@@ -39,6 +47,9 @@ impl Connection {
     }
 
     pub(super) fn exchange_query(&mut self, context: CommandContext, command: &Query<'_>) -> CommandResult {
+        if self.is_failover_exchange(command.name) {
+            return Ok(self.failover_query(context));
+        }
         let name = command.name.unwrap_or_default().to_owned();
         let request = Request::DescribeExchange { name };
         self.ask_for(context, request, OnReply::ExchangeDescribed)
@@ -46,6 +57,9 @@ impl Connection {
 
     pub(super) fn exchange_bind(&mut self, context: CommandContext, command: &Bind<'_>) -> CommandResult {
         let queue = queue_name(command.queue)?;
+        if self.is_failover_exchange(command.exchange) {
+            return self.failover_bind(context, queue);
+        }
         let exchange = exchange_name(command.exchange)?.to_owned();
         let binding = binding(command)?;
         if let (Some(_), Some(session)) = (scoped(&binding), self.sessions.get(&context.channel)) {
@@ -63,6 +77,9 @@ impl Connection {
 
     pub(super) fn exchange_unbind(&mut self, context: CommandContext, command: &Unbind<'_>) -> CommandResult {
         let queue = queue_name(command.queue)?.to_owned();
+        if self.is_failover_exchange(command.exchange) {
+            return Ok(self.failover_unbind(context, &queue));
+        }
         let source = exchange_name(command.exchange)?.to_owned();
         let key = command.binding_key.unwrap_or_default().to_owned();
         if let Some(session) = self.sessions.get_mut(&context.channel) {
@@ -74,12 +91,18 @@ impl Connection {
 
     pub(super) fn exchange_bound(&mut self, context: CommandContext, command: &Bound<'_>) -> CommandResult {
         let arguments = command.arguments.map(to_map).transpose()?.filter(|map| !map.is_empty());
+        let queue = command.queue.filter(|name| !name.is_empty()).map(str::to_owned);
+        let on_reply = if self.is_failover_exchange(command.exchange) {
+            OnReply::Failover(FailoverStep::BindingFound { queue: queue.clone() })
+        } else {
+            OnReply::BindingFound
+        };
         let request = Request::FindBinding {
             exchange: command.exchange.unwrap_or_default().to_owned(),
-            queue: command.queue.filter(|name| !name.is_empty()).map(str::to_owned),
+            queue,
             key: command.binding_key.filter(|key| !key.is_empty()).map(str::to_owned),
             arguments,
         };
-        self.ask_for(context, request, OnReply::BindingFound)
+        self.ask_for(context, request, on_reply)
     }
 }

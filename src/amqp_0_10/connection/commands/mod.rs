@@ -1,14 +1,18 @@
 //! Carries out commands without content: at once, or by asking the engine.
 //!
 //! - `queue`, `exchange`: topology.
+//! - `failover`: the exchange `amq.failover`.
 //! - `message`: subscriptions and credit.
 //! - `tx`, `dtx`: transactions of a session, and branches of distributed ones.
 
 mod dtx;
 mod exchange;
+mod failover;
 mod message;
 mod queue;
 mod tx;
+
+pub(super) use failover::FailoverStep;
 
 use super::Connection;
 use super::closing::code_of;
