@@ -97,9 +97,10 @@ cluster:
   # How long a node may be unresponsive before it is declared down and its transient queues are deleted; 3 s to 1 h.
   node_timeout: 15 s
   # Which new queues are replicated once the cluster has three or more nodes: durable (all durable queues that are not
-  # exclusive), quorum (only quorum queues) or none. Existing queues keep their placement.
+  # exclusive), quorum (only quorum queues) or none. Existing queues keep their placement. For tests only, the value
+  # shared also replicates transient queues that are not exclusive.
   replicate: none
-  # For tests only: the node that owns all shared queues declared through this node. If empty, this node owns them.
+  # For tests only: the node that owns or leads all shared queues declared through this node. If empty, this node does.
   place: ""
 
 # Timeouts and intervals. [reload]

@@ -80,8 +80,12 @@ impl Cluster {
         let node_timeout =
             section.required("node_timeout", duration(Duration::from_secs(3)..=Duration::from_secs(3600)));
         let place = section.optional("place", node_name).filter(|name| !name.is_empty());
-        let kinds =
-            [("durable", Replicate::Durable), ("quorum", Replicate::Quorum), ("none", Replicate::None)];
+        let kinds = [
+            ("durable", Replicate::Durable),
+            ("quorum", Replicate::Quorum),
+            ("none", Replicate::None),
+            ("shared", Replicate::Shared),
+        ];
         let replicate = section.optional("replicate", choice(&kinds)).unwrap_or_default();
         let (name, listen, peers) = (name?, listen?, BTreeMap::from_iter(peers?));
         if !name.is_empty() {

@@ -18,6 +18,8 @@ const FEW_QUEUES: usize = 16;
 /// Which new queues are replicated in a cluster of three or more nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Replicate {
+    /// For tests: all queues that are not exclusive, because third-party suites declare few durable queues.
+    Shared,
     /// All durable queues that are not exclusive.
     Durable,
     /// Only quorum queues.
@@ -33,9 +35,13 @@ impl Replicate {
             .arguments
             .iter()
             .any(|it| it.name == "x-quorum-initial-group-size" && it.value.means_same(&Value::Int32(1)));
-        let is_chosen =
-            self == Replicate::Durable || (self == Replicate::Quorum && settings.kind == QueueKind::Quorum);
-        is_chosen && outlives_restart(settings) && !asks_for_one
+        let is_chosen = match self {
+            Replicate::Shared => settings.exclusive.is_none(),
+            Replicate::Durable => outlives_restart(settings),
+            Replicate::Quorum => outlives_restart(settings) && settings.kind == QueueKind::Quorum,
+            Replicate::None => false,
+        };
+        is_chosen && !asks_for_one
     }
 }
 
