@@ -2,19 +2,17 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use super::{TestError, io};
 use crate::machine::logged;
 
 /// How long a start may take.
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// How often the log is checked meanwhile.
-const POLL: Duration = Duration::from_millis(10);
+pub const POLL: Duration = Duration::from_millis(10);
 
 /// A running broker; it ends when this is dropped.
 pub struct Broker {
@@ -74,57 +72,18 @@ impl Broker {
         Err(TestError::Broker(lines(&log)?.pop().unwrap_or_default()))
     }
 
+    /// Whether a line of its log contains `text`.
+    pub fn has_logged(&self, text: &str) -> bool {
+        lines(&self.log).is_ok_and(|lines| lines.iter().any(|line| line.contains(text)))
+    }
+
     /// Describes what went wrong if the broker has panicked or exited.
     pub fn failure(&mut self) -> Option<String> {
-        let panicked = lines(&self.log).is_ok_and(|lines| lines.iter().any(|line| line.contains("panicked")));
+        let panicked = self.has_logged("panicked");
         let exited = !matches!(self.child.try_wait(), Ok(None));
         (panicked || exited)
             .then(|| format!("the broker panicked or exited; its log is {}", self.log.display()))
     }
-}
-
-/// Start a cluster of two nodes, whose shared queues all live on the second.
-///
-/// # Errors
-/// One did not start in time.
-pub fn two_nodes(
-    binary: &Path,
-    logs: &Path,
-    suite: &str,
-    configuration: Option<&Path>,
-) -> Result<Vec<Broker>, TestError> {
-    let common =
-        configuration.map(|file| fs::read_to_string(file).map_err(|source| io(file, source))).transpose()?;
-    // Each cluster gets loopback addresses of its own, so its ports stay free until the nodes take them.
-    static CLUSTERS: AtomicU8 = AtomicU8::new(16);
-    let network = CLUSTERS.fetch_add(1, Ordering::Relaxed);
-    let free = |host| {
-        TcpListener::bind((Ipv4Addr::new(127, 0, network, host), 0))
-            .and_then(|it| it.local_addr())
-            .map_err(|source| io(logs, source))
-    };
-    let (first, second) = (free(1)?, free(2)?);
-    let start = |(node, address)| {
-        let name = format!("{suite}-{node}");
-        let (file, common) = (logs.join(format!("{name}.yaml")), common.as_deref().unwrap_or_default());
-        let peers = format!("{{c1: '{first}', c2: '{second}'}}");
-        let text =
-            format!("{common}cluster: {{name: {node}, listen: '{address}', place: c2, peers: {peers}}}\n");
-        fs::write(&file, text).map_err(|source| io(&file, source))?;
-        Broker::start(binary, logs, &name, Some(&file))
-    };
-    let nodes = [("c1", first), ("c2", second)].into_iter().map(start).collect::<Result<_, _>>()?;
-    let end = Instant::now() + TIMEOUT;
-    for node in ["c1", "c2"] {
-        let log = logs.join(format!("{suite}-{node}-broker.log"));
-        while !lines(&log)?.iter().any(|line| line.contains("has joined the cluster")) {
-            if Instant::now() > end {
-                return Err(TestError::Broker(format!("{node} has not joined its cluster")));
-            }
-            std::thread::sleep(POLL);
-        }
-    }
-    Ok(nodes)
 }
 
 impl Drop for Broker {

@@ -4,12 +4,12 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use super::broker::{Broker, two_nodes};
+use super::broker::Broker;
 use super::outcome::Outcome;
 use super::plan::{Job, Tier};
 use super::suites::Wanted;
 use super::within::run_within;
-use super::{TestError, io, reports, tools};
+use super::{TestError, io, nodes, reports, tools};
 use crate::cluster;
 use crate::image::BROKER;
 use crate::machine::{self, MachineError, logged};
@@ -102,7 +102,7 @@ fn start_brokers(job: &Job, root: &Path, command: &mut Command) -> Result<Vec<Br
     let brokers = match job.suite.broker {
         Wanted::Nothing => Vec::new(),
         Wanted::Single(file) => vec![Broker::start(&binary, &logs, &name, path(file).as_deref())?],
-        Wanted::TwoNodes(file) => two_nodes(&binary, &logs, &name, path(file).as_deref())?,
+        Wanted::Cluster(layout, file) => nodes::start(&binary, &logs, &name, path(file).as_deref(), layout)?,
     };
     // An address that the user has exported must not lead the tests to another broker.
     command.env("FAIRLEAD_BIN", binary).env_remove("AMQP_URL").env_remove("FAIRLEAD_HTTP");

@@ -1,5 +1,6 @@
 //! The table of suites: the tier of each, what it needs, and what runs it.
 
+use super::nodes::Layout::{self, FarLeader, NearLeader, TwoNodes};
 use super::plan::Tier::{self, Core, Extended, Long};
 use super::runners::Runner;
 use super::tools::Tool::{self, *};
@@ -26,8 +27,8 @@ pub enum Wanted {
     Nothing,
     /// One broker, with this configuration file or with the defaults.
     Single(Option<&'static str>),
-    /// Two nodes. Clients use one, and their shared queues live on the other.
-    TwoNodes(Option<&'static str>),
+    /// A cluster, whose nodes have this configuration file or the defaults.
+    Cluster(Layout, Option<&'static str>),
 }
 
 /// The stages run one after another, so that work which keeps every core busy does not disturb tests with real timers.
@@ -73,9 +74,10 @@ impl Suite {
         Suite { stage, ..self }
     }
 
-    /// The same tests, across two nodes.
-    const fn two_nodes(self, name: &'static str, configuration: Option<&'static str>) -> Suite {
-        Suite { name, tier: Long, broker: Wanted::TwoNodes(configuration), ..self }
+    /// The same tests and configuration, in a cluster.
+    const fn clustered(self, name: &'static str, layout: Layout) -> Suite {
+        let configuration = if let Wanted::Single(file) = self.broker { file } else { None };
+        Suite { name, tier: Long, broker: Wanted::Cluster(layout, configuration), ..self }
     }
 }
 
@@ -96,6 +98,8 @@ const GO: Suite = Suite::new("go", Runner::Go, &[(Extended, &[Go])]).on(Wanted::
 const LAPIN: Suite = Suite::new("rust", Runner::Lapin, &[(Core, &[TestBuild])]);
 const QPID_PYTHON: Suite = Suite::new("qpid_python", Runner::Qpid, &[(Extended, &[QpidPython])])
     .on(Wanted::Single(QPID_CONFIGURATION));
+const JMS_CASES: Suite = pytest("jms", "protocols/amqp_0_10/jms/test_jms.py::test_case", WITH_JMS)
+    .on(Wanted::Single(QPID_CONFIGURATION));
 
 /// Every suite. tests/README.md says what each is about. The slow ones come first, so that the workers finish together.
 pub static ALL: &[Suite] = &[
@@ -106,7 +110,11 @@ pub static ALL: &[Suite] = &[
     pytest(
         "cluster",
         "cluster",
-        &[(Core, &[Python]), (Extended, &[QpidPython, Libraries]), (Long, &[NetworkFaults, EarlierRelease])],
+        &[
+            (Core, &[Python]),
+            (Extended, &[QpidPython, Libraries]),
+            (Long, &[NetworkFaults, EarlierRelease, Jms, Spring]),
+        ],
     ),
     pytest("durability", "storage/durability", &[(Core, &[Python]), (Extended, &[QpidPython])]),
     pytest(
@@ -131,13 +139,24 @@ pub static ALL: &[Suite] = &[
     pytest("system_calls", "storage/system_calls", &[(Extended, &[Python, Strace])]),
     JAVASCRIPT,
     GO,
-    QPID_PYTHON.two_nodes("qpid_python_two_nodes", QPID_CONFIGURATION),
-    pytest("", "protocols/amqp_0_10/jms/test_jms.py::test_case", WITH_JMS)
-        .two_nodes("jms_two_nodes", QPID_CONFIGURATION),
-    PYTHON.two_nodes("python_two_nodes", None),
-    JAVASCRIPT.two_nodes("javascript_two_nodes", None),
-    GO.two_nodes("go_two_nodes", None),
-    LAPIN.two_nodes("lapin_two_nodes", None),
+    QPID_PYTHON.clustered("qpid_python_two_nodes", TwoNodes),
+    QPID_PYTHON.clustered("qpid_python_near_leader", NearLeader),
+    QPID_PYTHON.clustered("qpid_python_far_leader", FarLeader),
+    JMS_CASES.clustered("jms_two_nodes", TwoNodes),
+    JMS_CASES.clustered("jms_near_leader", NearLeader),
+    JMS_CASES.clustered("jms_far_leader", FarLeader),
+    PYTHON.clustered("python_two_nodes", TwoNodes),
+    PYTHON.clustered("python_near_leader", NearLeader),
+    PYTHON.clustered("python_far_leader", FarLeader),
+    JAVASCRIPT.clustered("javascript_two_nodes", TwoNodes),
+    JAVASCRIPT.clustered("javascript_near_leader", NearLeader),
+    JAVASCRIPT.clustered("javascript_far_leader", FarLeader),
+    GO.clustered("go_two_nodes", TwoNodes),
+    GO.clustered("go_near_leader", NearLeader),
+    GO.clustered("go_far_leader", FarLeader),
+    LAPIN.clustered("lapin_two_nodes", TwoNodes),
+    LAPIN.clustered("lapin_near_leader", NearLeader),
+    LAPIN.clustered("lapin_far_leader", FarLeader),
     Suite::new(
         "kubernetes_smoke",
         Runner::Kubernetes("kubernetes/test_first_message.py"),

@@ -113,7 +113,7 @@ pub enum Tool {
     Node,
     /// Go with amqp091-go.
     Go,
-    /// Celery, nameko, oslo.messaging, php-amqplib, Watermill and rabbit-hole.
+    /// aio-pika, Celery, nameko, oslo.messaging, php-amqplib, Watermill and rabbit-hole.
     Libraries,
     /// Flower and schemathesis.
     ApiTools,
