@@ -13,7 +13,7 @@ from support.waiting import pump_until, until
 @pytest.fixture
 def nodes(members):
     """Three nodes. The last one has the durable queue `far`."""
-    nodes = members.started(3)
+    nodes = members.started(3, replicate="none")
     nodes[2].channel().queue_declare("far", durable=True)
     return nodes
 
@@ -157,7 +157,7 @@ def test_the_queue_of_a_node_that_is_down_can_be_unbound(nodes):
     for exchange in ("amq.fanout", "amq.direct"):
         channel.basic_publish(exchange, "key", "confirmed")
     bring_back(nodes)
-    assert [binding["source"] for binding in nodes[2].api.get("queues/%2F/far/bindings")] == [""]
+    assert nodes[2].api.get("queues/%2F/far/bindings") == []
 
 
 def test_an_administrator_deletes_the_queue_of_a_node_that_is_down(nodes):

@@ -33,7 +33,7 @@ def take_down(node, observer):
 
 @pytest.mark.parametrize("starts_while_down", [False, True], ids=["running before", "started meanwhile"])
 def test_a_celery_worker_continues(members, tmp_path, starts_while_down):
-    c1, c2, c3 = members.started(3)
+    c1, c2, c3 = members.started(3, replicate="none")
     c3.channel().queue_declare("celery", durable=True)
     where = {"cwd": ROOT / "tests/clients/libraries", "env": {**os.environ, "PYTHONPATH": provided("LIBRARIES")}}
 
@@ -52,7 +52,7 @@ def test_a_celery_worker_continues(members, tmp_path, starts_while_down):
 
 
 def test_qpid_messaging_reconnects_and_waits_for_the_node(members):
-    c1, c2, c3 = members.started(3)
+    c1, c2, c3 = members.started(3, replicate="none")
     channel = c2.channel()
     c3.channel().queue_declare("far", durable=True)
     with running(qpid_clients.start(c1.port, Path(__file__).parent / "reconnecting_receiver.py", "far")) as receiver:

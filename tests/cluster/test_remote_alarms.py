@@ -11,7 +11,7 @@ def test_another_nodes_alarm_blocks_only_its_publishers_and_tells_them(members):
     c2.settings["limits"] = {"message_size": "4 MiB", "incomplete_message_bytes": "8 MiB"}
     together(*start(c1, c2))
     c2.channel().queue_declare("big")
-    bystander, publisher, notices = c1.channel(), c1.channel(), []
+    bystander, publisher, notices = c1.channel(), c1.channel(confirms=False), []
     bystander.queue_declare("near")
     publisher.connection.add_on_connection_blocked_callback(lambda _, frame: notices.append(frame.method.reason))
     publisher.connection.add_on_connection_unblocked_callback(lambda *_: notices.append("unblocked"))

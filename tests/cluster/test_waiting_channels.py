@@ -12,7 +12,7 @@ from support.waiting import pump_until, until
 @pytest.fixture
 def silent(members):
     """A node with the queue `near`, and a paused node with the queue `far` that is not declared down."""
-    c1, c2, _ = members.started(3, node_timeout="5 min")
+    c1, c2, _ = members.started(3, replicate="none", node_timeout="5 min")
     c1.channel().queue_declare("near", durable=True)
     c2.channel().queue_declare("far", durable=True)
     c2.channel().basic_publish("", "far", "one")
@@ -65,7 +65,7 @@ def test_the_publishes_of_a_waiting_channel_arrive_in_order_although_the_socket_
 
 
 def test_a_partitioned_node_answers_declarations_of_its_own_queues(members):
-    c1, *others = members.started(3)
+    c1, *others = members.started(3, replicate="none")
     channel = c1.channel()
     channel.queue_declare("near", durable=True)
     channel.basic_publish("", "near", "before")

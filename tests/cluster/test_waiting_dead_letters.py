@@ -15,7 +15,7 @@ TO_DEAD = {"x-dead-letter-exchange": "amq.fanout"}
 @pytest.fixture
 def nodes(members):
     """Three nodes with little memory. Dead letters go to `near` on the first one, and to `far` on the last one."""
-    nodes = members.planned(3, node_timeout="5 min")
+    nodes = members.planned(3, replicate="none", node_timeout="5 min")
     nodes[0].settings["memory"] = {"page_out_above": "8 MiB", "stop_publishers_above": "40 MiB"}
     nodes[0].settings["limits"] = {"message_size": "4 MiB", "incomplete_message_bytes": "8 MiB"}
     together(*start(*nodes))
@@ -74,7 +74,7 @@ def test_displaced_messages_wait_on_disk_and_survive_a_restart(nodes):
     assert c1.metrics()["fairlead_memory_alarms_total"] == 0
     c1.logs("dead letters wait", "c3")
     c1.kill()
-    c1.start()
+    until(c1.start().is_ready, "c1 has joined")
     until(lambda: waiting(c1, "ring") == 1490, "they wait again")
     together(c1, c3.start())
     assert Inbox(c3.channel(), "far", auto_ack=True).wait(1490) == bodies[:1490]
