@@ -35,11 +35,12 @@ def known_hosts(node):
     return json.loads(qpid_clients.run(node.port, HERE / "failover/commands.py", "known_hosts")[0])
 
 
-def three_nodes(members):
-    """Three nodes that know each other's addresses. The last one owns the queue `q`."""
-    nodes = members.started(3)
+@pytest.fixture(params=["none", "durable"], ids=["local", "replicated"])
+def nodes(request, members):
+    """Three nodes that know each other's addresses. The queue `q` is local to the last one, or led by the first one."""
+    nodes = members.started(3, replicate=request.param)
     until(lambda: all(len(known_hosts(node)) == 3 for node in nodes), "the nodes have exchanged their addresses")
-    with nodes[2].connect() as connection:
+    with nodes[2 if request.param == "none" else 0].connect() as connection:
         connection.channel().queue_declare("q", durable=True)
     return nodes
 
@@ -75,8 +76,8 @@ def check_echo(program, text):
 
 
 @pytest.mark.parametrize("stop", ["kill", "terminate"])
-def test_jms_fails_over_to_a_node_that_was_not_in_its_url(members, class_path, stop):
-    first, _, _ = three_nodes(members)
+def test_jms_fails_over_to_a_node_that_was_not_in_its_url(nodes, class_path, stop):
+    first, _, _ = nodes
     with running(first.port, java.command(class_path, "Echo")) as program:
         await_line(program, "knows 3 nodes")
         check_echo(program, "before")
@@ -86,8 +87,8 @@ def test_jms_fails_over_to_a_node_that_was_not_in_its_url(members, class_path, s
 
 
 @pytest.mark.parametrize("source", ["option", "exchange"])
-def test_qpid_messaging_fails_over(members, source):
-    first, second, _ = three_nodes(members)
+def test_qpid_messaging_fails_over(nodes, source):
+    first, second, _ = nodes
     urls = [f"127.0.0.1:{second.port}"] if source == "option" else []
     with running(first.port, qpid_clients.command(HERE / "failover/echo.py", *urls)) as program:
         await_line(program, "ready")

@@ -23,5 +23,8 @@ print("ready")
 for line in iter(sys.stdin.readline, ""):
     sender.send(Message(content=line.strip(), durable=True))
     message = receiver.fetch()
+    # An earlier message comes again if its acknowledgement was lost with the node.
+    while message.redelivered and message.content != line.strip():
+        message = receiver.fetch()
     session.acknowledge()
     print("received %s" % message.content)
