@@ -1,16 +1,16 @@
-//! Replaces a lost leader sooner than Raft's timers would.
+//! The timers of a replica: heartbeats while it leads, and campaigns while its group has no leader.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_cluster_api::replication::ReplicaId;
 use openraft::raft::TransferLeaderRequest;
 
-use super::instance::{Instance, State};
+use super::instance::{Instance, SILENCE_LIMIT, State};
 use crate::raft::types::Vote;
 use crate::unless;
 
-/// The term of a new replica. Until the first election, the engine chooses who campaigns.
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+/// The term of a replica that has seen no election.
 pub const INITIAL_TERM: u64 = 1;
 /// The minimum time that an election gets before a replica that has voted in it campaigns itself.
 pub const ELECTION_TIME: Duration = Duration::from_millis(300);
@@ -19,6 +19,18 @@ const STAGGER: Duration = Duration::from_millis(50);
 /// After this many rounds, the group probably has no majority, and further rounds are `SLOW_PAUSE` apart.
 const FAST_ROUNDS: u32 = 10;
 const SLOW_PAUSE: Duration = Duration::from_secs(1);
+
+pub async fn send_heartbeats(instance: Arc<Instance>) {
+    let (local, runtime) = (&instance.local, instance.local.runtime());
+    loop {
+        local.until(|state| state.leads).await;
+        // All groups of a node use the same instants, so that their heartbeats share a wake-up and a write.
+        let now = runtime.now();
+        let elapsed = Duration::from_nanos((now.as_nanos() % HEARTBEAT_INTERVAL.as_nanos()) as u64);
+        runtime.sleep_until(now - elapsed + HEARTBEAT_INTERVAL).await;
+        drop(instance.raft.trigger().heartbeat().await);
+    }
+}
 
 /// Asks for pre-votes, unless that would interrupt an election.
 pub async fn campaign(instance: &Instance) {
@@ -29,10 +41,8 @@ pub async fn campaign(instance: &Instance) {
 
 pub async fn replace_lost_leaders(instance: Arc<Instance>) {
     let local = &instance.local;
-    let needs_leader = |state: &State| {
-        let is_voter = state.view.membership.voters.iter().any(|set| set.contains(&ReplicaId(local.id())));
-        state.view.leader.is_none() && !state.leads && state.view.term > INITIAL_TERM && is_voter
-    };
+    // Learners take part too. openraft ignores their campaigns, unless their removal as a voter is still uncommitted.
+    let needs_leader = |state: &State| state.view.leader.is_none() && !state.leads;
     loop {
         local.until(needs_leader).await;
         let progress = |state: &State| (state.view.term, state.reconnections);
@@ -55,6 +65,10 @@ async fn campaign_in_turn(instance: &Instance) {
     });
     let candidates = || voters.iter().filter(|voter| Some(**voter) != lost);
     let (earlier, count) = (candidates().filter(|voter| **voter < local.id()).count(), candidates().count());
+    if term == INITIAL_TERM {
+        // The engine's preferred founder gets the first chance.
+        runtime.sleep(SILENCE_LIMIT).await;
+    }
     for round in 0.. {
         // A request that was still in flight renews the lost leader's lease, so every round ends the lease again.
         give_up_leader(instance, term, lost).await;

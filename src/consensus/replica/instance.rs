@@ -142,7 +142,10 @@ impl Instance {
 fn config() -> Config {
     let lease = SILENCE_LIMIT.as_millis() as u64;
     Config {
-        heartbeat_interval: 500,
+        // `election` sends the heartbeats and starts the campaigns. openraft's own timer would wake an idle replica ten
+        // times per second. The next two values remain the timeouts of heartbeats and votes.
+        enable_tick: false,
+        heartbeat_interval: election::HEARTBEAT_INTERVAL.as_millis() as u64,
         election_timeout_min: 1200,
         // openraft also uses this as the leader's lease.
         election_timeout_max: lease,
@@ -204,6 +207,7 @@ pub async fn run(
     let scope = &instance.local.scope;
     scope.spawn(view::report(Arc::clone(&instance)));
     scope.spawn(election::replace_lost_leaders(Arc::clone(&instance)));
+    scope.spawn(election::send_heartbeats(Arc::clone(&instance)));
     scope.spawn(commands::purge(Arc::clone(&instance)));
     commands::run(instance, commands).await;
     Ok(())

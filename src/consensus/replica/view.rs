@@ -43,8 +43,9 @@ pub async fn report(instance: Arc<Instance>) {
         };
         let wait = local.runtime().within(remaining.unwrap_or(SILENCE_LIMIT), unless(raft_changed, changed));
         if let Some(Some(Err(_))) = wait.await {
-            let reason = all.borrow_watched().running_state.clone().err().map(|error| error.to_string());
-            return local.fail(&format!("Raft has stopped: {}", reason.unwrap_or_default()));
+            // Without an error in the metrics, the runtime is shutting down.
+            let running_state = all.borrow_watched().running_state.clone();
+            return running_state.unwrap_or_else(|error| local.fail(&format!("Raft has stopped: {error}")));
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Tests of elections and leadership transfers. The limits are in simulated milliseconds.
 
+use std::time::Duration;
+
 use super::{Group, id, three_replicas};
 use crate::tests::world::World;
 
@@ -144,4 +146,25 @@ async fn a_campaign_does_not_disturb_a_working_leader() {
         world.pass(100).await;
     }
     assert!((0..3).all(|at| group.memory(at).view == view));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_network_delays_an_election_but_does_not_prevent_it() {
+    for delay in [30, 60, 100, 200] {
+        let (mut world, mut group) = three_replicas().await;
+        *world.network.delay.lock() = Duration::from_millis(delay);
+        group.kill(&mut world, 0);
+        group.until(&world, 6000, has_another_leader).await;
+        group.commit(&world, 5 * delay, "entry").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_elects_a_leader_without_its_preferred_founder() {
+    let world = World::founded(3).await;
+    let mut group = Group::new(0, 3);
+    (1..3).for_each(|at| group.start(&world, at));
+    world.pass(1900).await;
+    assert_eq!(group.leader(), None);
+    group.until(&world, 300, Group::has_converged).await;
 }

@@ -43,16 +43,20 @@ struct Group {
 }
 
 impl Group {
-    /// Starts a group on the first nodes, with node 0 as its leader.
-    async fn founded(world: &World, number: u8, size: usize) -> Self {
-        let mut group = Self {
+    fn new(number: u8, size: usize) -> Self {
+        Self {
             id: GroupId(number),
             founders: ids(0..size),
             nodes: Arc::default(),
             running: BTreeMap::new(),
             disks: BTreeMap::new(),
             history: Mutex::default(),
-        };
+        }
+    }
+
+    /// Starts a group on the first nodes, with node 0 as its leader.
+    async fn founded(world: &World, number: u8, size: usize) -> Self {
+        let mut group = Self::new(number, size);
         (0..size).for_each(|at| group.start(world, at));
         let follows_node_0 = |group: &Self| {
             group.replica(0).campaign();
