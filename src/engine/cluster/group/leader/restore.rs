@@ -125,4 +125,6 @@ fn reclaim(scope: Scope<'_>, queues: &LedQueues, guest: &mut Guest, claim: &Gues
     if claim.is_leaving {
         guest.leave();
     }
+    // This registers the guest's waker. A client that holds nothing sends no request that would do it.
+    guest.send(scope.now);
 }
