@@ -146,7 +146,8 @@ impl Figures {
             served.map_or(ALL_SERVED, |one| one.map_or(NONE_SERVED, |slot| slot.index() as u64)),
         );
         self.version.store(self.version.load(Ordering::Relaxed) + 1, Ordering::Release);
-        counters.redelivered - redelivered_before
+        // A former leader's cell has a placeholder, whose counters start from zero.
+        counters.redelivered.saturating_sub(redelivered_before)
     }
 
     /// A number that changes with the figures.
