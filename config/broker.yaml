@@ -99,7 +99,7 @@ cluster:
   # Which new queues are replicated once the cluster has three or more nodes: durable (all durable queues that are not
   # exclusive), quorum (only quorum queues) or none. Existing queues keep their placement. For tests only, the value
   # shared also replicates transient queues that are not exclusive.
-  replicate: none
+  replicate: durable
   # For tests only: the node that owns or leads all shared queues declared through this node. If empty, this node does.
   place: ""
 

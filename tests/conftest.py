@@ -10,6 +10,7 @@ pytest.register_assert_rewrite("support", "cluster", "kubernetes", "operations",
 
 from support import SEED  # noqa: E402 - imported after the rewrite is registered
 from support.node import Node, Nodes  # noqa: E402
+from support.qpid_clients import Qpid  # noqa: E402
 
 
 def pytest_report_header() -> str:
@@ -39,3 +40,17 @@ def configuration() -> str | None:
 def node(make_node: Callable[..., Node], configuration: str | None) -> Node:
     """A running broker that belongs to one test."""
     return make_node(configuration).start()
+
+
+@pytest.fixture
+def qpid() -> Iterator[Callable[[Node], Qpid]]:
+    """Creates AMQP 0-10 clients, which end with the test."""
+    made: list[Qpid] = []
+
+    def make(node: Node) -> Qpid:
+        made.append(Qpid(node.port))
+        return made[-1]
+
+    yield make
+    for client in made:
+        client.close()

@@ -161,9 +161,9 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
         Refusal::TooMany { bound, limit } => too_many(*bound, *limit, vhost, user),
         Refusal::Unavailable(Unavailable::Format(_)) => (Code::PreconditionFailed, refusal.to_string()),
         Refusal::Unavailable(Unavailable::Node(_)) => (Code::NotFound, refusal.to_string()),
-        Refusal::Unavailable(Unavailable::Majority | Unavailable::NotJoined | Unavailable::Leader) => {
-            (Code::ResourceError, refusal.to_string())
-        }
+        Refusal::Unavailable(
+            Unavailable::Majority | Unavailable::NotJoined | Unavailable::Leader | Unavailable::Requeued,
+        ) => (Code::ResourceError, refusal.to_string()),
         Refusal::SeveralNodes => (Code::PreconditionFailed, refusal.to_string()),
         Refusal::ShuttingDown => (Code::ConnectionForced, forced_closure("shutdown")),
     };

@@ -203,6 +203,9 @@ pub enum Unavailable {
     /// The replicas of a queue have no leader.
     #[error("the queue has no leader: a majority of its replicas is down or cannot be reached")]
     Leader,
+    /// A transaction accepts a delivery that its queue has taken back.
+    #[error("the transaction acknowledges a message that was requeued during a failover")]
+    Requeued,
 }
 
 /// The name of an exchange's kind or of a flag. The alias keeps serde from borrowing it.

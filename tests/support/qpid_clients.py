@@ -4,6 +4,7 @@
 the variable BROKER, as HOST:PORT.
 """
 
+import json
 import os
 import subprocess
 from pathlib import Path
@@ -55,3 +56,24 @@ def run(port, program, *arguments):
     )
     assert ended.returncode == 0, f"{program} ended with {ended.returncode}:\n{ended.stdout}{ended.stderr}"
     return ended.stdout.splitlines()
+
+
+class Qpid:
+    """A process that runs storage/durability/qpid_client.py. Every method of its `Client` is one here."""
+
+    def __init__(self, port):
+        program = Path(__file__).parents[1] / "storage/durability/qpid_client.py"
+        self.process = start(port, program, stdin=subprocess.PIPE)
+
+    def __getattr__(self, method):
+        def call(*arguments):
+            print(json.dumps([method, *arguments]), file=self.process.stdin, flush=True)
+            answer = self.process.stdout.readline()
+            assert answer, f"the client ended at {method}{arguments}: {self.process.wait()}"
+            return json.loads(answer)
+
+        return call
+
+    def close(self):
+        self.process.kill()
+        self.process.communicate()

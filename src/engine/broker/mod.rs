@@ -115,7 +115,7 @@ impl Broker {
         }
         let delays = services.runtime().delays().end_delays(now);
         let has_more = services.queues().run_due(now) | !services.coordinator().end_branches(now);
-        let cluster = self.clustering.run_due(services, now);
+        let cluster = self.clustering.run_due(&self.services, now);
         self.resume_queues_if_ready(now);
         let next = [
             services.queues().next_due(now),

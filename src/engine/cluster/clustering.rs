@@ -1,6 +1,8 @@
 //! Provides the other components with the implementations for a single broker or for a node. Only this module
 //! knows which of the two the broker is.
 
+use super::transaction::branches::{end_prepared, prepared_branches};
+use super::transaction::step::Asker;
 use crate::administration::{JournalLog, MetadataLog};
 use crate::cluster::NodeAddresses;
 use crate::cluster::client::Client;
@@ -15,8 +17,11 @@ use crate::queue::{NoRemoteQueues, Owner, QueueCell, RemoteQueues};
 use crate::runtime::BoxFuture;
 use crate::services::Services;
 use crate::session::{Dispatcher, LocalDispatcher};
+use crate::store::group::{BranchRecord, Verdict};
 use crate::store::{Distribution, RecoveredQueues};
+use crate::transaction::BranchReport;
 use fairlead_cluster_api::Application;
+use fairlead_kernel::branch::{BranchFault, Xid};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{Refusal, Time};
 use std::sync::Arc;
@@ -83,8 +88,9 @@ impl Clustering {
     }
 
     /// Does the work that is due. Returns when to call again.
-    pub(crate) fn run_due(&self, services: &Services, now: Time) -> Option<Time> {
+    pub(crate) fn run_due(&self, services: &Arc<Services>, now: Time) -> Option<Time> {
         let cluster = self.0.as_ref()?;
+        cluster.transactions.held().run_due(&self.with(services)?, now);
         cluster.groups.run_due(services, now);
         cluster.propose_layout();
         Some(cluster.run_due(services, now))
@@ -169,6 +175,38 @@ impl RemoteOperations for Clustering {
     fn groups<'a>(&'a self, owner: Owner, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>> {
         let call = Call::Groups(queue.host.name().to_string(), queue.name.to_string());
         Box::pin(async move { self.call(owner, call).await.ok()?.groups })
+    }
+
+    fn prepared_branches(&self) -> BoxFuture<'_, Result<Vec<BranchReport>, Refusal>> {
+        Box::pin(async {
+            let Some(cluster) = &self.0 else { return Ok(Vec::new()) };
+            let report = |BranchRecord { host, xid, queues, bytes, .. }| BranchReport {
+                vhost: host,
+                xid,
+                queues,
+                bytes,
+            };
+            Ok(prepared_branches(cluster, None).await?.into_iter().map(report).collect())
+        })
+    }
+
+    fn end_branch<'a>(
+        &'a self,
+        services: &'a Arc<Services>,
+        (host, xid): (&'a str, &'a Xid),
+        commit: bool,
+    ) -> BoxFuture<'a, Result<(), Refusal>> {
+        Box::pin(async move {
+            let node =
+                self.with(services).filter(|node| node.cluster.groups.exist()).ok_or(BranchFault::Unknown)?;
+            end_prepared(
+                &node,
+                (host.into(), xid.clone()),
+                Asker::Privileged,
+                Some(if commit { Verdict::Commit } else { Verdict::Return }),
+            )
+            .await
+        })
     }
 }
 

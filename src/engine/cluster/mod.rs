@@ -7,6 +7,7 @@
 //! - `link`: traffic between two nodes, and forwarded connections
 //! - `client`: requests, publishes and transactions of this node's clients
 //! - `group`: replicated queues
+//! - `transaction`: transactions in a group or over several places
 //! - `departures`: messages that the broker itself sends to other nodes, such as dead letters
 //! - `addresses`: where clients can reach the nodes
 //! - `alarms`: the resource alarms of other nodes
@@ -19,6 +20,7 @@ use crate::model::group_of;
 use crate::queue::Place;
 use addresses::Addresses;
 use group::Groups;
+use transaction::Transactions;
 mod addresses;
 mod alarms;
 mod client;
@@ -29,6 +31,7 @@ mod group;
 mod link;
 mod map;
 mod remote_queues;
+mod transaction;
 
 pub use addresses::NodeAddresses;
 pub(crate) use clustering::Clustering;
@@ -91,6 +94,7 @@ pub(crate) struct Cluster {
     pub(crate) proposals: Proposals,
     departures: Departures,
     groups: Groups,
+    transactions: Transactions,
     /// Rank: above `proposals`.
     planning: Mutex<map::layout::Planning>,
     addresses: Addresses,
@@ -194,6 +198,7 @@ impl Cluster {
             proposals: Proposals::default(),
             departures: Departures::default(),
             groups: Groups::default(),
+            transactions: Transactions::default(),
             planning: Mutex::default(),
             addresses: Addresses::default(),
             recovered: Mutex::new(Some(recovered)),

@@ -3,6 +3,7 @@
 use super::Cluster;
 use super::departures::{Source, as_publish};
 use super::link::wire::Record;
+use super::transaction::verdict_for;
 use crate::cluster::owner_of;
 use crate::queue::{Owner, Place};
 use crate::queue::{Placement, QueueCell, RemoteQueues};
@@ -10,6 +11,7 @@ use crate::runtime::Runtime;
 use crate::store::ReplicaVisitor;
 use crate::topology::Change;
 use fairlead_kernel::command::NewEntry;
+use fairlead_kernel::session::Outcome;
 use fairlead_kernel::topology::TopologyCommand;
 use fairlead_kernel::{QueueId, Time};
 use std::sync::Arc;
@@ -72,6 +74,17 @@ impl RemoteQueues for Cluster {
                 peer.publish([(as_publish(entry, now), None)].into_iter(), Record::publish_one(&there));
             }
         }
+    }
+
+    fn roll_back_parts(&self, transaction: u64, back: Outcome) {
+        self.transactions
+            .take_branch(transaction)
+            .into_iter()
+            .for_each(|it| it.roll_back(self, None, verdict_for(back)));
+    }
+
+    fn prepared_branches(&self) -> u64 {
+        self.groups.led_branches()
     }
 
     fn visit_replicas(&self, visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {

@@ -9,6 +9,8 @@ use crate::runtime::BoxFuture;
 use crate::runtime::counters::Counter;
 use crate::services::Services;
 use crate::store::{PendingWrite, Snapshot, SnapshotError};
+use crate::transaction::BranchReport;
+use fairlead_kernel::branch::BranchFault;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::session::{CloseReason, Event};
 use fairlead_kernel::settings::Destination;
@@ -41,6 +43,17 @@ pub(crate) trait RemoteOperations: Send + Sync {
     ) -> BoxFuture<'a, Result<u64, Refusal>>;
 
     fn groups<'a>(&'a self, owner: Owner, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>>;
+
+    /// The prepared branches that groups of replicas keep.
+    fn prepared_branches(&self) -> BoxFuture<'_, Result<Vec<BranchReport>, Refusal>>;
+
+    /// Ends one of those.
+    fn end_branch<'a>(
+        &'a self,
+        services: &'a Arc<Services>,
+        name: (&'a str, &'a Xid),
+        commit: bool,
+    ) -> BoxFuture<'a, Result<(), Refusal>>;
 }
 
 /// Executes operators' actions. Those on queues work for the queues of any node.
@@ -85,12 +98,37 @@ impl Operations {
         }
     }
 
+    /// The prepared branches of this broker, and those that the groups of its cluster keep, by virtual host
+    /// and name.
+    ///
+    /// # Errors
+    /// A group has no leader.
+    pub async fn prepared_branches(&self) -> Result<Vec<BranchReport>, Refusal> {
+        let mut branches = self.remote.prepared_branches().await?;
+        branches.extend(self.services.coordinator().branch_reports());
+        branches.sort_by(|left, right| (&left.vhost, &left.xid).cmp(&(&right.vhost, &right.xid)));
+        Ok(branches)
+    }
+
     /// Commits or rolls back a prepared branch in place of its transaction manager.
     ///
     /// # Errors
-    /// The branch or its virtual host does not exist, or the branch is not prepared.
-    pub fn end_branch(&self, vhost: &str, xid: &Xid, commit: bool) -> Result<PendingWrite<()>, Refusal> {
-        self.services.coordinator().end_branch_by_hand(vhost, xid, commit, self.services.clock().now())
+    /// The branch or its virtual host does not exist, the branch is not prepared, or its group has no leader.
+    pub async fn end_branch(
+        &self,
+        vhost: &str,
+        xid: &Xid,
+        commit: bool,
+    ) -> Result<PendingWrite<()>, Refusal> {
+        match self.services.coordinator().end_branch_by_hand(vhost, xid, commit, self.services.clock().now())
+        {
+            Err(Refusal::Branch(BranchFault::Unknown)) => self
+                .remote
+                .end_branch(&self.services, (vhost, xid), commit)
+                .await
+                .map(|()| PendingWrite::new((), None, None)),
+            ended => ended,
+        }
     }
 
     /// Copies the data directory to an empty directory, from which another broker can start. This blocks

@@ -12,7 +12,6 @@ use crate::runtime::counters::Counter;
 use crate::services::Services;
 use crate::store::{JournalReport, outlives_restart};
 use crate::topology::VirtualHost;
-use crate::transaction::BranchReport;
 use fairlead_journal::Space;
 use fairlead_kernel::Time;
 use fairlead_kernel::session::SettlementBounds;
@@ -122,6 +121,8 @@ impl Reports {
         let described = self.described();
         let sum = |figure: fn(&QueueCell) -> u64| cells.iter().map(|cell| figure(cell)).sum();
         let (branches, branches_prepared) = self.services.coordinator().branches().counts();
+        let in_groups = self.services.queues().remote().prepared_branches();
+        let (branches, branches_prepared) = (branches + in_groups, branches_prepared + in_groups);
         let exchanges = self.all_hosts().iter().map(|host| host.topology().exchange_count() as u64).sum();
         Overview {
             uptime_seconds: self.services.clock().now().since(self.services.clock().started()).as_secs(),
@@ -307,11 +308,6 @@ impl Reports {
             }));
         }
         reports
-    }
-
-    /// The prepared branches of distributed transactions, by virtual host and id.
-    pub fn branches(&self) -> Vec<BranchReport> {
-        self.services.coordinator().branch_reports()
     }
 
     /// Why the broker cannot take work, or not all of it. The list is empty if it can.

@@ -7,6 +7,7 @@ use crate::runtime::Runtime;
 use crate::store::ReplicaVisitor;
 use crate::topology::Change;
 use fairlead_kernel::command::NewEntry;
+use fairlead_kernel::session::Outcome;
 use fairlead_kernel::topology::TopologyCommand;
 use fairlead_kernel::{QueueId, Time};
 use std::sync::Arc;
@@ -83,6 +84,14 @@ pub(crate) trait RemoteQueues: Send + Sync {
 
     /// Sends an exchange's last message to those of `targets` that live on other nodes, without a confirm.
     fn forward_last_message(&self, _targets: &[Arc<QueueCell>], _entry: &NewEntry<'_>, _now: Time) {}
+
+    /// Rolls back the parts that other places hold of an open branch. Its deliveries get the outcome `back`.
+    fn roll_back_parts(&self, _transaction: u64, _back: Outcome) {}
+
+    /// The number of prepared branches that the groups led by this node keep.
+    fn prepared_branches(&self) -> u64 {
+        0
+    }
 
     /// Passes each replica of this node to `visit`, while it applies no entry.
     fn visit_replicas(&self, _visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {}

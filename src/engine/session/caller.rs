@@ -68,6 +68,10 @@ impl Caller {
         self.id
     }
 
+    pub(crate) fn user(&self) -> Option<&Arc<str>> {
+        self.user.as_ref()
+    }
+
     pub(crate) fn role(&self) -> &Role {
         &self.role
     }

@@ -22,6 +22,7 @@ mod publish;
 mod queries;
 mod requests;
 mod role;
+mod routed_transactions;
 mod table;
 mod transactions;
 
@@ -36,7 +37,9 @@ pub(crate) use publish::routing::{FoundQueues, count_message, find_queues};
 pub use queries::Queries;
 pub(crate) use requests::{Answer, concerns_durable_state};
 pub(crate) use role::Role;
+pub(crate) use routed_transactions::RoutedPublishes;
 pub(crate) use table::{Session, SessionTable};
+pub(crate) use transactions::may_use_branch;
 
 use crate::connections::Endpoints;
 use crate::model::Principal;

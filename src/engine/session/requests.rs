@@ -15,6 +15,7 @@ use crate::session::declarations::{Declarations, Declared};
 use crate::session::dispatcher::Requester;
 use crate::session::login::Authenticator;
 use crate::session::publish::Publishing;
+use crate::session::routed_transactions::RoutedTransacting;
 use crate::session::transactions::Transacting;
 use crate::store::with_recorded_position;
 use crate::transaction::FAILED;
@@ -362,6 +363,11 @@ impl Connection {
             publishing: Publishing { caller, publisher, sessions, quota, dispatcher: &**dispatcher },
             subscriptions,
         }
+    }
+
+    pub(crate) fn routed_transacting(&mut self) -> RoutedTransacting<'_> {
+        let Transacting { publishing, subscriptions } = self.transacting();
+        RoutedTransacting { publishing, subscriptions }
     }
 
     pub(crate) fn requester(&mut self) -> Requester<'_> {

@@ -26,7 +26,7 @@ pub(crate) struct Transacting<'a> {
 
 /// Whoever completes a branch decides about messages, so only its own user and users with all rights may use
 /// it.
-pub(super) fn may_use_branch(caller: &Caller, branch: &BranchCell) -> bool {
+pub(crate) fn may_use_branch(caller: &Caller, branch: &BranchCell) -> bool {
     branch.owner.is_none() || branch.owner == caller.user || caller.has_all_rights()
 }
 

@@ -425,7 +425,12 @@ impl Store {
     /// Count everything that was appended so far as work of this thread. It has found something gone, and may
     /// tell that only when it is gone on disk, too.
     pub(crate) fn depend_on_appended_records(&self) {
-        recorded_position::note(Position(self.journal.next().0.saturating_sub(1)));
+        recorded_position::note(self.last_appended());
+    }
+
+    /// When this position is durable, so is everything that was appended before the call.
+    pub(crate) fn last_appended(&self) -> Position {
+        Position(self.journal.next().0.saturating_sub(1))
     }
 
     /// Close the journal. Its writer ends when everything is on disk. `in_peace` means that nobody holds a

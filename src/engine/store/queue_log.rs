@@ -162,7 +162,7 @@ impl Log {
     /// other replicas could otherwise commit the removal of a message that a local queue has not stored yet.
     pub(crate) fn wait_for_local_records(&self) {
         let (Log::Journal(log), Some(open_entry)) = (self, self.open_entry().cloned()) else { return };
-        let position = Position(log.store.journal.next().0.saturating_sub(1));
+        let position = log.store.last_appended();
         open_entry.wait_for_disk(position);
         log.store.call_when_durable(position, Box::new(move || open_entry.on_disk(position)));
     }

@@ -7,10 +7,10 @@
 
 mod distributed;
 
-pub(crate) use distributed::BranchCell;
-pub(crate) use distributed::ending::FAILED;
+pub(crate) use distributed::ending::{FAILED, TakenBranch};
 pub(crate) use distributed::membership::SessionBranches;
 pub use distributed::operator::BranchReport;
+pub(crate) use distributed::{BranchCell, TIMEOUT as BRANCH_TIMEOUT};
 
 use self::distributed::Branches;
 use crate::queue::{QueueCell, Queues, Scratch};
@@ -31,7 +31,7 @@ use std::sync::Arc;
 pub(crate) type SettlementsByQueue = BTreeMap<QueueId, (Arc<QueueCell>, QueueSettlements)>;
 
 /// A publish that waits for its transaction's end.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct WaitingPublish {
     message: Arc<Message>,
     time_to_live: Option<u64>,
@@ -95,6 +95,27 @@ impl Coordinator {
             store.record_commit(parts.number);
         }
         self.commit_parts(parts, scratch, now);
+    }
+
+    /// Commits prepared parts whose commit is recorded elsewhere.
+    pub(crate) fn commit_decided(&self, parts: &PreparedParts, now: Time) {
+        Scratch::with(|scratch| {
+            self.commit_parts(parts, scratch, now);
+            self.queues.follow_up(scratch, now);
+        });
+    }
+
+    /// Drops prepared parts. `back` is the outcome of the deliveries that they would have accepted.
+    pub(crate) fn undo_parts(&self, parts: &PreparedParts, back: Outcome, now: Time) {
+        Scratch::with(|scratch| {
+            for cell in parts.cells.values() {
+                // If the queue was deleted, its part went with it.
+                let _ = cell.enter(&self.queues, scratch, now, |q| {
+                    q.queue.undo_transaction(parts.number, back, &mut q.turn)
+                });
+            }
+            self.queues.follow_up(scratch, now);
+        });
     }
 
     /// Records that all queues have accepted the parts of a branch. They keep them until its second phase.
@@ -165,13 +186,30 @@ impl PreparedParts {
             published: published.messages,
             published_bytes: published.bytes,
             settled,
-            ..PreparedParts::recovered(work.number)
+            ..PreparedParts::held_by(work.number, [])
         }
     }
 
-    /// A transaction that a start has found. Its queues are added later.
-    fn recovered(number: u64) -> PreparedParts {
-        PreparedParts { number, ..PreparedParts::default() }
+    /// The parts that these queues already hold.
+    pub(crate) fn held_by(number: u64, cells: impl IntoIterator<Item = Arc<QueueCell>>) -> PreparedParts {
+        PreparedParts {
+            number,
+            cells: cells.into_iter().map(|cell| (cell.id(), cell)).collect(),
+            ..PreparedParts::default()
+        }
+    }
+
+    pub(crate) fn queues(&self) -> impl Iterator<Item = QueueId> {
+        self.cells.keys().copied()
+    }
+
+    /// The number of deliveries that these parts settle.
+    pub(crate) fn settled(&self) -> u64 {
+        self.settled
+    }
+
+    pub(crate) fn count_settled(&mut self, settlements: &QueueSettlements) {
+        self.settled += settlements.iter().map(|(_, deliveries)| deliveries.len() as u64).sum::<u64>();
     }
 }
 
@@ -184,6 +222,11 @@ impl WaitingPublish {
             mandatory: publish.mandatory,
             extra_keys: publish.extra_keys,
         }
+    }
+
+    /// The same publish with the message that its exchange has made of it.
+    pub(crate) fn with_message(&self, message: Arc<Message>) -> WaitingPublish {
+        WaitingPublish { message, ..*self }
     }
 
     pub(crate) fn as_publish(&self, session: SessionId) -> Publish<'_> {

@@ -31,7 +31,10 @@ pub(crate) async fn branches(
     visible: Visible,
     paging: Paging,
 ) -> Answer<List<Branch>> {
-    let branches = visible.of(state.source.branches(), |branch| &branch.vhost);
+    let branches = visible
+        .of(state.broker.operations().prepared_branches().await.map_err(Fault::Refused)?, |branch| {
+            &branch.vhost
+        });
     paging.list(
         &branches,
         |branch| &branch.vhost,
@@ -70,7 +73,7 @@ pub(crate) async fn end(
     Query(EndQuery { outcome }): Query<EndQuery>,
 ) -> Answer<Json<Empty>> {
     let xid: Xid = name.parse().map_err(|error| Fault::Body(format!("invalid xid '{name}': {error}")))?;
-    let ended = state.broker.operations().end_branch(&vhost, &xid, matches!(outcome, Outcome::Commit));
+    let ended = state.broker.operations().end_branch(&vhost, &xid, matches!(outcome, Outcome::Commit)).await;
     let ended = ended.map_err(|refusal| match refusal {
         Refusal::NoVirtualHost(vhost) => Fault::NoVirtualHost(vhost),
         Refusal::Branch(BranchFault::Unknown) => Fault::NoBranch { vhost: vhost.clone(), xid: xid.clone() },

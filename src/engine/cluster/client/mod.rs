@@ -13,7 +13,8 @@
 //! - `remote_consumers`: suspends and resumes the consumers of such a queue
 //! - `stale_deliveries`: ignores the settlements of deliveries from a lost link
 //! - `publish`: publishes to queues on other nodes
-//! - `transactions`: transactions on the queues of another node
+//! - `transactions`: decides where a transaction ends
+//! - `coordinated`: transactions in a group or over several places
 
 use super::{Cluster, PATIENCE};
 use crate::cluster::link::peer::Peer;
@@ -35,6 +36,7 @@ use std::sync::Arc;
 use visits::Visit;
 mod absent_owner;
 pub(crate) mod changes;
+mod coordinated;
 mod dispatcher;
 pub(crate) mod handle;
 pub(crate) mod mailbox;
@@ -100,6 +102,10 @@ enum Wait {
     Round(Vec<Place>, Answer),
     /// The answer of a task.
     Task,
+    /// The outcome of a commit that this node coordinates. Its returned messages are sent if it succeeds.
+    Commit(Vec<Event>),
+    /// The groups' answer about prepared branches. These nodes are asked afterwards.
+    Groups(Vec<Place>),
 }
 
 impl State {
@@ -160,15 +166,22 @@ impl Client {
         None
     }
 
-    /// Answers a request with the result of a task, which goes on even if the client disconnects.
-    fn wait_for_task(
-        &self,
-        asked: Asked,
-        task: impl Future<Output = Answer> + Send + 'static,
-    ) -> Option<Event> {
-        let mailbox = self.mailbox(&asked);
-        self.cluster.groups.spawn(Box::pin(async move { mailbox.put(Outcome::Answered(task.await)) }));
-        self.wait(asked, Wait::Task)
+    /// Puts the result of a task into a request's mailbox. The task goes on even if the client disconnects.
+    fn start_task(&self, asked: &Asked, task: impl Future<Output = Answer> + Send + 'static) {
+        /// A node that is stopping drops its tasks, and the request must not wait forever.
+        struct Unanswered(Option<Arc<Mailbox>>);
+        impl Drop for Unanswered {
+            fn drop(&mut self) {
+                self.0
+                    .iter()
+                    .for_each(|mailbox| mailbox.put(Outcome::Answered(Err(Unavailable::Leader.into()))));
+            }
+        }
+        let mut unanswered = Unanswered(Some(self.mailbox(asked)));
+        self.cluster.groups.spawn(Box::pin(async move {
+            let (answer, unanswered) = (task.await, &mut unanswered);
+            unanswered.0.take().inspect(|mailbox| mailbox.put(Outcome::Answered(answer)));
+        }));
     }
 
     /// Have the mailbox told when the home of exchanges has caught up with this node, and what it has sent has come.
@@ -206,6 +219,12 @@ impl Client {
                 self.go_on_in_round(connection, asked, nodes, so_far, outcome)
             }
             (Wait::Task, Outcome::Answered(answer)) => asked.reply(answer),
+            (Wait::Commit(returned), Outcome::Answered(answer)) => {
+                self.conclude_commit(connection, &asked, returned, answer, now)
+            }
+            (Wait::Groups(nodes), Outcome::Answered(answer)) => {
+                self.heard_from_groups(connection, asked, nodes, answer)
+            }
             (Wait::Relayed, _) => self.begin(connection, Asked { until: now.after(PATIENCE), ..asked }, now),
             (Wait::Known(answer), outcome) => {
                 changes::reply(connection, &asked, answer, !matches!(outcome, Outcome::NoMajority))
@@ -216,7 +235,9 @@ impl Client {
             (Wait::Proposal | Wait::Map, Outcome::Agreed(_) | Outcome::Again) if now < asked.until => {
                 self.dispatch(connection, asked, now)
             }
-            (Wait::Proposal | Wait::Map | Wait::Task, _) => asked.reply(Err(Unavailable::Majority.into())),
+            (Wait::Proposal | Wait::Map | Wait::Task | Wait::Commit(_) | Wait::Groups(_), _) => {
+                asked.reply(Err(Unavailable::Majority.into()))
+            }
         }
     }
 

@@ -5,6 +5,7 @@
 
 use super::absent_owner::is_repeatable;
 use super::mailbox::Outcome;
+use super::transactions::{Needs, Reach};
 use super::{Asked, Client, Wait};
 use crate::cluster::{PATIENCE, owner_of};
 use crate::queue::Place;
@@ -67,6 +68,12 @@ impl Client {
         if names_queue(&asked.request) {
             return self.dispatch_by_queue(connection, asked, now);
         }
+        if let Request::Commit { .. } = asked.request {
+            return self.commit(connection, asked, now);
+        }
+        if let Some(branch) = self.branch_to_coordinate(connection, &asked) {
+            return self.coordinate_branch(connection, asked, branch, now);
+        }
         if connection.caller().role().is_forwarded() {
             return self.execute_here(connection, asked, now);
         }
@@ -111,7 +118,7 @@ impl Client {
                 );
                 return self.ask_in_turn(connection, asked, nodes, here);
             }
-            Request::Commit { .. } => return self.commit(connection, asked, now),
+
             Request::Branch { .. } | Request::RecoverBranches => {
                 return self.branch_step(connection, asked, now);
             }
@@ -333,17 +340,30 @@ impl Client {
             outcome = session::Outcome::Released { delivered: true };
         }
         if outcome == session::Outcome::Accepted
-            && let Err(refusal) = self
-                .place_branch(&mut connection.requester(), session, |_| Ok(by_node.keys().copied().collect()))
+            && let Err(refusal) = self.place_branch(&mut connection.requester(), session, |_| {
+                Ok(Reach { places: by_node.keys().copied().collect(), needs: Needs::Guest })
+            })
         {
             outcome = session::Outcome::Returned;
             refused = Some(Event::PublishRefused { session, refusal });
         }
+        let branch = connection
+            .requester()
+            .sessions
+            .branch_of(session)
+            .filter(|_| outcome == session::Outcome::Accepted)
+            .cloned();
         for (node, deliveries) in by_node {
-            let request = Request::Settle { outcome, deliveries };
-            match node {
-                Some(node) => self.tell_request(connection, node, session, request),
-                None => drop(connection.execute_locally(session, request, now)),
+            match (node, &branch) {
+                (Some(place), Some(branch)) => {
+                    self.accept_remotely((connection, session), branch, place, deliveries, now)
+                }
+                (Some(place), None) => {
+                    self.tell_request(connection, place, session, Request::Settle { outcome, deliveries })
+                }
+                (None, _) => {
+                    drop(connection.execute_locally(session, Request::Settle { outcome, deliveries }, now))
+                }
             }
         }
         refused

@@ -1,12 +1,19 @@
-//! Transactions on the queues of another node. All queues of a transaction must be on one node.
+//! Decides where a transaction ends.
 //!
-//! A session's transaction is buffered here, and is sent to that node as a whole on commit. A branch of a
-//! distributed transaction starts here, and moves to the node of its first message. Requests for a branch
-//! that is not on this node are offered to all other nodes, so a transaction manager may use any node.
+//! A session's transaction is buffered here. If all its queues are on one other node, it is sent to that node
+//! as a whole on commit. Otherwise this node coordinates it, which needs groups. A branch of a distributed
+//! transaction starts here, and stays here if there are groups. Without groups, it moves to the node of its
+//! first message. Requests for a branch that is not on this node are offered to the groups and to all other
+//! nodes, so a transaction manager may use any node.
+//!
+//! Only the sequencer node routes for exchanges that number or retain messages, so a transaction that
+//! publishes to one always goes to that node.
 
-use super::{Asked, Client};
+use super::{Asked, Client, Wait};
 use crate::cluster::link::wire::{Record, ToGuest};
 use crate::cluster::owner_of;
+use crate::cluster::transaction::branches::{prepared_branches, step_prepared};
+use crate::cluster::transaction::step::Asker;
 use crate::queue::Place;
 use crate::queue::Scratch;
 use crate::session::{Answer, Batch, Caller, Connection, Requester};
@@ -14,9 +21,37 @@ use fairlead_kernel::branch::{BranchFault, BranchStep, Standing};
 use fairlead_kernel::session::{Event, Outcome, Publish, Reply, Request, Unsettled};
 use fairlead_kernel::{Refusal, SessionId, Time};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-/// The nodes that some work touches; `None` is this one.
-type Touched = BTreeSet<Option<Place>>;
+/// The places that some work touches.
+pub(super) struct Reach {
+    /// `None` is this node.
+    pub(super) places: BTreeSet<Option<Place>>,
+    pub(super) needs: Needs,
+}
+
+/// What restricts the node that can take some work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Needs {
+    Nothing,
+    /// The work has publishes that only this other node can route.
+    Sequencer(Place),
+    /// The work has accepted deliveries, which only the client's own node can pass to any place.
+    Guest,
+}
+
+/// Where a transaction ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Site {
+    /// In this node's own queues.
+    Here,
+    Node(Place),
+    Coordinated,
+}
+
+fn asker(caller: &Caller) -> Asker {
+    if caller.has_all_rights() { Asker::Privileged } else { Asker::User(caller.user().cloned()) }
+}
 
 /// Whether an answer says that its node does not have the branch.
 fn is_elsewhere(answer: &Answer) -> bool {
@@ -28,18 +63,20 @@ fn is_elsewhere(answer: &Answer) -> bool {
 
 impl Client {
     /// The nodes whose queues these publishes reach, or that route for their exchanges.
-    pub(super) fn reached_by(&self, caller: &Caller, publishes: &[Publish<'_>]) -> Result<Touched, Refusal> {
-        let (mut events, mut touched, nodes) = (Vec::new(), Touched::new(), self.cluster.nodes.load());
+    pub(super) fn reached_by(&self, caller: &Caller, publishes: &[Publish<'_>]) -> Result<Reach, Refusal> {
+        let (mut events, mut touched, nodes) = (Vec::new(), BTreeSet::new(), self.cluster.nodes.load());
+        let mut needs = Needs::Nothing;
         if let Some(mut batch) = Batch::new(caller, publishes, caller.services().clock().now(), &mut events) {
             for publish in publishes {
                 let found = Scratch::with(|scratch| self.find_existing_queues(publish, &mut batch, scratch))?;
                 touched.extend(found.cells.iter().map(|cell| owner_of(cell).map(|owner| owner.place)));
                 if found.remembers {
                     touched.insert(nodes.exchange_home());
+                    needs = nodes.exchange_home().map_or(Needs::Nothing, Needs::Sequencer);
                 }
             }
         }
-        Ok(touched)
+        Ok(Reach { places: touched, needs })
     }
 
     pub(super) fn send_transacted(
@@ -62,6 +99,30 @@ impl Client {
         Ok(())
     }
 
+    /// Where a session's transaction ends.
+    fn site_of(
+        &self,
+        caller: &Caller,
+        publishes: &[Publish<'_>],
+        deliveries: &[Unsettled],
+    ) -> Result<Site, Refusal> {
+        let (Reach { mut places, needs }, settled) =
+            (self.reached_by(caller, publishes)?, self.by_node(deliveries));
+        places.extend(settled.keys());
+        let (has_groups, may_forward) = (self.cluster.groups.exist(), !caller.role().is_forwarded());
+        match (&Vec::from_iter(places)[..], needs) {
+            ([] | [None], _) => Ok(Site::Here),
+            ([Some(node @ Place::Node(_))], _) if may_forward => Ok(Site::Node(*node)),
+            (_, Needs::Sequencer(node))
+                if has_groups && may_forward && settled.keys().all(|place| *place == Some(node)) =>
+            {
+                Ok(Site::Node(node))
+            }
+            (_, Needs::Nothing) if has_groups => Ok(Site::Coordinated),
+            _ => Err(Refusal::SeveralNodes),
+        }
+    }
+
     pub(super) fn commit(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
         let (session, Request::Commit { settlements }) = (asked.session, &asked.request) else { return None };
         let deliveries: Vec<Unsettled> = settlements.iter().flat_map(|(_, some)| some).copied().collect();
@@ -69,27 +130,23 @@ impl Client {
         let buffered = std::mem::take(connection.requester().sessions.open(session).transaction());
         let publishes: Vec<_> =
             buffered.publishes().iter().map(|publish| publish.as_publish(session)).collect();
-        let node = self.reached_by(connection.caller(), &publishes).and_then(|mut touched| {
+        let site = self.site_of(connection.caller(), &publishes, &deliveries).and_then(|site| {
             if !publishes.is_empty() {
                 connection.check_room(now)?;
             }
-            touched.extend(self.by_node(&deliveries).into_keys());
-            match (touched.pop_first().flatten(), touched.is_empty()) {
-                (_, false) => Err(Refusal::SeveralNodes),
-                (None, true) => Ok(None),
-                (Some(node), true) => self
-                    .send_transacted(&connection.requester(), node, session, &publishes)
-                    .map(|()| Some(node)),
+            if let Site::Node(node) = site {
+                self.send_transacted(&connection.requester(), node, session, &publishes)?;
             }
+            Ok(site)
         });
         let transaction = connection.requester().sessions.open(session).transaction();
         *transaction = buffered;
-        if node != Ok(None) {
-            transaction.take(services.runtime());
-        }
-        match node {
-            Ok(None) => self.execute_here(connection, asked, now),
-            Ok(Some(node)) => self.forward_request(connection, asked, node, false),
+        let publishes =
+            if site == Ok(Site::Here) { Vec::new() } else { transaction.take(services.runtime()) };
+        match site {
+            Ok(Site::Here) => self.execute_here(connection, asked, now),
+            Ok(Site::Node(node)) => self.forward_request(connection, asked, node, false),
+            Ok(Site::Coordinated) => self.coordinate_commit(connection, asked, publishes, now),
             Err(refusal) => {
                 // The refusal ends the session, and its adapter does not have these deliveries any more.
                 self.settle(connection, session, Outcome::Returned, &deliveries, now);
@@ -105,7 +162,7 @@ impl Client {
         &self,
         requester: &mut Requester<'_>,
         session: SessionId,
-        touched: impl FnOnce(&Caller) -> Result<Touched, Refusal>,
+        reach: impl FnOnce(&Caller) -> Result<Reach, Refusal>,
     ) -> Result<Option<Place>, Refusal> {
         self.follow_branch(requester, session)?;
         let present = self.state.lock().branches.get(&session).map(|(node, _)| *node);
@@ -114,10 +171,16 @@ impl Client {
         {
             return Ok(None);
         }
-        let node = match Vec::from_iter(touched(requester.caller)?)[..] {
-            [] => return Ok(present),
-            [node] if node == present => return Ok(present),
-            [Some(node)] if present.is_none() => node,
+        let (Reach { places, needs }, has_groups) = (reach(requester.caller)?, self.cluster.groups.exist());
+        let node = match (&Vec::from_iter(places)[..], needs, present) {
+            ([], ..) => return Ok(present),
+            ([node], ..) if *node == present => return Ok(present),
+            (_, Needs::Nothing, _) | (_, Needs::Guest, None) if has_groups => return Ok(present),
+            (_, Needs::Sequencer(node), Some(present)) if has_groups && node == present => {
+                return Ok(Some(node));
+            }
+            (_, Needs::Sequencer(node), None) if has_groups => node,
+            ([Some(node)], _, None) => *node,
             _ => return Err(Refusal::SeveralNodes),
         };
         self.move_branch(requester, session, node).map(|()| Some(node))
@@ -155,8 +218,24 @@ impl Client {
         let others =
             nodes.names.keys().copied().filter(|node| Some(*node) != nodes.own).map(Place::Node).collect();
         let Request::Branch { xid, step } = &asked.request else {
-            let here = connection.queries().recover_branches();
-            return self.ask_in_turn(connection, asked, others, here);
+            let (here, asker) = (connection.queries().recover_branches(), asker(connection.caller()));
+            if !self.cluster.groups.exist() {
+                return self.ask_in_turn(connection, asked, others, here);
+            }
+            let in_groups =
+                prepared_branches(&self.cluster, connection.caller().host().map(|host| host.name()));
+            self.start_task(&asked, async move {
+                let Reply::Branches(mut xids) = here? else { return Ok(Reply::Done) };
+                xids.extend(
+                    in_groups
+                        .await?
+                        .into_iter()
+                        .filter(|branch| asker.may_use(branch))
+                        .map(|branch| branch.xid),
+                );
+                Ok(Reply::Branches(xids))
+            });
+            return self.wait(asked, Wait::Groups(others));
         };
         if let Err(refusal) = self.follow_branch(&mut connection.requester(), asked.session) {
             return asked.reply(Err(refusal));
@@ -171,11 +250,34 @@ impl Client {
             }
             _ => match connection.execute_locally(asked.session, asked.request.clone(), now) {
                 Some(Event::Reply { result, .. }) if is_elsewhere(&result) => {
-                    self.ask_in_turn(connection, asked, others, result)
+                    let is_unknown =
+                        result == Err(BranchFault::Unknown.into()) && self.cluster.groups.exist();
+                    let Some(host) = connection.caller().host().filter(|_| is_unknown) else {
+                        return self.ask_in_turn(connection, asked, others, result);
+                    };
+                    let name = (Arc::clone(host.name()), (**xid).clone());
+                    self.start_task(
+                        &asked,
+                        step_prepared(self.node(connection), name, asker(connection.caller()), *step),
+                    );
+                    self.wait(asked, Wait::Groups(others))
                 }
                 event => event,
             },
         }
+    }
+
+    /// Continues with the other nodes, unless a group has the branch.
+    pub(super) fn heard_from_groups(
+        &self,
+        connection: &mut Connection,
+        asked: Asked,
+        nodes: Vec<Place>,
+        answer: Answer,
+    ) -> Option<Event> {
+        let is_open =
+            is_elsewhere(&answer) || matches!(answer, Ok(Reply::Branches(_)) | Err(Refusal::Unavailable(_)));
+        self.ask_in_turn(connection, asked, if is_open { nodes } else { Vec::new() }, answer)
     }
 
     /// Join a node's answer to a step with those before. If it has the branch, no more nodes are `left` to ask.

@@ -149,7 +149,7 @@ impl Ledger {
                 guest.sessions.entry(session).or_default().owned.insert(name.clone());
             }
             (Request::DeleteQueue { name, .. }, _) => {
-                drop(guest.sessions.entry(session).or_default().owned.remove(name))
+                guest.sessions.entry(session).or_default().owned.remove(name);
             }
             (Request::Acquire { deliveries }, Reply::Acquired { sequences }) => {
                 for (browsed, sequence) in

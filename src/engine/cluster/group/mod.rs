@@ -28,7 +28,7 @@ mod steering;
 
 pub(crate) use message::GroupMessage;
 pub use placement::Replicate;
-pub(crate) use plan::{Layout, LayoutChange};
+pub(crate) use plan::{FIRST_GROUPS, Layout, LayoutChange};
 pub use progress::Lag;
 pub use report::{GroupReport, ReplicaHashes, ReplicaReport};
 
@@ -155,6 +155,38 @@ impl Groups {
 
     fn member(&self, group: GroupId) -> Option<Arc<Member>> {
         self.known.load().groups.get(&group).cloned()
+    }
+
+    pub(super) fn exist(&self) -> bool {
+        !self.known.load().groups.is_empty()
+    }
+
+    /// Whether a group has had no leader for longer than a request would wait.
+    pub(super) fn is_down(&self, group: GroupId, now: Time) -> bool {
+        self.member(group).is_none_or(|member| member.is_down(now))
+    }
+
+    /// A group that has a leader, preferably on this node.
+    pub(super) fn nearest(&self) -> Option<GroupId> {
+        let known = self.known.load();
+        let led = known
+            .groups
+            .values()
+            .filter_map(|member| Some((matches!(member.leader()?, message::Route::Link(_)), member.id())));
+        led.min().map(|(_, group)| group)
+    }
+
+    pub(super) fn led_branches(&self) -> u64 {
+        let known = self.known.load_full();
+        known
+            .groups
+            .values()
+            .filter_map(|member| member.with_replica(None, |it| Some(it.leadership()?.waiting_branches()))?)
+            .sum()
+    }
+
+    pub(super) fn has_ended(&self, run: RunId) -> bool {
+        self.known.load().has_ended(run)
     }
 
     /// Notes that the cluster metadata has a queue, or no longer has it. Call this for a new queue before any

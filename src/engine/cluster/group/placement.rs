@@ -21,11 +21,11 @@ pub enum Replicate {
     /// For tests: all queues that are not exclusive, because third-party suites declare few durable queues.
     Shared,
     /// All durable queues that are not exclusive.
+    #[default]
     Durable,
     /// Only quorum queues.
     Quorum,
     /// No queues.
-    #[default]
     None,
 }
 

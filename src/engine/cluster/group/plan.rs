@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The replicas of a group, and so the fewest members of a cluster that has groups.
 pub(super) const REPLICAS: usize = 3;
 const GROUPS_PER_NODE: usize = 4;
+/// A cluster that has groups has at least this many.
+pub(crate) const FIRST_GROUPS: u8 = (REPLICAS * GROUPS_PER_NODE) as u8;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Layout {

@@ -12,6 +12,7 @@ use crate::cluster::link::calls::Call;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::link::responses::Responses;
 use crate::cluster::link::wire::{FromGuest, Reader, Record, ToGuest};
+use crate::cluster::transaction::step::Step;
 use crate::store::group::Conversation;
 use bytes::Bytes;
 use fairlead_cluster_api::{LinkEnd, RunId, Unreadable};
@@ -183,7 +184,11 @@ impl Source {
             && let Ok((record, messages)) = records.record()
         {
             let end = frame.len() - records.rest.len();
-            let credit = if let Record::Publish(_) = record { messages.rest.len() as u64 } else { 0 };
+            let credit = if let Record::Publish(_) | Record::Call(..) = record {
+                messages.rest.len() as u64
+            } else {
+                0
+            };
             self.unsent.push_back(Outgoing {
                 record,
                 frame: frame.clone(),
@@ -428,7 +433,15 @@ impl Source {
                 self.ledger.cancelled(*connection, *consumer)
             }
             Record::Return(number, _) => {
-                self.answer(|it| matches!(it.record, Record::Call(own, _) if own == *number), |_, _| ())
+                self.answer(
+                    |it| matches!(it.record, Record::Call(own, _) if own == *number),
+                    |ledger, asked| {
+                        // From here on, the group keeps these deliveries with the transaction.
+                        if let Record::Call(_, Call::Transaction(Step::Prepare(part))) = asked {
+                            ledger.let_go(part.client, &part.accepted);
+                        }
+                    },
+                )
             }
             _ => {}
         }

@@ -3,6 +3,7 @@
 use super::wire::Record;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::link::statistics::Statistics;
+use crate::cluster::transaction::step::{Step, StepAnswer};
 use crate::management::LocalOperations;
 use crate::management::details::GroupDetails;
 use crate::management::operations::{Operated, Operation};
@@ -21,6 +22,8 @@ pub(crate) enum Call {
     Figures,
     Groups(String, String),
     Operate(String, String, Operation),
+    /// Cluster format 3.
+    Transaction(Step),
 }
 
 /// The result of a call.
@@ -28,6 +31,14 @@ pub(crate) enum Call {
 pub(crate) struct Returned {
     pub(crate) messages: u64,
     pub(crate) groups: Option<GroupDetails>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) transaction: Option<StepAnswer>,
+}
+
+impl Returned {
+    pub(in crate::cluster) fn of_step(transaction: Option<StepAnswer>) -> Returned {
+        Returned { transaction, ..Returned::default() }
+    }
 }
 
 /// Operations whose results wait for the disk, with the numbers of their calls.
@@ -41,27 +52,31 @@ impl PendingReturns {
                 peer.send_figures(services);
                 Ok(Returned::default())
             }
-            Call::Groups(host, queue) => {
-                Ok(Returned { messages: 0, groups: LocalOperations(services).groups(&host, &queue) })
-            }
+            Call::Groups(host, queue) => Ok(Returned {
+                groups: LocalOperations(services).groups(&host, &queue),
+                ..Returned::default()
+            }),
             Call::Operate(host, queue, operation) => {
                 match LocalOperations(services).operate(&host, &queue, &operation) {
-                    Ok(operated) => {
-                        self.0.push((number, operated));
-                        peer.wake_with(|_| ());
-                        return;
-                    }
+                    Ok(operated) => return self.add(peer, number, operated),
                     Err(refusal) => Err(refusal),
                 }
             }
+            // `Serving` executes these.
+            Call::Transaction(_) => return,
         };
         peer.send(Record::Return(number, result));
+    }
+
+    pub(in crate::cluster) fn add(&mut self, peer: &Peer, number: u64, result: Operated) {
+        self.0.push((number, result));
+        peer.wake_with(|_| ());
     }
 
     pub(in crate::cluster) fn poll(&mut self, peer: &Peer, context: &mut Context<'_>) {
         self.0.retain_mut(|(number, operated)| {
             let Poll::Ready(result) = operated.poll_on_disk(context) else { return true };
-            let result = result.map(|messages| Returned { messages, groups: None });
+            let result = result.map(|messages| Returned { messages, ..Returned::default() });
             peer.send(Record::Return(*number, result.map_err(|_| Refusal::ShuttingDown)));
             false
         });

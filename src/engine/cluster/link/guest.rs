@@ -11,6 +11,7 @@ use crate::cluster::link::peer::Peer;
 use crate::queue::QueueCell;
 use crate::services::Services;
 use crate::session::{Caller, Connection, Consumer, Role};
+use crate::transaction::SettlementsByQueue;
 use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::branch::{BranchFault, BranchStep};
 use fairlead_kernel::session::{Event, Reply, Request, SessionEnd, Unsettled};
@@ -153,6 +154,23 @@ impl Guest {
         deliveries.retain(|it| {
             self.held.remove(&(session, it.queue, it.sequence)).is_some() || is_browsed(it.sequence)
         });
+    }
+
+    /// Gives up deliveries that a transaction accepts. Also returns whether the guest still had them all, not counting those of deleted queues.
+    pub(in crate::cluster) fn take_accepted(
+        &mut self,
+        session: SessionId,
+        mut deliveries: Vec<Unsettled>,
+        now: Time,
+    ) -> (SettlementsByQueue, bool) {
+        let is_void = |it: &Unsettled| {
+            !self.held.contains_key(&(session, it.queue, it.sequence))
+                && !is_browsed(it.sequence)
+                && self.connection.caller().registry().get(it.queue).is_some()
+        };
+        let had_all = !deliveries.iter().any(is_void);
+        self.let_go(session, &mut deliveries);
+        (self.connection.routed_transacting().take_accepted(session, deliveries, now), had_all)
     }
 
     fn acquire(&mut self, session: SessionId, deliveries: &[Unsettled], now: Time) {

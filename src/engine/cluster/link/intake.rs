@@ -13,10 +13,11 @@ use crate::cluster::link::peer::Peer;
 use crate::model::DEFAULT_HOST;
 use crate::services::Services;
 use crate::session::{Caller, Connection, Role, RoutedTargets};
+use crate::transaction::{PreparedParts, SettlementsByQueue};
 use fairlead_cluster_api::Unreadable;
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_kernel::session::{Event, Publish};
-use fairlead_kernel::{SessionId, Time};
+use fairlead_kernel::{Refusal, SessionId, Time};
 use std::sync::Arc;
 use std::task::Context;
 
@@ -61,13 +62,7 @@ impl Intake {
         messages.publishes(SessionId(1), false, |publishes| {
             match routing {
                 Routing::Done(targets) => {
-                    if targets
-                        .iter()
-                        .flat_map(|(_, ranges)| ranges)
-                        .any(|range| range.end as usize > publishes.len())
-                    {
-                        return Err(unreadable("a queue refers to a missing message"));
-                    }
+                    check_targets(targets, publishes)?;
                     self.connection.publishing().publish_routed(publishes, targets, now, &mut events);
                 }
                 Routing::In(host) => self.route(host, publishes, now, &mut events),
@@ -80,6 +75,21 @@ impl Intake {
             peer.wake_with(|_| ());
         }
         Ok(())
+    }
+
+    /// Adds the record's publishes and these deliveries to the parts of a transaction.
+    pub(in crate::cluster) fn prepare(
+        &mut self,
+        parts: &mut PreparedParts,
+        accepted: SettlementsByQueue,
+        (messages, targets): (Reader<'_>, &RoutedTargets),
+        now: Time,
+    ) -> Result<Result<(), Refusal>, Unreadable> {
+        self.taken += messages.rest.len() as u64;
+        messages.publishes(SessionId(1), true, |publishes| {
+            check_targets(targets, publishes)?;
+            Ok(self.connection.routed_transacting().prepare(parts, accepted, (publishes, targets), now))
+        })?
     }
 
     fn route(&mut self, host: &str, publishes: &[Publish<'_>], now: Time, events: &mut Vec<Event>) {
@@ -122,4 +132,10 @@ fn send_confirm(peer: &Peer, event: &Event) {
     if let Event::Confirmed { from, to, accepted, .. } = *event {
         peer.send(Record::Confirmed { from, to, accepted });
     }
+}
+
+fn check_targets(targets: &RoutedTargets, publishes: &[Publish<'_>]) -> Result<(), Unreadable> {
+    let is_missing =
+        targets.iter().flat_map(|(_, ranges)| ranges).any(|range| range.end as usize > publishes.len());
+    if is_missing { Err(unreadable("a queue refers to a missing message")) } else { Ok(()) }
 }

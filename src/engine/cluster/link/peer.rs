@@ -176,10 +176,11 @@ impl Peer {
         self.wake_with(|state| {
             state.number += 1;
             state.calls.insert(state.number, sender);
-            state.frames.write(|writer| {
+            let bytes = state.frames.write(|writer| {
                 publishes.iter().for_each(|publish| writer.publish(publish));
                 Record::Call(state.number, call)
             });
+            self.owed.fetch_add(bytes, Ordering::Relaxed);
         });
         let away = self.away();
         async { returned.await.unwrap_or(Err(away)) }

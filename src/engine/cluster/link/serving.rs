@@ -1,15 +1,20 @@
 //! Executes what another node asks of this node's queues, or of a group that this node leads.
 
-use super::calls::PendingReturns;
+use super::calls::{Call, PendingReturns, Returned};
 use super::guest::Guest;
 use super::intake::{Intake, Routing};
 use super::peer::Peer;
 use super::wire::{Reader, Record, ToGuest, unreadable};
 use crate::cluster::Cluster;
+use crate::cluster::transaction::follow_up::is_closed_here;
+use crate::cluster::transaction::held_parts::pending_write;
+use crate::cluster::transaction::step::{Part, Step, StepAnswer};
 use crate::services::Services;
 use crate::session::Role;
+use crate::transaction::{PreparedParts, SettlementsByQueue};
 use fairlead_cluster_api::Unreadable;
 use fairlead_cluster_api::replication::GroupId;
+use fairlead_kernel::refusal::{Refusal, Unavailable};
 use fairlead_kernel::session::SessionEnd;
 use fairlead_kernel::{ConnectionId, Time};
 use fairlead_kernel::{QueueId, Sequence};
@@ -75,10 +80,62 @@ impl Serving {
                     guests.remove(&connection);
                 }
             }
+            Record::Call(number, Call::Transaction(step)) => self.take_step(number, step, messages, now)?,
             Record::Call(number, call) => returns.call(services, peer, number, call),
             _ => return Err(unreadable("expected a request")),
         }
         Ok(())
+    }
+
+    /// Executes a step of a transaction on this node's own queues. A success is reported when it is on disk.
+    fn take_step(
+        &mut self,
+        call: u64,
+        step: Step,
+        messages: Reader<'_>,
+        now: Time,
+    ) -> Result<(), Unreadable> {
+        let (services, cluster) = (Arc::clone(&self.services), Arc::clone(&self.cluster));
+        let result = match step {
+            Step::Prepare(part) => {
+                let decider = part.decider.ok_or_else(|| unreadable("a node's part has no decider"))?;
+                cluster
+                    .transactions
+                    .held()
+                    .prepare(&services, part.number, decider, |parts| {
+                        self.prepare(parts, *part, messages, now)
+                    })?
+                    .map(|()| None)
+            }
+            Step::Finish(number, verdict) => {
+                cluster.transactions.held().finish(&services, number, verdict);
+                Ok(None)
+            }
+            Step::IsOpen(number) => Ok(is_closed_here(&cluster, number).then_some(StepAnswer::Closed)),
+            _ => return Err(unreadable("expected a step for a node")),
+        };
+        match result {
+            Ok(None) => self.returns.add(&self.peer, call, pending_write(&services, 0)),
+            other => drop(self.peer.send(Record::Return(call, other.map(Returned::of_step)))),
+        }
+        Ok(())
+    }
+
+    /// Adds a part to `parts`. It is refused if one of its deliveries was requeued, because another consumer may have that message now.
+    pub(in crate::cluster) fn prepare(
+        &mut self,
+        parts: &mut PreparedParts,
+        part: Part,
+        messages: Reader<'_>,
+        now: Time,
+    ) -> Result<Result<(), Refusal>, Unreadable> {
+        let (connection, session) = part.client;
+        let (accepted, had_all) = match self.guests.get_mut(&connection) {
+            Some(guest) => guest.take_accepted(session, part.accepted, now),
+            None => (SettlementsByQueue::new(), part.accepted.is_empty()),
+        };
+        let result = self.intake.prepare(parts, accepted, (messages, &part.targets), now)?;
+        Ok(if had_all { result } else { Err(Unavailable::Requeued.into()) })
     }
 
     /// Sends late confirms, credit and the results of calls.

@@ -4,6 +4,7 @@ use super::Change;
 use super::Map;
 use crate::cluster::clustering::Node;
 use crate::cluster::link::OpenLink;
+use crate::cluster::transaction::held_parts::RecoveredParts;
 use crate::lifecycle::Startup;
 use fairlead_cluster_api::replication::Replication;
 use fairlead_cluster_api::{Agreed, AgreedLog, Application, Link, NodeId, RunId, Unreadable};
@@ -150,9 +151,11 @@ impl Application for Node {
             &map,
             recovered.as_mut().map(|it| std::mem::take(&mut it.groups)).unwrap_or_default(),
         );
-        if let Some(recovered) = recovered {
+        if let Some(mut recovered) = recovered {
+            let parts = RecoveredParts::take_from(&mut recovered);
             cluster.align(services, &map);
             Startup(services).register_queues(recovered);
+            cluster.transactions.held().restore(services, parts);
             cluster.following.store(true, Ordering::Release);
         }
         cluster.delete_missing_queues(services);

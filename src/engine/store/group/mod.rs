@@ -27,7 +27,7 @@ pub(crate) use open_entry::OpenEntry;
 pub(crate) use recovery::RecoveredGroup;
 pub(super) use recovery::RecoveredGroups;
 pub(crate) use state::{GroupState, QueueState, ReplicaQueues};
-pub(crate) use transactions::{BranchName, Decision, GroupTransactions, TransactionItem};
+pub(crate) use transactions::{BranchRecord, Decision, GroupTransactions, TransactionItem, Verdict};
 pub(crate) use transfer::{SnapshotReader, SnapshotWriter, TransferError};
 
 use crate::model::MAX_GROUPS;

@@ -10,12 +10,26 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How a transaction manager knows a branch, and the user that began it.
+/// A prepared branch, as its transaction manager and operators know it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct BranchName {
+pub(crate) struct BranchRecord {
     pub(crate) host: Arc<str>,
     pub(crate) xid: Xid,
+    /// The user that began the branch.
     pub(crate) owner: Option<Arc<str>>,
+    /// The names of the queues that hold its parts.
+    pub(crate) queues: Vec<Arc<str>>,
+    pub(crate) bytes: u64,
+}
+
+/// How a transaction ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Verdict {
+    Commit,
+    /// It is rolled back, and its accepted deliveries count as failed.
+    Fail,
+    /// It is rolled back through no fault of its client.
+    Return,
 }
 
 /// The record of a transaction that all its places have prepared.
@@ -23,8 +37,8 @@ pub(crate) struct BranchName {
 pub(crate) struct Decision {
     pub(crate) places: BTreeSet<Place>,
     /// `None` while a prepared branch waits for its transaction manager.
-    pub(crate) commit: Option<bool>,
-    pub(crate) branch: Option<BranchName>,
+    pub(crate) verdict: Option<Verdict>,
+    pub(crate) branch: Option<BranchRecord>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -247,7 +247,7 @@ impl SnapshotReader {
                 Step::End => self.has_ended = true,
             }
         }
-        Ok(Position(self.store.journal.next().0.saturating_sub(1)))
+        Ok(self.store.last_appended())
     }
 
     fn receive_entries(&mut self, chunk: &mut &[u8], runtime: &Runtime) -> Result<(), TransferError> {

@@ -2,10 +2,10 @@
 //! restores prepared branches during recovery.
 
 use super::{BranchCell, BranchWork, Branches, TIMEOUT_MOST};
-use crate::queue::{QueueCell, Scratch, TURN};
+use crate::queue::{QueueCell, TURN};
 use crate::runtime::counters::Counter;
 use crate::topology::VirtualHost;
-use crate::transaction::{Coordinator, EndingTransaction, PreparedParts};
+use crate::transaction::{Coordinator, EndingTransaction, PreparedParts, SettlementsByQueue, WaitingPublish};
 use fairlead_kernel::Time;
 use fairlead_kernel::branch::{Branch, BranchFault, Next, Standing, Xid};
 use fairlead_kernel::refusal::Refusal;
@@ -18,6 +18,13 @@ const KNOWN_FOR: Duration = Duration::from_secs(TIMEOUT_MOST as u64);
 
 /// The outcome that requeues a delivery and counts it as failed.
 pub(crate) const FAILED: Outcome = Outcome::Released { delivered: true };
+
+/// The work of a branch that is being prepared or committed outside this component.
+pub(crate) struct TakenBranch {
+    pub(crate) publishes: Vec<WaitingPublish>,
+    pub(crate) accepted: SettlementsByQueue,
+    pub(crate) bytes: u64,
+}
 
 impl BranchCell {
     /// Take the work of the branch, and the bytes that are counted for it.
@@ -74,6 +81,39 @@ impl Coordinator {
         Ok(standing)
     }
 
+    /// Begins to prepare a branch, or to commit it in one phase, and hands over its work. The caller then calls [`Coordinator::release_branch`]. `None` if the branch is rolled back already.
+    pub(crate) fn take_branch(
+        &self,
+        cell: &BranchCell,
+        one_phase: bool,
+    ) -> Result<Option<TakenBranch>, Refusal> {
+        let mut state = cell.state.lock();
+        if let Next::Answer(_) =
+            if one_phase { state.branch.commit(true)? } else { state.branch.prepare()? }
+        {
+            return Ok(None);
+        }
+        let BranchWork { waiting_publishes, accepted, .. } = std::mem::take(&mut state.work);
+        Ok(Some(TakenBranch { publishes: waiting_publishes, accepted, bytes: state.bytes }))
+    }
+
+    /// Forgets a branch whose work was taken. If `refusal` has rolled it back while it was being prepared, it is kept for its transaction manager's rollback.
+    pub(crate) fn release_branch(
+        &self,
+        cell: &Arc<BranchCell>,
+        one_phase: bool,
+        refusal: Option<&Refusal>,
+        now: Time,
+    ) {
+        match refusal {
+            Some(refusal) => self.branch_refused(cell, BranchWork::default(), refusal, now),
+            None => self.count_freed(cell, cell.take_work().1),
+        }
+        if one_phase || refusal.is_none() {
+            self.branches.forget(cell);
+        }
+    }
+
     /// Passes the work of a branch to `end`. If that fails, it rolls the branch back and returns `None`.
     fn end_work(
         &self,
@@ -106,10 +146,7 @@ impl Coordinator {
                     store.record_branch_commit(cell.number);
                 }
                 let prepared_parts = std::mem::take(&mut cell.state.lock().prepared_parts);
-                Scratch::with(|scratch| {
-                    self.commit_parts(&prepared_parts, scratch, now);
-                    self.queues.follow_up(scratch, now);
-                });
+                self.commit_decided(&prepared_parts, now);
                 self.branch_committed(cell, &prepared_parts);
                 Standing::Sound
             }
@@ -161,22 +198,14 @@ impl Coordinator {
             store.record_branch_rollback(cell.host.name(), cell.number);
         }
         let (prepared_parts, bytes) = cell.take_prepared_parts();
-        Scratch::with(|scratch| {
-            for queue in prepared_parts.cells.values() {
-                queue.enter(&self.queues, scratch, now, |q| {
-                    // If the queue was deleted, its part went with it.
-                    let _ = q.queue.undo_transaction(prepared_parts.number, back, &mut q.turn);
-                });
-            }
-            self.queues.follow_up(scratch, now);
-        });
+        self.undo_parts(&prepared_parts, back, now);
         self.count_freed(cell, bytes);
         self.runtime.counters().add(Counter::BranchesRolledBack, 1);
     }
 
     fn undo_open(&self, cell: &Arc<BranchCell>, back: Outcome, now: Time) {
         let (work, bytes) = cell.take_work();
-        self.drop_work(work, back, now);
+        self.drop_work(cell, work, back, now);
         self.count_freed(cell, bytes);
         self.runtime.counters().add(Counter::BranchesRolledBack, 1);
     }
@@ -184,7 +213,7 @@ impl Coordinator {
     /// Roll a branch back because a queue has refused its work, or an exchange has gone.
     fn branch_refused(&self, cell: &Arc<BranchCell>, work: BranchWork, refusal: &Refusal, now: Time) {
         tracing::warn!(vhost = &**cell.host.name(), xid = %cell.xid, "branch rolled back: {refusal}");
-        self.drop_work(work, FAILED, now);
+        self.drop_work(cell, work, FAILED, now);
         let (_, bytes) = cell.take_work();
         self.count_freed(cell, bytes);
         self.runtime.counters().add(Counter::BranchesRolledBack, 1);

@@ -62,6 +62,8 @@ struct BranchState {
 struct BranchWork {
     waiting_publishes: Vec<WaitingPublish>,
     accepted: SettlementsByQueue,
+    /// Whether queues outside this broker hold deliveries that the branch has accepted.
+    has_remote_parts: bool,
 }
 
 /// The virtual host's name and the branch's id.
@@ -89,7 +91,7 @@ impl BranchCell {
             timeout: TIMEOUT,
             deadline: None,
             work: BranchWork::default(),
-            prepared_parts: PreparedParts::recovered(number),
+            prepared_parts: PreparedParts::held_by(number, []),
             bytes: 0,
             moved_to: None,
         };
@@ -103,6 +105,12 @@ impl BranchCell {
     /// Whether the branch is neither rolled back nor being ended.
     pub(crate) fn takes_work(&self) -> bool {
         self.state.lock().branch.takes_work()
+    }
+
+    /// The publishes of an open branch, and whether it has accepted deliveries of queues outside this broker.
+    pub(crate) fn peek_work(&self) -> (Vec<WaitingPublish>, bool) {
+        let state = self.state.lock();
+        (state.work.waiting_publishes.clone(), state.work.has_remote_parts)
     }
 
     /// The timeout in seconds.

@@ -5,6 +5,7 @@ use super::{BranchCell, BranchWork};
 use crate::queue::QueueCell;
 use crate::runtime::OVERHEAD;
 use crate::runtime::counters::Counter;
+use crate::transaction::SettlementsByQueue;
 use crate::transaction::{Coordinator, QueueSettlements, WaitingPublish, buffered_size};
 use fairlead_kernel::queue::Delivered;
 use fairlead_kernel::refusal::{Bound, Refusal};
@@ -37,6 +38,31 @@ impl Coordinator {
                 .or_insert_with(|| (Arc::clone(queue), QueueSettlements::new()));
             settlements.push((Outcome::Accepted, deliveries));
         });
+        self.fail_unless_added(cell, session, added, now)
+    }
+
+    /// Like [`Coordinator::accept_in_branch`], for deliveries of queues outside this broker. `hand_over` passes them to their queues. It is called under the branch's lock, so a rollback cannot overtake it.
+    pub(crate) fn accept_remotely(
+        &self,
+        cell: &Arc<BranchCell>,
+        (session, deliveries): (SessionId, usize),
+        now: Time,
+        hand_over: impl FnOnce(),
+    ) -> bool {
+        let added = self.add_work(cell, deliveries as u64 * OVERHEAD, |work| {
+            work.has_remote_parts = true;
+            hand_over();
+        });
+        self.fail_unless_added(cell, session, added, now)
+    }
+
+    fn fail_unless_added(
+        &self,
+        cell: &Arc<BranchCell>,
+        session: SessionId,
+        added: Result<bool, Refusal>,
+        now: Time,
+    ) -> bool {
         added.unwrap_or_else(|refusal| {
             tracing::warn!(xid = %cell.xid, session = session.0, "branch rolled back: {refusal}");
             self.fail_branch(cell, false, FAILED, now);
@@ -83,8 +109,16 @@ impl Coordinator {
     }
 
     /// Drop the branch's work. Its deliveries go back to their queues.
-    pub(super) fn drop_work(&self, work: BranchWork, back: Outcome, now: Time) {
-        for (queue, part) in work.accepted.into_values() {
+    pub(super) fn drop_work(&self, cell: &BranchCell, work: BranchWork, back: Outcome, now: Time) {
+        if work.has_remote_parts {
+            self.queues.remote().roll_back_parts(cell.number, back);
+        }
+        self.requeue_accepted(work.accepted, back, now);
+    }
+
+    /// Gives deliveries back that a transaction has accepted and not passed to their queues.
+    pub(crate) fn requeue_accepted(&self, accepted: SettlementsByQueue, back: Outcome, now: Time) {
+        for (queue, part) in accepted.into_values() {
             for (_, deliveries) in part {
                 self.runtime.counters().add(Counter::Released, deliveries.len() as u64);
                 // A deleted queue has nothing to requeue.

@@ -3,9 +3,11 @@
 
 use super::deferred::DeferredRequests;
 use super::queues::LedQueues;
+use super::transactions::LedTransactions;
 use crate::cluster::format::THIRD_FORMAT;
 use crate::cluster::group::member::Scope;
 use crate::cluster::group::message::{Claims, GroupMessage, Route, ToSource, send};
+use crate::cluster::link::calls::{Call, Returned};
 use crate::cluster::link::peer::Peer;
 use crate::cluster::link::serving::Serving;
 use crate::cluster::link::wire::{Reader, Record, ToGuest};
@@ -142,6 +144,7 @@ impl Attachment {
     pub(super) fn take_input(
         &mut self,
         scope: Scope<'_>,
+        transactions: &mut LedTransactions,
         applied: Option<u64>,
         (first, acknowledged): (u64, u64),
         records: &[u8],
@@ -153,7 +156,10 @@ impl Attachment {
             let (record, messages) = records.record()?;
             self.last += 1;
             self.has_progress |= has_lasting_effect(&record);
-            if let Some(record) = self.deferred.defer(record, self.entry.mark(), scope.now) {
+            if let Record::Call(number, Call::Transaction(step)) = record {
+                let result = transactions.execute(scope, serving, step, messages)?;
+                self.responses.send(Record::Return(number, result.map(Returned::of_step)));
+            } else if let Some(record) = self.deferred.defer(record, self.entry.mark(), scope.now) {
                 serving.take(record, messages, scope.now)?;
             } else if let Some(applied) = applied {
                 self.deferred.run_last(scope, serving, applied);

@@ -9,11 +9,14 @@
 //! - `deferred`: requests that wait for earlier commands or for the cluster metadata
 //! - `queues`: the queues that the leader runs, which follow the cluster metadata
 //! - `restore`: gives the sources' clients their consumers and deliveries back
+//! - `transactions`: prepared parts, and the decisions that the group logs
 
+use transactions::LedTransactions;
 mod attachment;
 mod deferred;
 mod queues;
 mod restore;
+mod transactions;
 
 use super::member::Scope;
 use super::message::{Route, ToLeader};
@@ -56,6 +59,7 @@ pub(super) struct Leadership {
     /// When each entry was proposed that is not applied yet.
     proposed_at: VecDeque<Time>,
     queues: LedQueues,
+    transactions: LedTransactions,
     attachments: BTreeMap<RunId, Attachment>,
     conversations: u64,
     /// Incarnations that get no further conversation, because they have left or ended.
@@ -85,6 +89,7 @@ impl Leadership {
             epoch,
             phase: Phase::AwaitingMetadata,
             queues: LedQueues::new(Arc::clone(&entry)),
+            transactions: LedTransactions::new(Arc::clone(&entry)),
             entry,
             proposed: 0,
             proposed_at: VecDeque::new(),
@@ -96,6 +101,10 @@ impl Leadership {
 
     pub(super) fn is_serving(&self) -> bool {
         matches!(self.phase, Phase::Serving | Phase::Pausing(..) | Phase::Closing(..))
+    }
+
+    pub(super) fn waiting_branches(&self) -> u64 {
+        self.transactions.waiting_branches()
     }
 
     pub(super) fn is_damaged(&self) -> bool {
@@ -121,6 +130,7 @@ impl Leadership {
             && scope.node.cluster.proposals.basis() >= state.metadata_version
         {
             self.queues.begin(scope, state, cells);
+            self.transactions.begin(&state.transactions, &self.queues);
             self.phase = Phase::Collecting(scope.now.after_milliseconds(CLAIMS_WITHIN));
         }
     }
@@ -132,6 +142,7 @@ impl Leadership {
         }
         self.follow_links(scope, plan.founders.first().map_or(0, |founder| founder.0));
         if self.phase == Phase::Serving {
+            self.transactions.tick(scope, &stored.state.transactions);
             let known = scope.node.cluster.groups.known.load();
             for run in stored
                 .state
@@ -195,7 +206,13 @@ impl Leadership {
                 // The records may name queues that have just been declared.
                 self.queues.follow_metadata(scope, stored.state);
                 let applied = (self.phase == Phase::Serving).then_some(stored.state.number);
-                let result = attachment.take_input(scope, applied, (first, acknowledged), records);
+                let result = attachment.take_input(
+                    scope,
+                    &mut self.transactions,
+                    applied,
+                    (first, acknowledged),
+                    records,
+                );
                 attachment.collect_output(scope, &mut self.queues);
                 self.entry.close_if_full();
                 return result;

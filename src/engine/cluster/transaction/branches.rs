@@ -1,0 +1,89 @@
+//! Prepared branches whose decision a group keeps. A branch's name says which group that is, so its
+//! transaction manager can use any node.
+
+use super::coordinator::complete;
+use super::step::{self, Asker, Step, StepAnswer};
+use crate::cluster::Cluster;
+use crate::cluster::clustering::Node;
+use crate::cluster::group::FIRST_GROUPS;
+use crate::model::Place;
+use crate::runtime::counters::Counter;
+use crate::session::Answer;
+use crate::store::group::{BranchRecord, Verdict};
+use crate::transaction::BRANCH_TIMEOUT;
+use fairlead_cluster_api::replication::GroupId;
+use fairlead_kernel::Refusal;
+use fairlead_kernel::branch::{BranchFault, BranchStep, Standing, Xid};
+use fairlead_kernel::session::Reply;
+use std::sync::Arc;
+
+/// The group that decides a branch. Stored decisions depend on this function, so it must never change.
+pub(in crate::cluster) fn decider_of(xid: &Xid) -> GroupId {
+    GroupId((crc32c::crc32c_append(crc32c::crc32c(&xid.global), &xid.branch) % u32::from(FIRST_GROUPS)) as u8)
+}
+
+/// Gives a prepared branch its verdict. Without one, this only checks that the asker may use the branch.
+pub(in crate::cluster) async fn end_prepared(
+    node: &Node,
+    (host, xid): (Arc<str>, Xid),
+    asker: Asker,
+    verdict: Option<Verdict>,
+) -> Result<(), Refusal> {
+    let decider = decider_of(&xid);
+    if let Some(StepAnswer::Decided(number, decision)) =
+        step::send(&node.cluster, Place::Group(decider), Step::Complete { host, xid, asker, verdict }, &[])
+            .await?
+    {
+        complete(node, decider, number, &decision).await;
+    }
+    match verdict {
+        Some(Verdict::Commit) => node.services.counters().add(Counter::BranchesCommitted, 1),
+        Some(Verdict::Fail | Verdict::Return) => node.services.counters().add(Counter::BranchesRolledBack, 1),
+        None => {}
+    }
+    Ok(())
+}
+
+/// Executes a transaction manager's step for a branch that a group may have.
+pub(in crate::cluster) async fn step_prepared(
+    node: Node,
+    name: (Arc<str>, Xid),
+    asker: Asker,
+    step: BranchStep,
+) -> Answer {
+    let (verdict, answer) = match step {
+        BranchStep::Commit { one_phase: false } => {
+            (Some(Verdict::Commit), Ok(Reply::Branch(Standing::Sound)))
+        }
+        BranchStep::RollBack => (Some(Verdict::Fail), Ok(Reply::Branch(Standing::Sound))),
+        BranchStep::GetTimeout => (None, Ok(Reply::BranchTimeout(BRANCH_TIMEOUT))),
+        BranchStep::SetTimeout { .. } => (None, Ok(Reply::Done)),
+        BranchStep::Forget => (None, Err(BranchFault::NotHeuristic.into())),
+        BranchStep::Start { .. } | BranchStep::Prepare | BranchStep::Commit { one_phase: true } => {
+            (None, Err(BranchFault::IsPrepared.into()))
+        }
+        BranchStep::Resume => return Err(BranchFault::NotSuspended.into()),
+        BranchStep::Suspend | BranchStep::End { .. } => return Err(BranchFault::NotAssociated.into()),
+    };
+    end_prepared(&node, name, asker, verdict).await.and(answer)
+}
+
+/// Asks the groups for the prepared branches of a virtual host, or of all.
+pub(in crate::cluster) fn prepared_branches(
+    cluster: &Cluster,
+    host: Option<&Arc<str>>,
+) -> impl Future<Output = Result<Vec<BranchRecord>, Refusal>> + use<> {
+    let deciders = (0..FIRST_GROUPS).filter(|_| cluster.groups.exist());
+    let calls: Vec<_> = deciders
+        .map(|group| step::send(cluster, Place::Group(GroupId(group)), Step::Recover(host.cloned()), &[]))
+        .collect();
+    async {
+        let mut branches = Vec::new();
+        for call in calls {
+            if let Some(StepAnswer::Branches(more)) = call.await? {
+                branches.extend(more);
+            }
+        }
+        Ok(branches)
+    }
+}
