@@ -1,12 +1,14 @@
 """Transactions and branches whose queues are in groups, alone and together with local queues."""
 
 import itertools
+import subprocess
 import threading
 
 import pika
 import pytest
 
 from cluster.members import PERSISTENT, Members, start, together
+from support.node import binary
 from support.waiting import until
 
 OK, TIMED_OUT = 0, 2
@@ -118,9 +120,9 @@ def test_a_commit_reopens_the_window_of_a_consumer(trio, name):
 @pytest.mark.parametrize("client", range(3))
 def test_a_transaction_publishes_to_an_exchange_that_numbers_its_messages(trio, name, client):
     queues = everywhere(trio, name)
+    subprocess.run([binary(), "config", "-b", f"guest/guest@127.0.0.1:{trio[0].port}", "add", "exchange", "fanout", name, "--sequence"], check=True)
     with trio[client].connect() as connection:
         channel = transactional(connection)
-        channel.exchange_declare(name, "fanout", arguments={"qpid.msg_sequence": 1})
         for queue in queues:
             channel.queue_bind(queue, name)
         channel.basic_publish(name, "", b"numbered")
