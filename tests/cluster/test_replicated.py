@@ -9,7 +9,7 @@ from support.waiting import until
 
 @pytest.fixture
 def nodes(members):
-    return members.started(3, replicate="durable")
+    return members.started(3)
 
 
 def confirming(connection):
