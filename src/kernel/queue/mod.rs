@@ -96,6 +96,9 @@ pub struct Queue {
     proposed: Sequence,
     /// Only while the log has commands that it applies later.
     proposals: Option<Box<proposals::Proposals>>,
+    /// When messages with a time to live of 0 were published, if the log has applied them since the last tick.
+    /// Otherwise `Time(0)`.
+    offer_at: Time,
     consumers: Consumers,
     /// Only for queues with message groups.
     groups: Option<Box<Groups>>,
@@ -167,6 +170,7 @@ impl Queue {
             state: State::new(limits, whole.then(|| Box::new(readers))),
             proposed: Sequence(1),
             proposals: None,
+            offer_at: Time(0),
             consumers: Consumers::default(),
             groups: settings.group_header.as_deref().map(|header| Box::new(Groups::new(header))),
             keys: match &settings.order {
@@ -398,7 +402,7 @@ impl Queue {
     fn commit<L: CommandLog, W>(&mut self, command: &Command<'_>, turn: &mut Turn<'_, L, W>) {
         match turn.log.record(self.id, command) {
             Apply::Now => self.apply_to_state(command, turn.log.positions()),
-            Apply::Later => self.note_proposed(command),
+            Apply::Later => self.note_proposed(command, turn.now),
         }
     }
 

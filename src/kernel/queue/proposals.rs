@@ -6,9 +6,9 @@
 use super::entries::contents::Contents;
 use super::{Queue, Volume};
 use crate::command::{Command, SequenceRange};
-use crate::ids::Sequence;
+use crate::ids::{Sequence, Time};
 use crate::settings::Limits;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 /// What the proposed commands will change. They are applied in their order, and no others between them.
 #[derive(Debug, Default)]
@@ -19,6 +19,8 @@ pub(super) struct Proposals {
     parts: BTreeMap<u64, ProposedPart>,
     /// The limits that were proposed last.
     limits: Option<Limits>,
+    /// The first sequence and the time of each `Enqueue` that has a message with a time to live of 0.
+    immediate: VecDeque<(Sequence, Time)>,
 }
 
 /// The part of a transaction as it will be when all proposed commands are applied.
@@ -88,13 +90,18 @@ impl Queue {
 
     /// Note a command that the log will apply later.
     #[inline(never)]
-    pub(super) fn note_proposed(&mut self, command: &Command<'_>) {
+    pub(super) fn note_proposed(&mut self, command: &Command<'_>, now: Time) {
         let volume = self.volume_of(command);
         let proposals = self.proposals.get_or_insert_default();
         proposals.commands += 1;
         proposals.volume += volume;
         if let Command::Configure { limits } = command {
             proposals.limits = Some(Limits::clone(limits));
+        }
+        if let Command::Enqueue { first, entries } = command
+            && entries.iter().any(|entry| entry.expires == now)
+        {
+            proposals.immediate.push_back((*first, now));
         }
         // Nobody holds a settled entry, so it cannot be settled again or given back.
         if let Command::Settle { ids, .. } = command {
@@ -131,6 +138,12 @@ impl Queue {
         }
         if let (Command::Requeue { ids, .. }, Some(keys)) = (command, &mut self.keys) {
             keys.find_replaced(ids);
+        }
+        if let Some(proposals) = &mut self.proposals
+            && let Some((_, published)) = proposals.immediate.pop_front_if(|it| it.0 < self.state.next)
+            && self.offer_at.0 == 0
+        {
+            self.offer_at = published;
         }
         let Some(mut proposals) = self.proposals.take().filter(|proposals| proposals.commands > 1) else {
             return;

@@ -21,8 +21,15 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
+        let offer_at = std::mem::replace(&mut self.offer_at, Time(0));
         if self.paused {
             return Ok(());
+        }
+        if offer_at.0 != 0 {
+            // A time to live of 0 means "deliver now or drop", so the wait for the log must not count.
+            let now = std::mem::replace(&mut turn.now, offer_at);
+            self.dispatch(turn);
+            turn.now = now;
         }
         self.retry_kept_letters(turn);
         if self.trim_at.0 != 0 && self.trim_at <= turn.now {

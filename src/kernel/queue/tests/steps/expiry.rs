@@ -4,7 +4,7 @@ use crate::command::{DropReason, NewEntry};
 use crate::ids::{Sequence, Time};
 use crate::message::DeathReason;
 use crate::queue::tests::model::harness::*;
-use crate::settings::{ConsumerSettings, Limits};
+use crate::settings::{ConsumerSettings, Limits, QueueSettings};
 
 impl<L: crate::command::CommandLog> Bench<L> {
     pub(crate) fn wait(&mut self, milliseconds: u64) {
@@ -131,4 +131,16 @@ fn browsers_do_not_see_expired_messages() {
     bench.attach(1, &ConsumerSettings { browse: true, ..ConsumerSettings::default() }).expect("nobody");
     assert_eq!(bench.bodies(), ["long", "for ever"]);
     assert_eq!(bench.queue.ready().messages, 3, "it goes when it comes to the head");
+}
+
+#[test]
+fn a_time_to_live_of_0_does_not_run_out_while_the_log_commits() {
+    let limits = Limits { message_ttl: Some(0), ..Limits::default() };
+    let mut bench = Bench::late(&QueueSettings { limits, ..QueueSettings::default() });
+    bench.attach(1, &acking(1)).expect("the queue has no other consumer");
+    bench.publish_bodies(&["taken", "dropped"]);
+    bench.now = bench.now.after_milliseconds(5);
+    bench.apply_all();
+    assert_eq!(bench.deliveries(), [(1, "taken".to_owned(), false)]);
+    assert_eq!(bench.queue.ready().messages, 0);
 }
