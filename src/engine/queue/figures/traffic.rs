@@ -118,7 +118,8 @@ impl Figures {
 impl DeletedQueueTraffic {
     /// Keep the traffic of a queue that is being removed.
     pub(crate) fn keep_traffic(&self, cell: &QueueCell) {
-        self.total.lock().queues += cell.figures.traffic();
+        // A replicated queue has its messages until its group has committed the deletion.
+        self.total.lock().queues += Traffic { depth: Volume::default(), ..cell.figures.traffic() };
     }
 
     /// Count the messages of a deleted queue. They are dropped with it, or go to its alternate exchange.
