@@ -74,10 +74,7 @@ impl Definitions {
     fn read(state: &AppState) -> Definitions {
         let mut bindings: HashMap<Key, Vec<Binding>> = HashMap::new();
         for BindingReport { vhost, binding } in state.source.bindings() {
-            // The default exchange binds every queue by itself.
-            if let Destination::Queue(queue) = &binding.destination
-                && !binding.source.is_empty()
-            {
+            if let Destination::Queue(queue) = &binding.destination {
                 bindings.entry((vhost, queue.clone())).or_default().push(binding);
             }
         }
