@@ -197,7 +197,7 @@ def test_the_queues_of_a_lost_disk_are_declared_again_with_their_bindings(member
     take_down(nodes)
     listed = [line.split() for line in c1.ctl("forget", "c3", "--redeclare").splitlines()[2:]]
     assert sorted((row[1], *row[3:]) for row in listed) == [("far", "0", "true", "-"), ("orders", "2", "true", "-")]
-    *_, replacement = together(c1, c2, members.one("c3", c3.section["peers"]).start())
+    *_, replacement = together(c1, c2, members.one("c3", c3.section["peers"], replicate="none").start())
     channel = replacement.channel()
     channel.basic_publish("amq.topic", "orders.new", "by topic", mandatory=True)
     channel.basic_publish("events", "", "by fanout", mandatory=True)

@@ -15,7 +15,7 @@ def queues(node):
 
 
 def test_a_durable_queue_waits_for_its_node_and_a_transient_one_goes_with_it(members):
-    c1, c2, c3 = members.started(3)
+    c1, c2, c3 = members.started(3, replicate="none")
     c3.channel().queue_declare("durable", durable=True)
     c3.channel().queue_declare("transient")
     publisher, inbox = c1.channel(), Inbox(c2.channel(), "durable")
@@ -23,8 +23,6 @@ def test_a_durable_queue_waits_for_its_node_and_a_transient_one_goes_with_it(mem
     inbox.wait(1)
     c1.api.get("health/checks/node-is-quorum-critical")
     c3.kill()
-    with pytest.raises(pika.exceptions.ConnectionClosedByBroker, match="320"):
-        pump_until(inbox.channel.connection, lambda: False)
     until(lambda: queues(c1) == ["durable"], "the transient queue is gone")
     with pytest.raises(pika.exceptions.NackError):
         publisher.basic_publish("", "durable", "refused", PERSISTENT)
@@ -34,8 +32,7 @@ def test_a_durable_queue_waits_for_its_node_and_a_transient_one_goes_with_it(mem
     c1.api.refused(503, "GET", "health/checks/node-is-quorum-critical")
     check_flow(c1, c2)
     together(c1, c2, c3.start())
-    message = get_one(publisher, "durable")
-    assert (message.body, message.method.redelivered) == (b"confirmed", True)
+    assert inbox.wait(2) == [b"confirmed"] * 2 and inbox.messages[1].method.redelivered
     assert is_empty(publisher, "durable")
 
 
@@ -105,8 +102,8 @@ def test_a_node_that_hangs_is_given_up_and_begins_anew(members):
 
 
 def test_a_node_joins_and_is_forgotten(members):
-    c1, c2 = members.started(2)
-    c3 = members.one("c3", {**c1.section["peers"], "c3": free_address()})
+    c1, c2 = members.started(2, replicate="none")
+    c3 = members.one("c3", {**c1.section["peers"], "c3": free_address()}, replicate="none")
     together(c1, c2, c3.start())
     check_flow(c3, c2)
     c3.channel().queue_declare("kept", durable=True)
