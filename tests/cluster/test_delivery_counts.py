@@ -11,11 +11,13 @@ from support.waiting import until
 
 @pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL], ids=["term", "kill"])
 @pytest.mark.parametrize("ends", ["the consumer's node", "a third node"])
-def test_messages_outlive_a_delivery_limit_of_0(members, how, ends):
-    home, visited, third = members.started(3)
+@pytest.mark.parametrize("replicate", ["none", "durable"])
+def test_messages_outlive_a_delivery_limit_of_0(members, how, ends, replicate):
+    home, visited, third = members.started(3, replicate=replicate)
     channel = home.channel()
     channel.queue_declare("jobs", durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": 0})
-    third.channel().queue_declare("other", durable=True)
+    # The loss of a transient queue closes its consumer's connection.
+    third.channel().queue_declare("other")
     for queue in ["jobs"] * 5 + ["other"]:
         channel.basic_publish("", queue, b"job")
     together(home, visited, third)

@@ -38,7 +38,7 @@ def numbered(message):
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory):
     with Members(tmp_path_factory.mktemp("three")) as members:
-        yield home_first(members.started(3))
+        yield home_first(members.started(3, replicate="none"))
 
 
 @pytest.fixture

@@ -59,7 +59,7 @@ def all_killed(victim, others):
 @pytest.mark.parametrize("delay", [0, 20], ids=["fast", "slow"])
 def test_nothing_confirmed_is_lost_and_nothing_is_doubled_unflagged(members, delay, capsys):
     with Network() as network:
-        hosts = network.hosts(members, 3, node_timeout="5 s")
+        hosts = network.hosts(members, 3, replicate="none", node_timeout="5 s")
         for host in hosts[1:] if delay else []:
             network.slow_down(host, delay, delay // 2)
         for host in together(*start(*hosts)):
