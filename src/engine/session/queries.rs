@@ -22,7 +22,7 @@ impl Queries<'_> {
     pub(crate) fn describe_queue(&self, name: &str) -> Answer {
         let topology = self.caller.opened_host()?.topology();
         let Some(record) = topology.queue(name) else { return Ok(Reply::QueueDescribed(None)) };
-        let cell = self.caller.services.queues().get(record.id());
+        let cell = self.caller.services.queues().serving(record.id());
         let figures = cell.as_ref().map(|cell| {
             let figures = &cell.figures;
             (figures.ready.load(Ordering::Relaxed), figures.consumers.load(Ordering::Relaxed))
@@ -129,7 +129,7 @@ impl Queries<'_> {
         let topology = self.caller.opened_host()?.topology();
         let found = topology
             .queue(queue)
-            .and_then(|record| Some((record, self.caller.services.queues().get(record.id())?)));
+            .and_then(|record| Some((record, self.caller.services.queues().serving(record.id())?)));
         let (record, cell) = found.ok_or_else(|| Refusal::NotFound(Resource::Queue, queue.to_owned()))?;
         let (limits, extensions) =
             (record.effective_limits(), record.settings().extensions.clone().unwrap_or_default());
