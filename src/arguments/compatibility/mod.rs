@@ -201,7 +201,7 @@ An unknown `x-` argument or user tag is accepted, and logged with the nearest kn
             assert!(place.warning(given).unwrap().ends_with(&format!("did you mean {known:?}?")), "{given}");
         }
         assert!(Place::QueueArgument.warning("x-colour").unwrap().ends_with("is unknown and has no effect"));
-        assert!(Place::PolicyKey.warning("ha-mode").unwrap().contains("not replicated"));
+        assert!(Place::PolicyKey.warning("ha-mode").unwrap().contains("cluster.replicate"));
         for quiet in ["x-max-length", "x-queue-mode", "team", "x-qpid-priorities"] {
             assert_eq!(Place::QueueArgument.warning(quiet), None);
         }

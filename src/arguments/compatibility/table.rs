@@ -3,8 +3,9 @@
 use super::Treatment::{Harmless, Planned, Refused, Works};
 use super::{Place, Treatment};
 
-const NOT_REPLICATED: &str = "Queues are not replicated yet, and a queue lives on one node.";
-const PLACEMENT: &str = "A queue lives on the node that declares it, or on `cluster.place`.";
+const REPLICATION: &str =
+    "`cluster.replicate` decides which queues are replicated, and each of them has three replicas.";
+const PLACEMENT: &str = "The node that declares a queue, or `cluster.place`, owns it or usually leads it.";
 const BACKLOG_ON_DISK: &str = "Every durable queue keeps a long backlog on disk.";
 const FOR_STREAMS: &str = "It applies to streams, which are refused.";
 
@@ -14,7 +15,7 @@ pub(super) type Row = (Treatment, &'static str, &'static str);
 #[rustfmt::skip]
 pub(super) static TABLE: &[(Place, &[Row])] = &[
     (Place::QueueArgument, &[
-        (Works, "x-queue-type", "`classic` or `quorum`. `undefined` means classic, and `stream` is refused."),
+        (Works, "x-queue-type", "`classic` or `quorum`. `undefined` means classic, and `stream` is refused. `cluster.replicate` decides which types are replicated."),
         (Works, "x-max-priority", "The highest priority level."),
         (Works, "x-single-active-consumer", "Serves one consumer at a time."),
         (Works, "x-last-value-key", "A message replaces the one with the same value of this header. Fairlead only."),
@@ -30,11 +31,12 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
         (Works, "x-message-ttl", "The time to live of messages."),
         (Works, "x-expires", "Deletes the queue when it is unused."),
         (Works, "x-consumer-timeout", "The acknowledgement timeout."),
+        (Works, "x-quorum-initial-group-size", "1 keeps a queue of either type on one node. With any other value, a replicated queue has three replicas."),
         (Harmless, "x-queue-mode x-max-in-memory-length x-max-in-memory-bytes", BACKLOG_ON_DISK),
         (Harmless, "x-queue-version", "There is one storage format."),
         (Harmless, "x-max-age x-stream-max-segment-size-bytes x-stream-filter-size-bytes x-initial-cluster-size", FOR_STREAMS),
         (Planned, "x-queue-leader-locator x-queue-master-locator", PLACEMENT),
-        (Planned, "x-quorum-initial-group-size x-quorum-target-group-size", NOT_REPLICATED),
+        (Planned, "x-quorum-target-group-size", REPLICATION),
         (Harmless, "x-ha-policy x-ha-policy-params", "RabbitMQ ignores it too, since 3.0."),
     ]),
     (Place::ExchangeType, &[
@@ -78,7 +80,7 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
         (Harmless, "queue-version", "There is one storage format."),
         (Harmless, "max-age stream-max-segment-size-bytes stream-filter-size-bytes initial-cluster-size", FOR_STREAMS),
         (Planned, "queue-leader-locator queue-master-locator", PLACEMENT),
-        (Planned, "ha-mode ha-params ha-sync-mode ha-sync-batch-size ha-promote-on-shutdown ha-promote-on-failure target-group-size", NOT_REPLICATED),
+        (Planned, "ha-mode ha-params ha-sync-mode ha-sync-batch-size ha-promote-on-shutdown ha-promote-on-failure target-group-size", REPLICATION),
         (Planned, "federation-upstream federation-upstream-set", "Federation is not implemented yet, so no messages come from an upstream."),
         (Refused, "shards-per-node routing-key", "The sharding plugin is not implemented."),
     ]),

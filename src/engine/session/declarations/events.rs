@@ -1,5 +1,6 @@
 //! The events and warnings that follow a topology request.
 
+use crate::model::group_of;
 use crate::runtime::events::{Actor, BrokerEvent, Disposition};
 use crate::session::caller::Caller;
 use crate::topology::{TopologyPair, VirtualHost};
@@ -118,11 +119,11 @@ impl TopologyEvents<'_> {
             is_0_10,
             self.now,
         );
-        if queue.settings().kind == QueueKind::Quorum {
+        if queue.settings().kind == QueueKind::Quorum && group_of(queue.id()).is_none() {
             SINGLE_REPLICA.call_once(|| {
                 tracing::warn!(
                     queue = &**queue.name(),
-                    "a quorum queue has one replica, on this broker: replication is not supported yet"
+                    "a quorum queue has one replica, on this broker: replication needs a cluster of three nodes, and depends on cluster.replicate and x-quorum-initial-group-size"
                 );
             });
         }
