@@ -7,7 +7,7 @@ use super::{FindDataDir, USAGE};
 use clap::{Args, Subcommand};
 use fairlead_amqp_0_9_1::translate::HEAD_READER;
 use fairlead_engine::{Described, Describer, Detail, JOURNAL_FOLDER, missing};
-use fairlead_journal::{Error, Folder, Report, Stopped, Stored};
+use fairlead_journal::{Error, Folder, Report, Stopped, Stored, StreamId};
 use fairlead_kernel::message::HeadReaders;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -265,6 +265,7 @@ impl StoppedJournal {
             fields.extend([("file", file.into()), ("offset", offset.into())]);
         }
         fields.extend([("stream", record.stream.0.into()), ("kind", described.kind.into())]);
+        fields.extend(Describer::group(record.stream).map(|group| ("group", group.into())));
         if let Some((vhost, queue)) = described.queue {
             fields.extend([("vhost", (*vhost).into()), ("queue", (*queue).into())]);
         }
@@ -296,7 +297,9 @@ impl StoppedJournal {
             value["streams"] = rows.into();
             writeln!(out, "{value}")?;
         } else {
-            let columns = ["stream", "vhost", "queue", "records", "live_when_appended", "payload_bytes"];
+            let mut columns =
+                vec!["stream", "vhost", "queue", "records", "live_when_appended", "payload_bytes"];
+            columns.extend(rows.iter().any(|row| row["group"].is_u64()).then_some("group"));
             write!(out, "{}", table::render(&columns, &rows))?;
             writeln!(out)?;
             self.write_report(&report, out)?;
@@ -316,14 +319,18 @@ struct Counted {
 
 impl Counted {
     fn to_json(&self, stream: u64) -> Value {
-        json!({
+        let mut row = json!({
             "stream": stream,
             "vhost": self.queue.as_ref().map(|(vhost, _)| &**vhost),
             "queue": self.queue.as_ref().map(|(_, name)| &**name),
             "records": self.records,
             "live_when_appended": self.live,
             "payload_bytes": self.bytes,
-        })
+        });
+        if let Some(group) = Describer::group(StreamId(stream)) {
+            row["group"] = group.into();
+        }
+        row
     }
 }
 

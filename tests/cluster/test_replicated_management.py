@@ -2,11 +2,13 @@
 
 import json
 import subprocess
+from pathlib import Path
 
 import pika
 import pytest
 
 from cluster.members import Members, start, together
+from support import qpid_clients
 from support.node import binary
 from support.steps import depth, get_bodies
 from support.waiting import TIMEOUT, until
@@ -124,7 +126,7 @@ def test_consumers_are_listed_and_prevent_a_conditional_deletion(trio, node, fil
         for other in trio:
             until(lambda other=other: other.api.get(filled)["messages_unacknowledged"] == 2, "two deliveries")
             assert other.api.get(filled)["consumers"] == 1
-            assert "in use" in other.api.refused(400, "DELETE", f"{filled}?if-unused=true")
+            assert "1 consumer" in other.api.refused(400, "DELETE", f"{filled}?if-unused=true")
         details = until(lambda: node.api.get(filled)["consumer_details"], "the consumer is listed")
         assert [(it["consumer_tag"], it["active"]) for it in details] == [("worker", True)]
 
@@ -157,7 +159,7 @@ def test_move_and_move_back(trio, node, filled, name, replicas):
     assert node.api.post(f"{filled}/move", destination=f"{name}.target", selector="letter = 'b'")["moved"] == 1
     report = node.api.post(f"{filled}/move", destination=f"{name}.target")
     assert (report["moved"], "is full" in report["stopped"]) == (1, True)
-    assert node.api.post(f"{target}/move", destination=name)["moved"] == 2
+    assert node.api.post(f"{target}/move", destination=name) == {"moved": 2, "skipped": 0, "stopped": None}
     assert get_bodies(node.channel(), name, 3) == [b"c", b"b", b"a"]
 
 
@@ -190,6 +192,23 @@ def test_a_deleted_virtual_host_is_imported_again_with_empty_replicated_queues(t
     assert payloads(node.api.post(f"queues/{name}/c2/get", count=9, ackmode="ack_requeue_false")) == "x"
 
 
+@pytest.mark.extended
+def test_a_qmf_console_moves_reroutes_and_purges(trio, node, filled, name):
+    fill(node, name, "d")
+    fill(trio[2], f"{name}.target", "")
+    node.api.post(f"bindings/%2F/e/amq.fanout/q/{name}.target")
+    assert qpid_clients.run(node.port, Path(__file__).with_name("console.py"), name, f"{name}.target") == ["1 2"]
+    assert get_bodies(node.channel(), f"{name}.target", 2) + get_bodies(node.channel(), name, 1) == [b"a", b"b", b"d"]
+
+
+def test_the_amqp_0_10_tools_show_and_delete_a_queue(node, filled, name):
+    broker = f"guest/guest@127.0.0.1:{node.port}"
+    assert [name, "Y", "3", "3", "0"] in [line.split()[:5] for line in run("stat", "-q", "-b", broker).splitlines()]
+    assert "not empty" in run("config", "-b", broker, "del", "queue", name, code=1)
+    run("config", "-b", broker, "del", "queue", name, "--force")
+    node.api.refused(404, "GET", filled)
+
+
 def test_a_backup_is_refused_with_the_reason(trio, tmp_path):
     trio[0].api.post("journal/snapshot", folder=str(tmp_path / "copy"))
     until(lambda: trio[0].api.get("journal/snapshot")["state"] == "failed", "the snapshot is refused")
@@ -214,3 +233,18 @@ def test_lost_replicas_show_in_the_status_and_the_health_check(members):
     settled(*together(c2, *start(c1, c3)))
     c1.api.get(CRITICAL)
     assert c3.api.get(path)["messages"] == 4
+
+
+def test_the_journal_tools_read_the_records_of_groups(members):
+    nodes = settled(*members.started(3, replicate="durable"))
+    number = nodes[0].api.get(fill(nodes[0], "q", ["a", "x" * (3 << 20)]))["group"]
+    until(lambda: len({node.status()["groups"][number]["applied"] for node in nodes}) == 1, "all replicas have the messages")
+    for node, end in zip(nodes, ["term", "kill", "kill"], strict=True):
+        node.end(end)
+        assert "no damage" in run("journal", "verify", "--data-dir", node.folder / "data")
+        records = [json.loads(line) for line in run("journal", "dump", "--json", "--data-dir", node.folder / "data").splitlines()]
+        assert [record for record in records if record["kind"] == "unknown"] == []
+        kinds = {record["kind"] for record in records if record.get("group") == number}
+        assert kinds >= {"replica created", "vote", "log entry", "log applied", "replicated message", "part of a body"}
+        streams = json.loads(run("journal", "stats", "--json", "--data-dir", node.folder / "data"))["streams"]
+        assert [it["group"] for it in streams if it["payload_bytes"] > 3 << 20] == [number]

@@ -88,6 +88,14 @@ pub(super) struct SavedReplica<S> {
     pub(super) state: S,
 }
 
+impl SavedReplica<GroupState> {
+    /// Decodes the joined parts of a checkpoint. Returns `None` while parts are missing.
+    pub(super) fn decode_whole(parts: &[u8]) -> Option<Result<Self, rmp_serde::decode::Error>> {
+        let (length, saved) = parts.split_first_chunk()?;
+        (u64::from_le_bytes(*length) == saved.len() as u64).then(|| rmp_serde::from_slice(saved))
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct GroupLog {
     store: Arc<Store>,

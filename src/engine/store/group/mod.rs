@@ -9,9 +9,11 @@
 //! - `log`: the log in memory and in the journal
 //! - `state`, `transactions`: what the log has built besides the queues, and how an entry is applied
 //! - `recovery`: rebuilds a replica at startup
+//! - `describe`: the records in words, for `fairlead journal dump`
 //! - `capture`, `transfer`: copy the queues of a replica to another one
 
 mod capture;
+mod describe;
 mod entry;
 mod log;
 mod open_entry;
@@ -21,6 +23,7 @@ mod transactions;
 mod transfer;
 
 pub(crate) use capture::QueueCapture;
+pub(super) use describe::GroupDescriber;
 pub(crate) use entry::{Conversation, Header, Item, QueueHead};
 pub(crate) use log::{GroupLog, StoredMessages};
 pub(crate) use open_entry::OpenEntry;

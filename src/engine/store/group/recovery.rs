@@ -112,14 +112,9 @@ impl RecoveredGroups {
         };
         let whole = self.saved.entry(group).or_default();
         whole.extend_from_slice(part);
-        let Some((_, saved)) = whole
-            .split_first_chunk()
-            .filter(|(length, saved)| u64::from_le_bytes(**length) == saved.len() as u64)
-        else {
-            return Ok(());
-        };
-        let SavedReplica::<GroupState> { replica, vote, state } = rmp_serde::from_slice(saved)
-            .map_err(|error| Rejected(format!("cannot decode a replica: {error}")))?;
+        let Some(saved) = SavedReplica::decode_whole(whole) else { return Ok(()) };
+        let SavedReplica { replica, vote, state } =
+            saved.map_err(|error| Rejected(format!("cannot decode a replica: {error}")))?;
         let queues = state
             .queues
             .iter()

@@ -5,9 +5,12 @@ use super::catalogue::CatalogueItem;
 use super::entries;
 use super::fields::Fields;
 use super::message::StoredMessage;
-use crate::model::AdministeredChange;
+use crate::model::{AdministeredChange, group_of};
+use crate::store::group::{GroupDescriber, QueueHead, group_of_stream};
 use crate::store::{ADMINISTERED, CATALOGUE, kind};
+use fairlead_cluster_api::replication::GroupId;
 use fairlead_journal::{Stored, StreamId};
+use fairlead_kernel::QueueId;
 use fairlead_kernel::settings::{Binding, Destination};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,12 +40,24 @@ pub enum Detail {
 pub struct Describer {
     /// Queues by number. A deleted queue keeps its name for earlier records.
     queues: BTreeMap<u64, (Arc<str>, Arc<str>)>,
+    groups: BTreeMap<GroupId, GroupDescriber>,
 }
 
 impl Describer {
+    /// The group whose log or whose queue is in this stream.
+    #[must_use]
+    pub fn group(stream: StreamId) -> Option<u8> {
+        let of_queue = || group_of(QueueId(stream.0)).filter(|_| stream != ADMINISTERED);
+        group_of_stream(stream).or_else(of_queue).map(|group| group.0)
+    }
+
     /// Learn queues' names from a part of the newest checkpoint.
     pub fn learn(&mut self, stream: StreamId, part: &[u8]) {
         type Catalogue = ((u64, u64), Arc<str>, Vec<CatalogueItem>);
+        if let Some(group) = group_of_stream(stream) {
+            let queues = self.groups.entry(group).or_default().learn(part);
+            self.learn_replicated(queues.unwrap_or_default());
+        }
         if stream != CATALOGUE {
             return;
         }
@@ -57,12 +72,21 @@ impl Describer {
         }
     }
 
+    fn learn_replicated(&mut self, queues: Vec<(QueueId, QueueHead)>) {
+        self.queues.extend(queues.into_iter().map(|(id, head)| (id.0, (head.host, head.name))));
+    }
+
     /// Describe a record. One that is not understood is `unknown`.
     pub fn describe(&mut self, record: &Stored<'_>) -> Described {
         let understood = if record.stream == CATALOGUE {
             self.catalogue(record)
         } else if record.stream == ADMINISTERED {
             describe_administered(record)
+        } else if let Some(group) = group_of_stream(record.stream) {
+            let mut created = Vec::new();
+            let described = self.groups.entry(group).or_default().describe(record, &mut created);
+            self.learn_replicated(created);
+            described.map(|(kind, details)| Described { kind, queue: None, details })
         } else {
             queue_record_details(record).map(|(kind, details)| Described { kind, queue: None, details })
         };
@@ -98,7 +122,7 @@ impl Describer {
     }
 }
 
-type Details = Vec<(&'static str, Detail)>;
+pub(in crate::store) type Details = Vec<(&'static str, Detail)>;
 
 fn text(name: &str) -> Detail {
     Detail::Text(name.to_owned())
@@ -226,7 +250,7 @@ fn queue_record_details(record: &Stored<'_>) -> Option<(&'static str, Details)> 
 }
 
 /// The sizes and names of a message. `origin` names the transaction field, which is shown unless it is 0.
-fn message_details(message: &StoredMessage<'_>, origin: &'static str) -> Details {
+pub(in crate::store) fn message_details(message: &StoredMessage<'_>, origin: &'static str) -> Details {
     let mut details = vec![
         ("sequence", Detail::Number(message.sequence.0)),
         ("exchange", text(message.exchange())),
