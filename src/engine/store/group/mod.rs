@@ -15,6 +15,8 @@
 mod capture;
 mod describe;
 mod entry;
+#[cfg(test)]
+mod golden;
 mod log;
 mod open_entry;
 mod recovery;

@@ -27,7 +27,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 const ENTRY_BYTES: usize = 64;
 
 #[derive(Debug, Serialize, Deserialize)]
-enum Step {
+pub(super) enum Step {
     State(Box<GroupState>),
     /// The following steps are about this queue, which has this next sequence.
     Queue(QueueId, Sequence),

@@ -7,11 +7,13 @@ mod sampler;
 
 pub(crate) use sampler::samples;
 
+use crate::model::encode_named;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::path::Path;
 
 /// The newest cluster format. The files of a released format never change.
-pub(crate) const CURRENT: u32 = 2;
+pub(crate) const CURRENT: u32 = 3;
 
 const ADVICE: &str = "nodes of an earlier release would misread this; see docs/internals/cluster-layer.md, \"Changing the format\"";
 
@@ -32,8 +34,26 @@ pub(crate) fn check<T: Serialize>(
     write: impl Fn(u32, &T) -> Vec<u8>,
     read: impl Fn(&[u8]) -> T,
 ) {
+    check_since(1, name, samples, write, read);
+}
+
+/// Like [`check`], for a type that the cluster has used since format `first`, encoded with field names.
+pub(crate) fn check_named<T: Serialize + DeserializeOwned>(first: u32, name: &str) {
+    let read = |bytes: &[u8]| rmp_serde::from_slice(bytes).unwrap();
+    check_since(first, name, &samples::<T>(), |_, value| encode_named(value), read);
+}
+
+fn check_since<T: Serialize>(
+    first: u32,
+    name: &str,
+    samples: &[T],
+    write: impl Fn(u32, &T) -> Vec<u8>,
+    read: impl Fn(&[u8]) -> T,
+) {
     let line = |format, value: &T| {
-        format!("{} {}", hex(&write(format, value)), serde_json::to_string(value).unwrap())
+        // JSON cannot show a map whose keys are tuples. Such values exist only in formats whose bytes have field names.
+        let json = serde_json::to_string(value).unwrap_or_else(|_| "null".to_owned());
+        format!("{} {json}", hex(&write(format, value)))
     };
     let path = |format| {
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/cluster-format-{format}/{name}"))
@@ -43,7 +63,7 @@ pub(crate) fn check<T: Serialize>(
     if !path(CURRENT).exists() && std::env::var("FAIRLEAD_SNAPSHOTS").is_ok_and(|value| value == "write") {
         std::fs::write(path(CURRENT), written.join("\n") + "\n").unwrap();
     }
-    for format in 1..=CURRENT {
+    for format in first..=CURRENT {
         for (number, golden) in (1..).zip(std::fs::read_to_string(path(format)).unwrap().lines()) {
             let (bytes, _) = golden.split_once(' ').unwrap();
             assert_eq!(
