@@ -11,10 +11,13 @@ from cluster.members import PERSISTENT, check_flow, free_address, start, togethe
 from operations.management import company
 from support import provided
 from support.node import binary
-from support.steps import channel_refused, depth, get_one
+from support.steps import channel_refused, depth, get_bodies, get_one
 from support.waiting import until
 
 pytestmark = pytest.mark.long
+
+LOCAL = {"x-quorum-initial-group-size": 1}
+BACKLOG = [str(number).encode().ljust(2000) for number in range(200)]
 
 
 def use_across(home, other, name):
@@ -24,8 +27,8 @@ def use_across(home, other, name):
     login = pika.PlainCredentials(name, "secret")
     with home.connect(credentials=login) as owner, other.connect(credentials=login) as client:
         local, remote = owner.channel(), client.channel()
-        local.queue_declare(name, durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": f"{name}.dead"})
-        remote.queue_declare(f"{name}.dead", durable=True)
+        local.queue_declare(name, durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": f"{name}.dead", **LOCAL})
+        remote.queue_declare(f"{name}.dead", durable=True, arguments=LOCAL)
         with channel_refused(406):
             client.channel().queue_declare(name, durable=False)
 
@@ -61,6 +64,31 @@ def check_format(node, older):
         assert "needs cluster format 2" in answer["reason"] if older else status == 201, path
 
 
+def declare_with_backlog(node, name):
+    with node.connect() as connection:
+        channel = connection.channel()
+        channel.queue_declare(name, durable=True)
+        channel.confirm_delivery()
+        for body in BACKLOG:
+            channel.basic_publish("", name, body, PERSISTENT)
+
+
+def check_replication(nodes):
+    """The queues from before the format was raised are whole and still local. A new one survives its leader."""
+    until(lambda: all(node.status()["groups"] for node in nodes), "the cluster has groups")
+    assert nodes[0].status()["local_durable_queues"] == sum(queue["durable"] for queue in nodes[0].api.get("queues"))
+    for home in nodes:
+        queue = nodes[0].api.get(f"queues/%2F/{home.name}.backlog")
+        assert (queue["node"], "group" in queue) == (f"fairlead@{home.name}", False)
+        assert get_bodies(nodes[0].channel(), f"{home.name}.backlog", len(BACKLOG)) == BACKLOG
+    declare_with_backlog(nodes[0], "new")
+    queue = nodes[0].api.get("queues/%2F/new")
+    assert queue["members"] == [f"fairlead@{node.name}" for node in nodes]
+    leader, other, _ = sorted(nodes, key=lambda node: f"fairlead@{node.name}" != queue["leader"])
+    leader.kill()
+    assert get_bodies(other.channel(), "new", len(BACKLOG)) == BACKLOG
+
+
 @pytest.mark.parametrize("leader_first", [True, False], ids=["leader_first", "leader_last"])
 def test_a_rolling_upgrade_loses_nothing(members, leader_first):
     nodes, names = members.planned(3), (f"q{number}" for number in itertools.count())
@@ -68,6 +96,7 @@ def test_a_rolling_upgrade_loses_nothing(members, leader_first):
         node.binary, node.amqp = provided("EARLIER_FAIRLEAD"), free_address()
     for node in together(*start(*nodes)):
         node.channel().queue_declare(node.name, durable=True)
+        declare_with_backlog(node, f"{node.name}.backlog")
     leader = until(lambda: nodes[0].status()["leader"], "there is a leader")
     with ExitStack() as clients:
         publishers = [Publisher(node, home.name) for node in nodes for home in nodes]
@@ -77,7 +106,7 @@ def test_a_rolling_upgrade_loses_nothing(members, leader_first):
         flows_again(publishers, consumers, "the start")
         for node in sorted(nodes, key=lambda node: (node.name == leader) != leader_first):
             node.terminate()
-            node.binary = binary()
+            node.binary, node.section["replicate"] = binary(), "durable"
             node.start()
             together(*nodes)
             flows_again(publishers, consumers, f"the upgrade of {node.name}")
@@ -85,3 +114,4 @@ def test_a_rolling_upgrade_loses_nothing(members, leader_first):
             for home, other in itertools.permutations(nodes, 2):
                 use_across(home, other, next(names))
             until(lambda: len({node.status()["map"]["hash"] for node in nodes}) == 1, "all nodes have the same metadata")
+    check_replication(nodes)
