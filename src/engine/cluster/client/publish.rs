@@ -14,14 +14,15 @@ use crate::runtime::counters::Counter;
 use crate::runtime::outbox::Outbox;
 use crate::services::Services;
 use crate::session::{
-    Batch, Dispatcher, FoundQueues, RoutedTargets, SessionTable, count_message, find_queues,
+    Batch, Dispatcher, FoundQueues, Role, RoutedTargets, SessionTable, count_message, find_queues,
 };
 use crate::store::recorded_so_far;
 use crate::topology::VirtualHost;
 use fairlead_cluster_api::LinkEnd;
 use fairlead_journal::Position;
+use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Publish};
-use fairlead_kernel::{QueueId, Refusal, SessionId, Time};
+use fairlead_kernel::{Origin, QueueId, Refusal, SessionId, Time};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -133,6 +134,12 @@ impl Client {
         if nodes.is_cut_off() {
             // They may have missed a queue that this node does not know.
             lists.refused.extend(0..count as u32);
+            // A nack ends an AMQP 0-10 session for good. After a lost connection, the client resends instead.
+            if matches!(batch.caller.role(), Role::Client)
+                && batch.publishes.iter().any(|it| it.message.origin == Origin::Amqp010)
+            {
+                self.handle.disconnect(&Unavailable::Majority.into());
+            }
         }
         if lists.groups.iter().any(|group| nodes.has_gone(&group.cell)) {
             let mut reached = BTreeMap::new();
