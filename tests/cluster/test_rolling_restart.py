@@ -6,6 +6,7 @@ its library. A message's body is the time of its publication in milliseconds, an
 that are not acknowledged yet.
 """
 
+import itertools
 import os
 import signal
 import subprocess
@@ -64,7 +65,7 @@ class Application:
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
         # pytest shows this output only if the test fails.
-        others = [line for line in self.lines() if not line.startswith(("confirmed ", "received "))]
+        others = [line for line, _ in itertools.groupby(self.lines()) if not line.startswith(("confirmed ", "received ", "\tat "))]
         print(f"--- {self.name}", *others[-40:], sep="\n")
 
     def lines(self):
@@ -99,8 +100,7 @@ def test_applications_keep_working_and_lose_nothing(members, tmp_path, how):
     with Balancer(node.port for node in nodes) as balancer, ExitStack() as stack:
         environment = qpid_clients.environment(balancer.port)
         applications = [
-            stack.enter_context(Application(name, lines, {**environment, "PYTHONPATH": path}, tmp_path))
-            for name, (lines, path) in commands().items()
+            stack.enter_context(Application(name, lines, {**environment, "PYTHONPATH": path}, tmp_path)) for name, (lines, path) in commands().items()
         ]
         check_all(applications)
         for application in applications:
