@@ -178,7 +178,8 @@ def after_failover(request, tmp_path_factory):
             channel = connection.channel()
             for name, (_, arguments) in SCENARIOS.items():
                 channel.queue_declare(f"{name}.dead", durable=True)
-                channel.queue_declare(name, durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": f"{name}.dead", **arguments})
+                dead_letters = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": f"{name}.dead"}
+                channel.queue_declare(name, durable=True, arguments=dead_letters | arguments)
         with survivor.connect() as connection:
             running = {name: function(Queue(connection, name)) for name, (function, _) in SCENARIOS.items()}
             for generator in running.values():

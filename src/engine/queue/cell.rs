@@ -21,6 +21,7 @@ use crate::store::Log;
 use crate::topology::VirtualHost;
 use fairlead_kernel::command::Command;
 use fairlead_kernel::effect::{Attached, DeadLetter, DeliveryBatch, DeliveryCursor, Effects, Flow, Slot};
+use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::{Queue, Turn};
 use fairlead_kernel::session::{Event, Outcome, Reply};
 use fairlead_kernel::settings::QueueSettings;
@@ -40,8 +41,8 @@ pub(crate) struct QueueCell {
     pub(crate) name: Arc<str>,
     pub(crate) host: Arc<VirtualHost>,
     placement: Placement,
-    /// Rank: queue. Leaves may be locked under this lock.
-    inner: Mutex<Inner>,
+    /// Rank: queue. Leaves may be locked under this lock. Only proxies share it; see [`ProxyQueue`].
+    inner: Arc<Mutex<Inner>>,
     pub(crate) figures: Figures,
     pub(crate) deadline: Deadline,
     /// The session that owns the queue. Rank: leaf.
@@ -64,6 +65,15 @@ struct Inner {
     /// Bytes that the broker has counted for this queue.
     memory: i64,
     log: Log,
+}
+
+/// The deleted queue that stands behind all proxies. One for each would take 1 KB per queue on every node.
+pub(super) struct ProxyQueue(Arc<Mutex<Inner>>);
+
+impl ProxyQueue {
+    pub(super) fn new(readers: HeadReaders) -> ProxyQueue {
+        ProxyQueue(Arc::new(Mutex::new(Inner::deleted(QueueId(0), readers))))
+    }
 }
 
 /// A queue locked for one step.
@@ -116,7 +126,7 @@ impl QueueCell {
             id,
             host,
             placement: Placement::Local,
-            inner: Mutex::new(Inner::new(queue, log)),
+            inner: Arc::new(Mutex::new(Inner::new(queue, log))),
             name,
             figures,
             deadline: Deadline::default(),
@@ -131,17 +141,16 @@ impl QueueCell {
         host: &Arc<VirtualHost>,
         owner: Owner,
     ) -> Arc<QueueCell> {
-        let (settings, now) = (QueueSettings::default(), Time(0));
-        let queue = Queue::new(id, name, &settings, &settings.limits, *queues.runtime.readers(), now);
-        let cell = Arc::new(QueueCell {
+        Arc::new(QueueCell {
+            id,
+            name,
+            host: Arc::clone(host),
             placement: Placement::Remote(owner),
-            ..QueueCell::new(queue, Log::Memory, Arc::clone(host))
-        });
-        // This cannot fail: the queue is new.
-        let _ = Scratch::with(|scratch| {
-            cell.enter(queues, scratch, now, |q| q.queue.delete_outright(&mut q.turn))
-        });
-        cell
+            inner: Arc::clone(&queues.proxy_queue.0),
+            figures: Figures::of_empty_queue(),
+            deadline: Deadline::default(),
+            owner: Mutex::default(),
+        })
     }
 
     pub(crate) fn id(&self) -> QueueId {
@@ -160,18 +169,8 @@ impl QueueCell {
 
     /// Takes the queue and its log out of the cell. Whoever still has the cell finds a deleted queue.
     pub(crate) fn surrender(&self, queues: &Queues) -> (Queue, Log) {
-        let settings = QueueSettings::default();
-        let mut gone = Queue::new(
-            self.id,
-            Arc::clone(&self.name),
-            &settings,
-            &settings.limits,
-            *queues.runtime.readers(),
-            Time(0),
-        );
-        gone.apply(&Command::Delete, &[]);
-        let Inner { queue, log, memory, .. } =
-            std::mem::replace(&mut *self.inner.lock(), Inner::new(gone, Log::Memory));
+        let gone = Inner::deleted(self.id, *queues.runtime.readers());
+        let Inner { queue, log, memory, .. } = std::mem::replace(&mut *self.inner.lock(), gone);
         queues.runtime.memory_changed(-memory);
         queues.runtime.janitor().remove(self.id, &self.deadline);
         (queue, log)
@@ -200,6 +199,7 @@ impl QueueCell {
         let redelivered = if self.is_local() { self.figures.publish(&inner.queue, memory) } else { 0 };
         let waiting = inner.take_delayed_confirms();
         drop(guard);
+        queues.note_step(now);
         if redelivered > 0 {
             queues.runtime.counters().add(Counter::Redelivered, redelivered);
         }
@@ -340,6 +340,13 @@ impl Inner {
             memory: 0,
             log,
         }
+    }
+
+    fn deleted(id: QueueId, readers: HeadReaders) -> Inner {
+        let settings = QueueSettings::default();
+        let mut queue = Queue::new(id, Arc::default(), &settings, &settings.limits, readers, Time(0));
+        queue.apply(&Command::Delete, &[]);
+        Inner::new(queue, Log::Memory)
     }
 
     fn entered<'a>(&'a mut self, effects: &'a mut Effects, now: Time) -> LockedQueue<'a> {

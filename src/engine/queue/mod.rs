@@ -82,6 +82,9 @@ pub(crate) struct Queues {
     registry: QueueRegistry,
     /// The queues of the groups that this node leads. `registry` has proxies with the same ids.
     led: QueueRegistry,
+    proxy_queue: cell::ProxyQueue,
+    /// No queue has taken a step after this time.
+    quiet_from: AtomicU64,
     acknowledgement_timeouts: AcknowledgementTimeouts,
     /// Deleted queues whose messages are still on their way to an alternate exchange.
     emptying_queues: EmptyingQueues,
@@ -113,6 +116,8 @@ impl Queues {
             remote,
             registry: QueueRegistry::default(),
             led: QueueRegistry::default(),
+            proxy_queue: cell::ProxyQueue::new(*runtime.readers()),
+            quiet_from: AtomicU64::new(0),
             acknowledgement_timeouts: AcknowledgementTimeouts::default(),
             emptying_queues: EmptyingQueues::default(),
             dead_letter_queues: Mutex::default(),
@@ -218,6 +223,19 @@ impl Queues {
         now: Time,
     ) -> bool {
         self.remote.send(&self.runtime, targets, entry, source, now)
+    }
+
+    /// The value is moved a second ahead, because all threads would contend for a store at every step.
+    #[inline]
+    fn note_step(&self, now: Time) {
+        if self.quiet_from.load(Ordering::Relaxed) < now.0 {
+            self.quiet_from.fetch_max(now.after_milliseconds(1000).0, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether the statistics of any queue may have changed since this time. A step is dated by its start, so the longest ones get a generous allowance.
+    pub(crate) fn may_have_changed_since(&self, time: Time) -> bool {
+        time <= Time(self.quiet_from.load(Ordering::Relaxed)).after_milliseconds(5000)
     }
 
     pub(crate) fn next_transaction(&self) -> u64 {

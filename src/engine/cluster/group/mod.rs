@@ -236,12 +236,13 @@ impl Groups {
                 true
             }
         };
+        let may_have_changed = services.queues().may_have_changed_since(due.1);
         let (ticks, copies) = (take(&mut due.0, TICK), take(&mut due.1, FIGURES_EVERY));
         drop(due);
         if ticks {
             self.tick_all();
         }
-        if copies {
+        if copies && may_have_changed {
             copy_led_figures(services);
         }
     }

@@ -302,7 +302,12 @@ struct Applying<'a> {
 }
 
 impl ReplicaQueues for Applying<'_> {
-    fn create(&mut self, id: QueueId, head: &QueueHead) {
+    fn create(&mut self, id: QueueId, head: &mut QueueHead) {
+        if let Some(declared) =
+            self.scope.member.declared().queues.get(&id).filter(|declared| *declared == head)
+        {
+            head.clone_from(declared);
+        }
         let proposed = self.leadership.as_ref().and_then(|leadership| leadership.cell(id));
         self.cells.insert(id, proposed.unwrap_or_else(|| empty_cell(&self.scope.node.services, id, head)));
     }

@@ -89,33 +89,42 @@ pub(in crate::cluster) struct SentFigures {
     /// The version of each queue's figures.
     versions: HashMap<QueueId, u64>,
     next: Time,
+    /// When the queues were last examined.
+    examined: Time,
 }
 
 impl Peer {
     pub(crate) fn run_due(&self, services: &Services, now: Time) {
         // The link's task gives credit that it has kept during an alarm.
         self.wake_with(|_| ());
-        if self.figures.lock().next <= now {
+        let mut sent = self.figures.lock();
+        if sent.next <= now {
+            sent.next = now.after_milliseconds(FIGURES_EVERY);
+            let may_have_changed = services.queues().may_have_changed_since(sent.examined);
+            drop(sent);
             self.with(|state| state.frames.rest());
-            self.send_figures(services);
+            if may_have_changed {
+                self.send_figures(services);
+            }
         }
     }
 
     fn send_figures(&self, services: &Services) {
         let mut sent = self.figures.lock();
-        sent.next = services.clock().now().after_milliseconds(FIGURES_EVERY);
+        sent.examined = services.clock().now();
+        sent.next = sent.examined.after_milliseconds(FIGURES_EVERY);
         let queues = services.queues().load();
-        let mut changed = Vec::new();
+        // A queue that this node leads again has a new cell, whose versions start from the beginning.
+        let (before, mut changed) = (std::mem::take(&mut sent.versions), Vec::new());
         let led = services.queues().led().load();
         for cell in queues.values().filter(|cell| cell.is_local()).chain(led.values()) {
             let version = cell.figures.version();
-            if sent.versions.insert(cell.id(), version) != Some(version) {
+            sent.versions.insert(cell.id(), version);
+            if before.get(&cell.id()) != Some(&version) {
                 changed.push((cell.id(), Statistics::of(&cell.figures)));
             }
         }
-        if sent.versions.len() > 2 * queues.size() {
-            sent.versions.retain(|id, _| queues.contains_key(id));
-        }
+
         changed.sort_unstable_by_key(|(id, _)| *id);
         self.send(Record::Figures(
             changed,

@@ -115,6 +115,10 @@ impl UnconsumedCounters {
 }
 
 impl Figures {
+    pub(crate) fn of_empty_queue() -> Figures {
+        Figures { served: ALL_SERVED.into(), ..Figures::default() }
+    }
+
     /// Publish the queue's figures. Returns how many redeliveries are new.
     pub(crate) fn publish(&self, queue: &Queue, memory: i64) -> u64 {
         let (ready, unsettled, counters) = (queue.ready(), queue.unsettled(), queue.counters());

@@ -70,7 +70,7 @@ fn empty_queue(id: QueueId, head: &QueueHead, readers: HeadReaders, now: Time) -
 }
 
 impl ReplicaQueues for Replaying<'_> {
-    fn create(&mut self, id: QueueId, head: &QueueHead) {
+    fn create(&mut self, id: QueueId, head: &mut QueueHead) {
         self.queues.insert(id, empty_queue(id, head, self.readers, self.now));
     }
 

@@ -16,7 +16,8 @@ use std::sync::Arc;
 
 /// The queues of a replica.
 pub(crate) trait ReplicaQueues {
-    fn create(&mut self, id: QueueId, head: &QueueHead);
+    /// The caller keeps `head`. This may replace it by an equal value that takes no memory of its own.
+    fn create(&mut self, id: QueueId, head: &mut QueueHead);
     /// Applies a command to an existing queue, which takes over the records at `positions`.
     fn apply(&mut self, id: QueueId, command: &Command<'_>, positions: &[u64], stored: &StoredMessages);
     /// Notes that a queue is deleted, and is sending its messages to its alternate exchange.
@@ -144,8 +145,8 @@ impl GroupState {
 
     fn apply_item(&mut self, item: Item, queues: &mut impl ReplicaQueues) {
         match item {
-            Item::Create(id, head) if !self.queues.contains_key(&id) => {
-                queues.create(id, &head);
+            Item::Create(id, mut head) if !self.queues.contains_key(&id) => {
+                queues.create(id, &mut head);
                 self.queues.insert(id, QueueState { head, horizon: Sequence(0), is_emptying: false });
             }
             Item::Create(..) | Item::Command(..) => {}
