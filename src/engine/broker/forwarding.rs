@@ -6,11 +6,12 @@ use crate::connections::Endpoints;
 use crate::lifecycle::{maintenance, shutdown};
 use crate::management::Reports;
 use crate::management::operations::Operations;
+use crate::management::report::Distribution;
 use crate::model::Settings;
 use crate::queue::{Addressed, Pager};
 use crate::runtime::counters::Counters;
 use crate::runtime::events::EventSink;
-use crate::runtime::{Clock, LogLimit};
+use crate::runtime::{Clock, LogLimit, NodeAlarm};
 use crate::session::{Connection, internal};
 use crate::store::Interrupt;
 use arc_swap::Guard;
@@ -247,7 +248,7 @@ impl Broker {
 
     /// The resource alarms of the other nodes of the cluster.
     #[must_use]
-    pub fn node_alarms(&self) -> Vec<crate::NodeAlarm> {
+    pub fn node_alarms(&self) -> Vec<NodeAlarm> {
         self.services.runtime().pressure().node_alarms()
     }
 
@@ -311,7 +312,7 @@ impl Broker {
 
     /// The times from proposing an entry to applying it, in the groups that this node has led.
     #[must_use]
-    pub fn group_commit_seconds(&self) -> crate::report::Distribution {
+    pub fn group_commit_seconds(&self) -> Distribution {
         self.clustering.group_commit_seconds()
     }
 
