@@ -67,9 +67,9 @@ def sized(data):
     return struct.pack(">I", len(data)) + data
 
 
-@pytest.mark.parametrize(("formats", "ahead", "fault"), [((98, 99), 0, "incompatible version"), ((1, 2), 3 * 3600 + 20, "180 minutes apart")])
+@pytest.mark.parametrize(("formats", "ahead", "fault"), [((98, 99), 0, "incompatible version"), ((1, 99), 3 * 3600 + 20, "180 minutes apart")])
 def test_another_version_or_a_clock_that_is_hours_away(two_of_three, stranger, formats, ahead, fault):
-    """There is only one version so far, and a static binary takes no false clock. So the test greets as such a node would."""
+    """No later version exists, and a static binary takes no false clock. So the test greets as such a node would."""
     hello = struct.pack(">II16s", *formats, random.randbytes(16)) + sized(b"c3") + sized(stranger.section["listen"].encode())
     hello += struct.pack(">QQBQB", 1, 1, 0, int(time.time()) + ahead, 0)
     with socket.create_connection(host_and_port(two_of_three[0])) as peer, peer.makefile("rb") as answers:
