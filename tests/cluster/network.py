@@ -55,6 +55,10 @@ class Host(Member):
         with inside(self.namespace):
             return super().fetch(path)
 
+    def ctl(self, *arguments, **keywords):
+        with inside(self.namespace):
+            return super().ctl(*arguments, **keywords)
+
     def cut(self, *others):
         """Drops all that comes from these nodes."""
         run(self.namespace, *(f"nft add rule ip faults input ip saddr {other.ip} drop" for other in others))
