@@ -113,7 +113,7 @@ pub static ALL: &[Suite] = &[
         &[
             (Core, &[Python]),
             (Extended, &[QpidPython, Libraries]),
-            (Long, &[NetworkFaults, EarlierRelease, Jms, Spring]),
+            (Long, &[NetworkFaults, Strace, EarlierRelease, Jms, Spring]),
         ],
     ),
     pytest("durability", "storage/durability", &[(Core, &[Python]), (Extended, &[QpidPython])]),

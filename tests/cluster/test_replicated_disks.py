@@ -1,0 +1,262 @@
+"""One replica has a bad disk or falls behind. Nothing is lost, the other replicas continue, and the log names the cause."""
+
+import re
+import shutil
+import signal
+import subprocess
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from cluster.members import PERSISTENT, start, together
+from cluster.replicas import are_current, leader_of
+from support.steps import get_one
+from support.waiting import pump_until, until
+
+pytestmark = pytest.mark.long
+
+MIB = 1 << 20
+ROLES = pytest.mark.parametrize("role", ["leader", "follower"])
+
+
+def body(number, size):
+    return f"<message {number}>".encode().ljust(size, b".")
+
+
+def publish(channel, numbers, size=1000):
+    for number in numbers:
+        channel.basic_publish("", "q", body(number, size), PERSISTENT)
+
+
+def consume(channel, numbers, size=1000):
+    """The queue begins with these messages."""
+    for number in numbers:
+        got = get_one(channel, "q").body
+        is_expected = got == body(number, size)
+        assert is_expected, f"message {number} is {got[:30]}"
+
+
+def pass_through(channel, mebibytes):
+    for number in range(mebibytes):
+        publish(channel, [number], MIB)
+        consume(channel, [number], MIB)
+
+
+def with_queue(nodes, leader=0):
+    """Starts the nodes, and declares the queue "q" on one of them, which then leads it."""
+    together(*start(*nodes))
+    until(lambda: are_current(nodes), "the groups are founded")
+    with nodes[leader].connect() as connection:
+        connection.channel().queue_declare("q", durable=True)
+    until(lambda: leader_of(nodes[leader], "q") == nodes[leader].name, "the queue has its leader")
+    return nodes
+
+
+def check_replica(node, others, numbers, size=1000):
+    """The replica on `node` has exactly these messages. It gets the longest log, so that it must become the leader."""
+    first, second = others
+    together(node, *others)
+    until(lambda: are_current([node, *others]), "all replicas are current", pause=0.05)
+    first.kill()
+    node.channel().basic_publish("", "q", b"end", PERSISTENT)
+    second.kill()
+    channel = together(node, first.start())[0].channel()
+    assert until(lambda: leader_of(node, "q"), "the queue has a leader") == node.name
+    consume(channel, numbers, size)
+    assert get_one(channel, "q").body == b"end"
+
+
+def peak_memory(node):
+    return int(re.search(r"VmHWM:\s*(\d+) kB", Path(f"/proc/{node.process.pid}/status").read_text())[1]) << 10
+
+
+def journal_files(node):
+    return [path for path in (node.folder / "data/journal").rglob("*") if path.is_file()]
+
+
+def damage(node, text):
+    """Overwrites this text wherever the node's journal has it."""
+    places = [(path, found.start()) for path in journal_files(node) for found in re.finditer(text, path.read_bytes())]
+    for path, offset in places:
+        with open(path, "r+b") as file:
+            file.seek(offset)
+            file.write(b"#" * len(text))
+    assert places
+
+
+def fill(path):
+    """Writes a file until its file system is full."""
+    with open(path, "wb", buffering=0) as file, pytest.raises(OSError, match="No space left"):
+        for _ in range(1024):
+            file.write(bytes(MIB))
+
+
+@contextmanager
+def hanging_disk(node):
+    """No sync of the node returns meanwhile."""
+    calls, pid = "fsync,fdatasync", node.process.pid
+    command = ["strace", "-qq", "-f", "-o", "/dev/null", "-e", f"trace={calls}", "-e", f"inject={calls}:delay_enter=600s", "-p", str(pid)]
+    with subprocess.Popen(command) as tracer:
+        try:
+            threads = Path(f"/proc/{pid}/task")
+            until(lambda: all("TracerPid:\t0" not in it.read_text() for it in threads.glob("*/status")), "strace has attached")
+            yield
+        finally:
+            tracer.kill()
+
+
+@pytest.fixture
+def nodes(members):
+    """Three nodes that are not started. They page their queues early, and keep little spare space."""
+    planned = members.planned(3, replicate="durable")
+    for node in planned:
+        node.settings["memory"] = {"queue": "64 KiB"}
+        node.settings["journal"]["spare_segments"] = 1
+    return planned
+
+
+@ROLES
+def test_a_full_disk_blocks_publishers_and_lets_consumers_continue(nodes, role):
+    victim, *others = nodes
+    data = victim.folder / "data"
+    data.mkdir()
+    victim.wrapper = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=256m none "$0" && exec "$@"', str(data)]
+    with_queue(nodes, leader=role == "follower")
+    publisher, consumer, notices = others[0].channel(), others[1].channel(), []
+    publisher.connection.add_on_connection_blocked_callback(lambda _, frame: notices.append(frame.method.reason))
+    publisher.connection.add_on_connection_unblocked_callback(lambda *_: notices.append("unblocked"))
+    publish(publisher, range(100))
+    ballast = Path(f"/proc/{victim.process.pid}/root{data}/ballast")
+    fill(ballast)
+    victim.logs("disk", "publishers are blocked")
+
+    # Without confirms, a blocked publish does not block the test.
+    unconfirmed = publisher.connection.channel()
+    unconfirmed.queue_declare("other", durable=True)
+    pump_until(publisher.connection, lambda: unconfirmed.basic_publish("", "other", bytes(100_000)) or notices, "connection.blocked")
+    assert "disk" in notices[0]
+    consume(consumer, range(50))
+
+    ballast.unlink()
+    pump_until(publisher.connection, lambda: "unblocked" in notices, "connection.unblocked")
+    publish(publisher, range(100, 150))
+    check_replica(victim, others, range(50, 150))
+
+
+@ROLES
+def test_a_hanging_disk_does_not_stop_the_other_replicas(nodes, role):
+    victim, *others = with_queue(nodes, leader=role == "follower")
+    channel = others[0].channel()
+    with hanging_disk(victim):
+        pass_through(channel, 400)
+        victim.logs("sync", "journal", "takes longer than")
+        until(lambda: leader_of(others[0], "q") not in (None, victim.name), "a node with a working disk leads")
+        publish(channel, range(100))
+        assert max(map(peak_memory, nodes)) < 300 * MIB
+    check_replica(victim, others, range(100))
+
+
+def test_a_leader_that_cannot_read_a_message_is_replaced(nodes):
+    victim, *others = with_queue(nodes)
+    channel = others[0].channel()
+    publish(channel, range(200), 100_000)
+    damage(victim, b"<message 50>")
+    consume(channel, range(100), 100_000)
+    victim.logs("replica is damaged")
+    victim.logs("caught up from a snapshot")
+    check_replica(victim, others, range(100, 200), 100_000)
+
+
+def test_a_follower_that_cannot_read_a_message_does_not_drop_it_when_it_leads(nodes):
+    victim, first, second = with_queue(nodes, leader=1)
+    publish(first.channel(), range(200), 100_000)
+    until(lambda: are_current(nodes), "all replicas are current")
+    # Only the victim can win the next election.
+    second.kill()
+    publish(first.channel(), [200], 100_000)
+    damage(victim, b"<message 50>")
+    first.kill()
+    consume(together(victim, second.start())[1].channel(), range(201), 100_000)
+    victim.logs("replica is damaged")
+
+
+def test_a_node_whose_journal_is_damaged_at_startup_is_replaced(nodes):
+    victim, *others = with_queue(nodes)
+    channel = others[0].channel()
+    publish(channel, range(100))
+    victim.kill()
+    damage(victim, b"<message 50>")
+    victim.spawn()
+    assert victim.ended() != 0
+    victim.logs("journal", "damaged")
+    publish(channel, range(100, 200))
+
+    shutil.rmtree(victim.folder / "data")
+    until(lambda: others[0].states()[victim.name] == "down", "the node is declared down")
+    others[0].ctl("forget", victim.name)
+    check_replica(victim.start(), others, range(200))
+
+
+def test_a_node_on_an_old_copy_does_not_vote(nodes):
+    victim, first, second = with_queue(nodes, leader=1)
+    data, copy, newest = (victim.folder / name for name in ("data", "copy", "newest"))
+    victim.pause()
+    shutil.copytree(data, copy)
+    victim.process.send_signal(signal.SIGCONT)
+    together(*nodes)
+    # Only the victim and the leader get these messages.
+    second.kill()
+    publish(first.channel(), range(100))
+    victim.kill()
+    data.rename(newest)
+    copy.rename(data)
+    victim.spawn()
+    victim.logs("old copy")
+    victim.kill()
+    # The refusal is a fatal error, which the fixture would report.
+    victim.log_path.unlink()
+    publish(together(first, second.start())[1].channel(), range(100, 200))
+
+    shutil.rmtree(data)
+    newest.rename(data)
+    check_replica(victim.start(), [first, second], range(200))
+
+
+def test_a_follower_that_stops_reading_costs_the_leader_little_memory(nodes):
+    victim, *others = with_queue(nodes, leader=1)
+    channel = others[0].channel()
+    victim.pause()
+    pass_through(channel, 600)
+    publish(channel, range(100))
+    assert max(map(peak_memory, others)) < 300 * MIB
+    others[0].logs("WARN", victim.name)
+    victim.process.send_signal(signal.SIGCONT)
+    victim.logs("caught up from a snapshot")
+    check_replica(victim, others, range(100))
+
+
+def test_a_very_large_message_needs_no_election_and_reaches_every_replica(nodes):
+    size = 128 * MIB
+    leader, publishing, absent = with_queue(nodes)
+    absent.kill()
+    until(lambda: leader.states()[absent.name] == "down", "the node is declared down")
+    channel = publishing.channel()
+    publish(channel, [0], size)
+    together(*nodes[:2], absent.start())
+    publish(channel, [1], size)
+    assert "no longer leads" not in leader.log()
+    check_replica(absent, [leader, publishing], range(2), size)
+
+
+def test_one_unacknowledged_message_pins_neither_disk_nor_memory(nodes):
+    leader, holding, busy = with_queue(nodes)
+    holder, channel = holding.channel(), busy.channel()
+    publish(channel, [0])
+    assert get_one(holder, "q", auto_ack=False).body == body(0, 1000)
+    for _ in range(10):
+        pass_through(channel, 100)
+        assert max(sum(path.stat().st_size for path in journal_files(node)) for node in nodes) < 300 * MIB
+    assert max(map(peak_memory, nodes)) < 300 * MIB
+    holder.close()
+    check_replica(busy, [leader, holding], [0])
