@@ -55,6 +55,7 @@ pub(super) struct Steering {
     next_request: Time,
     /// The oldest write that was not on disk when it was last checked, and its time.
     unsynced: Option<(Position, Time)>,
+    has_slow_disk: bool,
     preferred_since: Option<Time>,
     has_successor: bool,
     is_damaged: bool,
@@ -75,6 +76,7 @@ impl Steering {
             paused_until: Time(0),
             next_request: Time(0),
             unsynced: None,
+            has_slow_disk: false,
             preferred_since: None,
             has_successor: true,
             is_damaged: false,
@@ -130,6 +132,18 @@ impl Steering {
         self.unsynced.take_if(|(position, _)| {
             scope.node.services.store().is_none_or(|store| store.is_durable(*position))
         });
+    }
+
+    fn check_disk(&mut self, scope: Scope<'_>) {
+        self.forget_synced(scope);
+        let is_slow = self.unsynced.is_some_and(|(_, since)| scope.now.since(since) >= SLOW_SYNC);
+        if is_slow && !self.has_slow_disk {
+            tracing::warn!(
+                group = scope.member.id().0,
+                "a sync of this node's journal takes longer than {SLOW_SYNC:?}; the other replicas take over the group"
+            );
+        }
+        self.has_slow_disk = is_slow;
     }
 
     pub(super) fn note_damage(&mut self, scope: Scope<'_>, reason: &str) {
@@ -214,7 +228,7 @@ impl Steering {
             plan.nodes.iter().filter(|(_, node)| is_linked(**node)).map(|(replica, _)| *replica).collect();
         self.lacks_a_node = !self.view.membership.replicas.is_subset(&linked);
         self.is_damaged |= plan.damaged.contains(&self.id);
-        self.forget_synced(scope);
+        self.check_disk(scope);
         self.read_matched();
         self.trim(scope, log, state);
         if self.view.leader.is_none() && state.epoch == 0 && Some(plan.preferred) == nodes.own {
@@ -258,22 +272,14 @@ impl Steering {
             .map(|_| self.preferred_since.unwrap_or(scope.now));
 
         let cannot_serve = !is_reachable || (self.is_damaged && plan.wanted.len() > 1);
-        let has_slow_disk = self.unsynced.is_some_and(|(_, since)| scope.now.since(since) >= SLOW_SYNC);
         let is_leaving = cluster.groups.is_leaving.load(Ordering::Acquire);
         let is_balance_due = preferred_is_fit
             && self.preferred_since.is_some_and(|since| scope.now.since(since) >= BALANCE_AFTER);
         match (successor, preferred) {
             _ if scope.now < self.paused_until => Course::Wait,
             (Some(successor), _)
-                if cannot_serve || has_slow_disk || is_leaving || !plan.wanted.contains(&self.id) =>
+                if cannot_serve || self.has_slow_disk || is_leaving || !plan.wanted.contains(&self.id) =>
             {
-                if has_slow_disk && !is_leaving && self.next_request <= scope.now {
-                    self.next_request = scope.now.after_milliseconds(REPEAT_AFTER);
-                    tracing::warn!(
-                        group = scope.member.id().0,
-                        "handing over a group: a sync of this node's journal takes longer than {SLOW_SYNC:?}"
-                    );
-                }
                 Course::HandOver(successor)
             }
             _ if cannot_serve => Course::Abstain,
