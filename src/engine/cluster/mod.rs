@@ -100,6 +100,8 @@ pub(crate) struct Cluster {
     addresses: Addresses,
     /// The queues of the journal, until the first run begins. Before that they would lack policies and exchanges.
     recovered: Mutex<Option<RecoveredQueues>>,
+    /// No earlier process has recorded a queue with this id or a higher one.
+    unrecorded_from: QueueId,
     /// Whether the broker has its queues, and follows the map.
     following: AtomicBool,
     joined: watch::Sender<bool>,
@@ -201,6 +203,7 @@ impl Cluster {
             transactions: Transactions::default(),
             planning: Mutex::default(),
             addresses: Addresses::default(),
+            unrecorded_from: recovered.unrecorded_from,
             recovered: Mutex::new(Some(recovered)),
             following: AtomicBool::new(false),
             joined: watch::Sender::new(false),

@@ -58,6 +58,8 @@ pub(crate) struct RecoveredQueues {
     pub(crate) prepared: BranchesByNumber,
     /// The replicas of queue groups.
     pub(crate) groups: BTreeMap<GroupId, RecoveredGroup>,
+    /// The journal has never recorded a queue with this id or a higher one.
+    pub(crate) unrecorded_from: QueueId,
 }
 
 /// What becomes of a transaction whose end has not reached all its queues.
@@ -120,6 +122,7 @@ pub(crate) fn recover(
             queues: recovery.queues,
             emptying_queues,
             groups,
+            unrecorded_from: QueueId(recovery.last_queue + 1),
             recorded: Vec::new(),
             transactions,
             prepared: recovery.prepared,

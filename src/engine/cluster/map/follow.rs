@@ -66,7 +66,8 @@ impl Cluster {
     }
 
     /// Publish the next topology, in which queues of these names may have come or gone. New queues of this node get
-    /// a cell only with `create`.
+    /// a cell with `create`, or if they are durable and its journal has never had them. Other nodes answer
+    /// declarations of such a queue while this node is unavailable, so it must not vanish.
     fn publish(
         &self,
         services: &Services,
@@ -103,7 +104,7 @@ impl Cluster {
                     host,
                     home,
                 ));
-            } else if create {
+            } else if create || (outlives_restart(&settings) && id >= self.unrecorded_from) {
                 let cell = services.queues().create_cell(host, &after, &name, now);
                 if let Some(owner) = settings.exclusive {
                     match self.exclusive.lock().get_mut(&owner) {
