@@ -69,6 +69,12 @@ impl Dispatcher for Client {
 
     fn end(&self, connection: &mut Connection, unsettled: &[Unsettled], end: SessionEnd, now: Time) -> bool {
         let mut state = self.state.lock();
+        // A guest of a group has to requeue its deliveries now, because a later leader on this node may give
+        // them to others. Its source repeats the requests that have no answer.
+        if connection.caller().role().group().is_some() {
+            state.waiting.clear();
+            state.behind.clear();
+        }
         // A flush is answered only when the client reads.
         let is_flush = |request: &Request| matches!(request, Request::Flush { .. });
         state.behind.values_mut().for_each(|requests| requests.retain(|request| !is_flush(request)));
