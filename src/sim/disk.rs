@@ -8,7 +8,7 @@ use fairlead_journal::Error;
 use fairlead_journal::backend::simulated::Disk;
 use fairlead_journal::backend::{Backend, File};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +31,11 @@ pub struct Watched {
 pub struct Seen {
     /// Synced records of a message, by its number.
     synced: BTreeMap<u64, usize>,
+    /// Whether every read fails at the moment.
+    pub(crate) fails_reads: bool,
+    pub(crate) failed_reads: u64,
+    /// The messages that failed reads would have returned.
+    pub(crate) unreadable: BTreeSet<u64>,
 }
 
 impl Seen {
@@ -117,7 +122,15 @@ impl File for WatchedFile {
     }
 
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.inner.read_at(into, offset)
+        let (count, mut seen) = (self.inner.read_at(into, offset)?, self.seen.lock());
+        if !seen.fails_reads {
+            return Ok(count);
+        }
+        let mut read = Written::default();
+        read.take(&into[..count], 0);
+        seen.failed_reads += 1;
+        seen.unreadable.extend(read.messages);
+        Err(io::Error::other("injected EIO"))
     }
 
     fn write_at(&self, from: &[IoSlice<'_>], offset: u64) -> io::Result<usize> {

@@ -30,11 +30,31 @@ pub enum Bug {
     LossConfirmed,
     /// The redelivered flag is lost between two nodes.
     FlagLost,
+    /// One node applies the entries of a group that follow a missing one.
+    ChainIgnored,
+    /// A replica's vote is acknowledged, and written only with the next vote.
+    GroupVoteNotSynced,
+    /// A leader that loses its group confirms the entries that it has proposed.
+    FormerLeaderConfirms,
+    /// A message that one replica cannot read is dropped from all of them.
+    UnreadableDropped,
+    /// A group does not log the publishes that it refuses, so the next leader confirms them.
+    RefusalNotLogged,
+    /// A leader requeues the deliveries of a source without logging that their claims are void.
+    VoidClaimAccepted,
+    /// A leader delivers above the logged horizon.
+    HorizonIgnored,
+    /// A get is answered without waiting for the connection's earlier publishes.
+    GetOvertakes,
+    /// A group forgets a deleted queue while the cluster metadata still has it.
+    TombstoneMissing,
+    /// One place accepts the commit of a transaction after its client's process has ended.
+    LateCommitAccepted,
 }
 
 impl Bug {
     /// All of them, each with the invariant that has to find it.
-    pub const ALL: [(Bug, &str); 12] = [
+    pub const ALL: [(Bug, &str); 22] = [
         (Bug::LogNotSynced, "quorum"),
         (Bug::QueueNotSynced, "quorum"),
         (Bug::VoteForgotten, "elected"),
@@ -47,5 +67,15 @@ impl Bug {
         (Bug::BatchReversed, "order"),
         (Bug::LossConfirmed, "kept"),
         (Bug::FlagLost, "holders"),
+        (Bug::ChainIgnored, "agreed"),
+        (Bug::GroupVoteNotSynced, "elected"),
+        (Bug::FormerLeaderConfirms, "quorum"),
+        (Bug::UnreadableDropped, "kept"),
+        (Bug::RefusalNotLogged, "quorum"),
+        (Bug::VoidClaimAccepted, "holders"),
+        (Bug::HorizonIgnored, "holders"),
+        (Bug::GetOvertakes, "visible"),
+        (Bug::TombstoneMissing, "placed"),
+        (Bug::LateCommitAccepted, "tokens"),
     ];
 }

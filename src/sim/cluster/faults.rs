@@ -1,6 +1,7 @@
 //! The faults that are injected into a cluster, and their durations.
 
 use super::network::Route;
+use super::plan::{DataLoss, Severity};
 use super::watch::Loss;
 use super::world::World;
 use crate::oracle::Checked;
@@ -12,6 +13,7 @@ pub(crate) enum Fault {
     Slow(Route),
     Paused(usize),
     DiskHangs(usize),
+    Unreadable(usize),
     PowerFails(usize),
     Down(usize),
 }
@@ -20,7 +22,7 @@ impl World {
     /// When a fault that begins now ends: at once, around the end of a lease, or around the end of a run.
     fn fault_end(&mut self) -> u64 {
         let (least, spread) = match self.random.below(3) {
-            _ if self.plan.mild => (0, 500),
+            _ if !self.plan.is_harsh() => (0, 500),
             0 => (0, 500),
             1 => (500, 3_000),
             _ => (self.plan.node_timeout - 500, 5_000),
@@ -46,7 +48,16 @@ impl World {
         let nodes = self.plan.nodes as u64;
         let node = self.random.below(nodes) as usize;
         let other = (node + 1 + self.random.below(nodes - 1) as usize) % self.plan.nodes;
-        match self.random.below(if self.plan.mild { 13 } else { 20 }) {
+        if self.plan.severity == Severity::Rolling {
+            if self.faults.is_empty() && self.is_whole().is_ok() {
+                self.stop_process(node);
+            }
+            return;
+        }
+        if self.random.one_in(4) && self.begin_data_loss(node) {
+            return;
+        }
+        match self.random.below(if self.plan.is_mild() { 13 } else { 20 }) {
             0..4 => {
                 self.witness.note("broken connections", format_args!("some"));
                 self.network.lock().break_connections();
@@ -70,6 +81,25 @@ impl World {
         }
     }
 
+    /// Returns false if no data can be lost now.
+    fn begin_data_loss(&mut self, node: usize) -> bool {
+        match self.plan.data_loss {
+            DataLoss::LostDisks => self.lose_disks(node),
+            DataLoss::Unreadable(node) if self.machines[node].process.is_some() => {
+                self.witness.queue_disks[node].lock().fails_reads = true;
+                self.add_fault("unreadable disk", Fault::Unreadable(node));
+                true
+            }
+            DataLoss::Unreadable(_) | DataLoss::None => false,
+        }
+    }
+
+    fn end_failing_reads(&mut self, node: usize) {
+        if std::mem::take(&mut self.witness.queue_disks[node].lock().fails_reads) {
+            self.model.lose(node, Loss::Reads);
+        }
+    }
+
     fn begin_process_fault(&mut self, node: usize, choice: u64) {
         let Some(process) = &mut self.machines[node].process else { return };
         match choice {
@@ -85,15 +115,18 @@ impl World {
                 self.machines[node].fail_soon(&mut self.random);
                 self.add_fault("torn write", Fault::PowerFails(node));
             }
-            14 | 15 if !process.paused && !process.stopping => {
-                self.witness.note("stop", format_args!("node {node}"));
-                process.broker.drain();
-                process.stop();
-                self.model.lose(node, Loss::Process);
-                self.disconnect_all(node);
-            }
+            14 | 15 if !process.paused && !process.stopping => self.stop_process(node),
             _ => self.end_process(node, choice > 17),
         }
+    }
+
+    fn stop_process(&mut self, node: usize) {
+        let Some(process) = &mut self.machines[node].process else { return };
+        self.witness.note("stop", format_args!("node {node}"));
+        process.broker.drain();
+        process.stop();
+        self.model.lose(node, Loss::Process);
+        self.disconnect_all(node);
     }
 
     /// End the process of a node. Another one starts later.
@@ -102,6 +135,7 @@ impl World {
         let power_cut = power_cut || process.power_fails;
         self.network.lock().end_process(node, power_cut);
         self.machines[node].end_process(power_cut, &mut self.random);
+        self.end_failing_reads(node);
         self.add_fault(if power_cut { "power cut" } else { "exit" }, Fault::Down(node));
         self.model.lose(node, Loss::Process);
         self.disconnect_all(node);
@@ -121,6 +155,7 @@ impl World {
                 Fault::DiskHangs(node) => {
                     self.machines[node].process.iter_mut().for_each(|it| it.hanging = [false; 2])
                 }
+                Fault::Unreadable(node) => self.end_failing_reads(node),
                 Fault::PowerFails(node) => {
                     if self.machines[node].process.as_ref().is_some_and(|process| process.power_fails) {
                         self.end_process(node, true);

@@ -3,13 +3,13 @@
 use super::Bug;
 use super::model::NUMBERING;
 use super::network::{Interface, Network};
+use super::plan::Plan;
 use super::runtime::Executor;
 use super::watch::{WatchedEngine, Witness};
-use super::world::Plan;
 use crate::disk::Watched;
 use crate::message::Heads;
 use crate::oracle::{Checked, violated};
-use fairlead_cluster::{Node, Options, Parts, Runtime};
+use fairlead_cluster::{FORMAT, Node, Options, Parts, Runtime};
 use fairlead_engine::auth::Authentication;
 use fairlead_engine::cluster::NodeSettings;
 use fairlead_engine::{Broker, Clock, ClockHand, DeclaredHost, Settings, Storage};
@@ -25,6 +25,10 @@ use std::time::Duration;
 
 /// The longest time between two calls of the engine's timers, in milliseconds.
 const TICK: u64 = 250;
+/// How long a process that is shutting down waits for the handover of its groups.
+const HANDOVER_WITHIN: Duration = Duration::from_secs(3);
+/// The newest cluster format without groups.
+const OUTDATED_FORMAT: u32 = 2;
 const QUEUES: usize = 0;
 const LOG: usize = 1;
 
@@ -60,6 +64,8 @@ pub(crate) struct Process {
 
 pub(crate) struct Machine {
     pub process: Option<Process>,
+    /// Whether the machine runs an older version. The end of its first process upgrades it.
+    pub is_outdated: bool,
     number: usize,
     disks: [Disk; 2],
     /// Only for [`Bug::VoteForgotten`].
@@ -101,10 +107,25 @@ fn host_with_numbering() -> DeclaredHost {
     }
 }
 
+fn empty_disks(random: &mut Random) -> [Disk; 2] {
+    [QUEUES, LOG].map(|_| Disk::new(random.below(u64::MAX), 1 << 30))
+}
+
 impl Machine {
-    pub fn new(number: usize, witness: &Arc<Witness>, random: &mut Random) -> Machine {
-        let disks = [QUEUES, LOG].map(|_| Disk::new(random.below(u64::MAX), 1 << 30));
-        Machine { process: None, number, disks, log_at_start: None, witness: Arc::clone(witness) }
+    pub fn new(number: usize, plan: &Plan, witness: &Arc<Witness>, random: &mut Random) -> Machine {
+        let (disks, is_outdated) = (empty_disks(random), plan.outdated == Some(number));
+        Machine {
+            process: None,
+            is_outdated,
+            number,
+            disks,
+            log_at_start: None,
+            witness: Arc::clone(witness),
+        }
+    }
+
+    pub fn replace_disks(&mut self, random: &mut Random) {
+        self.disks = empty_disks(random);
     }
 
     fn backend(&self, disk: usize) -> Arc<Watched> {
@@ -141,7 +162,14 @@ impl Machine {
         let virtual_hosts = Vec::from_iter((plan.exchange == NUMBERING).then(host_with_numbering));
         let settings = Settings { authentication, queue_memory, virtual_hosts, ..Settings::default() };
         let readers = HeadReaders { amqp_0_9_1: &Heads, amqp_0_10: &Heads };
-        let node = NodeSettings { place: plan.place.map(|node| node.to_string()), ..NodeSettings::default() };
+        let options = self.options(plan);
+        let node = NodeSettings {
+            place: plan.place.map(|node| node.to_string()),
+            replicate: plan.replicate,
+            node_timeout: Some(options.node_timeout),
+            peers: options.peers.len(),
+            retention: plan.retention,
+        };
         let opened =
             Broker::open_node(settings, readers, storage, node).map_err(|error| failed(error.to_string()))?;
         let engine = Arc::new(WatchedEngine {
@@ -159,8 +187,7 @@ impl Machine {
             application: engine.clone(),
             fatal: Arc::new(move |reason| *of_layer.lock() = Some(Exit::Failed(reason.to_owned()))),
         };
-        let started =
-            fairlead_cluster::start(self.options(plan), parts).map_err(|error| failed(error.to_string()))?;
+        let started = fairlead_cluster::start(options, parts).map_err(|error| failed(error.to_string()))?;
         self.log_at_start = (self.witness.bug == Bug::VoteForgotten).then(|| self.disks[LOG].killed());
         let journals = [(opened.writer, opened.keeper), (started.writer, started.keeper)];
         self.process = Some(Process {
@@ -181,10 +208,12 @@ impl Machine {
     }
 
     fn options(&self, plan: &Plan) -> Options {
-        let peers = (0..plan.nodes).map(|node| (node.to_string(), node.to_string())).collect();
+        let known = 0..plan.founders.max(self.number + 1);
+        let peers = known.map(|node| (node.to_string(), node.to_string())).collect();
         Options {
             secret: b"the secret of a simulated cluster".to_vec(),
             node_timeout: Duration::from_millis(plan.node_timeout),
+            formats: 1..=if self.is_outdated { OUTDATED_FORMAT } else { FORMAT },
             link_window: plan.link_window,
             snapshot_every: plan.snapshot_every,
             journal: journal_options(),
@@ -211,6 +240,11 @@ impl Machine {
         if self.process.take().is_some_and(|process| process.power_fails) {
             self.witness.log_disks[self.number].lock().add_found(&self.disks[LOG]);
         }
+        // A replica may acknowledge the entries that it recovers, although their sync was never seen.
+        if self.witness.bug != Bug::QueueNotSynced {
+            self.witness.queue_disks[self.number].lock().add_found(&self.disks[QUEUES]);
+        }
+        self.is_outdated = false;
     }
 }
 
@@ -262,9 +296,12 @@ impl Process {
             let wait = self.broker.run_due(now).map_or(TICK, |next| next.since(now).as_millis() as u64);
             self.next_tick = time + wait.clamp(1, TICK);
             worked = true;
+            // These fail only when the power has gone, or while the disk cannot be read.
             if random.one_in(30) {
-                // As with the keeper.
-                let _ = (self.broker.checkpoint(), self.broker.maintain_storage(now));
+                let _ = self.broker.checkpoint();
+            }
+            if random.one_in(2) {
+                let _ = self.broker.maintain_storage(now);
             }
         }
         if worked {
@@ -272,14 +309,24 @@ impl Process {
         }
     }
 
-    /// Say goodbye to the cluster. The clients have gone.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.executor.spawn(Box::pin(task));
+    }
+
+    /// Hands the groups over, and leaves the cluster. The clients have gone.
     pub fn stop(&mut self) {
         self.stopping = true;
         let (node, exit) = (self.node.clone(), Arc::clone(&self.exit));
-        self.executor.spawn(Box::pin(async move {
+        let (broker, executor) = (Arc::clone(&self.broker), Arc::clone(&self.executor));
+        self.spawn(async move {
+            let end = executor.now() + HANDOVER_WITHIN;
+            broker.leave_groups();
+            while !broker.has_left_groups() && executor.now() < end {
+                executor.sleep_until(executor.now() + Duration::from_millis(10)).await;
+            }
             node.stop().await;
             exit.lock().get_or_insert(Exit::Stopped);
-        }));
+        });
     }
 
     /// Write all that is left after the goodbye.

@@ -1,7 +1,6 @@
 //! Several nodes from one seed: the real engine and the real cluster layer, on a simulated runtime, network and
 //! disks. The invariants are in `oracle/cluster`.
 
-mod actions;
 mod bug;
 mod client;
 mod faults;
@@ -9,6 +8,8 @@ mod machine;
 pub(crate) mod model;
 mod network;
 mod peace;
+mod plan;
+mod replacement;
 mod runtime;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ pub use bug::Bug;
 use crate::Ran;
 use crate::trace::Trace;
 use std::collections::BTreeMap;
+use std::mem::ManuallyDrop;
 
 /// How often each kind of thing has happened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,9 +38,15 @@ impl Counts {
 #[must_use]
 pub fn run(seed: u64, bug: Bug, keep: bool) -> Ran<Counts> {
     let trace = Trace::new(keep);
-    let mut world = world::World::new(seed, bug, trace.clone());
     // A panic is a failure like any other, so that its trace is shown.
-    let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| world.run()))
+    let run = std::panic::AssertUnwindSafe(|| {
+        // After a panic, the nodes may be in no state to be dropped.
+        let mut world = ManuallyDrop::new(world::World::new(seed, bug, trace.clone()));
+        let result = world.run();
+        drop(ManuallyDrop::into_inner(world));
+        result
+    });
+    let result = std::panic::catch_unwind(run)
         .unwrap_or_else(|_| Err(crate::oracle::violated("service", "a node has panicked".to_owned())));
     Ran { result, hash: trace.hash(), lines: trace.take_lines() }
 }

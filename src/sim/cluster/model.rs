@@ -7,9 +7,13 @@ pub(crate) use super::watch::Loss;
 use crate::message::Message;
 use fairlead_kernel::Sequence;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// An exchange that numbers its messages, so that one node routes for it.
 pub(crate) const NUMBERING: &str = "numbering";
+
+/// Milliseconds within which a queue learns that a client has left, unless the faults are harsh.
+const LEAVES_WITHIN: u64 = 2_000;
 
 pub(crate) fn queue_name(queue: usize) -> String {
     format!("q{queue}")
@@ -46,7 +50,15 @@ pub(crate) struct Queue {
     pub at_least_once: bool,
     /// Clients take from it without acknowledgements, so messages get lost with those clients.
     pub lossy: bool,
-    /// The nodes where it may live.
+    /// It is in a group. Otherwise it is local, and asks for a single replica if it has to.
+    pub replicated: bool,
+    /// The time to live of its messages, in milliseconds.
+    pub time_to_live: Option<u64>,
+    /// The true time until which its messages may have been sent to clients that had left.
+    pub abandoned_until: u64,
+    /// For each get that found it empty: the client, the next message, and the last request at that time.
+    pub found_empty: Vec<(u64, u64, u64)>,
+    /// The nodes where it may live, if it is local.
     pub homes: BTreeSet<usize>,
     pub declarations: u32,
 }
@@ -73,13 +85,42 @@ pub(crate) enum Bound {
 #[derive(Debug)]
 pub(crate) struct Published {
     pub message: Message,
+    /// The true time at which it was published.
+    pub time: u64,
     /// The queues that it has to reach if it is confirmed.
     pub targets: Vec<usize>,
     pub confirmed: bool,
     /// The publisher was told that no queue has taken it.
     pub refused: bool,
     /// The messages of its transaction.
-    pub transaction: std::ops::Range<u64>,
+    pub transaction: Range<u64>,
+    /// The deliveries that its transaction accepts.
+    pub accepted: Vec<CopyId>,
+    /// It counts as confirmed only because another part of its transaction has taken effect.
+    pub is_inferred: bool,
+}
+
+/// How far a branch has come, as its transaction manager knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Open,
+    Preparing,
+    Prepared,
+    Committing,
+    CommittingUnprepared,
+    RollingBack,
+    Committed,
+    RolledBack,
+    /// It may have been lost with the disk of the only node that had it.
+    Lost,
+}
+
+/// A branch of a distributed transaction.
+#[derive(Clone, Debug)]
+pub(crate) struct Branch {
+    pub phase: Phase,
+    pub messages: Range<u64>,
+    pub accepted: Vec<CopyId>,
 }
 
 /// A message in a queue.
@@ -97,6 +138,8 @@ pub(crate) struct Copy {
     pub sequence: Option<Sequence>,
     pub seen_unflagged: bool,
     pub holder: Option<u64>,
+    /// The nodes of the clients that have received it.
+    pub receivers: BTreeSet<usize>,
     /// The number of commits that accept it and were not refused.
     pub in_commits: u32,
     pub accepted: bool,
@@ -115,6 +158,7 @@ pub(crate) struct Model {
     pub new_bindings: Vec<String>,
     pub messages: Vec<Published>,
     pub copies: BTreeMap<CopyId, Copy>,
+    pub branches: Vec<Branch>,
     /// The number of requests so far.
     pub requests: u64,
     /// No fault is in force, and none will come.
@@ -158,8 +202,10 @@ impl Model {
 
     pub fn lose(&mut self, node: usize, loss: Loss) {
         self.losses.push((node, loss, self.next_message()));
-        let ends = |queue: &&mut Queue| {
-            loss != Loss::Link && queue.homes.contains(&node) && !queue.outlives_its_run()
+        let ends = |queue: &&mut Queue| match loss {
+            Loss::Run | Loss::Process => queue.homes.contains(&node) && !queue.outlives_its_run(),
+            Loss::Disk => queue.homes.contains(&node),
+            Loss::Link | Loss::Reads | Loss::Leader | Loss::Claims => false,
         };
         for queue in self.queues.iter_mut().filter(ends) {
             queue.existence = match queue.existence {
@@ -170,31 +216,50 @@ impl Model {
         }
     }
 
+    /// Whether a link, an incarnation or a process has ended.
     pub fn has_losses(&self) -> bool {
-        !self.losses.is_empty()
+        self.losses.iter().any(|(_, loss, _)| loss.disconnects())
+    }
+
+    pub fn has_lost(&self, kind: Loss) -> bool {
+        self.losses.iter().any(|(_, loss, _)| *loss == kind)
+    }
+
+    /// The losses since a message was published, with their nodes.
+    pub fn all_losses_since(&self, message: u64) -> impl Iterator<Item = (usize, Loss)> {
+        self.losses.iter().filter(move |(_, _, next)| message < *next).map(|(node, loss, _)| (*node, *loss))
     }
 
     /// Whether a run has ended since a message was published.
     pub fn run_ended_since(&self, message: u64) -> bool {
-        self.losses.iter().any(|(_, loss, next)| *loss == Loss::Run && message < *next)
+        self.all_losses_since(message).any(|(_, loss)| loss == Loss::Run)
     }
 
-    /// What the node of a queue has lost since a message was published.
+    /// What the node of a local queue has lost since a message was published.
     pub fn losses_since(&self, queue: usize, message: u64) -> impl Iterator<Item = Loss> {
         let homes = &self.queues[queue].homes;
-        self.losses
-            .iter()
-            .filter(move |(node, _, next)| homes.contains(node) && message < *next)
-            .map(|it| it.1)
+        self.all_losses_since(message).filter(|(node, _)| homes.contains(node)).map(|(_, loss)| loss)
     }
 
     /// Whether a dead letter may have been sent twice, so that its copies cannot be told apart.
     pub fn may_be_doubled(&self, id: CopyId) -> bool {
-        id.died_in.is_some_and(|source| self.losses_since(source, id.message).next().is_some())
+        let Some(source) = id.died_in else { return false };
+        if self.queues[source].replicated || self.queues[id.queue].replicated {
+            return self
+                .all_losses_since(id.message)
+                .any(|(_, loss)| loss.disconnects() || loss == Loss::Leader);
+        }
+        self.losses_since(source, id.message).any(Loss::disconnects)
     }
 
-    /// Note that a client has gone.
-    pub fn leave(&mut self, client: u64) {
+    /// Whether a message may have been sent to a client that left before it read the delivery.
+    pub fn may_be_abandoned(&self, id: CopyId) -> bool {
+        self.published(id.message).time < self.queues[id.queue].abandoned_until
+    }
+
+    /// Note that a client has gone at that time, while it was receiving from some queues.
+    pub fn leave(&mut self, client: u64, in_use: impl Iterator<Item = usize>, time: u64) {
+        in_use.for_each(|queue| self.queues[queue].abandoned_until = time + LEAVES_WITHIN);
         for queue in self.queues.iter_mut().filter(|queue| queue.owner == Some(client)) {
             queue.existence = Existence::Gone;
         }

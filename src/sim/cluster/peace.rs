@@ -1,12 +1,16 @@
 //! The final phase of each seed: all faults end, the cluster heals, and everything that was confirmed is
 //! consumed.
 
-use super::client::{Client, Context};
+use super::Bug;
+use super::client::branches::xid;
+use super::client::{Ask, Client, Context};
 use super::model::{queue_name, queue_named};
+use super::replacement::is_settled;
+use super::watch::replicas::expect_repairs;
 use super::world::{World, pick};
-use crate::oracle::cluster::{kept, placed};
+use crate::oracle::cluster::{kept, placed, tokens};
 use crate::oracle::{Checked, violated};
-use fairlead_kernel::session::Outcome;
+use fairlead_kernel::session::{Outcome, Request};
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
@@ -29,10 +33,13 @@ impl World {
         Ok(())
     }
 
-    /// Whether all nodes serve, have links to each other, and have applied everything.
+    /// Whether all nodes serve, have links to each other, and have applied everything, and whether all groups
+    /// have their replicas and a leader.
     pub fn is_whole(&mut self) -> Checked {
         let entries = self.witness.log.lock().len();
-        for (node, machine) in self.machines.iter().enumerate() {
+        let has_groups =
+            self.plan.replicates() && self.members > 2 && !self.machines.iter().any(|it| it.is_outdated);
+        for (node, machine) in self.machines.iter().enumerate().take(self.members) {
             let process = machine
                 .process
                 .as_ref()
@@ -44,6 +51,14 @@ impl World {
             let serves = process.serves() && process.broker.blocked().is_none();
             if !(linked && current && serves && status.leader.is_some()) {
                 return Err(violated("service", format!("node {node} does not heal: {status:?}")));
+            }
+            let groups = process.broker.groups();
+            let unsound = groups.iter().find(|group| group.leader.is_none() || !is_settled(group));
+            if unsound.is_some() || (has_groups && groups.is_empty()) {
+                return Err(violated(
+                    "service",
+                    format!("a group does not heal on node {node}: {unsound:?}"),
+                ));
             }
         }
         Ok(())
@@ -60,6 +75,7 @@ impl World {
     }
 
     fn heal(&mut self) -> Checked {
+        self.witness.failing_proposal_one_in.store(0, Ordering::Relaxed);
         self.end_faults(u64::MAX)?;
         let mut whole_since = self.witness.time.now();
         self.wait_for(|world| {
@@ -103,9 +119,28 @@ impl World {
         })
     }
 
+    /// Ends every branch, as a transaction manager does after an outage.
+    fn recover_branches(&mut self) -> Checked {
+        let node = self.random.below(self.plan.nodes as u64) as usize;
+        let Some(manager) = self.connect(node)? else { return Ok(()) };
+        self.with_answers(&[manager], |client, context| {
+            client.ask(Ask::Recover, Request::RecoverBranches, context)
+        })?;
+        for branch in 0..self.model.branches.len() {
+            self.with_answers(&[manager], |client, context| {
+                let is_open =
+                    tokens::recovered(context.model, branch, client.recovered.contains(&xid(branch)))?;
+                if is_open { client.end_branch(branch, context) } else { Ok(()) }
+            })?;
+        }
+        Ok(())
+    }
+
     pub fn end_in_peace(&mut self) -> Checked {
         self.witness.note("peace", format_args!("all faults end"));
         self.heal()?;
+        expect_repairs(&self.witness);
+        self.recover_branches()?;
         // Exclusive queues go with their clients, so these come first.
         for queue in 0..self.model.queues.len() {
             let Some(owner) = self.model.queues[queue].owner else { continue };
@@ -122,6 +157,12 @@ impl World {
         self.wait_for(|world| {
             world.is_whole().and_then(|()| placed::listed(&world.model, &world.queues_by_node()))
         })?;
+        if self.witness.bug == Bug::LateCommitAccepted {
+            self.with_answers(&clients[..1], |client, context| {
+                client.commit_late(context);
+                Ok(())
+            })?;
+        }
         let queues = self.queues_by_node().swap_remove(0);
         for &queue in &queues {
             self.with_answers(&clients, |client, context| client.publish(&[queue_name(queue)], context))?;
@@ -141,6 +182,7 @@ impl World {
                 .values()
                 .try_for_each(|client| placed::counted(client.node, queue, client.counted))?;
         }
-        Ok(())
+        tokens::drained(&mut self.model);
+        kept::consumed(&self.model, |_| true)
     }
 }

@@ -1,15 +1,44 @@
 //! Tests that the cluster simulation is deterministic, covers the intended situations, and detects the
 //! injected bugs.
 
+use super::plan::{DataLoss, Plan, Severity};
 use super::*;
+use fairlead_engine::cluster::Replicate;
 use fairlead_journal::backend::simulated::Random;
 
-/// Seeds with three nodes and all kinds of faults. They show the most, and a seed takes seconds in a debug build.
-fn harsh_seeds() -> impl Iterator<Item = u64> {
-    (0..100).filter(|seed| {
-        let plan = world::Plan::of(*seed, &mut Random::new(*seed));
-        plan.nodes == 3 && !plan.mild
-    })
+/// The most seeds that a test tries. A seed can take seconds in a debug build.
+const ATTEMPTS: usize = 100;
+
+/// The first seeds with three nodes whose plans suit a test.
+fn seeds(suits: impl Fn(&Plan) -> bool) -> impl Iterator<Item = u64> {
+    let is_chosen = move |seed: &u64| {
+        let plan = Plan::of(*seed, &mut Random::new(*seed));
+        plan.nodes == 3 && suits(&plan)
+    };
+    (0..).filter(is_chosen).take(ATTEMPTS)
+}
+
+fn has_only_local_queues(plan: &Plan) -> bool {
+    plan.is_harsh() && plan.replicate == Replicate::None
+}
+
+fn replicates_from_the_start(plan: &Plan) -> bool {
+    plan.replicate == Replicate::Durable && plan.founders == 3 && plan.outdated.is_none()
+}
+
+/// Runs seeds until all these kinds of events have occurred.
+fn assert_covered(suits: impl Fn(&Plan) -> bool, kinds: &[&str]) {
+    let mut missing = kinds.to_vec();
+    for seed in seeds(suits) {
+        match run(seed, Bug::None, false).result {
+            Ok(counts) => missing.retain(|kind| !counts.0.contains_key(kind)),
+            Err(violation) => panic!("{violation}; fairlead-sim --cluster --seed {seed} --trace"),
+        }
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no seed has {missing:?}");
 }
 
 #[test]
@@ -26,23 +55,37 @@ fn seeds_hold_and_go_through_what_they_are_for() {
         "blocked",
         "snapshot",
     ];
-    let mut missing: Vec<_> = faults.into_iter().chain(results).collect();
-    for seed in harsh_seeds() {
-        match run(seed, Bug::None, false).result {
-            Ok(counts) => missing.retain(|kind| !counts.0.contains_key(kind)),
-            Err(violation) => panic!("{violation}; fairlead-sim --cluster --seed {seed} --trace"),
-        }
-        if missing.is_empty() {
-            return;
-        }
-    }
-    panic!("no seed has {missing:?}");
+    assert_covered(has_only_local_queues, &[faults, results].concat());
+}
+
+#[test]
+fn groups_outlive_lost_disks() {
+    assert_covered(
+        |plan| replicates_from_the_start(plan) && plan.data_loss == DataLoss::LostDisks,
+        &["lost disk", "forget", "group snapshot", "replicated delivery", "void entry", "committed branch"],
+    );
+}
+
+#[test]
+fn groups_replace_unreadable_replicas() {
+    assert_covered(
+        |plan| replicates_from_the_start(plan) && matches!(plan.data_loss, DataLoss::Unreadable(_)),
+        &["unreadable disk", "replica removed"],
+    );
+}
+
+#[test]
+fn rolling_restarts_hand_groups_over() {
+    assert_covered(
+        |plan| replicates_from_the_start(plan) && plan.severity == Severity::Rolling,
+        &["handover"],
+    );
 }
 
 #[test]
 fn the_same_seed_gives_the_same_trace_and_another_one_does_not() {
     let mut hashes = std::collections::BTreeSet::new();
-    for seed in harsh_seeds().take(2) {
+    for seed in seeds(|plan| plan.is_harsh() && replicates_from_the_start(plan)).take(2) {
         let (first, second) = (run(seed, Bug::None, true), run(seed, Bug::None, true));
         assert_eq!(
             first.lines.iter().zip(&second.lines).find(|(one, other)| one != other),
@@ -54,12 +97,66 @@ fn the_same_seed_gives_the_same_trace_and_another_one_does_not() {
     }
 }
 
-#[test]
-fn every_bug_is_found() {
-    for (bug, invariant) in Bug::ALL {
+/// Whether a seed has what a bug needs in order to show.
+fn can_show(bug: Bug, plan: &Plan) -> bool {
+    let has_groups = plan.is_harsh() && replicates_from_the_start(plan);
+    match bug {
+        Bug::UnreadableDropped => has_groups && matches!(plan.data_loss, DataLoss::Unreadable(_)),
+        Bug::ChainIgnored | Bug::RefusalNotLogged | Bug::HorizonIgnored | Bug::TombstoneMissing => {
+            has_groups && (1..100).contains(&plan.failing_proposal_one_in)
+        }
+        Bug::GroupVoteNotSynced
+        | Bug::FormerLeaderConfirms
+        | Bug::VoidClaimAccepted
+        | Bug::GetOvertakes
+        | Bug::LateCommitAccepted => has_groups,
+        _ => has_only_local_queues(plan),
+    }
+}
+
+/// Checks that these invariants find all the bugs that are planted for them.
+fn assert_bugs_are_found(invariants: &[&str]) {
+    for (bug, invariant) in Bug::ALL.into_iter().filter(|(_, invariant)| invariants.contains(invariant)) {
         let finds =
             |seed: &u64| run(*seed, bug, false).result.is_err_and(|found| found.invariant == invariant);
-        let Some(seed) = harsh_seeds().find(finds) else { panic!("{invariant} does not find {bug:?}") };
+        let Some(seed) = seeds(|plan| can_show(bug, plan)).find(finds) else {
+            panic!("{invariant} does not find {bug:?}")
+        };
         println!("{invariant} finds {bug:?} in seed {seed}");
     }
+}
+
+#[test]
+fn bugs_are_found_by_agreed_and_elected() {
+    assert_bugs_are_found(&["agreed", "elected"]);
+}
+
+#[test]
+fn bugs_are_found_by_quorum() {
+    assert_bugs_are_found(&["quorum"]);
+}
+
+#[test]
+fn bugs_are_found_by_kept() {
+    assert_bugs_are_found(&["kept"]);
+}
+
+#[test]
+fn bugs_are_found_by_once_and_order() {
+    assert_bugs_are_found(&["once", "order"]);
+}
+
+#[test]
+fn bugs_are_found_by_holders() {
+    assert_bugs_are_found(&["holders"]);
+}
+
+#[test]
+fn bugs_are_found_by_visible_and_placed() {
+    assert_bugs_are_found(&["visible", "placed"]);
+}
+
+#[test]
+fn bugs_are_found_by_tokens() {
+    assert_bugs_are_found(&["tokens"]);
 }

@@ -5,7 +5,10 @@ use super::faults::Fault;
 use super::machine::{Exit, Machine, Process};
 use super::model::Model;
 use super::network::Network;
-use super::watch::Witness;
+use super::plan::Plan;
+use super::replacement::Replacement;
+use super::watch::replicas::check_states;
+use super::watch::{Loss, Witness};
 use super::{Bug, Counts};
 use crate::oracle::cluster::{elected, visible};
 use crate::oracle::{Checked, violated};
@@ -19,45 +22,10 @@ use std::sync::atomic::Ordering;
 /// After so many steps within one millisecond, something spins.
 const STEPS_MOST: u64 = 100_000;
 
-/// What a seed chooses before it begins. Times are in milliseconds.
-#[derive(Debug)]
-pub(crate) struct Plan {
-    pub nodes: usize,
-    /// All faults are too short to cost a client anything.
-    pub mild: bool,
-    /// The node for all shared queues.
-    pub place: Option<usize>,
-    /// The exchange that queues are bound to.
-    pub exchange: &'static str,
-    pub node_timeout: u64,
-    pub link_window: usize,
-    pub snapshot_every: u64,
-    actions: u64,
-    fault_one_in: u64,
-}
-
 /// One of the items, if there are any.
 pub(crate) fn pick<T>(random: &mut Random, items: impl IntoIterator<Item = T>) -> Option<T> {
     let mut items: Vec<T> = items.into_iter().collect();
     (!items.is_empty()).then(|| items.swap_remove(random.below(items.len() as u64) as usize))
-}
-
-impl Plan {
-    pub fn of(seed: u64, random: &mut Random) -> Plan {
-        let nodes = [2, 2, 2, 3, 3, 3, 3, 3, 3, 5][random.below(10) as usize];
-        let mild = random.one_in(5);
-        Plan {
-            nodes,
-            mild,
-            place: random.one_in(8).then_some(0),
-            exchange: if seed % 4 == 3 { super::model::NUMBERING } else { "amq.direct" },
-            node_timeout: if mild || random.one_in(6) { 15_000 } else { 4_000 },
-            link_window: if random.one_in(3) { 2 << 10 } else { 8 << 20 },
-            snapshot_every: [4, 16, 4096][random.below(3) as usize],
-            actions: 300 + random.below(500),
-            fault_one_in: 25 + random.below(75),
-        }
-    }
 }
 
 pub(crate) struct World {
@@ -71,6 +39,9 @@ pub(crate) struct World {
     pub model: Model,
     /// Faults in force, with the times at which they end.
     pub faults: Vec<(u64, Fault)>,
+    pub replacement: Option<Replacement>,
+    /// The number of machines that are, or are about to be, nodes of the cluster.
+    pub members: usize,
     elections: elected::Elections,
 }
 
@@ -79,14 +50,16 @@ impl World {
         let mut random = Random::new(seed);
         let plan = Plan::of(seed, &mut random);
         trace.note(format_args!("{plan:?}"));
-        let witness = Arc::new(Witness::new(plan.nodes, bug, trace.clone()));
+        let witness = Arc::new(Witness::new(&plan, bug, trace.clone(), Random::new(random.below(u64::MAX))));
         let network = Network::new(witness.time.clone(), Random::new(random.below(u64::MAX)), trace);
         World {
-            machines: (0..plan.nodes).map(|node| Machine::new(node, &witness, &mut random)).collect(),
-            faults: (0..plan.nodes).map(|node| (random.below(300), Fault::Down(node))).collect(),
+            machines: (0..plan.nodes).map(|node| Machine::new(node, &plan, &witness, &mut random)).collect(),
+            faults: (0..plan.founders).map(|node| (random.below(300), Fault::Down(node))).collect(),
             network: Arc::new(Mutex::new(network)),
             clients: BTreeMap::new(),
             last_client: 0,
+            replacement: None,
+            members: plan.founders,
             model: Model::default(),
             elections: elected::Elections::default(),
             plan,
@@ -97,9 +70,15 @@ impl World {
 
     pub fn run(&mut self) -> Checked<Counts> {
         // In the other seeds, faults begin while the cluster is founded.
-        if self.plan.mild || !self.random.one_in(4) {
+        if !self.plan.is_harsh() || !self.random.one_in(4) {
             self.wait_for(World::is_whole)?;
         }
+        let now = self.witness.time.now();
+        for node in std::mem::replace(&mut self.members, self.plan.nodes)..self.plan.nodes {
+            self.witness.note("added node", format_args!("node {node}"));
+            self.faults.push((now + self.random.below(5_000), Fault::Down(node)));
+        }
+        self.witness.failing_proposal_one_in.store(self.plan.failing_proposal_one_in, Ordering::Relaxed);
         for _ in 0..self.plan.actions {
             if self.random.one_in(self.plan.fault_one_in) {
                 self.begin_fault();
@@ -145,11 +124,15 @@ impl World {
     fn step(&mut self) -> Checked {
         let time = self.witness.time.now();
         self.end_faults(time)?;
+        self.continue_replacement();
         self.network.lock().deliver();
         for node in 0..self.plan.nodes {
             let is_due = |process: &&mut Process| process.next_due().is_some_and(|due| due <= time);
             let Some(process) = self.machines[node].process.as_mut().filter(is_due) else { continue };
             process.step(time, &mut self.random);
+            if self.witness.changed_replicas.lock().remove(&node) {
+                check_states(&self.witness, node, &process.broker);
+            }
             self.check_exit(node)?;
             self.check_witness()?;
             let reads = |client: &&Client| client.node == node && client.reads_at(time);
@@ -182,7 +165,7 @@ impl World {
     fn check_witness(&mut self) -> Checked {
         self.witness.violation.lock().take().map_or(Ok(()), Err)?;
         for (node, loss) in self.witness.losses.lock().drain(..) {
-            if self.plan.mild {
+            if self.plan.is_mild() && loss != Loss::Leader {
                 return Err(violated("service", format!("a short fault has cost node {node} a {loss:?}")));
             }
             self.model.lose(node, loss);
@@ -210,10 +193,8 @@ impl World {
         let Some(process) = &mut self.machines[client.node].process else { return Ok(()) };
         process.wake_writers(self.witness.time.now(), &mut self.random);
         let (model, random) = (&mut self.model, &mut self.random);
-        work(
-            client,
-            &mut Context { model, random, witness: &self.witness, plan: &self.plan, now: process.now() },
-        )?;
+        let (broker, now) = (&*process.broker, process.now());
+        work(client, &mut Context { model, random, witness: &self.witness, plan: &self.plan, broker, now })?;
         if client.closed {
             self.disconnect(number);
         }
@@ -229,14 +210,15 @@ impl World {
         let number = self.last_client;
         self.witness.note("connected", format_args!("client {number} on node {node}"));
         let connection = crate::client::open_session(&process.broker, process.now())?;
-        self.clients.insert(number, Client::new(number, node, connection, self.random.one_in(4)));
+        let transacted = self.random.one_in(4);
+        self.clients.insert(number, Client::new(number, node, connection, transacted));
         Ok(Some(number))
     }
 
     pub fn disconnect(&mut self, number: u64) {
         let Some(client) = self.clients.remove(&number) else { return };
         self.witness.note("left", format_args!("client {number}"));
-        self.model.leave(number);
+        self.model.leave(number, client.queues_in_use(), self.witness.time.now());
         if let Some(process) = &self.machines[client.node].process {
             client.end(self.random.one_in(2), process.now());
         }

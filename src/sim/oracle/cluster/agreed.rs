@@ -1,8 +1,12 @@
 //! All processes apply the same entries in the same order, and have the same state after each. The changes of
 //! an incarnation are applied once, in order, and not after it has ended.
+//!
+//! Replicas of a group that have applied the same entries have the same queues, also after a restart or a
+//! snapshot.
 
 use super::{Checked, demand};
 use fairlead_cluster_api::{Agreed, RunId};
+use fairlead_kernel::QueueId;
 use std::collections::BTreeMap;
 
 /// The log, as the first process to apply each entry has had it.
@@ -95,4 +99,29 @@ pub(crate) fn frame(node: usize, applied: u64, by_sender: u64) -> Checked {
         by_sender <= applied,
         format_args!("node {node} has {applied} entries, and a frame needs {by_sender}"),
     )
+}
+
+/// The states that the replicas of a group have had.
+#[derive(Default)]
+pub(crate) struct QueueStates {
+    /// The node whose replica could not read a page while it applied an entry. It differs until it is replaced.
+    pub damaged: Option<usize>,
+    /// By the last applied index: the first node that got there, and the digests of its queues.
+    states: BTreeMap<u64, (usize, Vec<(QueueId, u64)>)>,
+}
+
+impl QueueStates {
+    pub fn check(&mut self, (node, group): (usize, u8), index: u64, hashes: Vec<(QueueId, u64)>) -> Checked {
+        if self.damaged == Some(node) {
+            return Ok(());
+        }
+        let (first, expected) = self.states.entry(index).or_insert_with(|| (node, hashes.clone()));
+        demand(
+            "agreed",
+            *expected == hashes,
+            format_args!(
+                "group {group} at index {index} has {hashes:?} on node {node}, and had {expected:?} on node {first}"
+            ),
+        )
+    }
 }

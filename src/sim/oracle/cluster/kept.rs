@@ -1,4 +1,5 @@
 //! Every confirmed message can be consumed from each of its queues, or from their dead-letter queues.
+//! A replicated queue keeps all its messages if one disk is lost or unreadable.
 
 use super::{Checked, demand};
 use crate::cluster::model::{CopyId, Loss, Model, Queue};
@@ -7,11 +8,17 @@ use crate::cluster::model::{CopyId, Loss, Model, Queue};
 fn is_done(model: &Model, id: CopyId, checked: fn(&Queue) -> bool) -> bool {
     let queue = &model.queues[id.queue];
     let in_memory = !model.published(id.message).message.persistent && !queue.quorum;
-    let forgotten = in_memory && model.losses_since(id.queue, id.message).any(|loss| loss == Loss::Process);
+    // A replicated queue has no node whose losses would count.
+    let forgotten = model
+        .losses_since(id.queue, id.message)
+        .any(|loss| loss == Loss::Reads || (in_memory && loss == Loss::Process));
     if !checked(queue) || !queue.is_there() || queue.lossy || forgotten {
         return true;
     }
     let letter_is_done = |queue| is_done(model, CopyId { queue, died_in: Some(id.queue), ..id }, checked);
+    if queue.time_to_live.is_some() && queue.dead_letters_to.is_some_and(letter_is_done) {
+        return true;
+    }
     model.copies.get(&id).is_some_and(|copy| {
         copy.accepted
             || copy.dropped
@@ -26,7 +33,7 @@ pub(crate) fn consumed(model: &Model, checked: fn(&Queue) -> bool) -> Checked {
         for &queue in &published.targets {
             let id = CopyId { queue, message: published.message.id, died_in: None };
             demand(
-                "kept",
+                if published.is_inferred { "tokens" } else { "kept" },
                 is_done(model, id, checked),
                 format_args!("{id:?} is lost: {:?}", model.copies.get(&id)),
             )?;

@@ -8,6 +8,7 @@ pub(crate) mod once;
 pub(crate) mod order;
 pub(crate) mod placed;
 pub(crate) mod quorum;
+pub(crate) mod tokens;
 pub(crate) mod visible;
 
 use super::{Checked, violated};

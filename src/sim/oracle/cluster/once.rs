@@ -1,6 +1,6 @@
 //! A publish is in each of its queues once and unchanged, however often connections break. A refused publish
 //! is in no queue. Only a dead letter may be there twice, and only after its node has lost a link or its
-//! process.
+//! process, or a group has changed its leader.
 
 use super::{Checked, demand, violated};
 use crate::cluster::model::{CopyId, Model};

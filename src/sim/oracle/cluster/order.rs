@@ -1,6 +1,7 @@
 //! A consumer gets the messages of each publisher in their order, except for redeliveries and dead letters.
 //! Messages from an exchange that numbers them have their own order: their numbers increase, unless the
-//! sequencer node changes.
+//! sequencer node changes. A transaction that groups take part in gets its numbers before its commit, so later
+//! numbers may overtake them.
 
 use super::{Checked, demand};
 use crate::cluster::model::{CopyId, Model, NUMBERING};
@@ -26,13 +27,15 @@ impl Order {
         id: CopyId,
         consumer: Option<ConsumerId>,
         number: Option<u64>,
+        has_groups: bool,
     ) -> Checked {
         if id.died_in.is_some() {
             return Ok(());
         }
         let (source, sent) = ((id.queue, consumer), &model.published(id.message).message);
         let numbered = sent.exchange == NUMBERING;
-        if numbered && let Some((last, message)) = self.numbers.insert(source, (number, id.message)) {
+        let is_in_line = numbered && (model.published(id.message).transaction.is_empty() || !has_groups);
+        if is_in_line && let Some((last, message)) = self.numbers.insert(source, (number, id.message)) {
             let rises = last < number || model.run_ended_since(message);
             demand("order", rises, format_args!("{id:?} has number {number:?} after {last:?}"))?;
         }

@@ -1,9 +1,10 @@
 //! Once all faults have ended, each queue is on exactly one node, and all nodes can find it. No state remains
-//! of incarnations and clients that have ended.
+//! of incarnations and clients that have ended. A group never creates a queue again that it has deleted.
 
 use super::{Checked, demand};
-use crate::cluster::model::{Existence, Model};
+use crate::cluster::model::{CopyId, Existence, Model};
 use fairlead_engine::report::QueueReport;
+use fairlead_kernel::QueueId;
 use std::collections::BTreeSet;
 
 /// These are the queues that each node lists.
@@ -49,4 +50,28 @@ pub(crate) fn counted(node: usize, queue: usize, consumers: Option<u32>) -> Chec
         consumers == Some(1),
         format_args!("node {node} counts {consumers:?} consumers of queue {queue}"),
     )
+}
+
+/// A message comes from the queue with that id. The highest bit of the id says that the queue is replicated.
+pub(crate) fn delivered(model: &Model, id: CopyId, queue: QueueId) -> Checked {
+    let replicated = model.queues[id.queue].replicated;
+    demand(
+        "placed",
+        replicated == (queue.0 >> 63 == 1),
+        format_args!("queue {} has {queue:?}; expected replicated {replicated}", id.queue),
+    )
+}
+
+/// The ids of the queues that a group has deleted.
+#[derive(Default)]
+pub(crate) struct DeletedQueues(BTreeSet<u64>);
+
+impl DeletedQueues {
+    pub fn insert(&mut self, queue: u64) {
+        self.0.insert(queue);
+    }
+
+    pub fn created(&self, queue: u64) -> Checked {
+        demand("placed", !self.0.contains(&queue), format_args!("the deleted queue {queue} is created again"))
+    }
 }

@@ -1,8 +1,8 @@
 //! Once a declare, bind or unbind has been answered, it applies to all later operations on every node that
-//! routes.
+//! routes. A request sees the earlier publishes of its connection.
 
 use super::{Checked, demand};
-use crate::cluster::model::{Bound, CopyId, Model, queue_named};
+use crate::cluster::model::{Bound, CopyId, Model, NUMBERING, queue_named};
 
 /// A process has had `applied` entries, while the first `known` may have been answered.
 pub(crate) fn routing(node: usize, applied: u64, known: u64, routes: impl FnOnce() -> bool) -> Checked {
@@ -36,11 +36,28 @@ pub(crate) fn delivered(model: &Model, id: CopyId) -> Checked {
         (Some(queue), _) => {
             let original = model.copies.get(&CopyId { queue, died_in: None, ..id });
             model.queues[queue].dead_letters_to == Some(id.queue)
-                && original.is_some_and(|copy| copy.rejected)
+                && (model.queues[queue].time_to_live.is_some() || original.is_some_and(|copy| copy.rejected))
         }
         (None, Some(Bound::Perhaps | Bound::Yes)) => true,
         (None, Some(Bound::Until(end))) => id.message < *end,
         (None, None) => queue_named(key) == Some(id.queue),
     };
     demand("visible", routed, format_args!("nothing led {id:?} into its queue"))
+}
+
+/// A message is delivered for the first time, because of that request. No consumer can have held it before,
+/// so its publisher cannot have found the queue empty in the meantime.
+pub(crate) fn first_delivery(model: &Model, id: CopyId, request: u64) -> Checked {
+    let (queue, published) = (&model.queues[id.queue], model.published(id.message));
+    // The sequencer node and a commit may still pass a message on after its publisher has given up.
+    let is_direct =
+        id.died_in.is_none() && published.message.exchange != NUMBERING && published.transaction.is_empty();
+    let was_missed = queue.found_empty.iter().any(|(client, next, before)| {
+        *client == published.message.producer && id.message < *next && *before < request
+    });
+    demand(
+        "visible",
+        !(is_direct && was_missed && queue.is_there()),
+        format_args!("a get has missed {id:?}, which its own client had published"),
+    )
 }

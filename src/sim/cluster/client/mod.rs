@@ -1,19 +1,23 @@
 //! A client of one node, and the events that it receives. Like an adapter, it does nothing while it waits for
 //! a reply.
 
-use super::Bug;
-use super::model::{Bound, CopyId, Existence, Model, NUMBERING, queue_named};
-use super::watch::Witness;
-use super::world::Plan;
+mod actions;
+pub(super) mod branches;
+
 use crate::client::SESSION;
+use crate::cluster::Bug;
+use crate::cluster::model::{Bound, CopyId, Existence, Model, NUMBERING, queue_named};
+use crate::cluster::plan::Plan;
+use crate::cluster::watch::Witness;
 use crate::message::id_of;
-use crate::oracle::cluster::{holders, once, order, quorum, visible};
+use crate::oracle::cluster::{holders, once, order, placed, quorum, tokens, visible};
 use crate::oracle::{Checked, violated};
-use fairlead_engine::Connection;
+use fairlead_engine::{Broker, Connection};
 use fairlead_journal::backend::simulated::Random;
+use fairlead_kernel::branch::{BranchStep, Xid};
 use fairlead_kernel::message::{HeaderValue, Message};
 use fairlead_kernel::refusal::Refusal;
-use fairlead_kernel::session::{Event, Reply, Request, SessionEnd, Unsettled};
+use fairlead_kernel::session::{Event, Outcome, Reply, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{ConsumerId, Time};
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
@@ -25,6 +29,8 @@ pub(crate) struct Context<'a> {
     pub random: &'a mut Random,
     pub witness: &'a Witness,
     pub plan: &'a Plan,
+    /// The client's node.
+    pub broker: &'a Broker,
     /// The time by the clock of the client's node.
     pub now: Time,
 }
@@ -45,6 +51,9 @@ pub(crate) enum Ask {
         messages: Range<u64>,
         accepted: Vec<CopyId>,
     },
+    /// The first field is the branch.
+    Branch(usize, BranchStep),
+    Recover,
 }
 
 impl Ask {
@@ -58,7 +67,7 @@ impl Ask {
             | Ask::Count(queue)
             | Ask::Subscribe(queue, _)
             | Ask::Unsubscribe(queue, _) => Some(*queue),
-            Ask::Commit { .. } => None,
+            Ask::Commit { .. } | Ask::Branch(..) | Ask::Recover => None,
         }
     }
 }
@@ -99,7 +108,19 @@ pub(crate) struct Client {
     pub last_confirm: u64,
     /// The consumers that the last count has found.
     pub counted: Option<u32>,
+    /// The prepared branches that the last recovery has found.
+    pub recovered: Vec<Xid>,
     order: order::Order,
+}
+
+/// A group that has no leader disconnects the clients whose commits it leaves unanswered.
+fn may_disconnect(context: &Context<'_>) -> bool {
+    context.model.has_losses() || (context.plan.is_harsh() && context.plan.replicates())
+}
+
+/// Whether a queue has to serve throughout, because it is replicated and at most one node restarts at a time.
+fn stays_available(model: &Model, plan: &Plan, queue: usize) -> bool {
+    !plan.is_harsh() && model.queues[queue].replicated && model.queues[queue].is_there()
 }
 
 impl Client {
@@ -117,6 +138,7 @@ impl Client {
             unconfirmed: BTreeMap::new(),
             last_confirm: 0,
             counted: None,
+            recovered: Vec::new(),
             order: order::Order::default(),
         }
     }
@@ -139,12 +161,23 @@ impl Client {
         self.connection.end(&held, if in_order { SessionEnd::InOrder } else { SessionEnd::Broken }, now);
     }
 
-    pub fn ask(&mut self, ask: Ask, request: Request, context: &mut Context<'_>) -> Checked {
+    /// The queues from which deliveries may be on their way.
+    pub fn queues_in_use(&self) -> impl Iterator<Item = usize> {
+        let asked = self.pending.as_ref().filter(|pending| matches!(pending.ask, Ask::Get(_)));
+        self.consumers.values().copied().chain(asked.and_then(|pending| pending.ask.queue()))
+    }
+
+    /// Begins to wait for a reply.
+    pub fn expect(&mut self, ask: Ask, context: &mut Context<'_>) {
         context.witness.note("asked", format_args!("client {} on node {}, {ask:?}", self.number, self.node));
         context.model.requests += 1;
         let is_there = ask.queue().is_some_and(|queue| context.model.queues[queue].is_there());
         let known = is_there && self.connection.blocked().is_none();
         self.pending = Some(Pending { ask, request: context.model.requests, known });
+    }
+
+    pub fn ask(&mut self, ask: Ask, request: Request, context: &mut Context<'_>) -> Checked {
+        self.expect(ask, context);
         let event = self.connection.execute(SESSION, request, context.now);
         event.map_or(Ok(()), |event| self.on_event(event, context))
     }
@@ -185,7 +218,7 @@ impl Client {
         Ok(())
     }
 
-    fn unexpected(&self, what: impl std::fmt::Debug) -> Checked {
+    pub fn unexpected(&self, what: impl std::fmt::Debug) -> Checked {
         Err(violated(
             "service",
             format!("client {} on node {} does not expect {what:?}", self.number, self.node),
@@ -203,10 +236,20 @@ impl Client {
         };
         let Some((queue, request)) = asked else { return self.unexpected(unsettled) };
         let (id, model) = (CopyId { queue, message: message?, died_in }, &mut *context.model);
+        let (is_replicated, disks) = (model.queues[queue].replicated, &context.witness.queue_disks);
+        if context.witness.bug == Bug::UnreadableDropped
+            && is_replicated
+            && disks.iter().any(|disk| disk.lock().unreadable.contains(&id.message))
+        {
+            let request = Request::Settle { outcome: Outcome::Accepted, deliveries: vec![unsettled] };
+            self.connection.execute(SESSION, request, context.now);
+            return Ok(());
+        }
         let is_remote = !model.queues[queue].homes.contains(&self.node);
         redelivered &= !(is_remote && context.witness.bug == Bug::FlagLost);
         let kind = match died_in {
             Some(_) => "dead letter",
+            None if is_replicated => "replicated delivery",
             None if is_remote => "remote delivery",
             None => "delivery",
         };
@@ -215,18 +258,22 @@ impl Client {
             .witness
             .note(kind, format_args!("client {}, {id:?}, {sequence:?}, flagged {redelivered}", self.number));
         visible::delivered(model, id)?;
+        tokens::delivered(model, id, model.at_peace || (is_replicated && died_in.is_none()))?;
         once::delivered(model, id, sequence)?;
-        holders::delivered(model, id, redelivered, request)?;
-        if !redelivered {
-            self.order.delivered(model, id, unsettled.consumer, number)?;
+        placed::delivered(model, id, unsettled.queue)?;
+        quorum::delivered(model, disks, id)?;
+        holders::delivered(model, id, redelivered, (self.node, request))?;
+        if redelivered && !context.plan.is_harsh() {
+            holders::flagged_without_failover(model, id, &context.witness.neighbours(queue))?;
         }
-        if model.at_peace {
-            // A transaction is there as a whole, also if its commit was never answered.
-            model.published(id.message).transaction.clone().for_each(|message| model.confirm(message));
+        if !redelivered {
+            visible::first_delivery(model, id, request)?;
+            self.order.delivered(model, id, unsettled.consumer, number, context.plan.replicates())?;
         }
         let copy = model.copies.entry(id).or_default();
         copy.sequence = Some(sequence);
         copy.seen_unflagged |= !redelivered;
+        copy.receivers.insert(self.node);
         if acknowledge {
             copy.holder = Some(self.number);
             self.held.push((id, unsettled));
@@ -239,6 +286,9 @@ impl Client {
     pub fn on_event(&mut self, event: Event, context: &mut Context<'_>) -> Checked {
         match event {
             Event::Reply { result, .. } => match (self.pending.take(), result) {
+                (Some(Pending { ask: Ask::Branch(branch, step), .. }), answer) => {
+                    self.on_branch_answer((branch, step), answer, context)
+                }
                 (Some(pending), Ok(reply)) => self.on_reply(pending.ask, &reply, context),
                 (Some(pending), Err(refusal)) => self.on_refusal(&pending, &refusal, context),
                 (None, result) => self.unexpected(result),
@@ -255,7 +305,7 @@ impl Client {
                 _ => Ok(()),
             },
             Event::Blocked { .. } | Event::Unblocked => Ok(()),
-            Event::Close { reason } if context.model.has_losses() && !context.model.at_peace => {
+            Event::Close { reason } if may_disconnect(context) && !context.model.at_peace => {
                 context.witness.note("closed", format_args!("client {}, {reason:?}", self.number));
                 self.closed = true;
                 Ok(())
@@ -289,16 +339,21 @@ impl Client {
                 let Reply::Queue { consumers, .. } = reply else { return self.unexpected(reply) };
                 self.counted = Some(*consumers);
             }
-            Ask::Commit { messages, accepted } => {
-                for message in messages {
-                    model.confirm(message);
-                    quorum::confirmed(model, &context.witness.queue_disks, message)?;
-                }
-                for id in accepted {
-                    model.copies.entry(id).or_default().committed = Some(model.requests);
-                }
+            Ask::Commit { mut messages, accepted } => {
+                tokens::committed(model, messages.clone(), &accepted);
+                messages.try_for_each(|message| {
+                    quorum::confirmed(model, &context.witness.queue_disks, message)
+                })?;
             }
-            Ask::Declare(_) | Ask::Delete(..) | Ask::Get(_) | Ask::Subscribe(..) => {}
+            Ask::Recover => {
+                let Reply::Branches(xids) = reply else { return self.unexpected(reply) };
+                self.recovered.clone_from(xids);
+            }
+            Ask::Get(queue) => {
+                let found = (self.number, model.next_message(), model.requests);
+                model.queues[queue].found_empty.push(found);
+            }
+            Ask::Declare(_) | Ask::Delete(..) | Ask::Subscribe(..) | Ask::Branch(..) => {}
         }
         Ok(())
     }
@@ -313,13 +368,17 @@ impl Client {
         }
         match (refusal, &pending.ask) {
             (Refusal::SeveralNodes | Refusal::QueueFull(_), Ask::Commit { messages, accepted }) => {
-                accepted.iter().for_each(|id| model.copies.entry(*id).or_default().in_commits -= 1);
-                messages.clone().try_for_each(|message| once::refused(model, message))
+                tokens::rolled_back(model, messages.clone(), accepted)
             }
             (Refusal::NotFound(..), ask) => {
                 visible::not_found(model, self.node, ask.queue().filter(|_| pending.known))
             }
-            (Refusal::Unavailable { .. }, _) if !context.plan.mild && !model.at_peace => Ok(()),
+            (_, Ask::Get(queue) | Ask::Count(queue) | Ask::Subscribe(queue, _))
+                if stays_available(model, context.plan, *queue) =>
+            {
+                self.unexpected((pending, refusal))
+            }
+            (Refusal::Unavailable { .. }, _) if !context.plan.is_mild() && !model.at_peace => Ok(()),
             _ => self.unexpected((pending, refusal)),
         }
     }
@@ -335,11 +394,16 @@ impl Client {
         // The home of an exchange cannot return a message whose last queue has gone meanwhile.
         let may_find_none = sent.exchange == NUMBERING && model.lasting_targets(message).is_empty();
         // A home that is cut off nacks what is on its way to it, also if no link is lost.
-        let may_be_cut_off = sent.exchange == NUMBERING && !context.plan.mild;
+        let may_be_cut_off = sent.exchange == NUMBERING && !context.plan.is_mild();
+        // A group may have been without a leader for too long, also if no link is lost.
+        let may_be_unknown =
+            model.has_losses() || may_be_cut_off || (context.plan.is_harsh() && context.plan.replicates());
+        let is_certain =
+            queue_named(&sent.key).is_some_and(|queue| stays_available(model, context.plan, queue));
         if accepted || (witness.bug == Bug::LossConfirmed && !may_be_full && !sent.persistent) {
             model.confirm(message);
             quorum::confirmed(model, &witness.queue_disks, message)
-        } else if (model.has_losses() || may_be_cut_off) && !model.at_peace {
+        } else if may_be_unknown && !is_certain && !model.at_peace {
             Ok(())
         } else if may_be_full || may_find_none {
             once::refused(model, message)

@@ -3,17 +3,25 @@
 //! Changes, snapshots and frames are prefixed with some numbers when they are sent. The prefix is removed
 //! when they are received.
 
-use super::runtime::TrueTime;
-use super::{Bug, Counts};
+mod entries;
+pub(super) mod replicas;
+
+use crate::cluster::plan::Plan;
+use crate::cluster::runtime::TrueTime;
+use crate::cluster::{Bug, Counts};
 use crate::disk::Seen;
 use crate::message::MARK;
 use crate::oracle::cluster::{agreed, once, placed, quorum};
 use crate::oracle::{Checked, Violation, violated};
 use crate::trace::Trace;
 use bytes::Bytes;
-use fairlead_cluster_api::{Agreed, AgreedLog, Application, Link, LinkEnd, RunId, Unreadable};
+use fairlead_cluster_api::replication::{GroupId, Replication};
+use fairlead_cluster_api::{Agreed, AgreedLog, Application, Link, LinkEnd, NodeId, RunId, Unreadable};
 use fairlead_engine::Broker;
+use fairlead_journal::backend::simulated::Random;
 use parking_lot::Mutex;
+use replicas::{Group, WatchedReplication};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
@@ -24,11 +32,35 @@ pub(crate) enum Loss {
     Link,
     Run,
     Process,
+    /// The node's disks are gone.
+    Disk,
+    /// Reads of the node's disk have failed until now.
+    Reads,
+    /// A leader has begun an epoch in some group.
+    Leader,
+    /// Some group has logged that the node's clients hold no deliveries.
+    Claims,
+}
+
+impl Loss {
+    /// Whether it ends connections between nodes.
+    pub fn disconnects(self) -> bool {
+        matches!(self, Loss::Link | Loss::Run | Loss::Process)
+    }
+}
+
+/// What becomes of a proposal that is reported as failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Failure {
+    Refused,
+    Appended,
 }
 
 /// What all parts of a seed write to.
 pub(crate) struct Witness {
     pub bug: Bug,
+    /// The number of nodes that have bootstrapped the cluster.
+    pub founders: usize,
     pub time: TrueTime,
     pub trace: Trace,
     pub counts: Mutex<Counts>,
@@ -41,13 +73,22 @@ pub(crate) struct Witness {
     pub losses: Mutex<Vec<(usize, Loss)>>,
     /// The first violation that was seen within a task.
     pub violation: Mutex<Option<Violation>>,
+    pub groups: Mutex<BTreeMap<GroupId, Group>>,
+    /// The nodes whose replicas have changed since their states were last compared.
+    pub changed_replicas: Mutex<BTreeSet<usize>>,
+    /// The number of nodes that were removed from the cluster.
+    pub removed_nodes: AtomicU64,
+    /// One in so many proposals of a group's leader fails. 0 is never.
+    pub failing_proposal_one_in: AtomicU64,
+    random: Mutex<Random>,
     links: AtomicU64,
 }
 
 impl Witness {
-    pub fn new(nodes: usize, bug: Bug, trace: Trace) -> Witness {
+    pub fn new(&Plan { nodes, founders, .. }: &Plan, bug: Bug, trace: Trace, random: Random) -> Witness {
         Witness {
             bug,
+            founders,
             time: TrueTime::default(),
             trace,
             counts: Mutex::default(),
@@ -56,6 +97,11 @@ impl Witness {
             queue_disks: (0..nodes).map(|_| Arc::default()).collect(),
             losses: Mutex::default(),
             violation: Mutex::default(),
+            groups: Mutex::default(),
+            changed_replicas: Mutex::default(),
+            removed_nodes: AtomicU64::new(0),
+            failing_proposal_one_in: AtomicU64::new(0),
+            random: Mutex::new(random),
             links: AtomicU64::new(0),
         }
     }
@@ -66,7 +112,26 @@ impl Witness {
         self.trace.note(format_args!("{:>6} {kind}: {details}", self.time.now()));
     }
 
-    fn check(&self, checked: Checked) {
+    /// Decides whether a proposal fails. That is more likely for an entry that keeps a response, which only a
+    /// change of the leader puts to the test.
+    pub fn proposal_failure(&self, keeps_response: bool) -> Option<Failure> {
+        let (one_in, mut random) = (self.failing_proposal_one_in.load(Relaxed), self.random.lock());
+        let fails = one_in != 0 && random.one_in(if keeps_response { one_in.div_ceil(3) } else { one_in });
+        fails.then(|| if random.one_in(2) { Failure::Appended } else { Failure::Refused })
+    }
+
+    /// The queues that have shared a group with this one, including itself.
+    pub fn neighbours(&self, queue: usize) -> Vec<usize> {
+        let groups = self.groups.lock();
+        groups
+            .values()
+            .filter(|group| group.queues.contains(&queue))
+            .flat_map(|group| &group.queues)
+            .copied()
+            .collect()
+    }
+
+    pub fn check(&self, checked: Checked) {
         if let Err(violation) = checked {
             self.violation.lock().get_or_insert(violation);
         }
@@ -103,8 +168,21 @@ impl WatchedEngine {
 }
 
 impl Application for WatchedEngine {
-    fn check_identity(&self, node: fairlead_cluster::NodeId, is_member: bool) -> Result<(), String> {
+    fn check_identity(&self, node: NodeId, is_member: bool) -> Result<(), String> {
         self.engine.check_identity(node, is_member)
+    }
+
+    fn set_replication(&self, replication: Arc<dyn Replication>) {
+        let witness = Arc::clone(&self.witness);
+        self.engine.set_replication(Arc::new(WatchedReplication { node: self.node, witness, replication }));
+    }
+
+    fn durable_position(&self) -> u64 {
+        self.engine.durable_position()
+    }
+
+    fn check_removal(&self, node: NodeId) -> Result<(), String> {
+        self.engine.check_removal(node)
     }
 
     fn apply(&self, index: u64, agreed: Agreed<'_>) -> Result<(), Unreadable> {
@@ -116,7 +194,7 @@ impl Application for WatchedEngine {
         match agreed {
             Agreed::Change(run, number, bytes) => {
                 let ([_, mark], change) = without_numbers(bytes)?;
-                witness.check(quorum::applied(&witness.log_disks, index, mark));
+                witness.check(quorum::applied(&witness.log_disks, witness.founders, index, mark));
                 if witness.bug != Bug::EntrySkipped || node != 1 || !index.is_multiple_of(7) {
                     self.engine.apply(index, Agreed::Change(run, number, change))?;
                 }
@@ -131,9 +209,11 @@ impl Application for WatchedEngine {
                     witness.check(placed::run_ended(node, home, &self.broker.reports().queues()));
                 }
             }
-            Agreed::RunBegan(..) | Agreed::NodeForgotten(_) | Agreed::FormatRaised(_) => {
-                self.engine.apply(index, agreed)?
+            Agreed::NodeForgotten(_) => {
+                witness.removed_nodes.fetch_add(u64::from(is_new), Relaxed);
+                self.engine.apply(index, agreed)?;
             }
+            Agreed::RunBegan(..) | Agreed::FormatRaised(_) => self.engine.apply(index, agreed)?,
         }
         self.check_state();
         if witness.bug == Bug::AnswersEarly {

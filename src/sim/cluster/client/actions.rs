@@ -1,24 +1,31 @@
 //! The actions of the clients of a cluster.
 
-use super::Bug;
-use super::client::{Ask, Client, Context};
-use super::model::{Bound, CopyId, Existence, Published, Queue, queue_name, queue_named};
-use super::world::{World, pick};
+use super::{Ask, Client, Context};
 use crate::client::{SESSION, send_batch};
+use crate::cluster::Bug;
+use crate::cluster::model::{Bound, CopyId, Existence, Published, Queue, queue_name, queue_named};
+use crate::cluster::world::{World, pick};
 use crate::message::Message;
 use crate::oracle::Checked;
+use fairlead_engine::cluster::Replicate;
 use fairlead_kernel::ConsumerId;
 use fairlead_kernel::Value;
-use fairlead_kernel::session::{Outcome, Request, Unsettled};
+use fairlead_kernel::session::{Event, Outcome, Reply, Request, Unsettled};
 use fairlead_kernel::settings::{Argument, QueueKind};
 use fairlead_kernel::settings::{
     Binding, ConsumerSettings, Destination, Limits, MatchMode, Overflow, QueueSettings,
 };
+use std::ops::Range;
 
 /// No more queues are declared while so many are there.
 const QUEUES_MOST: usize = 8;
 /// The number of binding keys.
 const KEYS: u64 = 8;
+
+fn is_replicated_by_default(queue: &Queue, replicate: Replicate) -> bool {
+    queue.outlives_its_run()
+        && (replicate == Replicate::Durable || (replicate == Replicate::Quorum && queue.quorum))
+}
 
 impl World {
     /// A client that waits for nothing, on a node that runs.
@@ -77,15 +84,13 @@ impl Client {
                 }
                 None => self.count(queue, context),
             },
-            26..35 => {
-                let acknowledge = !context.model.queues[queue].lossy || context.random.one_in(2);
-                self.ask(Ask::Get(queue), Request::Get { queue: name, acknowledge }, context)
-            }
+            26..35 => self.get(queue, context),
             35 => {
                 self.busy_until = context.witness.time.now() + context.random.below(2_000);
                 Ok(())
             }
-            36..75 if !self.held.is_empty() => {
+            36..40 if !context.broker.groups().is_empty() => self.manage_branch(context),
+            40..75 if !self.held.is_empty() => {
                 let others = [
                     Outcome::Rejected,
                     Outcome::Rejected,
@@ -102,13 +107,28 @@ impl Client {
                 let keys: Vec<_> = (0..=context.random.below(3))
                     .filter_map(|_| pick(context.random, &keys).cloned())
                     .collect();
-                self.publish(&keys, context)
+                self.publish(&keys, context)?;
+                // A get that directly follows a publish has to wait for it.
+                if self.pending.is_none() && !self.closed && context.random.one_in(10) {
+                    self.get(queue, context)?;
+                }
+                Ok(())
             }
         }
     }
 
+    fn get(&mut self, queue: usize, context: &mut Context<'_>) -> Checked {
+        let Queue { lossy, replicated, .. } = context.model.queues[queue];
+        if context.witness.bug == Bug::GetOvertakes && replicated && !self.unconfirmed.is_empty() {
+            self.expect(Ask::Get(queue), context);
+            return self.on_event(Event::Reply { session: SESSION, result: Ok(Reply::Empty) }, context);
+        }
+        let acknowledge = !lossy || context.random.one_in(2);
+        self.ask(Ask::Get(queue), Request::Get { queue: queue_name(queue), acknowledge }, context)
+    }
+
     /// Mostly a queue that is there, and sometimes any that was ever asked for.
-    fn pick_queue(&self, context: &mut Context<'_>) -> Option<usize> {
+    pub fn pick_queue(&self, context: &mut Context<'_>) -> Option<usize> {
         let any = context.random.one_in(8);
         let fits =
             |queue: &Queue| (any || queue.is_there()) && queue.owner.is_none_or(|owner| owner == self.number);
@@ -136,24 +156,37 @@ impl Client {
         let target =
             if random.one_in(3) { Some(queues.len() + 1 + random.below(6) as usize) } else { target };
         let is_target = queues.iter().any(|queue| queue.dead_letters_to == Some(queues.len()));
-        queues.push(Queue {
-            durable: !random.one_in(3),
-            owner: random.one_in(5).then_some(self.number),
+        let mut queue = Queue {
+            durable: !random.one_in(4),
+            owner: random.one_in(6).then_some(self.number),
             dead_letters_to: target.filter(|_| !is_target && !random.one_in(4)),
             limited: !is_target && random.one_in(6),
             lossy: random.one_in(8),
             quorum: random.one_in(4),
             at_least_once,
             ..Queue::default()
-        });
+        };
+        // The model could not tell whether a message has expired before or after its target was declared.
+        let has_target =
+            queue.dead_letters_to.and_then(|target| queues.get(target)).is_some_and(Queue::is_there);
+        queue.time_to_live = (has_target && random.one_in(3)).then(|| 1 + random.below(2_000));
+        queue.replicated = is_replicated_by_default(&queue, context.plan.replicate)
+            && !context.broker.groups().is_empty()
+            && !random.one_in(5);
+        queues.push(queue);
         context.witness.note("queue", format_args!("{}, {:?}", queues.len() - 1, queues.last()));
         self.declare(queues.len() - 1, context)
     }
 
     fn declare(&mut self, number: usize, context: &mut Context<'_>) -> Checked {
         let queue = &mut context.model.queues[number];
+        if !queue.replicated {
+            queue.homes.insert(context.plan.place.filter(|_| queue.owner.is_none()).unwrap_or(self.node));
+        } else if context.broker.groups().is_empty() {
+            // This node lags behind, and would declare a local queue.
+            return Ok(());
+        }
         queue.declarations += 1;
-        queue.homes.insert(context.plan.place.filter(|_| queue.owner.is_none()).unwrap_or(self.node));
         if queue.existence == Existence::Gone {
             queue.existence = Existence::Unknown;
         }
@@ -162,6 +195,7 @@ impl Client {
             overflow: queue.limited.then_some(Overflow::Reject),
             dead_letter_exchange: queue.dead_letters_to.map(|_| String::new()),
             dead_letter_key: queue.dead_letters_to.map(queue_name),
+            message_ttl: queue.time_to_live,
             ..Limits::default()
         };
         let exclusive = queue.owner.map(|_| self.connection.id());
@@ -171,7 +205,15 @@ impl Client {
             value: Value::Text("at-least-once".into()),
             compared: false,
         };
-        let arguments = Vec::from_iter(queue.at_least_once.then_some(strategy));
+        let single =
+            Argument { name: "x-quorum-initial-group-size".into(), value: Value::Int32(1), compared: false };
+        let stays_local = !queue.replicated && is_replicated_by_default(queue, context.plan.replicate);
+        let arguments = queue
+            .at_least_once
+            .then_some(strategy)
+            .into_iter()
+            .chain(stays_local.then_some(single))
+            .collect();
         let settings = QueueSettings {
             kind,
             durable: queue.durable,
@@ -258,6 +300,33 @@ impl Client {
             context.witness.note("blocked", format_args!("client {}", self.number));
             return Ok(());
         }
+        let messages = self.send(keys, (self.number, self.transacted), context)?;
+        if !self.transacted {
+            return Ok(());
+        }
+        let (accepted, deliveries) = self.accept_in_transaction(context);
+        messages
+            .clone()
+            .for_each(|message| context.model.messages[message as usize].accepted.clone_from(&accepted));
+        let request = Request::Commit { settlements: vec![(Outcome::Accepted, deliveries)] };
+        self.ask(Ask::Commit { messages, accepted }, request, context)
+    }
+
+    /// Chooses some deliveries for a transaction to accept.
+    pub fn accept_in_transaction(&mut self, context: &mut Context<'_>) -> (Vec<CopyId>, Vec<Unsettled>) {
+        let (accepted, deliveries) =
+            self.take_held(context.random.below(3) as usize, Outcome::Accepted, context);
+        accepted.iter().for_each(|id| context.model.copies.entry(*id).or_default().in_commits += 1);
+        (accepted, deliveries)
+    }
+
+    /// Sends one message for each key, and returns their numbers.
+    pub fn send(
+        &mut self,
+        keys: &[String],
+        (producer, transacted): (u64, bool),
+        context: &mut Context<'_>,
+    ) -> Checked<Range<u64>> {
         let first = context.model.next_message();
         let numbers = first..first + keys.len() as u64;
         let (mut messages, mut confirms) = (Vec::new(), Vec::new());
@@ -265,7 +334,7 @@ impl Client {
             let longest = if context.random.one_in(20) { 20_000 } else { 200 };
             let message = Message {
                 id,
-                producer: self.number,
+                producer,
                 exchange: if queue_named(key).is_some() { "" } else { context.plan.exchange }.to_owned(),
                 key: key.clone(),
                 persistent: !context.random.one_in(3),
@@ -281,36 +350,46 @@ impl Client {
                     self.number, self.node
                 ),
             );
-            confirms.push((!self.transacted && !context.random.one_in(8)).then(|| {
+            confirms.push((!transacted && !context.random.one_in(8)).then(|| {
                 self.last_confirm += 1;
                 self.unconfirmed.insert(self.last_confirm, id);
                 self.last_confirm
             }));
             messages.push(message.clone());
-            let transaction = if self.transacted { numbers.clone() } else { 0..0 };
+            let transaction = if transacted { numbers.clone() } else { 0..0 };
             context.model.messages.push(Published {
                 message,
+                time: context.witness.time.now(),
                 targets,
                 confirmed: false,
                 refused: false,
                 transaction,
+                accepted: Vec::new(),
+                is_inferred: false,
             });
         }
-        if context.witness.bug == Bug::BatchReversed && self.transacted {
+        if context.witness.bug == Bug::BatchReversed && transacted {
             messages.reverse();
         }
         let mut events = send_batch(&mut self.connection, &messages, &confirms, context.now, |publishes| {
-            publishes.iter_mut().for_each(|it| (it.mandatory, it.transacted) = (true, self.transacted));
+            publishes.iter_mut().for_each(|it| (it.mandatory, it.transacted) = (true, transacted));
         });
         self.connection.tell_confirms(&mut events);
         events.into_iter().try_for_each(|event| self.on_event(event, context))?;
-        if !self.transacted {
-            return Ok(());
+        Ok(numbers)
+    }
+
+    /// For [`Bug::LateCommitAccepted`]: one message of an unanswered commit reaches its queues after all.
+    pub fn commit_late(&mut self, context: &mut Context<'_>) {
+        let unanswered = context.model.messages.iter().filter(|it| !it.confirmed && !it.refused);
+        for published in unanswered.filter(|it| it.transaction.end > it.message.id + 1) {
+            send_batch(
+                &mut self.connection,
+                std::slice::from_ref(&published.message),
+                &[None],
+                context.now,
+                |_| (),
+            );
         }
-        let (accepted, deliveries) =
-            self.take_held(context.random.below(3) as usize, Outcome::Accepted, context);
-        accepted.iter().for_each(|id| context.model.copies.entry(*id).or_default().in_commits += 1);
-        let request = Request::Commit { settlements: vec![(Outcome::Accepted, deliveries)] };
-        self.ask(Ask::Commit { messages: numbers, accepted }, request, context)
     }
 }
