@@ -48,6 +48,8 @@ pub(super) struct Source {
     acknowledged: u64,
     /// Credit that is not returned to publishers because a replica has an alarm.
     withheld: u64,
+    /// When the node was last seen to be partitioned while the source had no leader.
+    partitioned_at: Time,
     arrived: DeliveryBatch,
 }
 
@@ -117,6 +119,7 @@ impl Source {
             last_number: 0,
             acknowledged: 0,
             withheld: 0,
+            partitioned_at: Time(0),
             arrived: DeliveryBatch::default(),
         }
     }
@@ -245,6 +248,12 @@ impl Source {
     pub(super) fn tick(&mut self, node: &Node, now: Time) {
         if let Stage::Detached(detached) = self.stage {
             self.absorb_unsent();
+            // The publishers that a partition has blocked continue just before the group elects a leader, so
+            // the timeout begins again for them.
+            if node.cluster.nodes.load().is_cut_off() {
+                self.partitioned_at = now;
+            }
+            let detached = detached.max(self.partitioned_at);
             let timeout = node.cluster.settings.node_timeout.unwrap_or(NODE_TIMEOUT);
             let is_overdue = |it: &Outgoing| {
                 if expects_answer(&it.record) {
