@@ -120,7 +120,7 @@ pub enum QueueKind {
     /// A local queue.
     #[default]
     Classic,
-    /// A queue that stores every message, persistent or not. It has one replica until queues are replicated.
+    /// A queue that stores every message, persistent or not.
     Quorum,
 }
 
