@@ -85,7 +85,7 @@ impl Replica {
     ) -> Replica {
         let cells = cells_of(services, &state, queues);
         Replica {
-            steering: Steering::new(log.replica()),
+            steering: Steering::new(log.replica(), log.is_damaged),
             log,
             state,
             cells,
@@ -95,7 +95,7 @@ impl Replica {
     }
 
     pub(super) fn create(store: &Arc<Store>, group: GroupId, id: ReplicaId) -> Replica {
-        let (log, steering) = (GroupLog::create(store, group, id), Steering::new(id));
+        let (log, steering) = (GroupLog::create(store, group, id), Steering::new(id, false));
         Replica {
             log,
             state: GroupState::default(),
@@ -138,6 +138,7 @@ impl Replica {
     }
 
     pub(super) fn visit(&mut self, visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {
+        self.log.is_damaged = self.steering.is_damaged();
         visit(&mut self.log, &self.state, &self.cells);
     }
 

@@ -67,7 +67,7 @@ pub(super) struct Steering {
 }
 
 impl Steering {
-    pub(super) fn new(id: ReplicaId) -> Steering {
+    pub(super) fn new(id: ReplicaId, is_damaged: bool) -> Steering {
         Steering {
             id,
             raft: None,
@@ -79,7 +79,7 @@ impl Steering {
             has_slow_disk: false,
             preferred_since: None,
             has_successor: true,
-            is_damaged: false,
+            is_damaged,
             lacks_a_node: false,
             snapshot_until: Time(0),
             counted: 0,

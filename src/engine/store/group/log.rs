@@ -86,6 +86,9 @@ pub(super) struct SavedReplica<S> {
     pub(super) replica: ReplicaId,
     pub(super) vote: Option<Vote>,
     pub(super) state: S,
+    /// Whether the queues may differ from those of the other replicas.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_damaged: bool,
 }
 
 impl SavedReplica<GroupState> {
@@ -108,6 +111,8 @@ pub(crate) struct GroupLog {
     unapplied: VecDeque<LogEntry>,
     /// The end of the journal at the last checkpoint.
     last_checkpoint: Position,
+    /// Saved with each checkpoint, because the cluster metadata may not know it yet.
+    pub(crate) is_damaged: bool,
 }
 
 fn memory_of(entry: &Entry) -> usize {
@@ -139,6 +144,7 @@ impl GroupLog {
             applied_bytes: 0,
             unapplied,
             last_checkpoint: Position(0),
+            is_damaged: false,
         }
     }
 
@@ -283,7 +289,12 @@ impl GroupLog {
         }
         self.last_checkpoint = self.store.journal.next();
         let from = self.unapplied.iter().map(|logged| logged.from).min().unwrap_or(self.last_checkpoint);
-        let saved = encode_named(&SavedReplica { replica: self.replica, vote: self.vote, state });
+        let saved = encode_named(&SavedReplica {
+            replica: self.replica,
+            vote: self.vote,
+            state,
+            is_damaged: self.is_damaged,
+        });
         let whole = [&(saved.len() as u64).to_le_bytes()[..], &saved].concat();
         (self.stream, from, whole.chunks(PIECE_BYTES).map(<[u8]>::to_vec).collect())
     }

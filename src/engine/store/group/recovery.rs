@@ -35,6 +35,7 @@ pub(crate) struct RecoveredGroup {
     queues: BTreeMap<QueueId, RecoveredQueue>,
     unapplied: VecDeque<LogEntry>,
     next: NextEntry,
+    is_damaged: bool,
 }
 
 /// The records of an entry whose last record has not come yet. Those at the front may belong to an entry that
@@ -113,14 +114,17 @@ impl RecoveredGroups {
         let whole = self.saved.entry(group).or_default();
         whole.extend_from_slice(part);
         let Some(saved) = SavedReplica::decode_whole(whole) else { return Ok(()) };
-        let SavedReplica { replica, vote, state } =
+        let SavedReplica { replica, vote, state, is_damaged } =
             saved.map_err(|error| Rejected(format!("cannot decode a replica: {error}")))?;
         let queues = state
             .queues
             .iter()
             .map(|(id, it)| (*id, empty_queue(*id, &it.head, self.readers, self.now)))
             .collect();
-        self.groups.insert(group, RecoveredGroup { vote, state, queues, ..RecoveredGroup::new(replica) });
+        self.groups.insert(
+            group,
+            RecoveredGroup { vote, state, queues, is_damaged, ..RecoveredGroup::new(replica) },
+        );
         self.saved.remove(&group);
         Ok(())
     }
@@ -217,6 +221,7 @@ impl RecoveredGroup {
             queues: BTreeMap::new(),
             unapplied: VecDeque::new(),
             next: NextEntry::default(),
+            is_damaged: false,
         }
     }
 
@@ -229,13 +234,14 @@ impl RecoveredGroup {
         store: &Arc<Store>,
         group: GroupId,
     ) -> (GroupLog, GroupState, Vec<(Queue, Log)>) {
-        let log = GroupLog::recovered(
+        let mut log = GroupLog::recovered(
             store,
             group,
             (self.replica, self.vote),
             self.state.applied.last,
             self.unapplied,
         );
+        log.is_damaged = self.is_damaged;
         (log, self.state, self.queues.into_values().map(|queue| queue.into_parts(store)).collect())
     }
 
