@@ -136,10 +136,16 @@ impl Clustering {
     }
 
     pub(crate) async fn figures_caught_up(&self, services: &Services) {
-        copy_led_figures(services);
-        let Some(nodes) = self.0.as_ref().map(|cluster| cluster.nodes.load_full()) else { return };
-        let calls: Vec<_> = nodes.node_peers().map(|peer| peer.call(Call::Figures)).collect();
+        let Some(cluster) = &self.0 else { return };
         let until = tokio::time::Instant::now() + FIGURES_PATIENCE;
+        // A client expects to see its own acknowledgements, which count only when they are committed.
+        for barrier in Vec::from_iter(cluster.groups.committing().iter().map(|peer| peer.call(Call::Barrier)))
+        {
+            // A slow group must leave time for the statistics of the others.
+            let _ = tokio::time::timeout_at(until - FIGURES_PATIENCE / 2, barrier).await;
+        }
+        copy_led_figures(services);
+        let calls: Vec<_> = cluster.nodes.load().node_peers().map(|peer| peer.call(Call::Figures)).collect();
         for call in calls {
             // If a node does not respond, its last statistics are used.
             let _ = tokio::time::timeout_at(until, call).await;

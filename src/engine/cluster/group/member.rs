@@ -170,6 +170,10 @@ impl Member {
                 || source.detached_since().is_some_and(|since| now.since(since) >= LEAVE_WITHOUT_LEADER))
     }
 
+    pub(super) fn is_committing(&self) -> bool {
+        self.source.lock().is_committing()
+    }
+
     /// Whether the group has had no leader for longer than a request would wait.
     pub(super) fn is_down(&self, now: Time) -> bool {
         self.source.lock().detached_since().is_some_and(|since| now.since(since) >= PATIENCE)

@@ -185,6 +185,17 @@ impl Groups {
             .sum()
     }
 
+    /// The links to the groups that are about to commit records of this node.
+    pub(super) fn committing(&self) -> Vec<Arc<Peer>> {
+        self.known
+            .load()
+            .groups
+            .values()
+            .filter(|member| member.is_committing())
+            .map(|member| Arc::clone(member.peer()))
+            .collect()
+    }
+
     pub(super) fn has_ended(&self, run: RunId) -> bool {
         self.known.load().has_ended(run)
     }

@@ -134,6 +134,14 @@ impl Source {
         if let Stage::Detached(since) = self.stage { Some(since) } else { None }
     }
 
+    /// Whether a leader is about to commit records of this source.
+    pub(super) fn is_committing(&self) -> bool {
+        self.leader().is_some()
+            && !(self.sent.is_empty()
+                && self.unsent.is_empty()
+                && self.peer.with(|state| state.frames.is_empty()) == Some(true))
+    }
+
     pub(super) fn has_left(&self) -> bool {
         self.stage == Stage::Left
     }
@@ -253,13 +261,16 @@ impl Source {
             if node.cluster.nodes.load().is_cut_off() {
                 self.partitioned_at = now;
             }
-            let detached = detached.max(self.partitioned_at);
+            let timeout_from = detached.max(self.partitioned_at);
             let timeout = node.cluster.settings.node_timeout.unwrap_or(NODE_TIMEOUT);
             let is_overdue = |it: &Outgoing| {
-                if expects_answer(&it.record) {
+                if only_gives_up(&it.record) {
+                    // A client that is being closed for lack of a leader must not wait a second time.
+                    now.since(detached.min(it.since)) >= PATIENCE / 2
+                } else if expects_answer(&it.record) {
                     now.since(it.since) >= PATIENCE
                 } else {
-                    now.since(detached.min(it.since)) >= timeout
+                    now.since(timeout_from.min(it.since)) >= timeout
                 }
             };
             // Settlements wait for the next leader. The deliveries that clients hold bound them.
@@ -472,20 +483,26 @@ impl Source {
     }
 }
 
-/// The response to a request that has found no leader. A request that only gives something up succeeds,
-/// because the next leader restores nothing that the ledger lacks.
+/// Whether a request only gives something up. It can succeed without a leader, because the next leader
+/// restores nothing that the ledger lacks.
+fn only_gives_up(record: &Record) -> bool {
+    let Record::ToGuest(_, ToGuest::Request { request, .. }) = record else { return false };
+    matches!(
+        request,
+        Request::Unsubscribe { .. }
+            | Request::CloseSession { .. }
+            | Request::TakeCredit { .. }
+            | Request::Flush { .. }
+    )
+}
+
+/// The response to a request that has found no leader.
 fn refusal_of(record: &Record) -> Option<Record> {
     match record {
         Record::Call(number, _) => Some(Record::Return(*number, Err(Unavailable::Leader.into()))),
-        Record::ToGuest(connection, ToGuest::Request { session, request, .. }) => {
-            let gives_up = matches!(
-                request,
-                Request::Unsubscribe { .. }
-                    | Request::CloseSession { .. }
-                    | Request::TakeCredit { .. }
-                    | Request::Flush { .. }
-            );
-            let answer = if gives_up { Ok(Reply::Done) } else { Err(Unavailable::Leader.into()) };
+        Record::ToGuest(connection, ToGuest::Request { session, .. }) => {
+            let answer =
+                if only_gives_up(record) { Ok(Reply::Done) } else { Err(Unavailable::Leader.into()) };
             Some(Record::FromGuest(*connection, FromGuest::Reply(*session, answer)))
         }
         _ => None,

@@ -24,6 +24,8 @@ pub(crate) enum Call {
     Operate(String, String, Operation),
     /// Cluster format 3.
     Transaction(Step),
+    /// Does nothing, so a group answers when the earlier records are committed. Cluster format 3.
+    Barrier,
 }
 
 /// The result of a call.
@@ -62,6 +64,7 @@ impl PendingReturns {
                     Err(refusal) => Err(refusal),
                 }
             }
+            Call::Barrier => Ok(Returned::default()),
             // `Serving` executes these.
             Call::Transaction(_) => return,
         };

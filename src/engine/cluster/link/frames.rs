@@ -41,6 +41,10 @@ impl Frames {
         self.full_bytes
     }
 
+    pub(in crate::cluster) fn is_empty(&self) -> bool {
+        self.full.is_empty() && self.open.is_empty()
+    }
+
     pub(in crate::cluster) fn take(&mut self) -> Option<Bytes> {
         let full = self.full.pop_front().inspect(|frame| self.full_bytes -= frame.len());
         full.or_else(|| (!self.open.is_empty()).then(|| self.cut()))
