@@ -255,7 +255,7 @@ fn a_data_folder_of_format_1_opens_whole_and_goes_on_in_the_next() {
         assert_eq!(disk.open(name).unwrap().read_at(&mut header, 0).unwrap(), 12);
         header[8]
     };
-    assert_eq!([format("0000000000000000.segment"), format("0000000000000001.segment")], [1, 4]);
+    assert_eq!([format("0000000000000000.segment"), format("0000000000000001.segment")], [1, 5]);
     for opened in [open(&disk.crash(1)), open(&disk.killed())] {
         let mut opened = opened;
         let hosts = opened.broker.administration().virtual_hosts();
