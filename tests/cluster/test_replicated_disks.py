@@ -7,6 +7,7 @@ import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
+import pika
 import pytest
 
 from cluster.members import PERSISTENT, start, together
@@ -247,6 +248,19 @@ def test_a_very_large_message_needs_no_election_and_reaches_every_replica(nodes)
     publish(channel, [1], size)
     assert "no longer leads" not in leader.log()
     check_replica(absent, [leader, publishing], range(2), size)
+
+
+def test_a_message_of_1_gib_is_nacked_and_disturbs_nobody(nodes):
+    for node in nodes:
+        node.settings["limits"] = {"message_size": "1 GiB", "incomplete_message_bytes": "2 GiB"}
+    leader, publishing, other = with_queue(nodes)
+    channel = publishing.channel()
+    with pytest.raises(pika.exceptions.NackError):
+        publish(channel, [7], 1024 * MIB)
+    publishing.logs("too large for replicated queues")
+    publish(channel, [0], 256 * MIB)
+    assert not any("no longer leads" in node.log() for node in nodes)
+    check_replica(other, [leader, publishing], [0], 256 * MIB)
 
 
 def test_one_unacknowledged_message_pins_neither_disk_nor_memory(nodes):

@@ -224,6 +224,10 @@ impl WaitingPublish {
         }
     }
 
+    pub(crate) fn body_bytes(&self) -> usize {
+        Message::view(&self.message).body.len()
+    }
+
     /// The same publish with the message that its exchange has made of it.
     pub(crate) fn with_message(&self, message: Arc<Message>) -> WaitingPublish {
         WaitingPublish { message, ..*self }

@@ -23,12 +23,9 @@ fn settlements_of(asked: &Asked) -> &[(Outcome, Vec<Unsettled>)] {
     if let Request::Commit { settlements } = &asked.request { settlements } else { &[] }
 }
 
-fn count_published(services: &Services, session: SessionId, publishes: &[WaitingPublish]) {
+fn count_published(services: &Services, publishes: &[WaitingPublish]) {
     services.counters().add(Counter::Published, publishes.len() as u64);
-    services.counters().add(
-        Counter::PublishedBytes,
-        publishes.iter().map(|it| it.as_publish(session).message.body.len() as u64).sum(),
-    );
+    services.counters().add(Counter::PublishedBytes, publishes.iter().map(|it| it.body_bytes() as u64).sum());
 }
 
 impl Client {
@@ -99,7 +96,7 @@ impl Client {
             transaction.end(node.clone(), (connection, session), (shares, BTreeMap::new()), None, now);
         self.start_task(&asked, async move {
             ended.await?;
-            count_published(&node.services, session, &publishes);
+            count_published(&node.services, &publishes);
             Ok(Reply::Done)
         });
         self.wait(asked, Wait::Commit(routed.returned))
@@ -252,7 +249,7 @@ impl Client {
         self.note_published(&shares);
         let ended = transaction.end(node.clone(), (connection, session), (shares, accepted), record, now);
         self.start_task(&asked, async move {
-            let result = ended.await.inspect(|()| count_published(&node.services, session, &publishes));
+            let result = ended.await.inspect(|()| count_published(&node.services, &publishes));
             end_branch(&node.services, &cell, one_phase, result)
         });
         self.wait(asked, Wait::Task)

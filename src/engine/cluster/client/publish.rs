@@ -4,10 +4,12 @@
 //! disk.
 
 use super::Client;
+use crate::cluster::group::MAX_ENTRY_BODIES;
 use crate::cluster::link::Fate;
 use crate::cluster::link::peer::Unconfirmed;
 use crate::cluster::link::wire::Record;
 use crate::cluster::{Nodes, owner_of};
+use crate::model::group_of;
 use crate::queue::Place;
 use crate::queue::{BatchScratch, Scratch};
 use crate::runtime::counters::Counter;
@@ -23,6 +25,7 @@ use fairlead_journal::Position;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Publish};
 use fairlead_kernel::{Origin, QueueId, Refusal, SessionId, Time};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -88,7 +91,7 @@ pub(crate) fn tell_confirms(services: &Services, confirms: impl Iterator<Item = 
 /// The part of a batch that goes to one node.
 struct Share<'a> {
     /// Its queues, each with the indexes of its publishes in the batch.
-    queues: Vec<(QueueId, &'a [u32])>,
+    queues: Vec<(QueueId, Cow<'a, [u32]>)>,
     /// For each publish of the batch that goes there: whether one of its queues is durable.
     durable: Vec<Option<bool>>,
 }
@@ -108,7 +111,13 @@ impl Share<'_> {
     }
 }
 
-fn shares<'a>(lists: &'a BatchScratch, publishes: usize, nodes: &Nodes) -> BTreeMap<Place, Share<'a>> {
+/// The `oversized` publishes are left out for groups.
+fn shares<'a>(
+    lists: &'a BatchScratch,
+    publishes: usize,
+    oversized: &[u32],
+    nodes: &Nodes,
+) -> BTreeMap<Place, Share<'a>> {
     let (mut shares, mut rest) = (BTreeMap::new(), lists.ordered.as_slice());
     for group in &lists.groups {
         let indexes = rest.split_off(..group.count as usize).unwrap_or_default();
@@ -116,8 +125,12 @@ fn shares<'a>(lists: &'a BatchScratch, publishes: usize, nodes: &Nodes) -> BTree
         let share = shares
             .entry(home.place)
             .or_insert_with(|| Share { queues: Vec::new(), durable: vec![None; publishes] });
-        share.queues.push((group.cell.id(), indexes));
+        let mut indexes = Cow::Borrowed(indexes);
+        if !oversized.is_empty() && matches!(home.place, Place::Group(_)) {
+            indexes.to_mut().retain(|index| !oversized.contains(index));
+        }
         indexes.iter().for_each(|index| *share.durable[*index as usize].get_or_insert(false) |= home.durable);
+        share.queues.push((group.cell.id(), indexes));
     }
     shares
 }
@@ -152,7 +165,13 @@ impl Client {
                 .filter(|(_, reached)| !**reached)
                 .for_each(|(index, _)| batch.unroutable(*index as usize));
         }
-        let shares = shares(lists, count, &nodes);
+        let oversized = oversized(batch, lists);
+        for index in &oversized {
+            self.cluster.groups.note_oversized(&batch.publishes[*index as usize].message, batch.now);
+            batch.caller.services().counters().add(Counter::Refused, 1);
+            lists.refused.push(*index);
+        }
+        let shares = shares(lists, count, &oversized, &nodes);
         if shares.is_empty() {
             return;
         }
@@ -255,6 +274,19 @@ impl Client {
         };
         self.cluster.conclude(services, unsent, Fate::Unknown(LinkEnd::Lost), now);
     }
+}
+
+/// The publishes that are routed to a replicated queue, and are too large for it.
+fn oversized(batch: &Batch<'_, '_>, lists: &BatchScratch) -> Vec<u32> {
+    let is_replicated = |index: &u32| {
+        lists
+            .assignments
+            .iter()
+            .any(|it| it.publish == *index && group_of(lists.groups[it.group as usize].cell.id()).is_some())
+    };
+    let large =
+        (0..).zip(batch.publishes).filter(|(_, publish)| publish.message.body.len() > MAX_ENTRY_BODIES);
+    large.map(|(index, _)| index).filter(is_replicated).collect()
 }
 
 /// The confirms of the publishes that are forwarded and want one.

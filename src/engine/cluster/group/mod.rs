@@ -13,6 +13,8 @@
 //!
 //! Locks are taken in this order: a node link, a replica, a source, and then those of the other components.
 
+use crate::runtime::LogLimit;
+use fairlead_kernel::message::MessageView;
 mod host;
 mod leader;
 mod ledger;
@@ -51,6 +53,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
+/// The most body bytes of one message, or of one transaction's part, in a group. Replicas copy an entry
+/// in one step, and a longer one would stall them until they lose their leader.
+pub(super) const MAX_ENTRY_BODIES: usize = 256 << 20;
 /// Milliseconds between two rounds of the work that depends on time.
 const TICK: u64 = 100;
 /// Milliseconds after which the proxies on the leader's node get new statistics.
@@ -72,6 +77,7 @@ pub(super) struct Groups {
     retained_bytes: AtomicUsize,
     commit_times: progress::CommitTimes,
     is_leaving: AtomicBool,
+    oversized: LogLimit,
     /// When the next tick is due, and the next copy of statistics. Rank: leaf.
     due: Mutex<(Time, Time)>,
 }
@@ -155,6 +161,20 @@ impl Groups {
 
     fn member(&self, group: GroupId) -> Option<Arc<Member>> {
         self.known.load().groups.get(&group).cloned()
+    }
+
+    /// Logs that a message was too long for the replicated queues that it was routed to.
+    pub(super) fn note_oversized(&self, message: &MessageView<'_>, now: Time) {
+        if let Some(withheld) = self.oversized.pass(now) {
+            tracing::warn!(
+                exchange = message.exchange,
+                routing_key = message.routing_key,
+                bytes = message.body.len(),
+                limit = MAX_ENTRY_BODIES,
+                withheld,
+                "a message is too large for replicated queues, and is rejected by them"
+            );
+        }
     }
 
     pub(super) fn exist(&self) -> bool {

@@ -1,10 +1,11 @@
 //! Divides the work of a transaction among its places.
 
+use crate::cluster::group::MAX_ENTRY_BODIES;
 use crate::cluster::{Cluster, owner_of};
 use crate::model::Place;
 use crate::session::{RoutedPublishes, RoutedTargets};
 use crate::transaction::WaitingPublish;
-use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::refusal::{Bound, Unavailable};
 use fairlead_kernel::session::Unsettled;
 use fairlead_kernel::{Refusal, Time};
 use std::collections::BTreeMap;
@@ -61,6 +62,11 @@ pub(in crate::cluster) fn divide(
             })
             .collect();
         share.publishes = sent.iter().map(|index| routed.publishes[*index as usize].clone()).collect();
+        if matches!(place, Some(Place::Group(_)))
+            && share.publishes.iter().map(WaitingPublish::body_bytes).sum::<usize>() > MAX_ENTRY_BODIES
+        {
+            return Err(Refusal::TooMany { bound: Bound::Transaction, limit: MAX_ENTRY_BODIES as u64 });
+        }
     }
     shares.keys().flatten().try_for_each(|place| check_available(cluster, *place, now))?;
     Ok(shares)
