@@ -2,7 +2,6 @@
 //! knows which of the two the broker is.
 
 use super::transaction::branches::{end_prepared, prepared_branches};
-use super::transaction::step::Asker;
 use crate::administration::{JournalLog, MetadataLog};
 use crate::cluster::NodeAddresses;
 use crate::cluster::client::Client;
@@ -19,7 +18,7 @@ use crate::services::Services;
 use crate::session::{Dispatcher, LocalDispatcher};
 use crate::store::group::{BranchRecord, Verdict};
 use crate::store::{Distribution, RecoveredQueues};
-use crate::transaction::BranchReport;
+use crate::transaction::{Asker, BranchReport};
 use fairlead_cluster_api::Application;
 use fairlead_kernel::branch::{BranchFault, Xid};
 use fairlead_kernel::refusal::Unavailable;

@@ -11,6 +11,7 @@ use crate::runtime::outbox::Outbox;
 use crate::services::Services;
 use crate::session::role::Role;
 use crate::topology::VirtualHost;
+use crate::transaction::Asker;
 use fairlead_auth::needs;
 use fairlead_auth::needs::{Need, Right};
 use fairlead_journal::Position;
@@ -66,10 +67,6 @@ impl Caller {
 
     pub(crate) fn id(&self) -> ConnectionId {
         self.id
-    }
-
-    pub(crate) fn user(&self) -> Option<&Arc<str>> {
-        self.user.as_ref()
     }
 
     pub(crate) fn role(&self) -> &Role {
@@ -141,6 +138,10 @@ impl Caller {
     pub(crate) fn has_all_rights(&self) -> bool {
         self.authorization.allows_everything()
             && !matches!(self.role, Role::Forwarded { is_restricted: true, .. })
+    }
+
+    pub(crate) fn asker(&self) -> Asker {
+        if self.has_all_rights() { Asker::Privileged } else { Asker::User(self.user.clone()) }
     }
 
     /// Checks that the user has these permissions.

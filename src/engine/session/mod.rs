@@ -39,7 +39,6 @@ pub(crate) use requests::{Answer, concerns_durable_state};
 pub(crate) use role::Role;
 pub(crate) use routed_transactions::RoutedPublishes;
 pub(crate) use table::{Session, SessionTable};
-pub(crate) use transactions::may_use_branch;
 
 use crate::connections::Endpoints;
 use crate::model::Principal;

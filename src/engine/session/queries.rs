@@ -2,7 +2,6 @@
 
 use crate::session::caller::Caller;
 use crate::session::requests::Answer;
-use crate::session::transactions::may_use_branch;
 use fairlead_kernel::queue::Volume;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::router::Routable;
@@ -169,7 +168,7 @@ impl Queries<'_> {
         Ok(Reply::Branches(
             prepared
                 .iter()
-                .filter(|cell| may_use_branch(self.caller, cell))
+                .filter(|cell| self.caller.asker().may_use(cell.owner.as_ref()))
                 .map(|cell| cell.xid.clone())
                 .collect(),
         ))

@@ -2,7 +2,7 @@
 
 use crate::queue::{Scratch, recycle};
 use crate::runtime::counters::Counter;
-use crate::session::caller::Caller;
+
 use crate::session::consume::settle::{Settler, count_consumed};
 use crate::session::consume::subscriptions::Subscriptions;
 use crate::session::publish::Publishing;
@@ -11,7 +11,7 @@ use crate::session::publish::routing::route_again;
 use crate::session::requests::Answer;
 use crate::store::with_recorded_position;
 use crate::transaction::{
-    BranchCell, EndingTransaction, FAILED, PreparedParts, QueueSettlements, SettlementsByQueue,
+    EndingTransaction, FAILED, PreparedParts, QueueSettlements, SettlementsByQueue, outcome_after,
 };
 use fairlead_kernel::branch::{BranchFault, BranchStep, Xid};
 use fairlead_kernel::queue::Volume;
@@ -22,12 +22,6 @@ use fairlead_kernel::{Refusal, SessionId, Time};
 pub(crate) struct Transacting<'a> {
     pub(super) publishing: Publishing<'a>,
     pub(super) subscriptions: &'a Subscriptions,
-}
-
-/// Whoever completes a branch decides about messages, so only its own user and users with all rights may use
-/// it.
-pub(crate) fn may_use_branch(caller: &Caller, branch: &BranchCell) -> bool {
-    branch.owner.is_none() || branch.owner == caller.user || caller.has_all_rights()
 }
 
 impl Transacting<'_> {
@@ -63,11 +57,7 @@ impl Transacting<'_> {
                 // The refusal closes the session, and its adapter no longer has these deliveries.
                 let mut deliveries: Vec<_> =
                     settlements.into_iter().flat_map(|(_, deliveries)| deliveries).collect();
-                self.settler().settle_all(
-                    if refusal.is_outage() { Outcome::Returned } else { FAILED },
-                    &mut deliveries,
-                    now,
-                );
+                self.settler().settle_all(outcome_after(refusal), &mut deliveries, now);
             }
         }
         self.settler().return_window_places(session, settled, now);
@@ -178,7 +168,7 @@ impl Transacting<'_> {
         let (coordinator, member) = (caller.services.coordinator(), (caller.id, session));
         let known = || {
             let branch = coordinator.branch(caller.opened_host()?, xid)?;
-            if may_use_branch(caller, &branch) {
+            if caller.asker().may_use(branch.owner.as_ref()) {
                 return Ok(branch);
             }
             Err(caller.refused(Refusal::Forbidden(format!("access to branch {xid} of another user"))))

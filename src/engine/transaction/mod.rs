@@ -7,7 +7,8 @@
 
 mod distributed;
 
-pub(crate) use distributed::ending::{FAILED, TakenBranch};
+pub(crate) use distributed::asker::Asker;
+pub(crate) use distributed::ending::{FAILED, TakenBranch, outcome_after};
 pub(crate) use distributed::membership::SessionBranches;
 pub use distributed::operator::BranchReport;
 pub(crate) use distributed::{BranchCell, TIMEOUT as BRANCH_TIMEOUT};

@@ -4,14 +4,13 @@ use super::{Asked, Client, Wait};
 use crate::cluster::clustering::Node;
 use crate::cluster::transaction::branches::decider_of;
 use crate::cluster::transaction::coordinator::{Failure, Transaction};
-use crate::cluster::transaction::outcome_after;
 use crate::cluster::transaction::shares::{Shares, check_available, divide};
 use crate::model::Place;
 use crate::runtime::counters::Counter;
 use crate::services::Services;
 use crate::session::{Answer, Connection, RoutedPublishes};
 use crate::store::group::BranchRecord;
-use crate::transaction::{BranchCell, FAILED, TakenBranch, WaitingPublish};
+use crate::transaction::{BranchCell, FAILED, TakenBranch, WaitingPublish, outcome_after};
 use fairlead_kernel::branch::{BranchStep, Standing};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Outcome, Reply, Request, Unsettled};
@@ -182,7 +181,7 @@ impl Client {
             .coordinator()
             .branch(caller.host()?, xid)
             .ok()
-            .filter(|it| self.cluster.groups.exist() && crate::session::may_use_branch(caller, it))?;
+            .filter(|it| self.cluster.groups.exist() && caller.asker().may_use(it.owner.as_ref()))?;
         let (publishes, has_remote_parts) = branch.peek_work();
         let publishes: Vec<_> = publishes.iter().map(|publish| publish.as_publish(asked.session)).collect();
         (has_remote_parts

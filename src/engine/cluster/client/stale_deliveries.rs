@@ -6,6 +6,7 @@
 //! delivery whose tag is not the present generation is stale.
 
 use super::{Asked, Client};
+use crate::cluster::link::guest::is_browsed;
 use crate::queue::Place;
 use crate::session::Connection;
 use fairlead_kernel::session::{Outcome, Request, Unsettled};
@@ -74,10 +75,6 @@ impl Client {
 
 /// The sequence under which a client knows a delivery.
 pub(crate) fn tag_sequence(sequence: Sequence, generation: u16) -> Sequence {
+    // A browser's deliveries need no tag, because its connection is closed when their link is lost.
     if is_browsed(sequence) { sequence } else { sequence.with_tag(generation) }
-}
-
-/// A browser's deliveries need no tag, because its connection is closed when their link is lost.
-fn is_browsed(sequence: Sequence) -> bool {
-    sequence.0 >> 63 == 1
 }

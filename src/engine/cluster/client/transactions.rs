@@ -13,7 +13,6 @@ use super::{Asked, Client, Wait};
 use crate::cluster::link::wire::{Record, ToGuest};
 use crate::cluster::owner_of;
 use crate::cluster::transaction::branches::{prepared_branches, step_prepared};
-use crate::cluster::transaction::step::Asker;
 use crate::queue::Place;
 use crate::queue::Scratch;
 use crate::session::{Answer, Batch, Caller, Connection, Requester};
@@ -47,10 +46,6 @@ enum Site {
     Here,
     Node(Place),
     Coordinated,
-}
-
-fn asker(caller: &Caller) -> Asker {
-    if caller.has_all_rights() { Asker::Privileged } else { Asker::User(caller.user().cloned()) }
 }
 
 /// Whether an answer says that its node does not have the branch.
@@ -218,7 +213,7 @@ impl Client {
         let others =
             nodes.names.keys().copied().filter(|node| Some(*node) != nodes.own).map(Place::Node).collect();
         let Request::Branch { xid, step } = &asked.request else {
-            let (here, asker) = (connection.queries().recover_branches(), asker(connection.caller()));
+            let (here, asker) = (connection.queries().recover_branches(), connection.caller().asker());
             if !self.cluster.groups.exist() {
                 return self.ask_in_turn(connection, asked, others, here);
             }
@@ -230,7 +225,7 @@ impl Client {
                     in_groups
                         .await?
                         .into_iter()
-                        .filter(|branch| asker.may_use(branch))
+                        .filter(|branch| asker.may_use(branch.owner.as_ref()))
                         .map(|branch| branch.xid),
                 );
                 Ok(Reply::Branches(xids))
@@ -258,7 +253,7 @@ impl Client {
                     let name = (Arc::clone(host.name()), (**xid).clone());
                     self.start_task(
                         &asked,
-                        step_prepared(self.node(connection), name, asker(connection.caller()), *step),
+                        step_prepared(self.node(connection), name, connection.caller().asker(), *step),
                     );
                     self.wait(asked, Wait::Groups(others))
                 }

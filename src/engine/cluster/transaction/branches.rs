@@ -2,7 +2,7 @@
 //! transaction manager can use any node.
 
 use super::coordinator::complete;
-use super::step::{self, Asker, Step, StepAnswer};
+use super::step::{self, Step, StepAnswer};
 use crate::cluster::Cluster;
 use crate::cluster::clustering::Node;
 use crate::cluster::group::FIRST_GROUPS;
@@ -10,7 +10,7 @@ use crate::model::Place;
 use crate::runtime::counters::Counter;
 use crate::session::Answer;
 use crate::store::group::{BranchRecord, Verdict};
-use crate::transaction::BRANCH_TIMEOUT;
+use crate::transaction::{Asker, BRANCH_TIMEOUT};
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::branch::{BranchFault, BranchStep, Standing, Xid};

@@ -2,14 +2,14 @@
 
 use super::shares::{Share, Shares};
 use super::step::{self, Part, Step, StepResult};
-use super::{outcome_after, verdict_for};
+use super::verdict_for;
 use crate::cluster::Cluster;
 use crate::cluster::clustering::Node;
 use crate::model::Place;
 use crate::services::Services;
 use crate::session::Connection;
 use crate::store::group::{BranchRecord, Decision, Verdict};
-use crate::transaction::SettlementsByQueue;
+use crate::transaction::{SettlementsByQueue, outcome_after};
 use fairlead_cluster_api::replication::{Boxed, GroupId};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::Unsettled;

@@ -24,8 +24,8 @@ use crate::services::Services;
 use crate::store::group::Verdict;
 use crate::transaction::{FAILED, PreparedParts};
 use coordinator::Transaction;
+use fairlead_kernel::Time;
 use fairlead_kernel::session::Outcome;
-use fairlead_kernel::{Refusal, Time};
 use held_parts::HeldParts;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,11 +54,6 @@ impl Transactions {
 /// The rollback that gives accepted deliveries this outcome.
 pub(super) fn verdict_for(back: Outcome) -> Verdict {
     if back == FAILED { Verdict::Fail } else { Verdict::Return }
-}
-
-/// The outcome of the deliveries of a refused transaction. An outage does not count as a failed delivery.
-pub(super) fn outcome_after(refusal: &Refusal) -> Outcome {
-    if refusal.is_outage() { Outcome::Returned } else { FAILED }
 }
 
 /// Commits or rolls back the parts in queues of this node, or of a group that it leads.

@@ -6,6 +6,7 @@ use crate::cluster::link::calls::Call;
 use crate::model::Place;
 use crate::session::RoutedTargets;
 use crate::store::group::{BranchRecord, Decision, Verdict};
+use crate::transaction::Asker;
 use fairlead_cluster_api::replication::{Boxed, GroupId};
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::session::{Publish, Unsettled};
@@ -44,23 +45,6 @@ pub(crate) struct Part {
     /// The session that holds the accepted deliveries.
     pub(crate) client: (ConnectionId, SessionId),
     pub(crate) accepted: Vec<Unsettled>,
-}
-
-/// Who asks for a prepared branch.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Asker {
-    User(Option<Arc<str>>),
-    /// A user with all rights, or an operator.
-    Privileged,
-}
-
-impl Asker {
-    pub(crate) fn may_use(&self, branch: &BranchRecord) -> bool {
-        match self {
-            Asker::User(user) => branch.owner.is_none() || branch.owner == *user,
-            Asker::Privileged => true,
-        }
-    }
 }
 
 /// The answer to a step that has more to say than that it has succeeded.

@@ -19,6 +19,11 @@ const KNOWN_FOR: Duration = Duration::from_secs(TIMEOUT_MOST as u64);
 /// The outcome that requeues a delivery and counts it as failed.
 pub(crate) const FAILED: Outcome = Outcome::Released { delivered: true };
 
+/// The outcome of the deliveries of a refused transaction. An outage does not count as a failed delivery.
+pub(crate) fn outcome_after(refusal: &Refusal) -> Outcome {
+    if refusal.is_outage() { Outcome::Returned } else { FAILED }
+}
+
 /// The work of a branch that is being prepared or committed outside this component.
 pub(crate) struct TakenBranch {
     pub(crate) publishes: Vec<WaitingPublish>,

@@ -7,6 +7,7 @@
 //! that is not prepared in time. A prepared branch never times out and survives restarts.
 //! [`fairlead_kernel::branch`] defines the permitted operations in each state.
 
+pub(super) mod asker;
 pub(crate) mod ending;
 pub(crate) mod membership;
 pub(crate) mod operator;

@@ -7,11 +7,11 @@ use crate::cluster::link::serving::Serving;
 use crate::cluster::link::wire::{Reader, unreadable};
 use crate::cluster::transaction::coordinator::complete;
 use crate::cluster::transaction::follow_up::{Retries, resolve};
-use crate::cluster::transaction::step::{Asker, Part, Step, StepAnswer, StepResult};
-use crate::cluster::transaction::{finish_parts, outcome_after, verdict_for};
+use crate::cluster::transaction::step::{Part, Step, StepAnswer, StepResult};
+use crate::cluster::transaction::{finish_parts, verdict_for};
 use crate::model::Place;
 use crate::store::group::{Decision, GroupTransactions, Item, OpenEntry, TransactionItem, Verdict};
-use crate::transaction::PreparedParts;
+use crate::transaction::{Asker, PreparedParts, outcome_after};
 use fairlead_cluster_api::{RunId, Unreadable};
 use fairlead_kernel::Refusal;
 use fairlead_kernel::branch::{BranchFault, Xid};
@@ -181,7 +181,7 @@ impl LedTransactions {
         let (number, decision) = number
             .and_then(|number| Some((number, self.proposed.decisions.get(&number)?)))
             .ok_or(BranchFault::Unknown)?;
-        if decision.branch.as_ref().is_some_and(|branch| !asker.may_use(branch)) {
+        if decision.branch.as_ref().is_some_and(|branch| !asker.may_use(branch.owner.as_ref())) {
             return Err(Refusal::Forbidden(format!("access to branch {xid} of another user")));
         }
         let decision = Decision { verdict, ..decision.clone() };
