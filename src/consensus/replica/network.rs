@@ -56,7 +56,7 @@ async fn call(local: &Local, target: u64, request: Request) -> Reply {
 
 /// Whether a replica is running and follows this leader now.
 pub async fn responds(local: &Local, target: u64, vote: Vote) -> bool {
-    let request = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+    let request = snapshot::empty_append(vote, None);
     let reply =
         local.runtime().within(RESPOND_WITHIN, call(local, target, Request::Heartbeat(request))).await;
     matches!(reply, Some(Reply::Done))

@@ -92,7 +92,7 @@ impl Transfer {
     }
 }
 
-fn empty_append(vote: Vote, prev_log_id: Option<LogId>) -> AppendEntriesRequest<Types> {
+pub fn empty_append(vote: Vote, prev_log_id: Option<LogId>) -> AppendEntriesRequest<Types> {
     AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None }
 }
 

@@ -15,7 +15,7 @@ use crate::cluster::link::peer::Peer;
 use crate::model::Place;
 use crate::queue::QueueCell;
 use crate::store::ReplicaVisitor;
-use crate::store::group::{Conversation, QueueHead, RecoveredGroup};
+use crate::store::group::{Conversation, GroupLog, GroupState, QueueHead, RecoveredGroup};
 use fairlead_cluster_api::replication::{Boxed, GroupId, ReplicaId, ReplicaOptions};
 use fairlead_cluster_api::{RunId, Unreadable};
 use fairlead_kernel::{QueueId, Time};
@@ -322,7 +322,10 @@ impl Member {
             removed.remove(scope);
         }
         let Some(id) = planned else { return };
-        let replica = slot.get_or_insert_with(|| Replica::create(store, self.id, id));
+        let replica = slot.get_or_insert_with(|| {
+            let log = GroupLog::create(store, self.id, id);
+            Replica::new(&scope.node.services, log, GroupState::default(), Vec::new())
+        });
         if let (false, Some(replication)) = (replica.is_started(), cluster.groups.replication()) {
             let host = Arc::new(Host { node: scope.node.clone(), member: Arc::clone(self), replica: id });
             replica.start(

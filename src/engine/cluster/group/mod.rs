@@ -15,6 +15,7 @@
 
 use crate::runtime::LogLimit;
 use fairlead_kernel::message::MessageView;
+use std::collections::{BTreeMap, BTreeSet};
 mod host;
 mod leader;
 mod ledger;
@@ -45,11 +46,10 @@ use crate::store::ReplicaVisitor;
 use crate::store::group::{QueueHead, RecoveredGroup};
 use arc_swap::ArcSwap;
 use fairlead_cluster_api::replication::{Boxed, GroupId, Replication};
-use fairlead_cluster_api::{NodeId, RunId, Unreadable};
+use fairlead_cluster_api::{RunId, Unreadable};
 use fairlead_kernel::{QueueId, Time};
 use member::Member;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
@@ -87,13 +87,13 @@ pub(super) struct Groups {
 struct Known {
     layout: Layout,
     groups: BTreeMap<GroupId, Arc<Member>>,
-    living: BTreeMap<RunId, NodeId>,
+    living: BTreeSet<RunId>,
     last_run: RunId,
 }
 
 impl Known {
     fn has_ended(&self, run: RunId) -> bool {
-        run <= self.last_run && !self.living.contains_key(&run)
+        run <= self.last_run && !self.living.contains(&run)
     }
 }
 
@@ -124,7 +124,9 @@ impl Groups {
 
     /// Runs a task until it ends or the node stops.
     pub(super) fn spawn(&self, task: Boxed<()>) {
-        self.replication().into_iter().zip([task]).for_each(|(replication, task)| replication.spawn(task));
+        if let Some(replication) = self.replication() {
+            replication.spawn(task);
+        }
     }
 
     /// Call this before the broker shows anything of that version.
@@ -138,7 +140,7 @@ impl Groups {
         &self,
         node: &Node,
         layout: &Layout,
-        (living, last_run): (BTreeMap<RunId, NodeId>, RunId),
+        (living, last_run): (BTreeSet<RunId>, RunId),
         mut recovered: BTreeMap<GroupId, RecoveredGroup>,
     ) {
         let (mut groups, mut added) = (self.known.load().groups.clone(), Vec::new());

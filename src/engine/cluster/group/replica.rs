@@ -10,8 +10,8 @@ use crate::services::Services;
 use crate::store::group::{
     Conversation, GroupLog, GroupState, Header, QueueCapture, QueueHead, ReplicaQueues, StoredMessages,
 };
-use crate::store::{Log, ReplicaVisitor, Store};
-use fairlead_cluster_api::replication::{self, Entry, GroupId, GroupView, OnDisk, Payload, ReplicaId};
+use crate::store::{Log, ReplicaVisitor};
+use fairlead_cluster_api::replication::{self, Entry, GroupView, OnDisk, Payload, ReplicaId};
 use fairlead_cluster_api::{RunId, Unreadable};
 use fairlead_kernel::QueueId;
 use fairlead_kernel::command::Command;
@@ -54,15 +54,7 @@ pub(super) fn replica_cell(
 }
 
 pub(super) fn empty_cell(services: &Services, id: QueueId, head: &QueueHead) -> Arc<QueueCell> {
-    let QueueHead { name, settings, .. } = head;
-    let queue = Queue::new(
-        id,
-        Arc::clone(name),
-        settings,
-        &settings.limits,
-        *services.readers(),
-        services.clock().now(),
-    );
+    let queue = head.empty_queue(id, *services.readers(), services.clock().now());
     let log = services.store().map_or(Log::Memory, |store| Log::new(store, &queue));
     replica_cell(services, head, (queue, log))
 }
@@ -89,18 +81,6 @@ impl Replica {
             log,
             state,
             cells,
-            beginning: None,
-            leadership: None,
-        }
-    }
-
-    pub(super) fn create(store: &Arc<Store>, group: GroupId, id: ReplicaId) -> Replica {
-        let (log, steering) = (GroupLog::create(store, group, id), Steering::new(id, false));
-        Replica {
-            log,
-            state: GroupState::default(),
-            cells: Cells::new(),
-            steering,
             beginning: None,
             leadership: None,
         }

@@ -313,10 +313,7 @@ impl Source {
     }
 
     fn conclude(&self, node: &Node, numbers: RangeInclusive<u64>, fate: Fate, now: Time) {
-        let concluded = self
-            .peer
-            .with(|state| state.unconfirmed.extract_if(numbers, |_, _| true).map(|it| it.1).collect());
-        node.cluster.conclude(&node.services, concluded.unwrap_or_default(), fate, now);
+        node.cluster.conclude(&node.services, self.peer.take_unconfirmed(numbers), fate, now);
     }
 
     fn return_credit(&mut self, node: &Node, now: Time) {

@@ -17,6 +17,7 @@ use fairlead_kernel::session::Publish;
 use fairlead_kernel::{ConnectionId, Refusal};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
@@ -219,6 +220,12 @@ impl Peer {
             room
         })
         .unwrap_or(true)
+    }
+
+    /// Removes the publishes with these record numbers from those that await their confirms.
+    pub(in crate::cluster) fn take_unconfirmed(&self, numbers: RangeInclusive<u64>) -> Vec<Unconfirmed> {
+        self.with(|state| state.unconfirmed.extract_if(numbers, |_, _| true).map(|it| it.1).collect())
+            .unwrap_or_default()
     }
 
     /// Take credit for publishes back, and wake the connections that wait.

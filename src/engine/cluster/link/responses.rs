@@ -36,11 +36,9 @@ impl Responses<'_> {
                 peer.with(|state| state.pings.pop_front()).flatten().inspect(|it| it.put(Outcome::Again));
             }
             Record::Confirmed { from, to, accepted } => {
-                let range = from..=to.max(from);
-                let confirmed = peer
-                    .with(|state| state.unconfirmed.extract_if(range, |_, _| true).map(|it| it.1).collect());
+                let confirmed = peer.take_unconfirmed(from..=to.max(from));
                 let fate = if accepted { Fate::Taken } else { Fate::Refused };
-                cluster.conclude(services, confirmed.unwrap_or_default(), fate, now);
+                cluster.conclude(services, confirmed, fate, now);
                 if !peer.has_credit() {
                     cluster.send_departures(services, now);
                 }

@@ -30,8 +30,7 @@ pub(in crate::cluster) struct Planning {
 
 impl Node {
     pub(super) fn follow_layout(&self, map: &Map, recovered: BTreeMap<GroupId, RecoveredGroup>) {
-        let living =
-            map.head.living.keys().filter_map(|run| Some((*run, *map.head.runs.get(run)?))).collect();
+        let living = map.head.living.keys().copied().filter(|run| map.head.runs.contains_key(run)).collect();
         let last_run = map.head.runs.last_key_value().map_or(RunId::NONE, |(run, _)| *run);
         self.cluster.groups.follow(self, &map.head.layout, (living, last_run), recovered);
         self.cluster.planning.lock().is_due = true;

@@ -13,11 +13,11 @@ use super::transactions::TransactionItem;
 use crate::store::records::fields::Fields;
 use crate::store::records::message::{self, BodyAt};
 use fairlead_cluster_api::RunId;
-use fairlead_kernel::QueueId;
-use fairlead_kernel::Sequence;
 use fairlead_kernel::command::{Attempt, Command, DropReason, NewEntry, SequenceRange};
-use fairlead_kernel::message::Body;
+use fairlead_kernel::message::{Body, HeadReaders};
+use fairlead_kernel::queue::Queue;
 use fairlead_kernel::settings::QueueSettings;
+use fairlead_kernel::{QueueId, Sequence, Time};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -75,10 +75,9 @@ impl<'a> Sections<'a> {
     pub(super) fn of(data: &'a [u8]) -> Option<Sections<'a>> {
         let items = usize::try_from(u64::from_le_bytes(*data.last_chunk()?)).ok()?;
         let (front, tail) = data.split_at_checked(data.len().checked_sub(items.checked_add(8)?)?)?;
-        let (mut fields, mut messages) = (Fields(front.get(HEADER_BYTES..)?), Vec::new());
-        while !fields.0.is_empty() {
-            let length = usize::try_from(fields.long()?).ok()?;
-            messages.push(fields.take(length)?);
+        let (mut rest, mut messages) = (front.get(HEADER_BYTES..)?, Vec::new());
+        while !rest.is_empty() {
+            messages.push(take_message(&mut rest)?);
         }
         Some(Sections { header: Header::decode(front)?, messages, tail })
     }
@@ -112,6 +111,12 @@ pub(crate) struct QueueHead {
     pub(crate) settings: Arc<QueueSettings>,
 }
 
+impl QueueHead {
+    pub(crate) fn empty_queue(&self, id: QueueId, readers: HeadReaders, now: Time) -> Queue {
+        Queue::new(id, Arc::clone(&self.name), &self.settings, &self.settings.limits, readers, now)
+    }
+}
+
 /// One change of a group. The names of variants and fields are part of the format.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Item {
@@ -141,7 +146,18 @@ pub(crate) enum Item {
     Transaction(TransactionItem),
 }
 
-type Ranges = Vec<(u64, u64)>;
+pub(super) type Ranges = Vec<(u64, u64)>;
+
+pub(super) fn stored_ranges(ids: &[SequenceRange]) -> Ranges {
+    ids.iter().map(|range| (range.first.0, range.last.0)).collect()
+}
+
+pub(super) fn sequence_ranges(ranges: &[(u64, u64)]) -> Vec<SequenceRange> {
+    ranges
+        .iter()
+        .map(|(first, last)| SequenceRange { first: Sequence(*first), last: Sequence(*last) })
+        .collect()
+}
 
 /// A [`Command`] that has the number of its messages in place of the messages.
 #[derive(Debug, Serialize, Deserialize)]
@@ -163,17 +179,18 @@ impl QueueCommand {
     /// Returns `None` for a change of limits. Only the leader acts on limits, and it takes them from the
     /// metadata.
     pub(super) fn of(command: &Command<'_>) -> Option<QueueCommand> {
-        let ranges = |ids: &[SequenceRange]| ids.iter().map(|range| (range.first.0, range.last.0)).collect();
         Some(match *command {
             Command::Enqueue { first, entries } => QueueCommand::Enqueue(first, entries.len()),
-            Command::Settle { ids, .. } | Command::Drop { ids, .. } => QueueCommand::Remove(ranges(ids)),
-            Command::Requeue { ids, attempt: Attempt::None } => QueueCommand::Release(ranges(ids)),
-            Command::Requeue { ids, attempt: Attempt::Open } => QueueCommand::Return(ranges(ids)),
-            Command::Requeue { ids, attempt: Attempt::Failed } => QueueCommand::Fail(ranges(ids)),
+            Command::Settle { ids, .. } | Command::Drop { ids, .. } => {
+                QueueCommand::Remove(stored_ranges(ids))
+            }
+            Command::Requeue { ids, attempt: Attempt::None } => QueueCommand::Release(stored_ranges(ids)),
+            Command::Requeue { ids, attempt: Attempt::Open } => QueueCommand::Return(stored_ranges(ids)),
+            Command::Requeue { ids, attempt: Attempt::Failed } => QueueCommand::Fail(stored_ranges(ids)),
             Command::Redeliver { sequence, failures } => QueueCommand::Redeliver(sequence, failures),
             Command::Delete => QueueCommand::Delete,
             Command::TxPart { transaction, entries, accepted } => {
-                QueueCommand::Part { transaction, messages: entries.len(), accepted: ranges(accepted) }
+                QueueCommand::Part { transaction, messages: entries.len(), accepted: stored_ranges(accepted) }
             }
             Command::TxCommit { transaction, first } => QueueCommand::Commit(transaction, first),
             Command::TxRollback { transaction } => QueueCommand::RollBack(transaction),
@@ -193,31 +210,25 @@ impl QueueCommand {
 
     /// Calls `apply` with the command and its messages.
     pub(super) fn with(&self, entries: &[NewEntry<'_>], apply: impl FnOnce(&Command<'_>)) {
-        let ids = |ranges: &Ranges| -> Vec<SequenceRange> {
-            ranges
-                .iter()
-                .map(|(first, last)| SequenceRange { first: Sequence(*first), last: Sequence(*last) })
-                .collect()
-        };
         match *self {
             QueueCommand::Enqueue(first, _) => apply(&Command::Enqueue { first, entries }),
             // The reason matters only to the statistics of the leader that decided.
             QueueCommand::Remove(ref ranges) => {
-                apply(&Command::Drop { ids: &ids(ranges), reason: DropReason::Purged })
+                apply(&Command::Drop { ids: &sequence_ranges(ranges), reason: DropReason::Purged })
             }
             QueueCommand::Release(ref ranges) => {
-                apply(&Command::Requeue { ids: &ids(ranges), attempt: Attempt::None })
+                apply(&Command::Requeue { ids: &sequence_ranges(ranges), attempt: Attempt::None })
             }
             QueueCommand::Return(ref ranges) => {
-                apply(&Command::Requeue { ids: &ids(ranges), attempt: Attempt::Open })
+                apply(&Command::Requeue { ids: &sequence_ranges(ranges), attempt: Attempt::Open })
             }
             QueueCommand::Fail(ref ranges) => {
-                apply(&Command::Requeue { ids: &ids(ranges), attempt: Attempt::Failed })
+                apply(&Command::Requeue { ids: &sequence_ranges(ranges), attempt: Attempt::Failed })
             }
             QueueCommand::Redeliver(sequence, failures) => apply(&Command::Redeliver { sequence, failures }),
             QueueCommand::Delete => apply(&Command::Delete),
             QueueCommand::Part { transaction, ref accepted, .. } => {
-                apply(&Command::TxPart { transaction, entries, accepted: &ids(accepted) })
+                apply(&Command::TxPart { transaction, entries, accepted: &sequence_ranges(accepted) })
             }
             QueueCommand::Commit(transaction, first) => apply(&Command::TxCommit { transaction, first }),
             QueueCommand::RollBack(transaction) => apply(&Command::TxRollback { transaction }),
@@ -240,4 +251,13 @@ pub(super) fn put_message(out: &mut Vec<u8>, entry: &NewEntry<'_>, body: BodyAt<
     }
     let length = (out.len() - start - 8) as u64;
     out[start..start + 8].copy_from_slice(&length.to_le_bytes());
+}
+
+/// Takes a length, and then that many bytes, from the front of `rest`.
+pub(super) fn take_message<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let mut fields = Fields(rest);
+    let length = usize::try_from(fields.long()?).ok()?;
+    let message = fields.take(length)?;
+    *rest = fields.0;
+    Some(message)
 }

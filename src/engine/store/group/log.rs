@@ -175,7 +175,7 @@ impl GroupLog {
     /// # Errors
     /// An entry is malformed, or does not follow the last one.
     pub(crate) fn append(&mut self, entries: Vec<Entry>, on_disk: OnDisk) -> Result<Position, String> {
-        let mut end = Position(self.store.journal.next().0.saturating_sub(1));
+        let mut end = self.store.last_appended();
         for entry in entries {
             let (index, expected) = (entry.id.index, self.last().map_or(0, |last| last.index + 1));
             if index != expected {

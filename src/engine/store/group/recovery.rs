@@ -59,20 +59,9 @@ struct Replaying<'a> {
     result: Result<(), Rejected>,
 }
 
-fn empty_queue(id: QueueId, head: &QueueHead, readers: HeadReaders, now: Time) -> RecoveredQueue {
-    RecoveredQueue::new(Queue::new(
-        id,
-        Arc::clone(&head.name),
-        &head.settings,
-        &head.settings.limits,
-        readers,
-        now,
-    ))
-}
-
 impl ReplicaQueues for Replaying<'_> {
     fn create(&mut self, id: QueueId, head: &mut QueueHead) {
-        self.queues.insert(id, empty_queue(id, head, self.readers, self.now));
+        self.queues.insert(id, RecoveredQueue::new(head.empty_queue(id, self.readers, self.now)));
     }
 
     fn apply(&mut self, id: QueueId, command: &Command<'_>, positions: &[u64], stored: &StoredMessages) {
@@ -119,7 +108,7 @@ impl RecoveredGroups {
         let queues = state
             .queues
             .iter()
-            .map(|(id, it)| (*id, empty_queue(*id, &it.head, self.readers, self.now)))
+            .map(|(id, it)| (*id, RecoveredQueue::new(it.head.empty_queue(*id, self.readers, self.now))))
             .collect();
         self.groups.insert(
             group,

@@ -5,17 +5,16 @@
 //! log.
 
 use super::capture::QueueCapture;
-use super::entry::put_message;
+use super::entry::{Ranges, put_message, sequence_ranges, stored_ranges, take_message};
 use super::state::GroupState;
 use crate::model::{FieldKeys, encode_into, encode_named};
 use crate::runtime::Runtime;
 use crate::store::records::entries::{decode_page, encode_page};
-use crate::store::records::fields::Fields;
 use crate::store::records::message::{BodyAt, StoredMessage};
 use crate::store::{Log, Store, kind, message_records};
 use bytes::Bytes;
 use fairlead_journal::{KeptSegments, Position, ReadError, Space, StreamId};
-use fairlead_kernel::command::{Command, SequenceRange};
+use fairlead_kernel::command::Command;
 use fairlead_kernel::queue::{Queue, SavedEntry, SavedMessage};
 use fairlead_kernel::{QueueId, Sequence};
 use serde::{Deserialize, Serialize};
@@ -36,7 +35,7 @@ pub(super) enum Step {
     /// A part of an open transaction. Followed by that many messages.
     Part {
         transaction: u64,
-        accepted: Vec<(u64, u64)>,
+        accepted: Ranges,
         messages: usize,
     },
     End,
@@ -165,7 +164,7 @@ impl SnapshotWriter {
 /// Returns false if the queue has no more open transactions.
 fn put_part(out: &mut Vec<u8>, queue: &mut QueueCapture) -> bool {
     let Some((transaction, part)) = queue.transactions.pop() else { return false };
-    let accepted = part.accepted.iter().map(|range| (range.first.0, range.last.0)).collect();
+    let accepted = stored_ranges(&part.accepted);
     put(out, &Step::Part { transaction, accepted, messages: part.entries.len() });
     part.entries.iter().for_each(|entry| put_message(out, &entry.view(), BodyAt::Here));
     true
@@ -185,14 +184,6 @@ pub(crate) struct SnapshotReader {
 }
 
 const MALFORMED: &str = "a chunk of a snapshot is malformed";
-
-fn take_message<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let mut fields = Fields(rest);
-    let length = usize::try_from(fields.long()?).ok()?;
-    let message = fields.take(length)?;
-    *rest = fields.0;
-    Some(message)
-}
 
 impl SnapshotReader {
     /// `capture` is called once the journal keeps its segments.
@@ -227,14 +218,7 @@ impl SnapshotReader {
                 Step::Queue(id, next) => {
                     let head =
                         &self.state.as_ref().and_then(|state| state.queues.get(&id)).ok_or(MALFORMED)?.head;
-                    let mut queue = Queue::new(
-                        id,
-                        Arc::clone(&head.name),
-                        &head.settings,
-                        &head.settings.limits,
-                        *runtime.readers(),
-                        runtime.clock().now(),
-                    );
+                    let mut queue = head.empty_queue(id, *runtime.readers(), runtime.clock().now());
                     queue.restore_next(next);
                     let mut log = Log::new(&self.store, &queue);
                     log.journaled_mut().into_iter().for_each(|journaled| journaled.changed = true);
@@ -285,10 +269,7 @@ impl SnapshotReader {
                 &[position],
             );
         }
-        let accepted: Vec<_> = accepted
-            .iter()
-            .map(|(first, last)| SequenceRange { first: Sequence(*first), last: Sequence(*last) })
-            .collect();
+        let accepted = sequence_ranges(accepted);
         log.apply_committed(
             queue,
             &Command::TxPart { transaction, entries: &[], accepted: &accepted },
