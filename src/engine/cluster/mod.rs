@@ -16,11 +16,6 @@
 //!
 //! This module has no tasks or sockets: the cluster layer drives it through [`fairlead_cluster_api`].
 
-use crate::model::group_of;
-use crate::queue::Place;
-use addresses::Addresses;
-use group::Groups;
-use transaction::Transactions;
 mod addresses;
 mod alarms;
 mod client;
@@ -41,9 +36,11 @@ pub use group::{GroupReport, Lag, ReplicaHashes, ReplicaReport, Replicate};
 pub use link::fuzzing::decode_frame;
 
 use crate::cluster::link::peer::Peer;
+use crate::model::{Place, group_of};
 use crate::queue::{Owner, Placement, QueueCell};
 use crate::services::Services;
 use crate::store::RecoveredQueues;
+use addresses::Addresses;
 use arc_swap::ArcSwap;
 use client::Ending;
 use client::remote_consumers::SuspendedClients;
@@ -51,6 +48,7 @@ use departures::Departures;
 use fairlead_cluster_api::{AgreedLog, NodeId, RunId};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{ConnectionId, QueueId, Refusal, Time};
+use group::Groups;
 use map::Map;
 use map::proposals::Proposals;
 use parking_lot::Mutex;
@@ -60,6 +58,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
+use transaction::Transactions;
 
 /// The reason given to publishers while their node may not route.
 pub const CUT_OFF: &str = "cut off from the cluster";

@@ -25,7 +25,6 @@ mod placement;
 mod registry;
 mod scratch;
 
-pub(crate) use crate::model::Place;
 pub(crate) use apply::{apply_commands, send_last_message, update_queues};
 pub(crate) use cell::{LockedQueue, QueueCell};
 pub use consumers::internal::Addressed;

@@ -13,7 +13,6 @@
 //! - `snapshot`: copies of a running broker's data
 //! - `figures`: journal statistics for operators
 
-use fairlead_cluster_api::replication::OnDisk;
 mod checkpoints;
 mod compaction;
 mod figures;
@@ -48,6 +47,7 @@ use crate::model::{DEFAULT_HOST, encode_named};
 use crate::runtime::outbox::Outbox;
 use compaction::EmptyingSegments;
 use fairlead_cluster_api::NodeId;
+use fairlead_cluster_api::replication::OnDisk;
 use fairlead_journal::{Events, Journal, Need, Part, Position, ReadError, Record, Space, StreamId};
 use fairlead_kernel::queue::{ReleasedPages, SavedEntry};
 use fairlead_kernel::session::Event;

@@ -7,7 +7,8 @@
 use super::changes::reply;
 use super::{Asked, Client, Wait};
 use crate::cluster::map::Proposal;
-use crate::queue::{Place, QueueCell};
+use crate::model::Place;
+use crate::queue::QueueCell;
 use crate::session::Connection;
 use fairlead_kernel::Time;
 use fairlead_kernel::session::{Event, Reply, Request};

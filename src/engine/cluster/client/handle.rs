@@ -2,7 +2,7 @@
 
 use super::mailbox::{Mailbox, Outcome};
 use super::stale_deliveries::tag_sequence;
-use crate::queue::Place;
+use crate::model::Place;
 use crate::runtime::outbox::Outbox;
 use crate::session::Answer;
 use fairlead_kernel::effect::{DeliveryBatch, Slot};

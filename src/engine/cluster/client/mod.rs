@@ -18,7 +18,7 @@
 
 use super::{Cluster, PATIENCE};
 use crate::cluster::link::peer::Peer;
-use crate::queue::Place;
+use crate::model::Place;
 use crate::runtime::outbox::Outbox;
 use crate::session::{Answer, Caller, Connection, Dispatcher, Effect, Role};
 use fairlead_kernel::branch::Xid;

@@ -7,7 +7,8 @@
 use super::handle::Recipient;
 use super::mailbox::{Mailbox, Outcome};
 use super::{Asked, Client};
-use crate::queue::{Place, QueueCell};
+use crate::model::Place;
+use crate::queue::QueueCell;
 use crate::runtime::outbox::Outbox;
 use crate::session::Connection;
 use crate::store::outlives_restart;

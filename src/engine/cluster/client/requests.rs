@@ -8,7 +8,7 @@ use super::mailbox::Outcome;
 use super::transactions::{Needs, Reach};
 use super::{Asked, Client, Wait};
 use crate::cluster::{PATIENCE, owner_of};
-use crate::queue::Place;
+use crate::model::Place;
 use crate::session::{Answer, Connection};
 use crate::store::outlives_restart;
 use fairlead_kernel::effect::Slot;

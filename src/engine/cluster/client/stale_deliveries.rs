@@ -7,7 +7,7 @@
 
 use super::{Asked, Client};
 use crate::cluster::link::guest::is_browsed;
-use crate::queue::Place;
+use crate::model::Place;
 use crate::session::Connection;
 use fairlead_kernel::session::{Outcome, Request, Unsettled};
 use fairlead_kernel::{Refusal, Sequence, Time};

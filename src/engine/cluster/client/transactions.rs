@@ -13,7 +13,7 @@ use super::{Asked, Client, Wait};
 use crate::cluster::link::wire::{Record, ToGuest};
 use crate::cluster::owner_of;
 use crate::cluster::transaction::branches::{prepared_branches, step_prepared};
-use crate::queue::Place;
+use crate::model::Place;
 use crate::queue::Scratch;
 use crate::session::{Answer, Batch, Caller, Connection, Requester};
 use fairlead_kernel::branch::{BranchFault, BranchStep, Standing};

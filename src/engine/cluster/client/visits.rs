@@ -7,7 +7,7 @@ use super::requests::declares_exclusive;
 use super::{Asked, Client};
 use crate::cluster::link::peer::Peer;
 use crate::cluster::link::wire::{Record, ToGuest};
-use crate::queue::Place;
+use crate::model::Place;
 use crate::session::{Caller, Connection, Requester, Session};
 use fairlead_kernel::branch::BranchStep;
 use fairlead_kernel::session::{Request, SessionEnd};

@@ -14,7 +14,7 @@ use super::link::Fate;
 use super::link::wire::{Record, time_left};
 use crate::cluster::link::peer::{Peer, Unconfirmed};
 use crate::cluster::owner_of;
-use crate::queue::Place;
+use crate::model::Place;
 use crate::queue::{Cause, Leaving, QueueCell, Scratch, conclude};
 use crate::runtime::Runtime;
 use crate::services::Services;

@@ -13,9 +13,6 @@
 //!
 //! Locks are taken in this order: a node link, a replica, a source, and then those of the other components.
 
-use crate::runtime::LogLimit;
-use fairlead_kernel::message::MessageView;
-use std::collections::{BTreeMap, BTreeSet};
 mod host;
 mod leader;
 mod ledger;
@@ -41,15 +38,18 @@ use super::link::peer::Peer;
 use super::link::wire::{Reader, unreadable};
 use crate::model::group_of;
 use crate::queue::QueueCell;
+use crate::runtime::LogLimit;
 use crate::services::Services;
 use crate::store::ReplicaVisitor;
 use crate::store::group::{QueueHead, RecoveredGroup};
 use arc_swap::ArcSwap;
 use fairlead_cluster_api::replication::{Boxed, GroupId, Replication};
 use fairlead_cluster_api::{RunId, Unreadable};
+use fairlead_kernel::message::MessageView;
 use fairlead_kernel::{QueueId, Time};
 use member::Member;
 use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 

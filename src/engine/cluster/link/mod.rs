@@ -9,7 +9,6 @@
 //!
 //! This file implements the receiving end, which the cluster layer drives.
 
-use crate::cluster::clustering::Node;
 pub(crate) mod calls;
 pub(crate) mod forms;
 mod frames;
@@ -28,7 +27,8 @@ pub(crate) mod wire;
 use crate::cluster::Cluster;
 use crate::cluster::client::mailbox::Outcome;
 use crate::cluster::client::publish::tell_confirms;
-use crate::queue::Place;
+use crate::cluster::clustering::Node;
+use crate::model::Place;
 use crate::services::Services;
 use bytes::Bytes;
 use fairlead_cluster_api::{Link, LinkEnd, NodeId, RunId, Unreadable};

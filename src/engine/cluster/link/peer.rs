@@ -10,7 +10,7 @@ use crate::cluster::client::handle::ClientHandle;
 use crate::cluster::client::mailbox::Mailbox;
 use crate::cluster::client::publish::Confirm;
 use crate::cluster::departures::Departure;
-use crate::queue::Place;
+use crate::model::Place;
 use bytes::Bytes;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::Publish;

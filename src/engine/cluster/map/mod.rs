@@ -11,9 +11,6 @@
 //! - `layout`: proposals about the groups of replicated queues
 //! - `declared`: proposals from the configuration and from administrators
 
-use crate::cluster::group::{Layout, LayoutChange};
-use crate::model::group_of;
-use fairlead_kernel::session::Request;
 mod application;
 mod declared;
 mod follow;
@@ -23,10 +20,13 @@ pub(crate) mod proposals;
 mod tests;
 
 use crate::cluster::format::SECOND_FORMAT;
+use crate::cluster::group::{Layout, LayoutChange};
+use crate::model::group_of;
 use crate::model::{AdministeredChange, AdministeredState, encode_named};
 use crate::store::outlives_restart;
 use fairlead_cluster_api::{Agreed, FIRST_FORMAT, NodeId, RunId, Unreadable};
 use fairlead_kernel::QueueId;
+use fairlead_kernel::session::Request;
 use fairlead_kernel::settings::Destination;
 use fairlead_kernel::topology::{Topology, TopologyBounds, TopologyCommand};
 use serde::{Deserialize, Serialize};

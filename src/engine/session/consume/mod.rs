@@ -1,6 +1,5 @@
 //! Consuming: subscriptions, credit, settlements and single gets.
 
-use subscriptions::Consumer;
 pub(crate) mod get;
 pub(crate) mod held_requeues;
 pub(crate) mod leaving;
@@ -22,6 +21,7 @@ use fairlead_kernel::session::{Reply, Unsettled};
 use fairlead_kernel::settings::{ConsumerSettings, Limits};
 use fairlead_kernel::{ConsumerId, Refusal, Sequence, SessionId, Time};
 use std::sync::Arc;
+use subscriptions::Consumer;
 
 /// Executes the requests that add, cancel and control the consumers of one connection.
 pub(crate) struct Consuming<'a> {

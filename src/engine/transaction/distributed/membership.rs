@@ -1,6 +1,6 @@
 //! The branches that a session works on or has suspended.
 
-use crate::queue::Place;
+use crate::model::Place;
 use crate::topology::VirtualHost;
 use crate::transaction::Coordinator;
 use crate::transaction::distributed::BranchCell;

@@ -13,7 +13,7 @@ pub(crate) mod membership;
 pub(crate) mod operator;
 pub(crate) mod work;
 
-use crate::queue::Place;
+use crate::model::Place;
 use crate::topology::VirtualHost;
 use crate::transaction::{Coordinator, PreparedParts, SettlementsByQueue, WaitingPublish};
 use fairlead_kernel::Time;

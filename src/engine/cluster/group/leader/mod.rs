@@ -11,7 +11,6 @@
 //! - `restore`: gives the sources' clients their consumers and deliveries back
 //! - `transactions`: prepared parts, and the decisions that the group logs
 
-use transactions::LedTransactions;
 mod attachment;
 mod deferred;
 mod queues;
@@ -33,6 +32,7 @@ use queues::LedQueues;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use transactions::LedTransactions;
 
 /// Milliseconds for which a new leader waits for the claims of the sources.
 const CLAIMS_WITHIN: u64 = 1000;
