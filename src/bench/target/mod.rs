@@ -112,18 +112,7 @@ impl Target {
             (Some(process), Some(core)) => Some(Pinned::new(process, core)?),
             _ => None,
         };
-        Ok(Self {
-            name: address.to_string(),
-            address,
-            protocol: Protocol::default(),
-            process,
-            http: None,
-            second: None,
-            replicas: None,
-            _pinned: pinned,
-            program: None,
-            launch: None,
-        })
+        Ok(Self { _pinned: pinned, ..Self::new(address.to_string(), address, process) })
     }
 
     /// A fresh Fairlead on free ports, with a data folder that goes with it.
@@ -184,8 +173,12 @@ impl Target {
             vhost: "/".to_owned(),
             tls: None,
         };
+        Self::new(name.to_owned(), address, process)
+    }
+
+    fn new(name: String, address: Address, process: Option<Process>) -> Self {
         Self {
-            name: name.to_owned(),
+            name,
             address,
             protocol: Protocol::default(),
             process,

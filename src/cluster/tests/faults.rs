@@ -4,7 +4,7 @@ use std::hash::Hasher;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::world::{World, paused, seeds};
+use super::world::{World, with_each_seed};
 use crate::Status;
 
 /// Try to forget the node that has lost its disk, but not the one that follows it.
@@ -74,11 +74,5 @@ async fn faults(seed: u64) -> Vec<Status> {
 
 #[test]
 fn random_faults_break_no_promise_and_a_seed_repeats() {
-    let run = |seed| {
-        println!("seed {seed}");
-        paused(faults(seed))
-    };
-    let seeds = seeds();
-    assert_eq!(run(seeds.start), run(seeds.start));
-    seeds.skip(1).for_each(|seed| drop(run(seed)));
+    with_each_seed(faults);
 }

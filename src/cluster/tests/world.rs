@@ -294,7 +294,7 @@ impl World {
 }
 
 /// The seeds of the tests with random faults. `CLUSTER_SEEDS=100..200` chooses others.
-pub fn seeds() -> std::ops::Range<u64> {
+fn seeds() -> std::ops::Range<u64> {
     let seeds = std::env::var("CLUSTER_SEEDS").unwrap_or("1..3".into());
     seeds.split_once("..").map(|(first, end)| first.parse().unwrap()..end.parse().unwrap()).unwrap()
 }
@@ -307,4 +307,15 @@ pub fn paused<T>(work: impl Future<Output = T>) -> T {
         .build()
         .unwrap()
         .block_on(work)
+}
+
+/// Runs a scenario with every seed. The first seed runs twice, and must give the same result.
+pub fn with_each_seed<T: PartialEq + std::fmt::Debug, F: Future<Output = T>>(scenario: impl Fn(u64) -> F) {
+    let run = |seed| {
+        println!("seed {seed}");
+        paused(scenario(seed))
+    };
+    let seeds = seeds();
+    assert_eq!(run(seeds.start), run(seeds.start));
+    seeds.skip(1).for_each(|seed| drop(run(seed)));
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{Group, id, ids};
-use crate::tests::world::{World, paused, seeds};
+use crate::tests::world::{World, with_each_seed};
 
 async fn faults(seed: u64) -> Vec<Bytes> {
     let mut world = World::new(3 + seed as usize % 3);
@@ -63,11 +63,5 @@ fn heal(world: &World, group: &Group) {
 
 #[test]
 fn replicas_agree_under_random_faults_and_a_seed_repeats() {
-    let run = |seed| {
-        println!("seed {seed}");
-        paused(faults(seed))
-    };
-    let seeds = seeds();
-    assert_eq!(run(seeds.start), run(seeds.start));
-    seeds.skip(1).for_each(|seed| drop(run(seed)));
+    with_each_seed(faults);
 }
