@@ -59,7 +59,7 @@ impl Client {
                 self.add_remote_consumer(connection, &asked, (queue, owner), true);
                 asked.reply(Ok(Reply::Done))
             }
-            // A client's routine clean-up must not discard messages that nobody has counted.
+            // A client's routine clean-up must not discard an unknown number of messages.
             Request::DeleteQueue { if_unused: false, if_empty: false, if_drained: false, .. }
                 if role.is_command() =>
             {

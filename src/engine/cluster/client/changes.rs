@@ -156,7 +156,7 @@ impl Client {
             Effect::Changed((_, after)) => {
                 brings_last_message(&asked.request, after) && self.ping_exchange_home(&asked)
             }
-            // A partitioned node would wait in vain, and clients declare its queues before they consume from them.
+            // Waiting would time out on a partitioned node, and clients declare its queues before they consume from them.
             Effect::Unchanged(queue)
                 if self.is_own_queue(*queue) && self.cluster.nodes.load().is_cut_off() =>
             {

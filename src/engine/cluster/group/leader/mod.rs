@@ -1,9 +1,8 @@
 //! The work of a group's leader during one epoch.
 //!
 //! A new leader announces itself to all sources and collects their claims. It then flags the messages that
-//! may have been delivered to somebody who has not claimed them, restores the claims, and serves. Everything
-//! that it tells a source waits until the commands before it are committed, so nobody sees what could be
-//! taken back.
+//! may have been delivered but are unclaimed, restores the claims, and serves. Its responses to a source wait
+//! until the preceding commands are committed, so a client never sees a change that could be rolled back.
 //!
 //! - `attachment`: the conversation with one source
 //! - `deferred`: requests that wait for earlier commands or for the cluster metadata

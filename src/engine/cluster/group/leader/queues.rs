@@ -94,7 +94,7 @@ impl LedQueues {
                 // These fail only if the queue was deleted meanwhile.
                 let _ = q.queue.take_over(if is_exact { Sequence(0) } else { stored.horizon }, &mut q.turn);
                 if stored.head.settings.auto_delete && has_delay {
-                    // Nobody knows how long the queue was unused, so its delay begins again.
+                    // The log does not record how long the queue was unused, so its delay restarts.
                     let _ = q.queue.disown(&mut q.turn);
                 }
             });
