@@ -263,6 +263,20 @@ def test_a_message_of_1_gib_is_nacked_and_disturbs_nobody(nodes):
     check_replica(other, [leader, publishing], [0], 256 * MIB)
 
 
+def test_a_dead_letter_that_is_too_large_for_a_replicated_queue_is_refused_like_a_publish(nodes):
+    for node in nodes:
+        node.settings["limits"] = {"message_size": "1 GiB", "incomplete_message_bytes": "2 GiB"}
+    leader, publishing, other = with_queue(nodes)
+    channel = publishing.channel()
+    arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q", "x-message-ttl": 0}
+    channel.queue_declare("local", arguments=arguments)
+    channel.basic_publish("", "local", bytes(257 * MIB))
+    channel.basic_publish("", "local", body(0, 1000))
+    publishing.logs("too large for replicated queues")
+    until(lambda: channel.queue_declare("q", passive=True).method.message_count == 1, "the small dead letter arrives")
+    check_replica(other, [leader, publishing], [0])
+
+
 def test_one_unacknowledged_message_pins_neither_disk_nor_memory(nodes):
     leader, holding, busy = with_queue(nodes)
     holder, channel = holding.channel(), busy.channel()

@@ -21,7 +21,7 @@ const BATCH: usize = 2048;
 /// A place is stalled if its oldest message stays unconfirmed for this many milliseconds.
 const STALLED_AFTER: u64 = 1000;
 
-/// The three lists are consecutive parts of one sequence.
+/// The first three lists are consecutive parts of one sequence.
 #[derive(Default)]
 pub(super) struct Backlog {
     /// Transfers that have their messages, and are sent as credit allows.
@@ -31,13 +31,15 @@ pub(super) struct Backlog {
     stored: VecDeque<Departure>,
     /// Transfers that the timer task has yet to set aside.
     recent: VecDeque<Departure>,
+    /// Transfers that are too large for a group, until the timer task concludes them.
+    oversized: Vec<Departure>,
     /// The number of the link's oldest unconfirmed message, and when to check whether it still is that.
     stall_check: (Option<u64>, Time),
 }
 
 impl Backlog {
     pub(super) fn len(&self) -> usize {
-        self.ready.len() + self.stored.len() + self.recent.len()
+        self.ready.len() + self.stored.len() + self.recent.len() + self.oversized.len()
     }
 
     pub(super) fn stored(&self) -> usize {
@@ -71,10 +73,16 @@ impl Backlog {
         while let Some(departure) = self.ready.pop_front_if(|_| peer.has_credit() || peer.has_confirmed_all())
         {
             self.ready_bytes -= departure.bytes().unsigned_abs();
-            if let Some(Unconfirmed::Departure(unsent)) = departure.send(peer, now) {
+            if departure.is_oversized() {
+                self.oversized.push(departure);
+            } else if let Some(Unconfirmed::Departure(unsent)) = departure.send(peer, now) {
                 return self.push_front(*unsent);
             }
         }
+    }
+
+    pub(super) fn take_oversized(&mut self) -> Vec<Departure> {
+        std::mem::take(&mut self.oversized)
     }
 
     /// Removes the first transfers of an unavailable place as long as `is_done` holds for them.

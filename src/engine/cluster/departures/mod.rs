@@ -7,6 +7,7 @@
 //!
 //! - `backlog`: the transfers that wait for one place
 
+use super::group::MAX_ENTRY_BODIES;
 mod backlog;
 
 use super::Cluster;
@@ -61,6 +62,11 @@ impl Departure {
     fn bytes(&self) -> i64 {
         let message = self.message.as_ref().map_or(0, |it| it.head.len() + Message::view(it).body.len());
         (message + RECORD_BYTES) as i64
+    }
+
+    fn is_oversized(&self) -> bool {
+        let body = self.message.as_ref().map_or(0, |it| Message::view(it).body.len());
+        matches!(self.node, Place::Group(_)) && body > MAX_ENTRY_BODIES
     }
 
     fn source_entry(&self) -> Option<(Arc<QueueCell>, Sequence, Cause)> {
@@ -158,7 +164,7 @@ impl Cluster {
         let nodes = self.nodes.load();
         let is_gone =
             |cell: &Arc<QueueCell>| nodes.has_gone(cell) || services.queues().get(cell.id()).is_none();
-        let (mut done, mut has_more) = (Vec::new(), false);
+        let (mut done, mut oversized, mut has_more) = (Vec::new(), Vec::new(), false);
         let mut all = self.departures.0.lock();
         // Expiry is not stopped by the memory alarm, so the records of its letters need a limit of their own.
         let stored_bytes = (all.values().map(Backlog::stored).sum::<usize>() * RECORD_BYTES) as u64;
@@ -171,6 +177,7 @@ impl Cluster {
                 backlog.send(peer, now);
                 backlog.release_queues_if_stalled(services, peer, now);
             }
+            oversized.extend(backlog.take_oversized());
             has_more |= backlog.set_aside(services, peer.is_some(), may_grow, now);
             if peer.is_none() {
                 done.extend(backlog.take_while(|departure| departure.targets.iter().all(is_gone)));
@@ -181,6 +188,10 @@ impl Cluster {
             backlog.len() > 0 || peer.is_some_and(|peer| !peer.has_confirmed_all())
         });
         drop(all);
+        for message in oversized.iter().filter_map(|departure| departure.message.as_ref()) {
+            self.groups.note_oversized(&Message::view(message), now);
+        }
+        self.conclude_departures(services, oversized, Fate::Refused, now);
         let (staying, others) = done.into_iter().partition(|departure| departure.must_arrive);
         self.conclude_departures(services, staying, Fate::Refused, now);
         self.conclude_departures(services, others, Fate::Taken, now);
