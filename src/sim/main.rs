@@ -2,9 +2,14 @@
 
 use clap::Parser;
 use fairlead_sim::{Bug, Ran, Seed, Summary, cluster, run};
+use std::cell::Cell;
 use std::fmt::Debug;
+use std::num::NonZeroUsize;
+use std::ops::Range;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc;
+use std::thread;
 
 /// Run the engine's simulation.
 #[derive(Parser)]
@@ -34,6 +39,9 @@ struct Arguments {
     /// Continue after a seed fails.
     #[arg(long)]
     all: bool,
+    /// How many seeds run at a time [default: the number of CPUs].
+    #[arg(long)]
+    jobs: Option<NonZeroUsize>,
 }
 
 fn bug_of<B: Copy + Debug + Default>(arguments: &Arguments, all: &[B]) -> B {
@@ -44,8 +52,13 @@ fn bug_of<B: Copy + Debug + Default>(arguments: &Arguments, all: &[B]) -> B {
     })
 }
 
-/// The seed that is running, for the line that a panic writes.
-static RUNNING: AtomicU64 = AtomicU64::new(0);
+/// A line shows the progress after this many seeds.
+const PROGRESS_EVERY: u64 = 500;
+
+thread_local! {
+    /// The seed that is running, for the line that a panic writes.
+    static RUNNING: Cell<u64> = const { Cell::new(0) };
+}
 
 /// Seeds of single brokers, or of clusters.
 struct Simulation<'a, S> {
@@ -54,14 +67,14 @@ struct Simulation<'a, S> {
     /// The flags before the number of one seed.
     flags: &'a str,
     seeds: u64,
-    run: &'a dyn Fn(u64, bool) -> Ran<S>,
+    run: &'a (dyn Fn(u64, bool) -> Ran<S> + Sync),
     add: fn(&mut S, &S),
 }
 
-impl<S: Debug + Default> Simulation<'_, S> {
+impl<S: Debug + Default + Send> Simulation<'_, S> {
     /// One seed; what is wrong with it.
     fn try_seed(&self, number: u64, arguments: &Arguments) -> Result<S, String> {
-        RUNNING.store(number, Ordering::Relaxed);
+        RUNNING.set(number);
         let ran = (self.run)(number, arguments.trace);
         ran.lines.iter().for_each(|line| println!("{line}"));
         let summary = ran.result.map_err(|violation| violation.to_string())?;
@@ -71,28 +84,64 @@ impl<S: Debug + Default> Simulation<'_, S> {
         Ok(summary)
     }
 
+    /// Runs seeds on several threads, and passes each result to `take` until that returns false.
+    fn run_all(
+        &self,
+        seeds: Range<u64>,
+        arguments: &Arguments,
+        mut take: impl FnMut(u64, Result<S, String>) -> bool,
+    ) {
+        // The lines of two traces must not be interleaved.
+        let jobs =
+            arguments.jobs.or_else(|| thread::available_parallelism().ok()).filter(|_| !arguments.trace);
+        let (next, is_stopped) = (AtomicU64::new(seeds.start), AtomicBool::new(false));
+        let claim = || {
+            Some(next.fetch_add(1, Ordering::Relaxed))
+                .filter(|number| *number < seeds.end && !is_stopped.load(Ordering::Relaxed))
+        };
+        let (sender, results) = mpsc::channel();
+        thread::scope(|scope| {
+            for sender in std::iter::repeat_n(sender, jobs.map_or(1, NonZeroUsize::get)) {
+                let work = move || {
+                    std::iter::from_fn(claim)
+                        .try_for_each(|number| sender.send((number, self.try_seed(number, arguments))).ok())
+                };
+                // The stack of a main thread, because unoptimised futures are large.
+                if let Err(error) = thread::Builder::new().stack_size(8 << 20).spawn_scoped(scope, work) {
+                    eprintln!("cannot start a thread: {error}");
+                }
+            }
+            results.iter().all(|(number, result)| take(number, result));
+            is_stopped.store(true, Ordering::Relaxed);
+        });
+    }
+
     /// Whether all seeds hold.
     fn holds(&self, arguments: &Arguments) -> bool {
         let seeds = match arguments.seed {
             Some(seed) => seed..seed + 1,
             None => arguments.from..arguments.from + arguments.seeds.unwrap_or(self.seeds),
         };
-        let (mut summary, mut failed) = (S::default(), 0);
-        for number in seeds.clone() {
-            match self.try_seed(number, arguments) {
+        let (mut summary, mut done, mut failed, count) = (S::default(), 0_u64, 0, seeds.end - seeds.start);
+        self.run_all(seeds, arguments, |number, result| {
+            done += 1;
+            match result {
                 Ok(more) => (self.add)(&mut summary, &more),
                 Err(words) => {
                     println!("seed {number} fails: {words}");
+                    println!("fairlead-sim {} {number} --trace shows what led to it", self.flags);
                     failed += 1;
-                    if !arguments.all {
-                        println!("fairlead-sim {} {number} --trace shows what led to it", self.flags);
-                        return false;
-                    }
                 }
             }
+            if done.is_multiple_of(PROGRESS_EVERY) {
+                eprintln!("{done} of {count} {}", self.name);
+            }
+            failed == 0 || arguments.all
+        });
+        if done == count {
+            println!("{count} {}, {failed} failed: {summary:?}", self.name);
         }
-        println!("{} {}, {failed} failed: {summary:?}", seeds.end - seeds.start, self.name);
-        failed == 0
+        failed == 0 && done == count
     }
 }
 
@@ -100,7 +149,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        eprintln!("seed {} panics; --seed {0} --trace shows what led to it", RUNNING.load(Ordering::Relaxed));
+        eprintln!("seed {} panics; --seed {0} --trace shows what led to it", RUNNING.get());
         before(panic);
     }));
     let both = arguments.seeds.is_none() && arguments.seed.is_none() && arguments.bug.is_none();

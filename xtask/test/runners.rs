@@ -190,11 +190,13 @@ fn qpid_python(job: &Job, root: &Path) -> (Command, Report) {
     (command, report)
 }
 
-/// The first fifth of the seeds belongs to `--all`, and the rest to `--long`.
+/// `--long` continues with the seeds after those of `--all`. The first cluster seeds use the release build, which is
+/// four times as fast but has no debug assertions.
 fn simulation(job: &Job, root: &Path, cluster: bool) -> Command {
-    let all: u32 = if cluster { 1_000 } else { 10_000 };
-    let seeds = if job.tier == Tier::Long { all / 5..all } else { 0..all / 5 };
-    let mut command = Command::new(BROKER.path(root, "dev").with_file_name("fairlead-sim"));
+    let (extended, long): (u32, u32) = if cluster { (1_000, 2_000) } else { (2_000, 10_000) };
+    let seeds = if job.tier == Tier::Long { extended..long } else { 0..extended };
+    let profile = if cluster && job.tier != Tier::Long { "release" } else { "dev" };
+    let mut command = Command::new(BROKER.path(root, profile).with_file_name("fairlead-sim"));
     command.args(cluster.then_some("--cluster"));
     command.args([format!("--from={}", seeds.start), format!("--seeds={}", seeds.len())]);
     command

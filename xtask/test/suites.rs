@@ -169,8 +169,12 @@ pub static ALL: &[Suite] = &[
         &[(Long, &[Python, Images, Kubernetes, Prometheus])],
     )
     .stage(Stage::Alone),
-    Suite::new("cluster_simulation", Runner::Simulation { cluster: true }, &[(Extended, &[TestBuild])])
-        .stage(Stage::Compute),
+    Suite::new(
+        "cluster_simulation",
+        Runner::Simulation { cluster: true },
+        &[(Extended, &[ReleaseSimulation]), (Long, &[TestBuild])],
+    )
+    .stage(Stage::Compute),
     Suite::new("fuzz", Runner::Fuzz, &[(Long, &[Fuzzer])]).stage(Stage::Compute),
     Suite::new("simulation", Runner::Simulation { cluster: false }, &[(Extended, &[TestBuild])])
         .stage(Stage::Compute),

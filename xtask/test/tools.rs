@@ -89,6 +89,8 @@ pub enum Tool {
     TestBuild,
     /// The broker as its image has it.
     ReleaseBroker,
+    /// The simulation in the same profile.
+    ReleaseSimulation,
     /// The images of broker and operator.
     Images,
     /// The broker of [`EARLIER_RELEASE`].
@@ -145,6 +147,12 @@ impl Tool {
                     .args(["--bin", "fairlead", "--bin", "fairlead-sim"]),
             ),
             Tool::ReleaseBroker => installer.run(&mut BROKER.cargo(root, "release")),
+            // With the broker's package, the crates get the same features as for the broker, and are compiled only once.
+            Tool::ReleaseSimulation => installer.run(
+                machine::cargo(root)
+                    .args(["build", "--locked", "--release", "--bin", "fairlead-sim"])
+                    .args(["--package", "fairlead-sim", "--package", "fairlead-broker"]),
+            ),
             Tool::Images => [&BROKER, &OPERATOR].iter().try_for_each(|program| {
                 need(&ROOT, logs)?;
                 installer.run(&mut program.cargo(root, "release"))?;

@@ -82,6 +82,8 @@ pub struct NodeSettings {
     pub peers: usize,
     /// For simulations: the bytes of applied entries that a replica keeps for others. A small value makes snapshots common.
     pub retention: Option<usize>,
+    /// For simulations, which have few queues: the groups per node. All nodes need the same value.
+    pub groups_per_node: Option<usize>,
 }
 
 /// The state of a broker that is a node.
@@ -213,6 +215,10 @@ impl Cluster {
             suspended: SuspendedClients::default(),
             has_blocked: AtomicBool::new(false),
         }
+    }
+
+    fn groups_per_node(&self) -> usize {
+        self.settings.groups_per_node.unwrap_or(group::GROUPS_PER_NODE)
     }
 
     fn change_nodes(&self, change: impl Fn(&mut Nodes)) {

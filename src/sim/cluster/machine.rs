@@ -169,6 +169,7 @@ impl Machine {
             node_timeout: Some(options.node_timeout),
             peers: options.peers.len(),
             retention: plan.retention,
+            groups_per_node: plan.groups_per_node,
         };
         let opened =
             Broker::open_node(settings, readers, storage, node).map_err(|error| failed(error.to_string()))?;

@@ -37,6 +37,8 @@ pub(crate) struct Plan {
     pub replicate: Replicate,
     /// The bytes of applied entries that a replica keeps for others.
     pub retention: Option<usize>,
+    /// `None` is the number that real clusters have. Fewer groups make a seed faster, and put more queues into each.
+    pub groups_per_node: Option<usize>,
     /// One in so many proposals of a group's leader fails. 0 is never.
     pub failing_proposal_one_in: u64,
     /// The node for all shared queues.
@@ -76,6 +78,7 @@ impl Plan {
                 _ => Replicate::Durable,
             },
             retention: [Some(0), Some(4 << 10), None][random.below(3) as usize],
+            groups_per_node: (!seed.is_multiple_of(9)).then_some(1),
             failing_proposal_one_in: if is_harsh { [0, 30, 200][random.below(3) as usize] } else { 0 },
             place: random.one_in(8).then_some(0),
             exchange: if seed % 4 == 3 { NUMBERING } else { "amq.direct" },

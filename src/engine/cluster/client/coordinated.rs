@@ -146,8 +146,10 @@ impl Client {
         deliveries: Vec<Unsettled>,
         now: Time,
     ) {
-        let (coordinator, id) =
-            (connection.caller().services().coordinator(), (branch.number, decider_of(&branch.xid)));
+        let (coordinator, id) = (
+            connection.caller().services().coordinator(),
+            (branch.number, decider_of(&self.cluster, &branch.xid)),
+        );
         let hand_over = || {
             Transaction::accept_in_branch(
                 &self.cluster,
@@ -198,7 +200,8 @@ impl Client {
         cell: Arc<BranchCell>,
         now: Time,
     ) -> Option<Event> {
-        let (node, session, decider) = (self.node(connection), asked.session, decider_of(&cell.xid));
+        let (node, session, decider) =
+            (self.node(connection), asked.session, decider_of(&self.cluster, &cell.xid));
         let one_phase = matches!(asked.request, Request::Branch { step: BranchStep::Commit { .. }, .. });
         let TakenBranch { publishes, accepted, bytes } =
             match node.services.coordinator().take_branch(&cell, one_phase) {

@@ -28,7 +28,7 @@ mod steering;
 
 pub(crate) use message::GroupMessage;
 pub use placement::Replicate;
-pub(crate) use plan::{FIRST_GROUPS, Layout, LayoutChange};
+pub(crate) use plan::{GROUPS_PER_NODE, Layout, LayoutChange, REPLICAS};
 pub use progress::Lag;
 pub use report::{GroupReport, ReplicaHashes, ReplicaReport};
 

@@ -8,10 +8,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The replicas of a group, and so the fewest members of a cluster that has groups.
-pub(super) const REPLICAS: usize = 3;
-const GROUPS_PER_NODE: usize = 4;
-/// A cluster that has groups has at least this many.
-pub(crate) const FIRST_GROUPS: u8 = (REPLICAS * GROUPS_PER_NODE) as u8;
+pub(crate) const REPLICAS: usize = 3;
+pub(crate) const GROUPS_PER_NODE: usize = 4;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Layout {
@@ -106,20 +104,17 @@ impl Layout {
         }
     }
 
-    /// The next changes for these members, of which `living` take part now. New groups are planned only with
-    /// `adds_groups`.
+    /// The next changes for these members, of which `living` take part now. New groups are planned until there are
+    /// `groups_per_node`.
     pub(crate) fn plan(
         &self,
         members: &BTreeSet<NodeId>,
         living: &BTreeSet<NodeId>,
-        adds_groups: bool,
+        groups_per_node: usize,
     ) -> Option<LayoutChange> {
         let mut planner = Planner { layout: self.clone(), members, living };
-        let count = if adds_groups && members.len() >= REPLICAS {
-            (GROUPS_PER_NODE * members.len()).min(MAX_GROUPS)
-        } else {
-            0
-        };
+        let count =
+            if members.len() >= REPLICAS { (groups_per_node * members.len()).min(MAX_GROUPS) } else { 0 };
         for group in (0..count.max(self.groups.len())).map(|number| GroupId(number as u8)) {
             let plan = match planner.layout.groups.remove(&group).filter(|plan| !plan.nodes.is_empty()) {
                 Some(plan) => planner.repair(plan),
@@ -223,7 +218,7 @@ mod tests {
             for (group, plan) in layout.groups.clone() {
                 layout.apply(&LayoutChange::Settled(group, plan.wanted));
             }
-            let Some(change) = layout.plan(&nodes(members), &nodes(living), true) else { return };
+            let Some(change) = layout.plan(&nodes(members), &nodes(living), GROUPS_PER_NODE) else { return };
             layout.apply(&change);
         }
         panic!("the planner does not come to an end");

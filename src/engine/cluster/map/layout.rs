@@ -69,8 +69,9 @@ impl Cluster {
         drop(planning);
         let map = self.map.lock();
         let living = map.head.living.keys().filter_map(|run| map.head.runs.get(run).copied()).collect();
+        let groups_per_node = if self.adds_groups(&map) { self.groups_per_node() } else { 0 };
         if let Some(change) =
-            map.head.layout.plan(&map.head.names.keys().copied().collect(), &living, self.adds_groups(&map))
+            map.head.layout.plan(&map.head.names.keys().copied().collect(), &living, groups_per_node)
         {
             self.proposals.propose(&Proposal::new(map.head.version, Change::Layout(change)), None);
             let mut planning = self.planning.lock();

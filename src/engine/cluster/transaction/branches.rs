@@ -5,7 +5,7 @@ use super::coordinator::complete;
 use super::step::{self, Step, StepAnswer};
 use crate::cluster::Cluster;
 use crate::cluster::clustering::Node;
-use crate::cluster::group::FIRST_GROUPS;
+use crate::cluster::group::REPLICAS;
 use crate::model::Place;
 use crate::runtime::counters::Counter;
 use crate::session::Answer;
@@ -17,9 +17,17 @@ use fairlead_kernel::branch::{BranchFault, BranchStep, Standing, Xid};
 use fairlead_kernel::session::Reply;
 use std::sync::Arc;
 
+/// The number of groups that every cluster with groups has.
+fn first_groups(cluster: &Cluster) -> u8 {
+    (REPLICAS * cluster.groups_per_node()) as u8
+}
+
 /// The group that decides a branch. Stored decisions depend on this function, so it must never change.
-pub(in crate::cluster) fn decider_of(xid: &Xid) -> GroupId {
-    GroupId((crc32c::crc32c_append(crc32c::crc32c(&xid.global), &xid.branch) % u32::from(FIRST_GROUPS)) as u8)
+pub(in crate::cluster) fn decider_of(cluster: &Cluster, xid: &Xid) -> GroupId {
+    GroupId(
+        (crc32c::crc32c_append(crc32c::crc32c(&xid.global), &xid.branch) % u32::from(first_groups(cluster)))
+            as u8,
+    )
 }
 
 /// Gives a prepared branch its verdict. Without one, this only checks that the asker may use the branch.
@@ -29,7 +37,7 @@ pub(in crate::cluster) async fn end_prepared(
     asker: Asker,
     verdict: Option<Verdict>,
 ) -> Result<(), Refusal> {
-    let decider = decider_of(&xid);
+    let decider = decider_of(&node.cluster, &xid);
     if let Some(StepAnswer::Decided(number, decision)) =
         step::send(&node.cluster, Place::Group(decider), Step::Complete { host, xid, asker, verdict }, &[])
             .await?
@@ -73,7 +81,7 @@ pub(in crate::cluster) fn prepared_branches(
     cluster: &Cluster,
     host: Option<&Arc<str>>,
 ) -> impl Future<Output = Result<Vec<BranchRecord>, Refusal>> + use<> {
-    let deciders = (0..FIRST_GROUPS).filter(|_| cluster.groups.exist());
+    let deciders = (0..first_groups(cluster)).filter(|_| cluster.groups.exist());
     let calls: Vec<_> = deciders
         .map(|group| step::send(cluster, Place::Group(GroupId(group)), Step::Recover(host.cloned()), &[]))
         .collect();
