@@ -35,7 +35,15 @@ pub(crate) struct Startup<'a>(pub(crate) &'a Services);
 impl Startup<'_> {
     /// Registers the recovered queues in the paused state, and ends their transactions.
     pub(crate) fn register_queues(&self, recovered: RecoveredQueues) {
-        let RecoveredQueues { mut queues, emptying_queues, recorded, transactions, prepared, .. } = recovered;
+        let RecoveredQueues {
+            after_crash,
+            mut queues,
+            emptying_queues,
+            recorded,
+            transactions,
+            prepared,
+            ..
+        } = recovered;
         let (Some(store), Some(pager)) = (self.0.store(), self.0.queues().pager()) else { return };
         let now = self.0.clock().now();
         let hosts = self.0.hosts().load().clone();
@@ -64,7 +72,7 @@ impl Startup<'_> {
         self.0
             .queues()
             .add_paused(found_queues.iter().map(|(cell, ..)| cell).chain(&left).chain(&deleted).cloned());
-        self.end_open_transactions(transactions, prepared, now);
+        self.end_open_transactions(transactions, prepared, after_crash, now);
         for (cell, settings, unreadable) in found_queues {
             pager.continue_without(&cell, &unreadable, now);
             self.begin_auto_delete_delay(&settings, &cell, now);
@@ -116,6 +124,7 @@ impl Startup<'_> {
         &self,
         transactions: Vec<(QueueId, u64, TransactionOutcome)>,
         prepared: BranchesByNumber,
+        after_crash: bool,
         now: Time,
     ) {
         let mut waiting: BTreeMap<u64, Vec<(Arc<QueueCell>, u64)>> = BTreeMap::new();
@@ -125,7 +134,9 @@ impl Startup<'_> {
                 cell.enter(self.0.queues(), scratch, now, |q| {
                     // This cannot fail: nobody can have deleted the queue yet.
                     let _ = match outcome {
-                        TransactionOutcome::Committed => q.queue.commit_transaction(transaction, &mut q.turn),
+                        TransactionOutcome::Committed => {
+                            q.queue.commit_transaction_after_crash(transaction, &mut q.turn)
+                        }
                         TransactionOutcome::RolledBack => {
                             q.queue.roll_back_transaction(transaction, &mut q.turn)
                         }
@@ -143,7 +154,7 @@ impl Startup<'_> {
             let queues = waiting.remove(&number).unwrap_or_default();
             if let Some(host) = self.0.hosts().host(&host) {
                 tracing::info!(vhost = &**host.name(), %xid, queues = queues.len(), "prepared branch recovered");
-                self.0.coordinator().add_prepared(&host, (xid, owner), number, queues);
+                self.0.coordinator().add_prepared(&host, (xid, owner), number, queues, after_crash);
             }
         }
     }

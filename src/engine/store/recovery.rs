@@ -60,6 +60,8 @@ pub(crate) struct RecoveredQueues {
     pub(crate) groups: BTreeMap<GroupId, RecoveredGroup>,
     /// The journal has never recorded a queue with this id or a higher one.
     pub(crate) unrecorded_from: QueueId,
+    /// Whether a process has crashed since the last checkpoint.
+    pub(crate) after_crash: bool,
 }
 
 /// What becomes of a transaction whose end has not reached all its queues.
@@ -123,6 +125,7 @@ pub(crate) fn recover(
             emptying_queues,
             groups,
             unrecorded_from: QueueId(recovery.last_queue + 1),
+            after_crash: recovery.has_crashed,
             recorded: Vec::new(),
             transactions,
             prepared: recovery.prepared,
@@ -163,6 +166,7 @@ struct Recovery {
     hosts: BTreeMap<Arc<str>, HostCatalogue>,
     queues: HashMap<QueueId, RecoveredQueue>,
     groups: RecoveredGroups,
+    has_crashed: bool,
     /// Committed transactions.
     committed: HashSet<u64>,
     /// Prepared branches.
@@ -188,6 +192,7 @@ impl Recovery {
             hosts: BTreeMap::new(),
             queues: HashMap::new(),
             groups: RecoveredGroups::new(readers, now),
+            has_crashed: false,
             committed: HashSet::new(),
             prepared: BranchesByNumber::new(),
             early: HashMap::new(),
@@ -289,6 +294,7 @@ impl Replay for Recovery {
 
 impl Recovery {
     fn flag_all(&mut self) {
+        self.has_crashed = true;
         self.queues.values_mut().for_each(|queue| queue.queue.may_have_been_delivered());
     }
 

@@ -59,7 +59,11 @@ impl Coordinator {
         for cell in prepared_parts.cells.values() {
             cell.enter(&self.queues, scratch, now, |q| {
                 // If the queue was deleted, its part went with it.
-                let _ = q.queue.commit_transaction(prepared_parts.number, &mut q.turn);
+                let _ = if prepared_parts.outlived_crash {
+                    q.queue.commit_transaction_after_crash(prepared_parts.number, &mut q.turn)
+                } else {
+                    q.queue.commit_transaction(prepared_parts.number, &mut q.turn)
+                };
             });
         }
     }
@@ -176,6 +180,8 @@ pub(crate) struct PreparedParts {
     published_bytes: u64,
     /// Deliveries that these parts settle.
     settled: u64,
+    /// Whether the parts were recovered after a crash, which may have lost their commit.
+    pub(crate) outlived_crash: bool,
 }
 
 impl PreparedParts {

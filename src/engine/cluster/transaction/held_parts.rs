@@ -27,8 +27,12 @@ pub(in crate::cluster) struct HeldParts {
     inquiries: Mutex<Retries>,
 }
 
-/// The parts that the journal has, each with its decider and its queues.
-pub(in crate::cluster) struct RecoveredParts(BTreeMap<u64, (GroupId, Vec<QueueId>)>);
+/// The parts that the journal has.
+pub(in crate::cluster) struct RecoveredParts {
+    /// By transaction, each with its decider and its queues.
+    parts: BTreeMap<u64, (GroupId, Vec<QueueId>)>,
+    after_crash: bool,
+}
 
 impl RecoveredParts {
     /// Takes the parts out of the recovered branches.
@@ -39,7 +43,7 @@ impl RecoveredParts {
         for (queue, number, _) in &recovered.transactions {
             parts.get_mut(number).into_iter().for_each(|(_, queues)| queues.push(*queue));
         }
-        RecoveredParts(parts)
+        RecoveredParts { parts, after_crash: recovered.after_crash }
     }
 }
 
@@ -51,18 +55,12 @@ pub(in crate::cluster) fn pending_write<T: Copy>(services: &Services, result: T)
 impl HeldParts {
     /// Call this when the recovered queues are registered.
     pub(in crate::cluster) fn restore(&self, services: &Services, recovered: RecoveredParts) {
-        self.parts.lock().extend(recovered.0.into_iter().map(|(number, (decider, queues))| {
-            (
-                number,
-                (
-                    decider,
-                    PreparedParts::held_by(
-                        number,
-                        queues.into_iter().filter_map(|id| services.queues().get(id)),
-                    ),
-                ),
-            )
-        }));
+        for (number, (decider, queues)) in recovered.parts {
+            let mut held =
+                PreparedParts::held_by(number, queues.into_iter().filter_map(|id| services.queues().get(id)));
+            held.outlived_crash = recovered.after_crash;
+            self.parts.lock().insert(number, (decider, held));
+        }
     }
 
     /// Lets `add` add to a transaction's parts, and records them whatever it returns.

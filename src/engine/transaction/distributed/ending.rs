@@ -290,12 +290,14 @@ impl Coordinator {
         (xid, owner): (Xid, Option<Arc<str>>),
         number: u64,
         queues: Vec<(Arc<QueueCell>, u64)>,
+        after_crash: bool,
     ) {
         let cell = BranchCell::new(host, xid, owner, number, Branch::found_prepared());
         let bytes = queues.iter().map(|(_, bytes)| bytes).sum();
         {
             let mut state = cell.state.lock();
             state.bytes = bytes;
+            state.prepared_parts.outlived_crash = after_crash;
             state.prepared_parts.cells = queues.into_iter().map(|(queue, _)| (queue.id(), queue)).collect();
         }
         host.branches().add_bytes(bytes);

@@ -75,6 +75,28 @@ impl Queue {
         transaction: u64,
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
+        self.commit_part(transaction, false, turn)
+    }
+
+    /// Like [`Queue::commit_transaction`], for a part that was recovered after a crash. Its messages are marked as
+    /// redelivered, because an earlier commit may have delivered them without reaching the disk.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn commit_transaction_after_crash<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        transaction: u64,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(), QueueGone> {
+        self.commit_part(transaction, true, turn)
+    }
+
+    fn commit_part<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        transaction: u64,
+        is_suspect: bool,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(), QueueGone> {
         self.check_exists()?;
         let first = self.proposed;
         let (entries, accepted) = self.proposed_part(transaction);
@@ -84,6 +106,11 @@ impl Queue {
         self.counters.accepted += accepted;
         let before = (self.state.contents.entered_bytes, self.depth().bytes);
         self.commit(&Command::TxCommit { transaction, first }, turn);
+        if is_suspect {
+            for sequence in (first.0..first.0 + entries).map(Sequence) {
+                self.commit(&Command::Redeliver { sequence, failures: 0 }, turn);
+            }
+        }
         self.count_transacted((entries, accepted), before);
         for (outcome, deliveries) in self.take_prepared(transaction) {
             if outcome == Outcome::Accepted {

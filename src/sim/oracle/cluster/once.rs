@@ -3,7 +3,7 @@
 //! process, or a group has changed its leader.
 
 use super::{Checked, demand, violated};
-use crate::cluster::model::{CopyId, Model};
+use crate::cluster::model::{CopyId, Loss, Model};
 use crate::message::id_of;
 use fairlead_kernel::{MessageView, Sequence};
 
@@ -42,9 +42,13 @@ pub(crate) fn identify(model: &Model, view: &MessageView<'_>) -> Checked<u64> {
 pub(crate) fn delivered(model: &Model, id: CopyId, sequence: Sequence) -> Checked {
     demand("once", !model.published(id.message).refused, format_args!("{id:?} was refused"))?;
     let before = model.copies.get(&id).and_then(|copy| copy.sequence).unwrap_or(sequence);
+    // A local queue numbers a transaction's messages at the commit, which it repeats if a crash has lost that record.
+    let may_be_renumbered = !model.queues[id.queue].replicated
+        && !model.published(id.message).transaction.is_empty()
+        && model.losses_since(id.queue, id.message).any(|loss| loss == Loss::Process);
     demand(
         "once",
-        before == sequence || model.may_be_doubled(id),
+        before == sequence || may_be_renumbered || model.may_be_doubled(id),
         format_args!("{id:?} is at {before:?} and at {sequence:?}"),
     )
 }
