@@ -58,6 +58,9 @@ async fn election(instance: &Instance, request: Request) -> Option<Reply> {
     let raft = &instance.raft;
     match request {
         Request::Vote(request) => raft.vote(request).await.ok().map(Reply::Voted),
+        // openraft never renews a lease that `give_up_leader` has ended, as happens after every restart. It would let
+        // any returning replica depose a working leader.
+        Request::PreVote(_) if instance.local.state.lock().view.leader.is_some() => None,
         Request::PreVote(request) => raft.pre_vote(request).await.ok().map(Reply::Voted),
         Request::Transfer { vote, to, last } => {
             let request = TransferLeaderRequest::new(vote, to, last);
