@@ -239,3 +239,18 @@ def test_random_faults_lose_nothing_and_keep_the_order(members, capsys):
         faults = Counter(trial.inject(number) for number in range(1, FAULTS + 1))
     with capsys.disabled():
         print(f"\n{FAULTS} faults in {time.monotonic() - began:.0f} s: {dict(faults)}", *trial.report(), sep="\n")
+
+
+@pytest.mark.long
+def test_a_leader_that_only_the_metadata_leader_cannot_reach_hands_its_groups_over(members):
+    with Network() as network:
+        hosts = together(*start(*network.hosts(members, 3, node_timeout="3 s")))
+        wait(lambda: are_current(hosts), "the groups are founded")
+        metadata_leader, victim, bystander = sorted(hosts, key=lambda host: host.name != hosts[0].status()["leader"])
+        with victim.connect() as connection:
+            connection.channel().queue_declare("q", durable=True)
+        wait(lambda: leader_of(bystander, "q") == victim.name, "the queue has its leader")
+        victim.cut(metadata_leader)
+        wait(lambda: bystander.states()[victim.name] != "up", "the incarnation has ended")
+        wait(lambda: leader_of(bystander, "q") not in (victim.name, None), "another node leads")
+        bystander.channel().basic_publish("", "q", b"confirmed")

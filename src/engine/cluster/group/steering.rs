@@ -15,6 +15,9 @@ use std::time::Duration;
 
 /// A leader hands over if one sync of its journal takes this long.
 const SLOW_SYNC: Duration = Duration::from_secs(2);
+/// A leader hands over if its node is partitioned for this long. The delay lets a group serve its consumers if all its
+/// reachable replicas are partitioned.
+const PARTITIONED_FOR: Duration = Duration::from_secs(1);
 /// Leadership returns to the preferred node when that has been reachable for this long.
 const BALANCE_AFTER: Duration = Duration::from_secs(30);
 /// Milliseconds after which a request to Raft or to the cluster metadata is repeated.
@@ -57,6 +60,9 @@ pub(super) struct Steering {
     unsynced: Option<(Position, Time)>,
     has_slow_disk: bool,
     preferred_since: Option<Time>,
+    partitioned_since: Option<Time>,
+    /// The target of the last transfer in this term. That transfer has failed if this replica still leads.
+    last_target: Option<ReplicaId>,
     has_successor: bool,
     is_damaged: bool,
     lacks_a_node: bool,
@@ -78,6 +84,8 @@ impl Steering {
             unsynced: None,
             has_slow_disk: false,
             preferred_since: None,
+            partitioned_since: None,
+            last_target: None,
             has_successor: true,
             is_damaged,
             lacks_a_node: false,
@@ -115,6 +123,7 @@ impl Steering {
         let before = std::mem::replace(&mut self.view, view);
         if before.term != self.view.term {
             self.paused_until = Time(0);
+            (self.last_target, self.preferred_since, self.partitioned_since) = (None, None, None);
         }
         (before.term, before.leader) != (self.view.term, self.view.leader)
     }
@@ -174,6 +183,7 @@ impl Steering {
 
     pub(super) fn transfer(&mut self, scope: Scope<'_>, successor: ReplicaId) {
         self.raft().inspect(|raft| raft.transfer_leadership(successor));
+        self.last_target = Some(successor);
         self.pause_until(scope.now.after_milliseconds(TRANSFER_WITHIN));
     }
 
@@ -250,21 +260,24 @@ impl Steering {
         let cluster = &scope.node.cluster;
         // Sources reach a leader only over the links of its node's incarnation.
         let is_reachable = cluster.nodes.load().run.is_some();
+        // The other nodes may have ended a partitioned node's incarnation and closed their links to it, while one of
+        // them still follows its Raft leadership.
+        let is_cut_off = cluster.nodes.load().is_cut_off();
+        self.partitioned_since = is_cut_off.then(|| self.partitioned_since.unwrap_or(scope.now));
+        let is_partitioned =
+            self.partitioned_since.is_some_and(|since| scope.now.since(since) >= PARTITIONED_FOR);
         let is_fit = |replica: &ReplicaId| {
             *replica != self.id
                 && self.is_caught_up(*replica, state)
                 && self.view.membership.voters.iter().all(|set| set.contains(replica))
                 && plan.wanted.contains(replica)
                 && !plan.damaged.contains(replica)
-                && (linked.contains(replica) || !is_reachable)
+                && (linked.contains(replica) || is_cut_off)
         };
         let preferred = plan.replica_on(plan.preferred);
-        let successor = plan
-            .wanted
-            .iter()
-            .copied()
-            .filter(is_fit)
-            .max_by_key(|replica| (self.matched(*replica), Some(*replica) == preferred));
+        let successor = plan.wanted.iter().copied().filter(is_fit).max_by_key(|replica| {
+            (Some(*replica) != self.last_target, self.matched(*replica), Some(*replica) == preferred)
+        });
         let preferred_is_fit = preferred.as_ref().is_some_and(is_fit);
         self.has_successor = successor.is_some();
         self.preferred_since = preferred
@@ -278,7 +291,11 @@ impl Steering {
         match (successor, preferred) {
             _ if scope.now < self.paused_until => Course::Wait,
             (Some(successor), _)
-                if cannot_serve || self.has_slow_disk || is_leaving || !plan.wanted.contains(&self.id) =>
+                if cannot_serve
+                    || is_partitioned
+                    || self.has_slow_disk
+                    || is_leaving
+                    || !plan.wanted.contains(&self.id) =>
             {
                 Course::HandOver(successor)
             }
