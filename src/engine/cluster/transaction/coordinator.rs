@@ -98,6 +98,7 @@ impl Transaction {
         let part =
             Part { number: self.number, decider, targets: share.targets, client, accepted: share.accepted };
         self.places.insert(place);
+        repeat_commits(cluster, place);
         self.parts.push(step::send(cluster, place, Step::Prepare(part.into()), &publishes));
     }
 
@@ -204,6 +205,21 @@ impl Transaction {
     }
 }
 
+/// Repeats the commits that a place has missed, so that a client's next transaction does not overtake them.
+fn repeat_commits(cluster: &Cluster, place: Place) {
+    let unfinished = &cluster.transactions.unfinished;
+    let missed: Vec<_> = unfinished.lock().range((place, 0)..=(place, u64::MAX)).copied().collect();
+    for (_, number) in missed {
+        let (call, unfinished) =
+            (finish_at(cluster, None, place, number, Verdict::Commit), Arc::clone(unfinished));
+        cluster.groups.spawn(Box::pin(async move {
+            if call.await.is_ok() {
+                unfinished.lock().remove(&(place, number));
+            }
+        }));
+    }
+}
+
 /// Waits until everything in this node's journal is on disk.
 fn on_disk(services: &Services) -> Boxed<StepResult> {
     let written = super::held_parts::pending_write(services, ());
@@ -235,11 +251,19 @@ pub(super) fn finish_at(
 pub(in crate::cluster) async fn complete(node: &Node, decider: GroupId, number: u64, decision: &Decision) {
     let (Some(verdict), decider) = (decision.verdict, Place::Group(decider)) else { return };
     let others = decision.places.iter().filter(|place| **place != decider);
-    let calls: Vec<_> =
-        others.map(|place| finish_at(&node.cluster, Some(&node.services), *place, number, verdict)).collect();
+    let calls: Vec<_> = others
+        .map(|place| (*place, finish_at(&node.cluster, Some(&node.services), *place, number, verdict)))
+        .collect();
     let mut have_finished = true;
-    for call in calls {
-        have_finished &= call.await.is_ok();
+    for (place, call) in calls {
+        let has_finished = call.await.is_ok();
+        let mut unfinished = node.cluster.transactions.unfinished.lock();
+        if has_finished {
+            unfinished.remove(&(place, number));
+        } else if verdict == Verdict::Commit {
+            unfinished.insert((place, number));
+        }
+        have_finished &= has_finished;
     }
     if have_finished {
         drop(step::send(&node.cluster, decider, Step::Forget(number), &[]));

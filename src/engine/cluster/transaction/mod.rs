@@ -12,6 +12,7 @@
 //! - `held_parts`: the parts in this node's own queues; `group::leader::transactions` has those of a group
 //! - `follow_up`: completes the transactions that their coordinators have left unfinished
 
+use crate::model::Place;
 pub(super) mod branches;
 pub(super) mod coordinator;
 pub(super) mod follow_up;
@@ -38,6 +39,8 @@ pub(super) struct Transactions {
     open: Arc<Mutex<BTreeSet<u64>>>,
     /// The open branches that have accepted deliveries of other places. Rank: below a branch, above a peer.
     branches: Mutex<BTreeMap<u64, Transaction>>,
+    /// The commits that a place has not confirmed, although their clients may have been answered. Rank: leaf.
+    unfinished: Arc<Mutex<BTreeSet<(Place, u64)>>>,
     held: HeldParts,
 }
 
