@@ -196,6 +196,12 @@ pub trait CommandLog {
         true
     }
 
+    /// Whether another process may continue from this log without regarding the queue's messages as redelivered.
+    #[inline]
+    fn is_handed_over(&self) -> bool {
+        false
+    }
+
     /// Take a command. The command is borrowed, so a log must encode or copy it.
     fn record(&mut self, queue: QueueId, command: &Command<'_>) -> Apply;
 

@@ -106,6 +106,11 @@ impl CommandLog for Log {
     }
 
     #[inline]
+    fn is_handed_over(&self) -> bool {
+        matches!(self, Log::Journal(log) if log.open_entry.is_some())
+    }
+
+    #[inline]
     fn record(&mut self, queue: QueueId, command: &Command<'_>) -> Apply {
         if let Log::Journal(log) = self {
             if let Some(open_entry) = &log.open_entry {

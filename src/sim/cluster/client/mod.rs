@@ -264,7 +264,7 @@ impl Client {
         quorum::delivered(model, disks, id)?;
         holders::delivered(model, id, redelivered, (self.node, request))?;
         if redelivered && !context.plan.is_harsh() {
-            holders::flagged_without_failover(model, id, &context.witness.neighbours(queue))?;
+            holders::flagged_without_failover(model, id)?;
         }
         if !redelivered {
             visible::first_delivery(model, id, request)?;

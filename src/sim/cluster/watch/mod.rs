@@ -120,17 +120,6 @@ impl Witness {
         fails.then(|| if random.one_in(2) { Failure::Appended } else { Failure::Refused })
     }
 
-    /// The queues that have shared a group with this one, including itself.
-    pub fn neighbours(&self, queue: usize) -> Vec<usize> {
-        let groups = self.groups.lock();
-        groups
-            .values()
-            .filter(|group| group.queues.contains(&queue))
-            .flat_map(|group| &group.queues)
-            .copied()
-            .collect()
-    }
-
     pub fn check(&self, checked: Checked) {
         if let Err(violation) = checked {
             self.violation.lock().get_or_insert(violation);

@@ -3,7 +3,6 @@
 use super::entries::{Chain, Contents, Item};
 use super::{Failure, Loss, Witness};
 use crate::cluster::Bug;
-use crate::cluster::model::queue_named;
 use crate::oracle::cluster::{agreed, elected, placed, quorum};
 use crate::oracle::violated;
 use bytes::Bytes;
@@ -29,8 +28,6 @@ pub(crate) struct Group {
     votes: elected::Votes,
     logs: quorum::SyncedLogs,
     deleted: placed::DeletedQueues,
-    /// The queues of the model that were ever in the group.
-    pub queues: BTreeSet<usize>,
 }
 
 pub(crate) struct WatchedReplication {
@@ -122,8 +119,6 @@ impl Watch {
             match item.kind.as_str() {
                 "Create" => {
                     witness.check(self.with_group(|group| group.deleted.created(subject)));
-                    let queue = item.fields[1]["name"].as_str().and_then(queue_named);
-                    self.with_group(|group| group.queues.extend(queue));
                 }
                 "Detached" => {
                     let node = witness.log.lock().node_of(RunId(subject as u32));

@@ -29,14 +29,12 @@ pub(crate) fn delivered(model: &Model, id: CopyId, flagged: bool, (node, request
     demand("holders", is_free || was_lost, format_args!("{id:?} comes again without a reason: {copy:?}"))
 }
 
-/// A client gets a flagged message in a seed in which leaders change only by handovers. The `neighbours` are
-/// the queues of its group. A handover waits only briefly for their dead letters, and is a failover otherwise.
-pub(crate) fn flagged_without_failover(model: &Model, id: CopyId, neighbours: &[usize]) -> Checked {
-    let may_be_incomplete = neighbours.iter().any(|queue| model.queues[*queue].dead_letters_to.is_some());
+/// A client gets a flagged message in a seed in which leaders change only by handovers.
+pub(crate) fn flagged_without_failover(model: &Model, id: CopyId) -> Checked {
     let was_sent = model.copies.contains_key(&id) || model.may_be_abandoned(id);
     demand(
         "holders",
-        was_sent || may_be_incomplete || !model.queues[id.queue].replicated,
+        was_sent || !model.queues[id.queue].replicated,
         format_args!("{id:?} is flagged although it was never delivered"),
     )
 }

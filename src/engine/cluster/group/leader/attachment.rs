@@ -229,14 +229,14 @@ impl Attachment {
         }
     }
 
-    /// Ends the output for a handover. `complete` says that the leader has no unfinished work on messages.
-    pub(super) fn close(&mut self, complete: bool) {
+    /// Ends the output for a handover.
+    pub(super) fn close(&mut self) {
         let was_restored = matches!(std::mem::replace(&mut self.stage, Stage::Closed), Stage::Restored);
         // The next leader then does not need the claims of this source, which may be shutting down.
-        if complete && was_restored && self.serving.as_ref().is_some_and(|serving| !serving.has_guests()) {
+        if was_restored && self.serving.as_ref().is_some_and(|serving| !serving.has_guests()) {
             self.entry.add(&Item::Detached(self.source));
         }
-        self.hold(ToSource::Closed { complete: complete && was_restored }, Bytes::new());
+        self.hold(ToSource::Closed { complete: was_restored }, Bytes::new());
     }
 
     /// Requeues the source's deliveries. Its claims to them are void from here on.

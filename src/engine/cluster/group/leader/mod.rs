@@ -294,10 +294,9 @@ impl Leadership {
 
     fn continue_handover(&mut self, scope: Scope<'_>, applied: u64) {
         if let Phase::Pausing(successor, until) = self.phase {
-            // A rejected message that is not in its target yet becomes ready again, so it has to be flagged.
-            let is_complete = !self.queues.has_departures();
-            if is_complete || until <= scope.now {
-                self.attachments.values_mut().for_each(|it| it.close(is_complete));
+            // The next leader would deliver a rejected message again, even if its dead letter arrives meanwhile.
+            if !self.queues.has_departures() || until <= scope.now {
+                self.attachments.values_mut().for_each(Attachment::close);
                 self.phase = Phase::Closing(successor, self.entry.mark());
             }
         }
