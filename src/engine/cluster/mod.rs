@@ -55,7 +55,7 @@ use parking_lot::Mutex;
 use rpds::RedBlackTreeMapSync;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use transaction::Transactions;
@@ -103,6 +103,9 @@ pub(crate) struct Cluster {
     recovered: Mutex<Option<RecoveredQueues>>,
     /// No earlier process has recorded a queue with this id or a higher one.
     unrecorded_from: QueueId,
+    /// The highest id of a queue that was created here. Checkpoints save this instead of the next id, because a queue
+    /// whose declaration is not applied yet must not count as deleted after a crash.
+    last_recorded: AtomicU64,
     /// Whether the broker has its queues, and follows the map.
     following: AtomicBool,
     joined: watch::Sender<bool>,
@@ -205,6 +208,7 @@ impl Cluster {
             planning: Mutex::default(),
             addresses: Addresses::default(),
             unrecorded_from: recovered.unrecorded_from,
+            last_recorded: AtomicU64::new(recovered.unrecorded_from.0.saturating_sub(1)),
             recovered: Mutex::new(Some(recovered)),
             following: AtomicBool::new(false),
             joined: watch::Sender::new(false),

@@ -16,6 +16,7 @@ use fairlead_kernel::session::Outcome;
 use fairlead_kernel::topology::TopologyCommand;
 use fairlead_kernel::{QueueId, Time};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 impl RemoteQueues for Cluster {
     fn is_local(&self, queue: QueueId) -> bool {
@@ -38,6 +39,10 @@ impl RemoteQueues for Cluster {
 
     fn journal_is_complete(&self) -> bool {
         false
+    }
+
+    fn last_recorded_queue(&self) -> Option<QueueId> {
+        Some(QueueId(self.last_recorded.load(Ordering::Acquire)))
     }
 
     fn blocked(&self) -> Option<&'static str> {

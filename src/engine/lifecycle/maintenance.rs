@@ -90,7 +90,9 @@ impl LiveState for Running<'_> {
     }
 
     fn next_numbers(&self) -> (u64, u64) {
-        (self.0.queues().registry().next_id().0, self.0.queues().next_transaction())
+        let queues = self.0.queues();
+        let queue = queues.remote().last_recorded_queue().unwrap_or_else(|| queues.registry().next_id());
+        (queue.0, queues.next_transaction())
     }
 
     fn catalogue(&self) -> Vec<(Arc<str>, Vec<CatalogueItem>)> {

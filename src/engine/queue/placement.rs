@@ -51,6 +51,12 @@ pub(crate) trait RemoteQueues: Send + Sync {
         true
     }
 
+    /// The highest id of a queue that this node's journal has had. `None` on a single broker, which records a queue as
+    /// soon as it has given it an id.
+    fn last_recorded_queue(&self) -> Option<QueueId> {
+        None
+    }
+
     /// Why the state of other nodes blocks this node's publishers, if it does.
     fn blocked(&self) -> Option<&'static str> {
         None

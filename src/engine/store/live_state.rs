@@ -28,7 +28,7 @@ pub(crate) trait LiveState {
     /// Locks a queue to change it, and updates its statistics afterwards.
     fn step(&self, queue: &Self::Queue, now: Time, step: impl FnOnce(&mut Queue, &mut Log));
 
-    /// An unused queue id and an unused transaction number. All later ones are higher.
+    /// A queue id and a transaction number. The journal has recorded no higher ones.
     fn next_numbers(&self) -> (u64, u64);
 
     /// The durable objects of each virtual host, including every change that the journal already has.

@@ -19,6 +19,7 @@ use crate::topology::{TopologyPair, VirtualHost};
 use fairlead_kernel::QueueId;
 use fairlead_kernel::topology::{QueueRecord, Topology, TopologyCommand, TopologySnapshot};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The queue of that name, if the first topology has it and the second does not.
 fn only_in<'a>(first: &'a Topology, second: &Topology, name: &str) -> Option<&'a Arc<QueueRecord>> {
@@ -105,6 +106,7 @@ impl Cluster {
                     home,
                 ));
             } else if create || (outlives_restart(&settings) && id >= self.unrecorded_from) {
+                self.last_recorded.fetch_max(id.0, Ordering::AcqRel);
                 let cell = services.queues().create_cell(host, &after, &name, now);
                 if let Some(owner) = settings.exclusive {
                     match self.exclusive.lock().get_mut(&owner) {
