@@ -138,6 +138,8 @@ pub(crate) struct Copy {
     pub sequence: Option<Sequence>,
     pub seen_unflagged: bool,
     pub holder: Option<u64>,
+    /// The client that has settled it last.
+    pub settler: Option<u64>,
     /// The nodes of the clients that have received it.
     pub receivers: BTreeSet<usize>,
     /// The number of commits that accept it and were not refused.
@@ -163,6 +165,8 @@ pub(crate) struct Model {
     pub requests: u64,
     /// No fault is in force, and none will come.
     pub at_peace: bool,
+    /// The clients that have left.
+    pub gone_clients: BTreeSet<u64>,
     /// Node, loss, and the next message at that time.
     losses: Vec<(usize, Loss, u64)>,
 }
@@ -205,7 +209,7 @@ impl Model {
         let ends = |queue: &&mut Queue| match loss {
             Loss::Run | Loss::Process => queue.homes.contains(&node) && !queue.outlives_its_run(),
             Loss::Disk => queue.homes.contains(&node),
-            Loss::Link | Loss::Reads | Loss::Leader | Loss::Claims => false,
+            Loss::Link | Loss::Reads | Loss::Leader | Loss::Outage | Loss::Claims => false,
         };
         for queue in self.queues.iter_mut().filter(ends) {
             queue.existence = match queue.existence {
@@ -259,6 +263,7 @@ impl Model {
 
     /// Note that a client has gone at that time, while it was receiving from some queues.
     pub fn leave(&mut self, client: u64, in_use: impl Iterator<Item = usize>, time: u64) {
+        self.gone_clients.insert(client);
         in_use.for_each(|queue| self.queues[queue].abandoned_until = time + LEAVES_WITHIN);
         for queue in self.queues.iter_mut().filter(|queue| queue.owner == Some(client)) {
             queue.existence = Existence::Gone;

@@ -165,7 +165,7 @@ impl World {
     fn check_witness(&mut self) -> Checked {
         self.witness.violation.lock().take().map_or(Ok(()), Err)?;
         for (node, loss) in self.witness.losses.lock().drain(..) {
-            if self.plan.is_mild() && loss != Loss::Leader {
+            if self.plan.is_mild() && !matches!(loss, Loss::Leader | Loss::Outage) {
                 return Err(violated("service", format!("a short fault has cost node {node} a {loss:?}")));
             }
             self.model.lose(node, loss);

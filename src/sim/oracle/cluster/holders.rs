@@ -21,6 +21,8 @@ pub(crate) fn delivered(model: &Model, id: CopyId, flagged: bool, (node, request
             Loss::Claims => lost == node || copy.receivers.contains(&lost),
             // A rejected message that has not reached its dead-letter queue becomes ready again.
             Loss::Leader => copy.rejected && model.queues[id.queue].dead_letters_to.is_some(),
+            // A settlement that waits for a leader is given up with its session.
+            Loss::Outage => copy.settler.is_some_and(|client| model.gone_clients.contains(&client)),
             Loss::Link | Loss::Run | Loss::Process | Loss::Disk | Loss::Reads => false,
         })
     } else {
