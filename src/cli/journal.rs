@@ -6,7 +6,7 @@ use super::table;
 use super::{FindDataDir, USAGE};
 use clap::{Args, Subcommand};
 use fairlead_amqp_0_9_1::translate::HEAD_READER;
-use fairlead_engine::{Described, Describer, Detail, JOURNAL_FOLDER, missing};
+use fairlead_engine::{CLUSTER_FOLDER, Described, Describer, Detail, JOURNAL_FOLDER, missing};
 use fairlead_journal::{Error, Folder, Report, Stopped, Stored, StreamId};
 use fairlead_kernel::message::HeadReaders;
 use serde_json::{Value, json};
@@ -186,18 +186,48 @@ impl StoppedJournal {
             &self.stopped,
             HeadReaders { amqp_0_9_1: &HEAD_READER, amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER },
         ));
+        let (cluster_log, cluster_faults) = self.verify_cluster_log()?;
+        let is_sound = report.faults.is_empty() && cluster_faults.is_empty();
         if self.json {
-            writeln!(out, "{}", self.report_json(&report))?;
+            let mut value = self.report_json(&report);
+            let in_cluster_log = |fault| {
+                let mut fault = fault_json(fault);
+                fault["folder"] = json!(cluster_log);
+                fault
+            };
+            value["faults"] = report
+                .faults
+                .iter()
+                .map(fault_json)
+                .chain(cluster_faults.iter().map(in_cluster_log))
+                .collect();
+            writeln!(out, "{value}")?;
         } else {
             self.write_report(&report, out)?;
             for fault in &report.faults {
                 writeln!(out, "damaged: {}: {fault}", self.folder.display())?;
             }
-            if report.faults.is_empty() {
+            for fault in &cluster_faults {
+                writeln!(out, "damaged: {}: {fault}", cluster_log.display())?;
+            }
+            if is_sound {
                 writeln!(out, "no damage")?;
             }
         }
-        Ok(if report.faults.is_empty() { 0 } else { DAMAGED })
+        Ok(if is_sound { 0 } else { DAMAGED })
+    }
+
+    /// The directory of a node's Raft log, and the damage in it. A single broker has no such directory.
+    fn verify_cluster_log(&self) -> Result<(PathBuf, Vec<Error>), Failure> {
+        let folder = self.folder.with_file_name(CLUSTER_FOLDER);
+        if !folder.read_dir().is_ok_and(|mut files| files.next().is_some()) {
+            return Ok((folder, Vec::new()));
+        }
+        match Folder::new(&folder).and_then(|backend| Stopped::open(&backend)) {
+            Ok(stopped) => Ok((folder, stopped.verify().faults)),
+            Err(error) if is_damage(&error) => Ok((folder, vec![error])),
+            Err(source) => Err(Failure::Journal { folder, source }),
+        }
     }
 
     fn write_report(&self, report: &Report, out: &mut impl Write) -> io::Result<()> {

@@ -52,6 +52,6 @@ pub use session::Caller;
 pub use session::Connection;
 pub use session::Queries;
 pub use store::{
-    Described, Describer, Detail, Fatal, Interrupt, JOURNAL_FOLDER, Snapshot, SnapshotError, holds_data,
-    missing,
+    CLUSTER_FOLDER, Described, Describer, Detail, Fatal, Interrupt, JOURNAL_FOLDER, Snapshot, SnapshotError,
+    holds_data, missing,
 };

@@ -9,7 +9,7 @@ use std::path::Path;
 
 /// The folder in `data_dir` with the node's identity and the agreed log. It is made before the journal, so that a
 /// crash in between does not leave what looks like a single broker.
-pub const NAME: &str = "cluster";
+pub const NAME: &str = fairlead_engine::CLUSTER_FOLDER;
 
 /// Checks that the data folder is new, or of the right kind.
 ///

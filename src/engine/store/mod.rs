@@ -65,6 +65,8 @@ use waiting_for_disk::DurabilityWaits;
 
 /// The journal's folder inside the data folder.
 pub const JOURNAL_FOLDER: &str = "journal";
+/// The directory beside it in which a cluster node has its identity and its Raft log.
+pub const CLUSTER_FOLDER: &str = "cluster";
 
 /// The stream of the catalogue and of transactions' ends. A queue's stream has the queue's number.
 const CATALOGUE: StreamId = StreamId(0);
