@@ -111,6 +111,10 @@ impl Node {
         match (&mut self.value, over.value) {
             (_, Value::Null) => {}
             (Value::Map(entries), Value::Map(over_entries)) => {
+                // An error about the mapping as a whole belongs to the file that has filled it.
+                if entries.is_empty() {
+                    self.place = over.place;
+                }
                 for over_entry in over_entries {
                     match entries.iter_mut().find(|entry| entry.key == over_entry.key) {
                         Some(entry) => entry.node.overlay(over_entry.node),
