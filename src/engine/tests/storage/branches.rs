@@ -354,3 +354,20 @@ fn a_queue_with_a_part_of_a_prepared_branch_is_not_drained() {
     told(&mut opened, &mut client, "t", BranchStep::RollBack);
     assert_eq!(ask(&mut opened, &mut client, delete()), Reply::Removed { messages: 0 });
 }
+
+#[test]
+fn a_commit_that_a_crash_has_lost_flags_its_messages_when_it_is_repeated() {
+    let disk = Disk::new(23, 1 << 30);
+    let mut opened = open(&disk);
+    prepare(&mut opened);
+    let mut client = Client::new(&opened.broker);
+    client.tell(step("t", COMMIT));
+    assert!(!Client::new(&opened.broker).get("to").unwrap().redelivered);
+
+    let mut opened = open(&disk.crash(1));
+    let mut client = Client::new(&opened.broker);
+    assert_eq!(told(&mut opened, &mut client, "t", COMMIT), Standing::Sound);
+    client.publish(&[persistent("", "to", "new")]);
+    let flags: Vec<_> = (0..4).map(|_| client.get("to").unwrap().redelivered).collect();
+    assert_eq!(flags, [true, true, true, false]);
+}
