@@ -75,15 +75,18 @@ cluster:
   # The address for connections from other nodes. A non-loopback address requires cluster.secret_file or cluster.tls.
   listen: "127.0.0.1:5680"
   # A mapping from node name to HOST:PORT for all nodes, including this one; at most 64 nodes.
-  # For example: `{c1: "mq1:5680", c2: "mq2:5680"}`.
+  # For example: `{c1: "mq1:5680", c2: "mq2:5680"}`. [reload]
   peers: {}
   # Up to 4 addresses at which AMQP 0-10 clients can reach this node when they fail over. Each is tcp:HOST:PORT or
   # ssl:HOST:PORT, where HOST is a name or an IPv4 address. For example: `["tcp:mq1:5672", "ssl:mq1:5671"]`.
   # If empty, the node advertises its host in cluster.peers with the ports of listeners.amqp and tls.amqp.
   advertise: []
   # The path of a file with a secret of 16 to 4096 bytes that all nodes share. Peers without the secret cannot connect.
-  # The secret does not encrypt traffic.
+  # The secret does not encrypt traffic. The broker reloads the file when it changes.
   secret_file: ""
+  # The path of a file with a second secret that this node accepts, for the time of a rotation. The file may be missing
+  # or empty. The broker reloads it when it changes.
+  previous_secret_file: ""
   # Mutual TLS between nodes. The broker reloads the three files when they change.
   tls:
     # The path of a PEM file with this node's certificate. It must be valid for this node's host in cluster.peers, both
@@ -100,6 +103,13 @@ cluster:
   # exclusive), quorum (only quorum queues) or none. Existing queues keep their placement. For tests only, the value
   # shared also replicates transient queues that are not exclusive.
   replicate: durable
+  # The failure domain of this node, such as its availability zone: up to 63 letters, digits, '-', '_' and '.'. The
+  # replicas of a queue are placed in different zones where possible. If empty, the node shares a zone with no other.
+  zone: ""
+  # If false, this node stores replicas and votes, but leads replicated queues only while no other node can.
+  leads: true
+  # Whose connections, channels and consumers the HTTP API lists: node (those of this node) or all.
+  lists: node
   # For tests only: the node that owns or leads all shared queues declared through this node. If empty, this node does.
   place: ""
 

@@ -165,6 +165,7 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
             Unavailable::Majority | Unavailable::NotJoined | Unavailable::Leader | Unavailable::Requeued,
         ) => (Code::ResourceError, refusal.to_string()),
         Refusal::SeveralNodes => (Code::PreconditionFailed, refusal.to_string()),
+        Refusal::Unavailable(Unavailable::Drained) => (Code::ConnectionForced, forced_closure("drained")),
         Refusal::ShuttingDown => (Code::ConnectionForced, forced_closure("shutdown")),
     };
     Fault::new(code, text)

@@ -190,8 +190,8 @@ impl Api {
     pub fn post(&self, path: &str, body: &Value) -> Result<Value, CtlError> {
         let url = format!("{}{path}", self.base);
         let request = self.logged_in(self.agent.post(&url)).header("content-type", "application/json");
-        let sent = request.send(body.to_string());
-        read(&url, accepted(&url, sent)?)
+        let response = accepted(&url, request.send(body.to_string()))?;
+        if response.status() == StatusCode::NO_CONTENT { Ok(Value::Null) } else { read(&url, response) }
     }
 
     /// Creates or changes something. Returns whether it is new.

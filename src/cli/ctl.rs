@@ -52,7 +52,7 @@ enum Action {
     /// Export or import definitions in RabbitMQ's format
     #[command(subcommand)]
     Definitions(Definitions),
-    /// Show the nodes of a cluster, remove a node, or bootstrap without some peers
+    /// Show the cluster, drain or remove nodes, balance the leaders, or bootstrap without some peers
     #[command(subcommand)]
     Cluster(Cluster),
     /// Close a connection

@@ -4,6 +4,7 @@
 //! that peer proposes to admit the node. If no peer does, the node whose name sorts first bootstraps a
 //! cluster with all of them.
 
+use crate::problem::Problem;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,6 +53,8 @@ codec!(enum Identity { 0 => New { id }, 1 => Member { id, name, charter }, 2 => 
 
 #[derive(Default)]
 pub struct Founding {
+    /// The configuration on which the answers in `peers` are based.
+    configured: Arc<BTreeMap<String, String>>,
     /// The other configured nodes by name.
     pub peers: BTreeMap<String, Candidate>,
     /// Those that an operator has left out.
@@ -68,29 +71,49 @@ pub struct Candidate {
     agreed: Option<Duration>,
     /// Whether it had a cluster when it last answered.
     has_cluster: bool,
-    pub problem: Option<String>,
+    pub problem: Option<Problem>,
     pub redial: Arc<Notify>,
 }
 
-/// Found a cluster, or be admitted to one.
+/// Bootstraps a cluster, or is admitted to one.
 pub async fn find_cluster(shared: &Arc<Shared>) -> Charter {
-    let peers = shared.options.peers.clone().into_iter().filter(|(name, _)| *name != shared.options.name);
-    let tasks: Vec<_> = peers
-        .map(|(name, address)| {
-            let redial = Arc::clone(&shared.lock().founding.peers.entry(name.clone()).or_default().redial);
-            shared.scope.spawn(keep_asking(Arc::clone(shared), Contact { name, address }, redial))
-        })
-        .collect();
-    let charter = shared
-        .wait_for(|state| {
-            if state.founding.chosen.is_none() {
-                state.founding.chosen = found(shared, state);
+    loop {
+        if let Some(charter) = find_with_configured_peers(shared).await {
+            return charter;
+        }
+    }
+}
+
+/// Returns `None` if the configured peers change first.
+async fn find_with_configured_peers(shared: &Arc<Shared>) -> Option<Charter> {
+    let configured = shared.configured_peers();
+    let others = configured.iter().filter(|(name, _)| **name != shared.options.name);
+    let contacts: Vec<_> = shared.change(|state| {
+        let founding = &mut state.founding;
+        founding.configured = Arc::clone(&configured);
+        founding.without.retain(|name| configured.contains_key(name));
+        founding.peers.clear();
+        let contact = |(name, address): (&String, &String)| {
+            let redial = Arc::clone(&founding.peers.entry(name.clone()).or_default().redial);
+            (Contact { name: name.clone(), address: address.clone() }, redial)
+        };
+        others.map(contact).collect()
+    });
+    let ask = |(contact, redial)| keep_asking(shared, &configured, contact, redial);
+    let asking = async {
+        futures::future::join_all(contacts.into_iter().map(ask)).await;
+        std::future::pending::<()>().await;
+    };
+    let outcome = shared.wait_for(|state| {
+        if state.founding.chosen.is_none() {
+            if shared.configured_peers() != configured {
+                return Some(None);
             }
-            state.founding.chosen.clone()
-        })
-        .await;
-    tasks.iter().for_each(futures::future::AbortHandle::abort);
-    charter
+            state.founding.chosen = found(shared, state);
+        }
+        state.founding.chosen.clone().map(Some)
+    });
+    unless(outcome, asking).await.flatten()
 }
 
 fn found(shared: &Shared, state: &State) -> Option<Charter> {
@@ -107,35 +130,45 @@ fn found(shared: &Shared, state: &State) -> Option<Charter> {
     Some(Charter { cluster: shared.runtime.random(), founders })
 }
 
-async fn keep_asking(shared: Arc<Shared>, contact: Contact, redial: Arc<Notify>) {
+async fn keep_asking(
+    shared: &Arc<Shared>,
+    peers: &BTreeMap<String, String>,
+    contact: Contact,
+    redial: Arc<Notify>,
+) {
     let (mut wait, mut was_reached) = (MIN_PAUSE, false);
     loop {
-        let answer = ask(&shared, &contact).await;
+        let answer = ask(shared, peers, &contact).await;
         wait = if answer.is_ok() && !was_reached { MIN_PAUSE } else { (wait * 2).min(MAX_PAUSE) };
         was_reached = answer.is_ok();
         if let Err(Failure::Rejected(reason)) | Ok((_, Reply::Refused(reason))) = &answer {
             shared.warn(format!("cannot form a cluster with {contact}: {}", printable(reason)));
         }
-        shared.change(|state| note(&shared, state, &contact.name, answer));
-        pause(&shared, wait, &redial).await;
+        shared.change(|state| note(shared, state, &contact.name, answer));
+        pause(shared, wait, &redial).await;
     }
 }
 
-async fn ask(shared: &Arc<Shared>, contact: &Contact) -> Result<(Hello, Reply), Failure> {
+async fn ask(
+    shared: &Arc<Shared>,
+    peers: &BTreeMap<String, String>,
+    contact: &Contact,
+) -> Result<(Hello, Reply), Failure> {
     let (stream, hello) = handshake::dial(shared, contact, None, Purpose::Introduction).await?;
-    let request = Request::Introduce(shared.options.peers.keys().cloned().collect());
+    let request = Request::Introduce(peers.keys().cloned().collect());
     let call = conversation::call_once(shared, stream, &hello, request);
     let reply = unless(call, shared.runtime.sleep(ANSWER_WITHIN)).await.flatten().ok_or(Failure::Silent)?;
     Ok((hello, reply))
 }
 
 fn note(shared: &Shared, state: &mut State, name: &str, answer: Result<(Hello, Reply), Failure>) {
+    let problem = |failure| Some(Problem::new(&failure, &shared.options.name, name));
     let founding = &mut state.founding;
     let Some(peer) = founding.peers.get_mut(name) else { return };
     (peer.found, peer.agreed) = (None, None);
     let (hello, reply) = match answer {
         Ok(answer) => answer,
-        Err(failure) => return peer.problem = Some(failure.to_string()),
+        Err(failure) => return peer.problem = problem(failure),
     };
     peer.found = Some((hello.id, hello.contact));
     peer.has_cluster = hello.cluster.is_some();
@@ -147,18 +180,19 @@ fn note(shared: &Shared, state: &mut State, name: &str, answer: Result<(Hello, R
         Reply::NoCluster { without } => {
             founding
                 .without
-                .extend(without.into_iter().filter(|name| shared.options.peers.contains_key(name)));
+                .extend(without.into_iter().filter(|name| founding.configured.contains_key(name)));
             peer.agreed = Some(state.now);
             None
         }
-        Reply::Refused(reason) | Reply::NotYet(reason) => Some(printable(&reason)),
+        Reply::Refused(reason) => problem(Failure::Rejected(printable(&reason))),
+        Reply::NotYet(reason) => problem(Failure::NotYet(printable(&reason))),
         Reply::Failed | Reply::Done | Reply::Raft(_) | Reply::Applied(_) => {
-            Some("it sent an unexpected response".into())
+            problem(Failure::Rejected("it sent an unexpected response".into()))
         }
     };
 }
 
-/// Answer a node that has no cluster.
+/// Answers a node that has no cluster.
 pub fn answer(shared: &Shared, state: &mut State, from: &Hello, names: &BTreeSet<String>) -> Reply {
     let (own, name) = (&shared.options.name, &from.contact.name);
     if let Some(charter) = &state.charter {
@@ -177,8 +211,11 @@ pub fn answer(shared: &Shared, state: &mut State, from: &Hello, names: &BTreeSet
             }
         };
     }
-    if !names.iter().eq(shared.options.peers.keys()) {
-        let ours: BTreeSet<_> = shared.options.peers.keys().collect();
+    if state.founding.configured.is_empty() {
+        return Reply::NotYet("it is starting".into());
+    }
+    if !names.iter().eq(state.founding.configured.keys()) {
+        let ours: BTreeSet<_> = state.founding.configured.keys().collect();
         return Reply::Refused(format!(
             "{name} has the peers {names:?} and {own} has {ours:?}; expected the same peers on both"
         ));
@@ -204,7 +241,7 @@ pub fn leave_out(shared: &Shared, state: &mut State, names: &[String]) -> Result
         return Err(Error::Refused(format!("{name} already belongs to a cluster")));
     }
     for name in names {
-        if !shared.options.peers.contains_key(name) {
+        if !founding.configured.contains_key(name) {
             return Err(Error::UnknownNode(name.clone()));
         }
         if *name == shared.options.name || founding.peers.get(name).is_some_and(|peer| peer.found.is_some()) {

@@ -24,6 +24,7 @@ mod log;
 mod net;
 mod node;
 mod options;
+mod problem;
 mod rollback;
 mod state;
 mod status;
@@ -34,7 +35,8 @@ mod transport;
 pub use fairlead_cluster_api::*;
 pub use fairlead_consensus::{Boxed, Fatal, Runtime, TokioRuntime};
 pub use node::{Node, Started, start};
-pub use options::{FORMAT, MAX_NAME, MAX_NODES, Options, Parts};
+pub use options::{FORMAT, MAX_NAME, MAX_NODES, Options, Parts, Secrets};
+pub use problem::ProblemCode;
 pub use status::{CommitTimes, NodeState, NodeStatus, Phase, Status};
 pub use transport::{DialError, Incoming, Stream, Transport};
 

@@ -1,5 +1,7 @@
 //! The public interface of a node: startup, status, operator commands and shutdown.
 
+use crate::options::check_peers;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,7 +17,9 @@ use crate::log::host::LogHost;
 use crate::log::{forget, leader, proposer};
 use crate::net::messages::Request;
 use crate::state::{Shared, State, Stopping};
-use crate::{Error, LinkEnd, NodeId, Options, Parts, RunId, Status, driver, link, net, rollback, status};
+use crate::{
+    Error, LinkEnd, NodeId, Options, Parts, RunId, Secrets, Status, driver, link, net, rollback, status,
+};
 
 const FLUSH_WITHIN: Duration = Duration::from_millis(1500);
 const END_RUN_WITHIN: Duration = Duration::from_secs(1);
@@ -40,7 +44,7 @@ pub struct Started {
 /// # Errors
 /// The options are wrong, or the folder cannot be used.
 pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
-    options.check()?;
+    check_peers(&options.name, &options.peers)?;
     let storage = |error: fairlead_consensus::Error| Error::Storage(error.to_string());
     let Parts { runtime, transport, backend, application, fatal } = parts;
     let scope = Scope::new(Arc::clone(&runtime), fatal);
@@ -66,6 +70,8 @@ pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
         adopt(&mut state, charter);
     }
     let shared = Arc::new_cyclic(|shared| Shared {
+        peers: Mutex::new(Arc::new(options.peers.clone())),
+        secrets: Mutex::new(options.secrets.clone()),
         options,
         id,
         process: u64::from(opened.epoch) << 32 | runtime.random() >> 32,
@@ -139,6 +145,21 @@ impl Node {
     #[must_use]
     pub fn status(&self) -> Status {
         status::of(&self.0)
+    }
+
+    /// Replaces the configured addresses. Open connections stay. A bootstrap that is in progress starts again.
+    ///
+    /// # Errors
+    /// The list lacks this node, or is invalid.
+    pub fn set_peers(&self, peers: BTreeMap<String, String>) -> Result<(), Error> {
+        check_peers(&self.0.options.name, &peers)?;
+        self.0.change(|_| *self.0.peers.lock() = Arc::new(peers));
+        Ok(())
+    }
+
+    /// Replaces the secrets for new connections. Returns whether they have changed.
+    pub fn set_secrets(&self, secrets: &Secrets) -> bool {
+        std::mem::replace(&mut *self.0.secrets.lock(), secrets.clone()) != *secrets
     }
 
     /// Found the cluster without these silent nodes. The other waiting nodes follow.

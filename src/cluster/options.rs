@@ -11,21 +11,30 @@ use fairlead_journal::Backend;
 use crate::{Application, Error, Transport};
 
 /// The newest cluster format that this version understands.
-pub const FORMAT: u32 = 3;
+pub const FORMAT: u32 = 4;
 /// The most nodes in a cluster.
 pub const MAX_NODES: usize = 64;
 /// The most bytes in a name or an address.
 pub const MAX_NAME: usize = 300;
+
+/// The shared secrets. Two nodes can connect if they have one in common.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Secrets {
+    /// The secret that this node tries first. It may be empty if the transport authenticates peers.
+    pub current: Vec<u8>,
+    /// The secret that other nodes may still have during a rotation.
+    pub previous: Option<Vec<u8>>,
+}
 
 /// The settings of a node.
 #[derive(Clone)]
 pub struct Options {
     /// The name of this node.
     pub name: String,
-    /// Addresses by name, this node's included. Founders need the same names. A node that joins needs one member.
+    /// The addresses at startup by name, this node's included. Founders need the same names. A node that joins needs one member.
     pub peers: BTreeMap<String, String>,
-    /// The shared secret. It may be empty if the transport keeps strangers out.
-    pub secret: Vec<u8>,
+    /// The secrets that this node accepts.
+    pub secrets: Secrets,
     /// A run ends, and a link is lost, after so long a silence.
     pub node_timeout: Duration,
     /// A peer whose wall clock differs by more is refused.
@@ -49,7 +58,7 @@ impl Options {
         Self {
             name,
             peers,
-            secret: Vec::new(),
+            secrets: Secrets::default(),
             node_timeout: Duration::from_secs(15),
             max_clock_difference: Duration::from_secs(300),
             formats: 1..=FORMAT,
@@ -59,20 +68,20 @@ impl Options {
             journal: fairlead_consensus::journal_options(),
         }
     }
+}
 
-    pub(crate) fn check(&self) -> Result<(), Error> {
-        let mut texts = self.peers.keys().chain(self.peers.values());
-        let fault = if !self.peers.contains_key(&self.name) {
-            format!("the peers do not include this node, {:?}", self.name)
-        } else if self.peers.len() > MAX_NODES {
-            format!("there are {} peers; expected at most {MAX_NODES}", self.peers.len())
-        } else if let Some(text) = texts.find(|text| !is_name(text)) {
-            format!("{text:?} is not a valid name or address; expected 1 to {MAX_NAME} printable bytes")
-        } else {
-            return Ok(());
-        };
-        Err(Error::Options(fault))
-    }
+pub(crate) fn check_peers(name: &str, peers: &BTreeMap<String, String>) -> Result<(), Error> {
+    let mut texts = peers.keys().chain(peers.values());
+    let fault = if !peers.contains_key(name) {
+        format!("the peers do not include this node, {name:?}")
+    } else if peers.len() > MAX_NODES {
+        format!("there are {} peers; expected at most {MAX_NODES}", peers.len())
+    } else if let Some(text) = texts.find(|text| !is_name(text)) {
+        format!("{text:?} is not a valid name or address; expected 1 to {MAX_NAME} printable bytes")
+    } else {
+        return Ok(());
+    };
+    Err(Error::Options(fault))
 }
 
 /// Whether a text can be the name or the address of a node.

@@ -4,6 +4,7 @@
 //! calls into the application, and nothing that the application calls takes them. The state is never locked
 //! during such a call.
 
+use crate::problem::Problem;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock};
@@ -22,13 +23,18 @@ use crate::net::conversation::Outgoing;
 use crate::net::lanes::Caller;
 use crate::net::messages::{Heartbeat, Report};
 use crate::rollback::OwnLog;
-use crate::{Application, CommitTimes, NodeId, Options, RunId, Transport};
+use crate::{Application, CommitTimes, NodeId, Options, RunId, Secrets, Transport};
 
 /// The most warnings in one period of reports.
 const MAX_WARNINGS: usize = 20;
 
 pub struct Shared {
+    /// The options at startup. `peers` and `secrets` have the values that are in effect.
     pub options: Options,
+    /// Rank: leaf.
+    pub peers: Mutex<Arc<BTreeMap<String, String>>>,
+    /// Rank: leaf.
+    pub secrets: Mutex<Secrets>,
     pub id: NodeId,
     /// The epoch of the journal above 32 random bits: a later process of a node has a higher number.
     pub process: u64,
@@ -126,7 +132,7 @@ pub struct Peer {
     pub last_sign: Duration,
     /// An operator has said that it never comes back.
     pub lost: bool,
-    pub problem: Option<String>,
+    pub problem: Option<Problem>,
     pub traffic: Arc<Traffic>,
     pub process: Process,
 }
@@ -200,14 +206,19 @@ impl Shared {
         self.application.durable_position()
     }
 
+    /// The configured addresses by name.
+    pub fn configured_peers(&self) -> Arc<BTreeMap<String, String>> {
+        Arc::clone(&self.peers.lock())
+    }
+
     pub fn contact(&self) -> Contact {
         let name = self.options.name.clone();
-        Contact { address: self.options.peers.get(&name).cloned().unwrap_or_default(), name }
+        Contact { address: self.peers.lock().get(&name).cloned().unwrap_or_default(), name }
     }
 
     /// Where to dial a node. This node's configuration goes before what the other says of itself.
     pub fn route(&self, contact: &Contact) -> Contact {
-        let address = self.options.peers.get(&contact.name).unwrap_or(&contact.address).clone();
+        let address = self.peers.lock().get(&contact.name).unwrap_or(&contact.address).clone();
         Contact { name: contact.name.clone(), address }
     }
 }

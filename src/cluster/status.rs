@@ -1,5 +1,6 @@
 //! The cluster as one node sees it, for operators and metrics.
 
+use crate::problem::{Problem, ProblemCode};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
@@ -105,6 +106,8 @@ pub struct NodeStatus {
     pub received_bytes: u64,
     /// Why it was last refused or not reached.
     pub problem: Option<String>,
+    /// The kind of that problem.
+    pub problem_code: Option<ProblemCode>,
 }
 
 /// Whether a node is there.
@@ -190,14 +193,17 @@ fn nodes(shared: &Shared, state: &State) -> Vec<NodeStatus> {
     let mut nodes = BTreeMap::new();
     // Once there is a cluster, only its members count: a forgotten node may stay in the configuration.
     let is_member = state.roster.members.contains_key(&state.id);
-    for (name, address) in shared.options.peers.iter().filter(|_| !is_member) {
+    let configured = shared.configured_peers();
+    for (name, address) in configured.iter().filter(|_| !is_member) {
         let candidate = state.founding.peers.get(name);
         let answers = *name == shared.options.name || candidate.is_some_and(|peer| peer.found.is_some());
+        let problem = candidate.and_then(|peer| peer.problem.clone());
         let status = NodeStatus {
             name: name.clone(),
             address: address.clone(),
             state: if answers { NodeState::Joining } else { NodeState::Down },
-            problem: candidate.and_then(|peer| peer.problem.clone()),
+            problem_code: problem.as_ref().map(|problem| problem.code),
+            problem: problem.map(|problem| problem.text),
             ..NodeStatus::default()
         };
         nodes.insert(name, status);
@@ -212,6 +218,10 @@ fn of_member(shared: &Shared, state: &State, node: NodeId, member: &Member) -> N
     let peer = state.peers.get(&node);
     let running =
         if node == state.id { state.run.is_some() } else { member.running && !state.is_gone(node, member) };
+    // A node sends its heartbeats only on the connection that it has dialled.
+    let is_one_way = state.connection(node).is_some() && peer.is_some_and(|peer| peer.process.calls == 0);
+    let one_way = || (is_one_way && !state.sees(node)).then(|| Problem::one_way(&shared.contact().address));
+    let problem = peer.and_then(|peer| peer.problem.clone()).or_else(one_way);
     NodeStatus {
         name: member.contact.name.clone(),
         id: Some(hex(node.0)),
@@ -229,7 +239,8 @@ fn of_member(shared: &Shared, state: &State, node: NodeId, member: &Member) -> N
         linked: state.links.get(&member.run).is_some_and(|link| link.connected.load(Ordering::Acquire)),
         sent_bytes: peer.map_or(0, |peer| peer.traffic.sent.load(Ordering::Relaxed)),
         received_bytes: peer.map_or(0, |peer| peer.traffic.received.load(Ordering::Relaxed)),
-        problem: peer.and_then(|peer| peer.problem.clone()),
+        problem_code: problem.as_ref().map(|problem| problem.code),
+        problem: problem.map(|problem| problem.text),
     }
 }
 

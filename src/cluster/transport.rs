@@ -34,4 +34,7 @@ pub trait Transport: Send + Sync {
     fn dial(&self, address: &str) -> Boxed<Result<Box<dyn Stream>, DialError>>;
     /// Wait for the next connection.
     fn accept(&self) -> Boxed<Incoming>;
+    /// Notes that the node that is dialled at `address` has proved its identity on a connection from `origin`, which is
+    /// an [`Incoming::from`]. This must not block.
+    fn note_origin(&self, _address: &str, _origin: &str) {}
 }

@@ -102,7 +102,7 @@ pub struct SessionDescription {
 }
 
 /// Transactions that a session has ended. Distributed ones are not counted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Transactions {
     /// Committed transactions.
     pub committed: u64,

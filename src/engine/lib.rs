@@ -37,7 +37,7 @@ pub use broker::{OpenError, Opened, Storage};
 pub use connections::{ConsumerDescription, Description, Endpoints, Entry, SessionDescription, Transactions};
 pub use fairlead_auth as auth;
 pub use management::Scan;
-pub use management::{details, operations, report, samples};
+pub use management::{clients, details, operations, report, samples};
 pub use model::explain;
 pub use model::{DeclaredHost, Settings};
 pub use queue::Addressed;

@@ -206,6 +206,9 @@ pub enum Unavailable {
     /// A transaction accepts a delivery that its queue has taken back.
     #[error("the transaction acknowledges a message that was requeued during a failover")]
     Requeued,
+    /// An operator has taken this node out of service.
+    #[error("this node is drained; connect to another node")]
+    Drained,
 }
 
 /// The name of an exchange's kind or of a flag. The alias keeps serde from borrowing it.

@@ -8,6 +8,7 @@ use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use fairlead_engine::administration;
 use fairlead_engine::auth::LoginFault;
+use fairlead_engine::cluster::DutyError;
 use fairlead_engine::report::NotOnDisk;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::branch::Xid;
@@ -33,6 +34,12 @@ pub(crate) enum Fault {
     /// The cluster did not do what it was asked.
     #[error(transparent)]
     Cluster(#[from] fairlead_cluster::Error),
+    /// A node cannot be drained, resumed or removed.
+    #[error(transparent)]
+    Duty(#[from] DutyError),
+    /// Removing a node would delete queues or messages without consent.
+    #[error("{0}")]
+    WouldLoseQueues(String),
     /// No such node.
     #[error("no node '{0}'")]
     NoNode(String),
@@ -196,6 +203,7 @@ impl Fault {
         match self {
             Fault::NoAddress(_)
             | Fault::NoCluster
+            | Fault::Duty(DutyError::UnknownNode(..))
             | Fault::NoNode(_)
             | Fault::NoVirtualHost(_)
             | Fault::NoQueue { .. }
@@ -220,6 +228,7 @@ impl Fault {
                 (StatusCode::FORBIDDEN, "not_authorised")
             }
             Fault::Refused(Refusal::Unavailable(_))
+            | Fault::Duty(DutyError::Unavailable(_))
             | Fault::Command(administration::Fault::Unavailable(_)) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "unavailable")
             }
@@ -234,7 +243,10 @@ impl Fault {
             Fault::NoMethod(_) => (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed"),
             Fault::NoPage { .. } => (StatusCode::BAD_REQUEST, "page_out_of_range"),
             Fault::Paging(_) => (StatusCode::BAD_REQUEST, "invalid_pagination_parameters"),
-            Fault::SnapshotRunning(_) | Fault::StaleCursor => (StatusCode::CONFLICT, "conflict"),
+            Fault::WouldLoseQueues(_) => (StatusCode::CONFLICT, "would_lose_queues"),
+            Fault::SnapshotRunning(_) | Fault::StaleCursor | Fault::Duty(_) => {
+                (StatusCode::CONFLICT, "conflict")
+            }
             Fault::NotOnDisk(_) | Fault::Ending => (StatusCode::SERVICE_UNAVAILABLE, "not_on_disk"),
             Fault::Serialise(_) => (StatusCode::INTERNAL_SERVER_ERROR, "internal_error"),
             Fault::TooMuchUnread => (StatusCode::SERVICE_UNAVAILABLE, "too_much_unread"),

@@ -4,6 +4,7 @@ use crate::api::{
     self, bindings, branches, connections, exchanges, nodes, owners, policies, queues, restrictions, users,
     vhosts,
 };
+use crate::cluster::duties;
 use crate::health::{self, checks};
 use crate::messages::{publish, read, transfer};
 use crate::model::access::limit_names;
@@ -91,6 +92,19 @@ fn broker_routes(routes: &mut Routes) {
             cluster::forget_and_redeclare,
             "Permanently remove a stopped node, and declare its durable queues again",
         )
+        .may_fail_with(StatusCode::CONFLICT);
+    routes
+        .post(
+            &["/api/cluster/drain"],
+            duties::drain,
+            "Close a node's connections and move its leaderships away",
+        )
+        .may_fail_with(StatusCode::CONFLICT);
+    routes
+        .post(&["/api/cluster/remove"], duties::remove, "Drain a node and move its replicas away")
+        .may_fail_with(StatusCode::CONFLICT);
+    routes
+        .post(&["/api/cluster/resume"], duties::resume, "End the drain or the removal of a node")
         .may_fail_with(StatusCode::CONFLICT);
     routes
         .post(&["/api/cluster/found"], cluster::found, "Bootstrap the cluster without unstarted peers")
@@ -329,5 +343,9 @@ fn health_check_routes(routes: &mut Routes) {
     let paths =
         &["/api/health/checks/node-is-mirror-sync-critical", "/api/health/checks/node-is-quorum-critical"];
     routes.get(paths, checks::not_critical, "Fail if the cluster needs this node for its majority");
-    routes.post(&["/api/rebalance/queues"], checks::rebalance, "Do nothing: queues stay on their nodes");
+    routes.post(
+        &["/api/rebalance/queues"],
+        duties::rebalance,
+        "Return leadership to the preferred nodes now",
+    );
 }

@@ -5,12 +5,13 @@ use crate::{Acceptor, ClientSettings, Connector, Identity, Settings, Stream, Tls
 use parking_lot::Mutex;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use tokio::net::TcpStream;
 
 /// Makes handshakes in both directions, with the last files that could be used.
 #[derive(Debug)]
 pub struct Mutual {
-    acceptor: Acceptor,
+    acceptor: Arc<Acceptor>,
     client: ClientSettings,
     connector: Mutex<Connector>,
 }
@@ -29,7 +30,13 @@ impl Mutual {
             user_from: UserFrom::CommonName,
         })?;
         let client = ClientSettings { authorities: Some(authorities), identity: Some(identity) };
-        Ok(Mutual { acceptor, connector: Mutex::new(Connector::new(&client)?), client })
+        Ok(Mutual { acceptor: Arc::new(acceptor), connector: Mutex::new(Connector::new(&client)?), client })
+    }
+
+    /// The accepting side, which knows when the certificate expires.
+    #[must_use]
+    pub fn acceptor(&self) -> &Arc<Acceptor> {
+        &self.acceptor
     }
 
     /// As [`Acceptor::reload_if_changed`], for both directions.

@@ -62,3 +62,12 @@ def test_a_wrong_certificate_is_refused_until_its_files_are_replaced(nodes, auth
     for key, path in issue(authority).items():
         shutil.copy(path, wrong[key])
     check_flow(*together(c1, c2))
+
+
+def test_the_expiry_of_a_nodes_certificate_is_in_the_health_check_and_the_metrics(nodes):
+    c1, _ = together(*start(*nodes))
+    with open(c1.section["tls"]["certificate"], "rb") as file:
+        expiry = x509.load_pem_x509_certificate(file.read()).not_valid_after_utc.timestamp()
+    assert 0 < c1.metrics()['fairlead_certificate_expiry_timestamp_seconds{protocol="clustering"}'] <= expiry
+    status, answer = c1.api.request("GET", "health/checks/certificate-expiration/100/years")
+    assert (status, [it["protocol"] for it in answer["expired"]]) == (503, ["clustering"])

@@ -2,6 +2,7 @@
 
 use super::SetupError;
 use crate::config::Cluster;
+use fairlead_cluster::Secrets;
 use fairlead_tls::{Identity, Mutual};
 use std::fs;
 use std::ops::RangeInclusive;
@@ -13,8 +14,8 @@ const SECRET_BYTES: RangeInclusive<u64> = 16..=4096;
 
 /// The contents of the files that the section `cluster` names.
 pub struct Credentials {
-    /// Empty if there is none.
-    pub secret: Vec<u8>,
+    /// The current secret is empty if there is none.
+    pub secrets: Secrets,
     /// `None` if TLS is off.
     pub tls: Option<Arc<Mutual>>,
 }
@@ -25,17 +26,34 @@ impl Credentials {
     /// # Errors
     /// One of them cannot be used.
     pub fn read(cluster: &Cluster) -> Result<Credentials, SetupError> {
-        let secret = cluster.secret_file.as_deref().map(read_secret).transpose()?.unwrap_or_default();
+        let secrets = read_secrets(cluster)?;
         let tls = cluster
             .tls
             .clone()
             .map(|tls| Mutual::new(Identity { certificate: tls.certificate, key: tls.key }, tls.authorities));
-        Ok(Credentials { secret, tls: tls.transpose()?.map(Arc::new) })
+        Ok(Credentials { secrets, tls: tls.transpose()?.map(Arc::new) })
     }
 }
 
-fn read_secret(path: &Path) -> Result<Vec<u8>, SetupError> {
-    let refused = |fault| SetupError::Secret { path: path.to_owned(), fault };
+/// Reads the shared secrets. The file of the previous secret may be missing or empty between rotations.
+///
+/// # Errors
+/// A file cannot be used.
+pub fn read_secrets(cluster: &Cluster) -> Result<Secrets, SetupError> {
+    let is_unused = |path: &Path| match fs::metadata(path) {
+        Ok(metadata) => metadata.len() == 0,
+        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
+    };
+    let current = cluster.secret_file.as_deref().map(|path| read_secret("secret_file", path));
+    let previous = cluster.previous_secret_file.as_deref().filter(|path| !is_unused(path));
+    Ok(Secrets {
+        current: current.transpose()?.unwrap_or_default(),
+        previous: previous.map(|path| read_secret("previous_secret_file", path)).transpose()?,
+    })
+}
+
+fn read_secret(key: &'static str, path: &Path) -> Result<Vec<u8>, SetupError> {
+    let refused = |fault| SetupError::Secret { key, path: path.to_owned(), fault };
     let unreadable = |error| refused(format!("cannot be read ({error})"));
     let check = |bytes| {
         if SECRET_BYTES.contains(&bytes) { Ok(()) } else { Err(refused(format!("has {bytes} bytes"))) }

@@ -2,13 +2,15 @@
 //!
 //! - `credentials`: the shared secret and the certificates.
 //! - `folder`: keeps the data of nodes and of single brokers apart.
+//! - `origins`: the addresses that other nodes have connected from.
 //! - `transport`: connections to other nodes, by TCP or mutual TLS.
 
 mod credentials;
 pub mod folder;
+mod origins;
 mod transport;
 
-pub use credentials::Credentials;
+pub use credentials::{Credentials, read_secrets};
 pub use transport::Tcp;
 
 use std::path::PathBuf;
@@ -17,9 +19,11 @@ use std::path::PathBuf;
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     /// The secret cannot be used.
-    #[error("cluster.secret_file: `{}` {fault}: expected a file with 16 to 4096 bytes, such as the output \
+    #[error("cluster.{key}: `{}` {fault}: expected a file with 16 to 4096 bytes, such as the output \
          of `openssl rand -hex 32`", path.display())]
     Secret {
+        /// The key in the section `cluster` that names the file.
+        key: &'static str,
         /// The file.
         path: PathBuf,
         /// What is wrong with it.

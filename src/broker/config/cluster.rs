@@ -2,7 +2,7 @@
 
 use crate::config::yaml::node::Value;
 use crate::config::yaml::section::Section;
-use crate::config::yaml::values::{Parsed, address, choice, duration, text, unexpected};
+use crate::config::yaml::values::{Parsed, address, boolean, choice, duration, text, unexpected};
 use fairlead_cluster::MAX_NODES;
 use fairlead_engine::cluster::Replicate;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +29,8 @@ pub struct Cluster {
     pub advertise: Vec<String>,
     /// The file with the shared secret.
     pub secret_file: Option<PathBuf>,
+    /// The file with the secret that other nodes may still have during a rotation.
+    pub previous_secret_file: Option<PathBuf>,
     /// Mutual TLS, if it is on.
     pub tls: Option<ClusterTls>,
     /// A node is given up after so long a silence.
@@ -37,6 +39,12 @@ pub struct Cluster {
     pub place: Option<String>,
     /// Which new queues are replicated.
     pub replicate: Replicate,
+    /// The failure domain of this node.
+    pub zone: Option<String>,
+    /// Whether this node leads groups while other nodes could.
+    pub leads: bool,
+    /// Whether the lists of connections, channels and consumers include those of the other nodes.
+    pub lists_all_nodes: bool,
 }
 
 /// The files for TLS between nodes, in PEM.
@@ -76,6 +84,17 @@ impl Cluster {
             section.fault("advertise", format!("{count} addresses, expected at most {ADVERTISED_MAX}"));
         }
         let secret_file = file(section, "secret_file");
+        let previous_secret_file = file(section, "previous_secret_file");
+        if previous_secret_file.is_some() && secret_file.is_none() {
+            section.fault(
+                "previous_secret_file",
+                "set without cluster.secret_file, expected the current secret too",
+            );
+        }
+        let zone = section.optional("zone", node_name).filter(|zone| !zone.is_empty());
+        let leads = section.optional("leads", boolean).unwrap_or(true);
+        let lists_all_nodes =
+            section.optional("lists", choice(&[("node", false), ("all", true)])).unwrap_or_default();
         let tls = section.section("tls", ClusterTls::read);
         let node_timeout =
             section.required("node_timeout", duration(Duration::from_secs(3)..=Duration::from_secs(3600)));
@@ -95,10 +114,14 @@ impl Cluster {
                 peers,
                 advertise,
                 secret_file,
+                previous_secret_file,
                 tls,
                 node_timeout,
                 place,
                 replicate,
+                zone,
+                leads,
+                lists_all_nodes,
             });
         }
         let given = [
@@ -109,7 +132,10 @@ impl Cluster {
             ("place", place.is_some()),
         ];
         if let Some((key, _)) = given.into_iter().find(|(_, is_given)| *is_given) {
-            section.fault(key, "set without cluster.name, expected the name of this node too");
+            section.fault(
+                key,
+                "set without cluster.name, expected the name of this node too, here or in --node-name",
+            );
         }
         None
     }
@@ -142,11 +168,10 @@ impl Cluster {
         if self.is_protected() {
             return;
         }
-        let is_loopback =
-            |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+
         if !self.listen.ip().is_loopback() {
             section.fault("listen", format!("{} {EXPECTED}", self.listen));
-        } else if let Some(address) = self.peers.values().find(|address| !is_loopback(host_of(address))) {
+        } else if let Some(address) = remote_address(&self.peers) {
             section.fault("peers", format!("{address} {EXPECTED}"));
         }
     }
@@ -166,6 +191,22 @@ impl Cluster {
                 "name",
                 format!("limits.message_size is {size} bytes, expected at most 3 GiB in a cluster"),
             );
+        }
+    }
+
+    /// Checks a new list of peers against the keys that the running node keeps until it restarts.
+    ///
+    /// # Errors
+    /// The list lacks this node, or needs a protection that the node has not started with.
+    pub fn check_reloaded_peers(&self, peers: &BTreeMap<String, String>) -> Result<(), String> {
+        match remote_address(peers).filter(|_| !self.is_protected()) {
+            _ if !peers.contains_key(&self.name) => {
+                Err(format!("expected an entry for the running node, {:?}", self.name))
+            }
+            Some(address) => Err(format!(
+                "{address} is not a loopback address, expected a restart with cluster.secret_file or cluster.tls"
+            )),
+            None => Ok(()),
         }
     }
 
@@ -190,6 +231,13 @@ impl ClusterTls {
         let [certificate, key, authorities] = files.map(Option::unwrap_or_default);
         Some(ClusterTls { certificate, key, authorities })
     }
+}
+
+/// The first address that is not a loopback address.
+fn remote_address(peers: &BTreeMap<String, String>) -> Option<&String> {
+    let is_loopback =
+        |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    peers.values().find(|address| !is_loopback(host_of(address)))
 }
 
 /// The host of `HOST:PORT`, without the brackets of IPv6.

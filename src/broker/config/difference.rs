@@ -5,8 +5,9 @@ use crate::config::yaml::section::Shown;
 use std::collections::BTreeSet;
 
 /// Keys and sections that a running broker accepts. All others wait for the next start.
-const RELOADED: [&str; 28] = [
+const RELOADED: [&str; 29] = [
     "authentication",
+    "cluster.peers",
     "journal.pending",
     "limits.channels_per_connection",
     "limits.connections",

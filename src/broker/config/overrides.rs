@@ -21,6 +21,12 @@ pub struct Overrides {
     /// Listen for HTTP (metrics, health, management) on this address; port 0 selects a free port
     #[arg(long, value_name = "ADDR:PORT", env = "FAIRLEAD_HTTP")]
     pub http: Option<String>,
+    /// The name of this node in its cluster
+    #[arg(long, value_name = "NAME", env = "FAIRLEAD_NODE_NAME")]
+    pub node_name: Option<String>,
+    /// The failure domain of this node, such as its availability zone
+    #[arg(long, value_name = "ZONE", env = "FAIRLEAD_ZONE")]
+    pub zone: Option<String>,
     /// Minimum log level: error, warn, info, debug, trace, or levels by module
     #[arg(long, value_name = "LEVEL", env = "FAIRLEAD_LOG")]
     pub log: Option<String>,
@@ -46,6 +52,8 @@ impl Overrides {
             (&self.data_dir, &["data_dir"][..], "--data-dir or FAIRLEAD_DATA_DIR"),
             (&self.amqp, &["listeners", "amqp"], "--amqp or FAIRLEAD_AMQP"),
             (&self.http, &["listeners", "http"], "--http or FAIRLEAD_HTTP"),
+            (&self.node_name, &["cluster", "name"], "--node-name or FAIRLEAD_NODE_NAME"),
+            (&self.zone, &["cluster", "zone"], "--zone or FAIRLEAD_ZONE"),
             (&self.log, &["logging", "level"], "--log or FAIRLEAD_LOG"),
             (&self.log_format, &["logging", "format"], "--log-format or FAIRLEAD_LOG_FORMAT"),
         ];

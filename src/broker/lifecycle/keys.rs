@@ -66,7 +66,7 @@ impl Keys {
         };
         let certificates = async {
             if let Some(tls) = self.tls.clone() {
-                let expiry = warn_of_expiry(Arc::clone(&tls));
+                let expiry = warn_when_expired(Arc::clone(&tls), "tls.certificate", "clients that verify it");
                 tokio::join!(expiry, follow_certificates(move || tls.reload_if_changed()));
             }
         };
@@ -80,14 +80,12 @@ fn unix_seconds() -> u64 {
 
 /// Warns once when a certificate in use has expired. The broker keeps using the chain, since clients may not need
 /// that certificate of it.
-async fn warn_of_expiry(tls: Arc<Acceptor>) {
+pub(super) async fn warn_when_expired(tls: Arc<Acceptor>, key: &str, peers: &str) {
     let mut known = None;
     loop {
         let expired = tls.expiry().filter(|expiry| *expiry < unix_seconds().cast_signed());
         if std::mem::replace(&mut known, expired) != expired && expired.is_some() {
-            tracing::warn!(
-                "a certificate in tls.certificate has expired: clients that verify it cannot connect"
-            );
+            tracing::warn!("a certificate in {key} has expired: {peers} cannot connect");
         }
         tokio::time::sleep(CHECK_EVERY).await;
     }

@@ -207,8 +207,9 @@ async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> R
     };
     let (broker, journal) = opened.inspect_err(|_| http.abort())?;
     let served = async {
-        let running = node::start(&config, credentials, &broker)?;
-        let current = CurrentConfig::new(config, keys, overrides, levels);
+        let running = node::start(&config, credentials, &broker, &startup.listeners)?;
+        let current =
+            CurrentConfig::new(config, keys, running.as_ref().map(|it| it.node().clone()), overrides, levels);
         let served = serve(current, (levels, &startup), (&broker, running.as_ref()), signals).await;
         // The goodbye comes after the clients have gone: their last acknowledgements still need the links.
         if let Some(running) = running {

@@ -1,15 +1,16 @@
 //! Starts and stops the cluster node.
 
 use super::{StartError, keys, make_data_folder, open_port, storage};
-use crate::cluster::{Credentials, Tcp, folder};
-use crate::config::Config;
+use crate::cluster::{Credentials, Tcp, folder, read_secrets};
+use crate::config::{self, Config};
 use crate::logging;
 use fairlead_cluster::{Node, Options, Parts, Started, TokioRuntime};
 use fairlead_engine::Broker;
 use fairlead_journal::Folder;
-use fairlead_management::Cluster;
+use fairlead_management::{Cluster, Listeners};
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
@@ -36,8 +37,9 @@ pub fn start(
     config: &Config,
     credentials: Option<Credentials>,
     broker: &Arc<Broker>,
+    listeners: &Listeners,
 ) -> Result<Option<RunningNode>, StartError> {
-    let (Some(cluster), Some(Credentials { secret, tls }), Some(application)) =
+    let (Some(cluster), Some(Credentials { secrets, tls }), Some(application)) =
         (&config.cluster, credentials, broker.application())
     else {
         return Ok(None);
@@ -50,7 +52,13 @@ pub fn start(
              node"
         );
     }
+    listeners.add("clustering", &listener, tls.as_ref().map(|tls| tls.acceptor()));
     if let Some(tls) = tls.clone() {
+        tokio::spawn(keys::warn_when_expired(
+            Arc::clone(tls.acceptor()),
+            "cluster.tls.certificate",
+            "other nodes",
+        ));
         tokio::spawn(keys::follow_certificates(move || tls.reload_if_changed()));
     }
     let folder = config.data_dir.join(folder::NAME);
@@ -67,11 +75,14 @@ pub fn start(
         }),
     };
     let options = Options {
-        secret,
+        secrets,
         node_timeout: cluster.node_timeout,
         ..Options::new(cluster.name.clone(), cluster.peers.clone())
     };
     let Started { node, writer, keeper } = fairlead_cluster::start(options, parts)?;
+    if cluster.secret_file.is_some() {
+        tokio::spawn(follow_secrets(cluster.clone(), node.clone()));
+    }
     let threads = [
         storage::spawn("cluster-writer", move || writer.run())?,
         storage::spawn("cluster-keeper", move || keeper.run())?,
@@ -79,10 +90,40 @@ pub fn start(
     Ok(Some(RunningNode { node, broker: Arc::clone(broker), threads }))
 }
 
+/// Gives the node the contents of the secret files whenever they have changed.
+async fn follow_secrets(cluster: config::Cluster, node: Node) {
+    const CHECK_EVERY: Duration = Duration::from_millis(500);
+    let (mut last, mut is_reported) = (None, false);
+    loop {
+        tokio::time::sleep(CHECK_EVERY).await;
+        let read = block_in_place(|| read_secrets(&cluster)).map_err(|error| error.to_string());
+        // A file counts when two checks have found the same contents, because it may be half written.
+        if last.as_ref() != Some(&read) {
+            (last, is_reported) = (Some(read), false);
+            continue;
+        }
+        match read {
+            Ok(secrets) if node.set_secrets(&secrets) => {
+                tracing::info!(target: "audit", audit = "change", "cluster secrets reloaded");
+            }
+            Err(error) if !std::mem::replace(&mut is_reported, true) => {
+                tracing::error!("cluster secrets not reloaded; keeping the previous secrets: {error}");
+            }
+            Ok(_) | Err(_) => {}
+        }
+    }
+}
+
 impl RunningNode {
+    /// The handle of the node.
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
     /// Imports the definitions as soon as the node has joined. The result says that it is not ready until then.
     pub fn finish_start(&self, config: &Config, broker: &Arc<Broker>) -> Arc<Cluster> {
-        let cluster = Arc::new(Cluster::new(self.node.clone(), Arc::clone(broker)));
+        let lists_all_nodes = config.cluster.as_ref().is_some_and(|cluster| cluster.lists_all_nodes);
+        let cluster = Arc::new(Cluster::new(self.node.clone(), Arc::clone(broker), lists_all_nodes));
         let import = super::definitions::import_when_joined(
             config.definitions.clone(),
             Arc::clone(broker),

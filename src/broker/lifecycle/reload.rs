@@ -7,6 +7,7 @@ use super::translate;
 use crate::config::{AT_RESTART, Config, ConfigError, FileVersion, Overrides, Sources, Stamp};
 use crate::logging::Levels;
 use crate::net::server::Service;
+use fairlead_cluster::Node;
 use fairlead_engine::SettingsError;
 use fairlead_management::Trust;
 use fairlead_management::configuration::{Configuration, File, Loaded, Refused};
@@ -32,6 +33,9 @@ enum ReloadError {
     /// The keys of a token issuer cannot be read.
     #[error(transparent)]
     Keys(#[from] KeysError),
+    /// The peers do not fit the running node.
+    #[error("cluster.peers: {0}")]
+    Peers(String),
 }
 
 /// The configuration in force, and what is needed to replace it.
@@ -45,6 +49,7 @@ pub struct CurrentConfig<'a> {
     status: Arc<Configuration>,
     trust: watch::Sender<Trust>,
     watch: FileWatch,
+    node: Option<Node>,
     pub(super) keys: Arc<Keys>,
 }
 
@@ -53,6 +58,7 @@ impl<'a> CurrentConfig<'a> {
     pub fn new(
         config: Config,
         keys: Keys,
+        node: Option<Node>,
         overrides: &'a Overrides,
         levels: &'a Levels,
     ) -> CurrentConfig<'a> {
@@ -68,6 +74,7 @@ impl<'a> CurrentConfig<'a> {
             status,
             trust,
             watch,
+            node,
             keys: Arc::new(keys),
         }
     }
@@ -128,7 +135,13 @@ impl<'a> CurrentConfig<'a> {
     fn try_apply(&mut self, sources: Sources, service: &Service) -> Result<Vec<String>, ReloadError> {
         let new = sources.config(self.overrides)?;
         let tokens = keys::verifier(self.keys.tokens.load_full(), &new.token_issuers)?;
+        if let (Some(started), Some(cluster)) = (&self.started.cluster, &new.cluster) {
+            started.check_reloaded_peers(&cluster.peers).map_err(ReloadError::Peers)?;
+        }
         service.broker.reload(translate::settings(&new))?;
+        if let (Some(node), Some(cluster)) = (&self.node, &new.cluster) {
+            node.set_peers(cluster.peers.clone()).map_err(|error| ReloadError::Peers(error.to_string()))?;
+        }
         self.keys.tokens.store(tokens);
         service.broker.access_changed();
         service.amqp_0_9_1.store(Arc::new(translate::amqp_0_9_1(&new)));

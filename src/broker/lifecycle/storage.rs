@@ -7,7 +7,7 @@
 use super::{StartError, time_slice, translate};
 use crate::config::Config;
 use crate::logging;
-use fairlead_engine::cluster::NodeSettings;
+use fairlead_engine::cluster::{NodeSettings, Traits};
 use fairlead_engine::{Broker, Clock, JOURNAL_FOLDER, OpenError, Opened, Storage};
 use fairlead_journal::{Error, Folder, Options, Progress};
 use fairlead_kernel::message::HeadReaders;
@@ -58,6 +58,7 @@ pub fn open(
             let node = NodeSettings {
                 place: cluster.place.clone(),
                 replicate: cluster.replicate,
+                traits: Traits { zone: cluster.zone.clone(), avoids_leading: !cluster.leads },
                 node_timeout: Some(cluster.node_timeout),
                 peers: cluster.peers.len(),
                 retention: None,

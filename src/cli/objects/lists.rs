@@ -133,11 +133,19 @@ impl Call<'_> {
         Ok(self.items(kind, &rows))
     }
 
-    /// Prints objects of one kind. Queues have further columns if one of them is replicated.
+    /// Prints objects of one kind. Queues have further columns if one of them is replicated or down, or if
+    /// they are on several nodes.
     pub(super) fn items(&self, kind: Kind, rows: &Value) -> String {
         let mut columns = kind.columns().to_vec();
-        if kind == Kind::Queues && super::rows_of(rows).iter().any(|row| row["group"].is_u64()) {
-            columns.extend(["state", "leader", "members", "online"]);
+        let all = super::rows_of(rows);
+        let has_several_nodes = all.windows(2).any(|pair| pair[0]["node"] != pair[1]["node"]);
+        if kind == Kind::Queues && all.iter().any(|row| row["group"].is_u64()) {
+            columns.extend(["state", "leader", "members", "online", "node"]);
+        } else if kind == Kind::Queues && (has_several_nodes || all.iter().any(|row| row["state"] == "down"))
+        {
+            columns.extend(["state", "node"]);
+        } else if matches!(kind, Kind::Connections | Kind::Channels) && has_several_nodes {
+            columns.push("node");
         }
         self.table(&columns, rows)
     }

@@ -41,7 +41,7 @@ async fn serve(
     let mut name = None;
     let greeting = async {
         let mut stream = incoming.stream.await.map_err(|reason| Failure::Rejected(printable(&reason)))?;
-        let hello = handshake::accept(&shared, &mut *stream, &mut name).await?;
+        let hello = handshake::accept(&shared, &mut *stream, &incoming.from, &mut name).await?;
         let full = |_| Failure::Rejected(format!("the limit of {MAX_CONNECTIONS} connections is reached"));
         Ok((stream, hello, places.try_acquire().map_err(full)?))
     };

@@ -1,5 +1,6 @@
 //! Keeps a control connection to each peer, and sends requests.
 
+use crate::problem::Problem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,7 +37,12 @@ pub async fn connect(
     purpose: Purpose,
 ) -> Result<(Box<dyn Stream>, Hello), Failure> {
     let contact = shared.lock().peers.get(&node).map(|peer| shared.route(&peer.contact));
-    handshake::dial(shared, &contact.ok_or(Failure::Silent)?, Some(node), purpose).await
+    let contact = contact.ok_or(Failure::Silent)?;
+    // A node that replaces another one knows its predecessor until it has applied the removal, and would dial itself.
+    if contact.name == shared.options.name {
+        return Err(Failure::Gone(handshake::other_disk(&contact.name)));
+    }
+    handshake::dial(shared, &contact, Some(node), purpose).await
 }
 
 async fn keep_connected(shared: Arc<Shared>, node: NodeId, redial: Arc<Notify>) {
@@ -56,7 +62,10 @@ async fn keep_connected(shared: Arc<Shared>, node: NodeId, redial: Arc<Notify>) 
                 peer.refused_run = peer.refused_run.max(run);
                 peer.process.heard = None;
             }
-            let again = peer.problem.replace(failure.to_string()).is_some();
+            let again = peer
+                .problem
+                .replace(Problem::new(&failure, &shared.options.name, &peer.contact.name))
+                .is_some();
             let is_trouble = matches!(failure, Failure::Rejected(_)) || (again && wait == MAX_PAUSE);
             Some((shared.route(&peer.contact), is_trouble))
         });

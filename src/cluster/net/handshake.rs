@@ -17,12 +17,13 @@ use super::{Failure, printable};
 use crate::log::roster::Contact;
 use crate::options::is_name;
 use crate::state::{Process, Shared, State};
-use crate::{DialError, MAX_NODES, NodeId, Stream, format, rollback};
+use crate::{DialError, MAX_NODES, NodeId, Secrets, Stream, format, rollback};
 
 const MAGIC: &[u8; 8] = b"FAIRLEAD";
 /// The most bytes in a message of the handshake.
 const MAX_MESSAGE: usize = 4096;
 const DIAL_WITHIN: Duration = Duration::from_secs(3);
+pub const OTHER_SECRET: &str = "it has a different cluster secret";
 pub const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -126,7 +127,7 @@ pub fn forgotten(name: &str) -> String {
 }
 
 fn other_secret() -> Failure {
-    Failure::Rejected("it has a different cluster secret".into())
+    Failure::Rejected(OTHER_SECRET.into())
 }
 
 async fn write(stream: &mut dyn Stream, bytes: &[u8]) -> Result<(), Failure> {
@@ -197,8 +198,8 @@ async fn receive_hello(stream: &mut dyn Stream) -> Result<(Greeting, Bytes), Fai
     Ok((Greeting { hello, position }, bytes))
 }
 
-fn proof(shared: &Shared, parts: &[&[u8]]) -> Result<Hmac<Sha256>, Failure> {
-    let mut mac = Hmac::<Sha256>::new_from_slice(&shared.options.secret).map_err(|_| other_secret())?;
+fn proof(secret: &[u8], parts: &[&[u8]]) -> Result<Hmac<Sha256>, Failure> {
+    let mut mac = Hmac::<Sha256>::new_from_slice(secret).map_err(|_| other_secret())?;
     for part in parts {
         mac.update(&(part.len() as u32).to_be_bytes());
         mac.update(part);
@@ -210,9 +211,26 @@ fn sign(mac: Hmac<Sha256>) -> Bytes {
     Bytes::copy_from_slice(&mac.finalize().into_bytes())
 }
 
-/// Connect to a node, whose identity may be known.
+/// Connects to a node, whose identity may be known. A node that lacks the current secret gets a second connection with
+/// the previous one.
 pub async fn dial(
     shared: &Shared,
+    to: &Contact,
+    id: Option<NodeId>,
+    purpose: Purpose,
+) -> Result<(Box<dyn Stream>, Hello), Failure> {
+    let Secrets { current, previous } = shared.secrets.lock().clone();
+    match (dial_with(shared, &current, to, id, purpose).await, previous) {
+        (Err(Failure::Rejected(reason)), Some(previous)) if reason == OTHER_SECRET => {
+            Box::pin(dial_with(shared, &previous, to, id, purpose)).await
+        }
+        (result, _) => result,
+    }
+}
+
+async fn dial_with(
+    shared: &Shared,
+    secret: &[u8],
     to: &Contact,
     id: Option<NodeId>,
     purpose: Purpose,
@@ -223,7 +241,7 @@ pub async fn dial(
         Some(Err(DialError::Failed(reason))) => return Err(Failure::Broken(printable(&reason))),
         None => return Err(Failure::Silent),
     };
-    let greeting = shared.runtime.within(TIME_LIMIT, greet(shared, &mut *stream, purpose));
+    let greeting = shared.runtime.within(TIME_LIMIT, greet(shared, secret, &mut *stream, purpose));
     let (Greeting { hello, position }, verdict) = greeting.await.ok_or(Failure::Silent)??;
     if hello.contact.name != to.name {
         return Err(Failure::Rejected(format!(
@@ -251,42 +269,49 @@ pub async fn dial(
 
 async fn greet(
     shared: &Shared,
+    secret: &[u8],
     stream: &mut dyn Stream,
     purpose: Purpose,
 ) -> Result<(Greeting, Verdict), Failure> {
     let ours = send_hello(shared, stream, purpose).await?;
     let (Greeting { hello, position }, theirs) = receive_hello(stream).await?;
-    send(stream, sign(proof(shared, &[b"dialler", &ours, &theirs])?)).await?;
+    send(stream, sign(proof(secret, &[b"dialler", &ours, &theirs])?)).await?;
     let (verdict, signature) =
         Option::<(Bytes, Bytes)>::decode(receive(stream).await?)?.ok_or_else(other_secret)?;
-    proof(shared, &[b"acceptor", &ours, &theirs, &verdict])?
+    proof(secret, &[b"acceptor", &ours, &theirs, &verdict])?
         .verify_slice(&signature)
         .map_err(|_| other_secret())?;
     Ok((Greeting { hello: Hello { purpose, ..hello }, position }, Verdict::decode(verdict)?))
 }
 
-/// Answer a dialler. `name` is set to what it calls itself.
+/// Answers a dialler whose connection comes from `origin`. `name` is set to what it calls itself.
 pub async fn accept(
     shared: &Shared,
     stream: &mut dyn Stream,
+    origin: &str,
     name: &mut Option<String>,
 ) -> Result<Hello, Failure> {
     let (Greeting { hello, position }, theirs) = receive_hello(stream).await?;
     *name = Some(hello.contact.name.clone());
     let ours = send_hello(shared, stream, hello.purpose).await?;
     let signature = receive(stream).await?;
-    if proof(shared, &[b"dialler", &theirs, &ours])?.verify_slice(&signature).is_err() {
+    let Secrets { current, previous } = shared.secrets.lock().clone();
+    let is_proved = |secret: &Vec<u8>| {
+        proof(secret, &[b"dialler", &theirs, &ours]).is_ok_and(|mac| mac.verify_slice(&signature).is_ok())
+    };
+    let Some(secret) = [current].into_iter().chain(previous).find(is_proved) else {
         send(stream, None::<Bytes>.encode()).await?;
         return Err(other_secret());
-    }
+    };
     let verdict = shared.change(|state| {
         let verdict = judge(shared, state, &hello, position);
         if matches!(verdict, Verdict::Accepted | Verdict::NotYet) {
+            shared.transport.note_origin(&shared.route(&hello.contact).address, origin);
             call_back(state, &hello);
         }
         verdict
     });
-    let signature = sign(proof(shared, &[b"acceptor", &theirs, &ours, &verdict.encode()])?);
+    let signature = sign(proof(&secret, &[b"acceptor", &theirs, &ours, &verdict.encode()])?);
     send(stream, Some((verdict.encode(), signature)).encode()).await?;
     outcome(verdict, &hello).map(|()| hello)
 }
@@ -295,7 +320,7 @@ fn outcome(verdict: Verdict, hello: &Hello) -> Result<(), Failure> {
     match verdict {
         Verdict::Accepted => Ok(()),
         Verdict::Refused(reason) => Err(Failure::Rejected(printable(&reason))),
-        Verdict::NotYet => Err(Failure::Broken("it has not joined the cluster yet".into())),
+        Verdict::NotYet => Err(Failure::NotYet("it has not joined the cluster yet".into())),
         Verdict::Forgotten => Err(Failure::Rejected(forgotten(&hello.contact.name))),
         Verdict::OldCopy => Err(Failure::Rejected(rollback::old_copy(&hello.contact.name))),
     }

@@ -29,6 +29,9 @@ pub enum Failure {
     /// One side will not talk to the other. An operator has to know.
     #[error("{0}")]
     Rejected(String),
+    /// The peer is running, but has not joined the cluster.
+    #[error("{0}")]
+    NotYet(String),
     #[error("it does not respond")]
     Silent,
     #[error("{0}")]

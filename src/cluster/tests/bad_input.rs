@@ -25,7 +25,7 @@ async fn comes_back(prepare: impl FnOnce(&mut World), change: impl FnOnce(&mut O
 
 #[tokio::test(start_paused = true)]
 async fn another_secret_version_or_clock() {
-    comes_back(|_| {}, |options| options.secret.clear(), "different cluster secret").await;
+    comes_back(|_| {}, |options| options.secrets.current.clear(), "different cluster secret").await;
     comes_back(|_| {}, |options| options.formats = 98..=99, "incompatible version").await;
     comes_back(|world| world.network.ahead.lock().extend([(2, 7200)]), |_| {}, "120 minutes apart").await;
 }

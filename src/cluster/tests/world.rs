@@ -182,7 +182,8 @@ impl World {
     pub fn start_with(&mut self, at: usize, change: impl FnOnce(&mut Options)) {
         let peers = (0..self.size).chain([at]).map(|at| (format!("c{at}"), at.to_string())).collect();
         let mut options = Options::new(format!("c{at}"), peers);
-        (options.secret, options.snapshot_every, options.link_window) = (b"secret".into(), 16, 300_000);
+        (options.secrets.current, options.snapshot_every, options.link_window) =
+            (b"secret".into(), 16, 300_000);
         (options.journal.first_segment_size, options.journal.segment_size, options.journal.record_most) =
             (32 << 10, 32 << 10, 8 << 10);
         change(&mut options);

@@ -2,6 +2,7 @@
 
 use crate::administration::{Administration, SettingsError};
 use crate::broker::Broker;
+use crate::cluster::{Duty, DutyError};
 use crate::connections::Endpoints;
 use crate::lifecycle::{maintenance, shutdown};
 use crate::management::Reports;
@@ -308,6 +309,34 @@ impl Broker {
     #[must_use]
     pub fn groups(&self) -> Vec<crate::cluster::GroupReport> {
         self.clustering.group_reports()
+    }
+
+    /// The members of the cluster. A single broker has none.
+    #[must_use]
+    pub fn members(&self) -> Vec<crate::cluster::MemberReport> {
+        self.clustering.member_reports()
+    }
+
+    /// Whether an operator has taken this node out of service.
+    #[must_use]
+    pub fn is_drained(&self) -> bool {
+        self.clustering.is_drained()
+    }
+
+    /// Takes a node out of service, or back into it. Returns when every node knows that.
+    ///
+    /// # Errors
+    /// See [`DutyError`].
+    pub async fn set_duty(&self, node: &str, duty: Duty) -> Result<(), DutyError> {
+        self.clustering.set_duty(&self.services, node, duty).await
+    }
+
+    /// Lets the preferred nodes take over their groups without the usual delay.
+    ///
+    /// # Errors
+    /// See [`DutyError`].
+    pub async fn rebalance(&self) -> Result<(), DutyError> {
+        self.clustering.rebalance(&self.services).await
     }
 
     /// The times from proposing an entry to applying it, in the groups that this node has led.

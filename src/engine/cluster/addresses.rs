@@ -26,8 +26,8 @@ impl Addresses {
     }
 
     /// Sends this node's addresses over the links that lack them, and publishes changes of the list.
-    pub(super) fn exchange(&self, nodes: &Nodes) {
-        let own = self.own.lock().clone();
+    pub(super) fn exchange(&self, nodes: &Nodes, is_drained: bool) {
+        let own = if is_drained { Vec::new() } else { self.own.lock().clone() };
         let mut all = vec![own.clone()];
         for peer in nodes.node_peers().filter(|_| nodes.format >= THIRD_FORMAT) {
             let mut addresses = peer.addresses.lock();

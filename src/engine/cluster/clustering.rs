@@ -6,10 +6,12 @@ use crate::administration::{JournalLog, MetadataLog};
 use crate::cluster::NodeAddresses;
 use crate::cluster::client::Client;
 use crate::cluster::client::mailbox::Mailbox;
+use crate::cluster::format::FOURTH_FORMAT;
 use crate::cluster::link::calls::copy_led_figures;
 use crate::cluster::link::calls::{Call, Returned};
 use crate::cluster::{Cluster, NodeSettings};
-use crate::cluster::{GroupReport, ReplicaHashes};
+use crate::cluster::{Duty, DutyError, GroupReport, MemberReport, ReplicaHashes};
+use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
 use crate::management::operations::{Operation, RemoteOperations};
 use crate::queue::{NoRemoteQueues, Owner, QueueCell, RemoteQueues};
@@ -24,6 +26,7 @@ use fairlead_kernel::branch::{BranchFault, Xid};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{Refusal, Time};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -118,6 +121,27 @@ impl Clustering {
         self.0.as_ref().map(|cluster| cluster.group_reports()).unwrap_or_default()
     }
 
+    pub(crate) fn member_reports(&self) -> Vec<MemberReport> {
+        self.0.as_ref().map(|cluster| cluster.member_reports()).unwrap_or_default()
+    }
+
+    pub(crate) fn is_drained(&self) -> bool {
+        self.0.as_ref().is_some_and(|cluster| cluster.is_drained.load(Ordering::SeqCst))
+    }
+
+    pub(crate) async fn set_duty(
+        &self,
+        services: &Arc<Services>,
+        name: &str,
+        duty: Duty,
+    ) -> Result<(), DutyError> {
+        self.with(services).ok_or(Unavailable::NotJoined)?.set_duty(name, duty).await
+    }
+
+    pub(crate) async fn rebalance(&self, services: &Arc<Services>) -> Result<(), DutyError> {
+        self.with(services).ok_or(Unavailable::NotJoined)?.rebalance().await
+    }
+
     pub(crate) fn group_commit_seconds(&self) -> Distribution {
         self.0.as_ref().map(|cluster| cluster.group_commit_seconds()).unwrap_or_default()
     }
@@ -180,6 +204,26 @@ impl RemoteOperations for Clustering {
     fn groups<'a>(&'a self, owner: Owner, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>> {
         let call = Call::Groups(queue.host.name().to_string(), queue.name.to_string());
         Box::pin(async move { self.call(owner, call).await.ok()?.groups })
+    }
+
+    fn ask_other_nodes<'a>(
+        &'a self,
+        query: &'a ClientQuery,
+        within: Duration,
+    ) -> BoxFuture<'a, Vec<(Arc<str>, Option<Clients>)>> {
+        let nodes = self.0.as_ref().map(|cluster| cluster.nodes.load_full()).unwrap_or_default();
+        Box::pin(async move {
+            let until = tokio::time::Instant::now() + within;
+            let peers = nodes.node_peers().filter(|_| nodes.format >= FOURTH_FORMAT);
+            let calls: Vec<_> =
+                peers.map(|peer| (peer.name(), peer.call(Call::Clients(query.clone())))).collect();
+            let mut answers = Vec::new();
+            for (name, call) in calls {
+                let returned = tokio::time::timeout_at(until, call).await.ok().and_then(Result::ok);
+                answers.push((name, returned.and_then(|returned| Some(*returned.clients?))));
+            }
+            answers
+        })
     }
 
     fn prepared_branches(&self) -> BoxFuture<'_, Result<Vec<BranchReport>, Refusal>> {

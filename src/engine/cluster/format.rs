@@ -16,6 +16,9 @@ pub(crate) const SECOND_FORMAT: u32 = 2;
 /// The format that adds replicated queues, and the alarms and addresses of nodes.
 pub(crate) const THIRD_FORMAT: u32 = 3;
 
+/// The format that adds zones, drained nodes, the balancing of replicas, and calls about the clients of other nodes.
+pub(crate) const FOURTH_FORMAT: u32 = 4;
+
 fn is_new_exchange(command: &TopologyCommand) -> bool {
     matches!(command, TopologyCommand::DeclareExchange { settings, .. }
         if matches!(settings.kind, ExchangeKind::ModulusHash | ExchangeKind::JmsTopic))

@@ -16,6 +16,7 @@
 //!
 //! This module has no tasks or sockets: the cluster layer drives it through [`fairlead_cluster_api`].
 
+use crate::runtime::LogLimit;
 mod addresses;
 mod alarms;
 mod client;
@@ -30,7 +31,8 @@ mod transaction;
 
 pub use addresses::NodeAddresses;
 pub(crate) use clustering::Clustering;
-pub use group::{GroupReport, Lag, ReplicaHashes, ReplicaReport, Replicate};
+pub use group::{Duty, GroupReport, Lag, ReplicaHashes, ReplicaReport, Replicate, Traits};
+pub use map::duties::{DutyError, MemberReport};
 
 #[cfg(feature = "fuzzing")]
 pub use link::fuzzing::decode_frame;
@@ -76,6 +78,8 @@ pub struct NodeSettings {
     pub place: Option<String>,
     /// Which new queues are replicated.
     pub replicate: Replicate,
+    /// What matters for the placement of replicas and leaders.
+    pub traits: Traits,
     /// How long publishes wait for a group without a leader. `None` is the default of 15 s.
     pub node_timeout: Option<Duration>,
     /// The number of nodes in the configuration, including this one.
@@ -121,6 +125,9 @@ pub(crate) struct Cluster {
     suspended: SuspendedClients,
     /// Whether somebody was told to stop publishing.
     has_blocked: AtomicBool,
+    /// Whether an operator has taken this node out of service.
+    is_drained: AtomicBool,
+    dropped_publishes: LogLimit,
 }
 
 /// The nodes as this one knows them at one moment.
@@ -218,6 +225,8 @@ impl Cluster {
             ending: Mutex::default(),
             suspended: SuspendedClients::default(),
             has_blocked: AtomicBool::new(false),
+            is_drained: AtomicBool::new(false),
+            dropped_publishes: LogLimit::default(),
         }
     }
 
@@ -257,7 +266,10 @@ impl Cluster {
     pub(crate) fn admit(&self, connection: ConnectionId) -> Result<(), Refusal> {
         let run = self.nodes.load().run.as_ref().map(|(run, _)| *run);
         let admitted = self.has_joined() && run == Some(RunId::of_number(connection.0));
-        if admitted { Ok(()) } else { Err(Unavailable::NotJoined.into()) }
+        if !admitted {
+            return Err(Unavailable::NotJoined.into());
+        }
+        if self.is_drained.load(Ordering::SeqCst) { Err(Unavailable::Drained.into()) } else { Ok(()) }
     }
 
     /// Do what is due. Returns when to call again.
@@ -269,7 +281,7 @@ impl Cluster {
         self.proposals.release(nodes.is_cut_off(), now);
         self.propose_declarations(services);
         nodes.node_peers().for_each(|peer| peer.run_due(services, now));
-        self.addresses.exchange(&nodes);
+        self.addresses.exchange(&nodes, self.is_drained.load(Ordering::SeqCst));
         alarms::exchange(&nodes, services.runtime());
         self.suspended.wake_due(now);
         let has_departures = self.tend_departures(services, now);

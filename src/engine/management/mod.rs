@@ -5,8 +5,10 @@
 //! - `samples`: statistics over time, and their rates
 //! - `details`: details of one virtual host, for AMQP 0-10 management
 //! - `operations`, `selection`: operators' actions, such as purging and moving selected messages
+//! - `clients`: lists and closes the connections of a broker, also for other nodes
 //! - `scan`: browsing a queue without changing it
 
+pub mod clients;
 pub mod details;
 pub mod operations;
 mod published;

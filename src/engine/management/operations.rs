@@ -1,7 +1,7 @@
 //! Operators' actions on a running broker: purging and moving messages, completing branches, closing
 //! connections and taking snapshots.
 
-use crate::connections::Entry;
+use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
 use crate::management::selection::LocalOperations;
 use crate::queue::{Owner, Placement, QueueCell};
@@ -12,7 +12,8 @@ use crate::store::{PendingWrite, Snapshot, SnapshotError};
 use crate::transaction::BranchReport;
 use fairlead_kernel::branch::BranchFault;
 use fairlead_kernel::branch::Xid;
-use fairlead_kernel::session::{CloseReason, Event};
+use std::time::Duration;
+
 use fairlead_kernel::settings::Destination;
 use fairlead_kernel::{Refusal, Value};
 use serde::{Deserialize, Serialize};
@@ -43,6 +44,13 @@ pub(crate) trait RemoteOperations: Send + Sync {
     ) -> BoxFuture<'a, Result<u64, Refusal>>;
 
     fn groups<'a>(&'a self, owner: Owner, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>>;
+
+    /// See [`Operations::ask_other_nodes`].
+    fn ask_other_nodes<'a>(
+        &'a self,
+        query: &'a ClientQuery,
+        within: Duration,
+    ) -> BoxFuture<'a, Vec<(Arc<str>, Option<Clients>)>>;
 
     /// The prepared branches that groups of replicas keep.
     fn prepared_branches(&self) -> BoxFuture<'_, Result<Vec<BranchReport>, Refusal>>;
@@ -148,25 +156,28 @@ impl Operations {
         snapshot
     }
 
-    /// Closes the connection with this name, and tells its client the reason. Returns false if there is none.
+    /// Closes this broker's connection with this name, and tells its client the reason. Returns false if there is none.
     #[must_use]
     pub fn close_connection(&self, name: &str, reason: &str) -> bool {
-        !self.close_connections(reason, |entry| entry.name() == name).is_empty()
+        !self
+            .ask_about_clients(&ClientQuery::Close { name: name.to_owned(), reason: reason.to_owned() })
+            .closed
+            .is_empty()
     }
 
-    /// Closes all connections of a user, and returns their names.
+    /// Lists or closes clients of this broker.
     #[must_use]
-    pub fn close_connections_of(&self, user: &str, reason: &str) -> Vec<String> {
-        self.close_connections(reason, |entry| {
-            entry.description.load().as_ref().is_some_and(|it| it.user == user)
-        })
+    pub fn ask_about_clients(&self, query: &ClientQuery) -> Clients {
+        query.answer(&self.services)
     }
 
-    fn close_connections(&self, reason: &str, selects: impl Fn(&Entry) -> bool) -> Vec<String> {
-        let close = |entry: Arc<Entry>| {
-            entry.outbox.send_urgently(Event::Close { reason: CloseReason::Operator(reason.to_owned()) });
-            entry.name()
-        };
-        self.services.connections().all().into_iter().filter(|entry| selects(entry)).map(close).collect()
+    /// Sends a request to the other nodes that this one is linked to. Returns each node's name with its answer,
+    /// or with `None` if it has not answered in time. Before cluster format 4, no node is asked.
+    pub async fn ask_other_nodes(
+        &self,
+        query: &ClientQuery,
+        within: Duration,
+    ) -> Vec<(Arc<str>, Option<Clients>)> {
+        self.remote.ask_other_nodes(query, within).await
     }
 }

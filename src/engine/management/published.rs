@@ -16,6 +16,7 @@ use fairlead_journal::Space;
 use fairlead_kernel::Time;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::topology::QueueRecord;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -186,12 +187,20 @@ impl Reports {
         reports
     }
 
-    /// The number of queues in the cluster that survive a restart but are not replicated.
-    pub fn local_durable_queues(&self) -> usize {
-        let is_counted = |record: &&Arc<QueueRecord>| {
-            group_of(record.id()).is_none() && outlives_restart(record.settings())
-        };
-        self.all_hosts().iter().map(|host| host.topology().queues().filter(is_counted).count()).sum()
+    /// The number of queues that survive a restart but are not replicated, by the name of their node. `own` is
+    /// this node's name.
+    pub fn local_durable_queues(&self, own: &str) -> BTreeMap<Arc<str>, usize> {
+        let (queues, own, mut counts) = (self.services.queues(), Arc::from(own), BTreeMap::new());
+        for host in self.all_hosts() {
+            let topology = host.topology();
+            let local =
+                topology.queues().filter(|it| group_of(it.id()).is_none() && outlives_restart(it.settings()));
+            for cell in local.filter_map(|record| queues.get(record.id())) {
+                let owner = queues.remote().owner_name(cell.placement()).unwrap_or_else(|| Arc::clone(&own));
+                *counts.entry(owner).or_default() += 1;
+            }
+        }
+        counts
     }
 
     /// One queue.
@@ -246,9 +255,9 @@ impl Reports {
                 vhost: it.vhost.clone(),
                 user: it.user.clone(),
                 encrypted: entry.transport.encrypted,
-                mechanism: entry.mechanism.get().copied().unwrap_or_default(),
-                protocol: it.protocol,
-                state: it.state,
+                mechanism: entry.mechanism.get().copied().unwrap_or_default().into(),
+                protocol: it.protocol.into(),
+                state: it.state.into(),
                 connected_at: milliseconds(entry.connected_at),
                 frame_max: it.frame_max,
                 heartbeat: it.heartbeat,

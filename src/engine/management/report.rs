@@ -7,6 +7,8 @@ use crate::runtime::counters::Counter;
 use crate::topology::ExchangeTraffic;
 use fairlead_kernel::ConnectionId;
 use fairlead_kernel::settings::{Binding, ConsumerSettings, ExchangeSettings, QueueSettings};
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -169,7 +171,7 @@ pub struct BindingReport {
 }
 
 /// A connection with its figures.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConnectionReport {
     /// The connection's number in this process.
     pub id: ConnectionId,
@@ -186,11 +188,11 @@ pub struct ConnectionReport {
     /// Whether TLS protects the connection.
     pub encrypted: bool,
     /// The SASL mechanism of its login; `PLAIN` also for AMQPLAIN.
-    pub mechanism: &'static str,
+    pub mechanism: Cow<'static, str>,
     /// The protocol, for example `AMQP 0-9-1`.
-    pub protocol: &'static str,
+    pub protocol: Cow<'static, str>,
     /// `running`, `blocked` or `closing`.
-    pub state: &'static str,
+    pub state: Cow<'static, str>,
     /// When the connection was opened, in milliseconds since the Unix epoch.
     pub connected_at: u64,
     /// The largest frame, in bytes.
@@ -212,7 +214,7 @@ pub struct ConnectionReport {
 }
 
 /// A session with its figures.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ChannelReport {
     /// The client's address.
     pub peer: SocketAddr,
@@ -245,7 +247,7 @@ pub struct ChannelReport {
 }
 
 /// A consumer with its settings.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConsumerReport {
     /// The queue's virtual host.
     pub vhost: Arc<str>,

@@ -4,6 +4,7 @@ use crate::AppState;
 use crate::access::{Caller, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::pages::{List, One, Paging};
+use crate::cluster::clients::{self, OnNode};
 use crate::lists::rates::{Figures, Sampling};
 use crate::model::clients::{Channel, Connection, Consumer, channel_name};
 use crate::openapi::{Input, Operation};
@@ -11,6 +12,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{FromRequestParts, Path, Query, State};
 use axum::http::request::Parts;
 use axum::response::NoContent;
+use fairlead_engine::clients::ClientQuery;
 use fairlead_engine::events::Actor;
 use fairlead_engine::report::{ChannelReport, ConnectionReport};
 use schemars::JsonSchema;
@@ -26,7 +28,7 @@ pub(crate) async fn all(
     visible: Visible,
     paging: Paging,
 ) -> Answer<List<Connection>> {
-    let connections = visible.of_user(state.source.connections(), |it| (&it.vhost, &it.user));
+    let connections = visible.of_user(clients::connections(&state).await, |it| (&it.vhost, &it.user));
     paging.sampled_list(&connections, |one| &one.name, |one, sampling| build(&state, one, sampling))
 }
 
@@ -37,13 +39,13 @@ pub(crate) async fn of_user(
     Path(name): Path<String>,
     paging: Paging,
 ) -> Answer<List<Connection>> {
-    let mut connections = visible.of_user(state.source.connections(), |it| (&it.vhost, &it.user));
+    let mut connections = visible.of_user(clients::connections(&state).await, |it| (&it.vhost, &it.user));
     connections.retain(|connection| connection.user == name);
     paging.sampled_list(&connections, |one| &one.name, |one, sampling| build(&state, one, sampling))
 }
 
-fn find(state: &AppState, visible: &Visible, name: String) -> Result<ConnectionReport, Fault> {
-    let connections = visible.of_user(state.source.connections(), |it| (&it.vhost, &it.user));
+async fn find(state: &AppState, visible: &Visible, name: String) -> Result<OnNode<ConnectionReport>, Fault> {
+    let connections = visible.of_user(clients::connections(state).await, |it| (&it.vhost, &it.user));
     connections.into_iter().find(|connection| connection.name == name).ok_or(Fault::NoConnection(name))
 }
 
@@ -54,14 +56,14 @@ pub(crate) async fn one(
     Path(name): Path<String>,
     paging: Paging,
 ) -> Answer<One<Connection>> {
-    let connection = find(&state, &visible, name)?;
+    let connection = find(&state, &visible, name).await?;
     paging.one(|sampling| build(&state, &connection, sampling))
 }
 
-fn build(state: &AppState, report: &ConnectionReport, sampling: &Sampling) -> Connection {
+fn build(state: &AppState, report: &OnNode<ConnectionReport>, sampling: &Sampling) -> Connection {
     let history = state.samples.connection(report.id);
     let bytes = Figures::new(sampling, [report.bytes_in, report.bytes_out], &history);
-    Connection::new(report, &state.options.node, &bytes)
+    Connection::new(report, &report.node, &bytes)
 }
 
 /// Lists all channels and sessions, or those of one virtual host.
@@ -70,8 +72,8 @@ pub(crate) async fn channels(
     visible: Visible,
     paging: Paging,
 ) -> Answer<List<Channel>> {
-    let channels = visible.of_user(state.source.channels(), |it| (&it.vhost, &it.user));
-    answer_channels(&state, &paging, &channels)
+    let channels = visible.of_user(clients::channels(&state).await, |it| (&it.vhost, &it.user));
+    answer_channels(&paging, &channels)
 }
 
 /// Lists the channels or sessions of a connection.
@@ -81,14 +83,14 @@ pub(crate) async fn channels_of(
     Path(name): Path<String>,
     paging: Paging,
 ) -> Answer<List<Channel>> {
-    let connection = find(&state, &visible, name)?;
-    let mut channels = state.source.channels();
+    let connection = find(&state, &visible, name).await?;
+    let mut channels = clients::channels(&state).await;
     channels.retain(|channel| channel.connection == connection.name);
-    answer_channels(&state, &paging, &channels)
+    answer_channels(&paging, &channels)
 }
 
-fn answer_channels(state: &AppState, paging: &Paging, channels: &[ChannelReport]) -> Answer<List<Channel>> {
-    paging.list(channels, |one| &one.connection, |one| Channel::new(one, &state.options.node, None))
+fn answer_channels(paging: &Paging, channels: &[OnNode<ChannelReport>]) -> Answer<List<Channel>> {
+    paging.list(channels, |one| &one.connection, |one| Channel::new(one, None))
 }
 
 /// Shows one channel or session with its consumers.
@@ -98,12 +100,12 @@ pub(crate) async fn channel(
     Path(name): Path<String>,
     paging: Paging,
 ) -> Answer<One<Channel>> {
-    let channels = visible.of_user(state.source.channels(), |it| (&it.vhost, &it.user));
+    let channels = visible.of_user(clients::channels(&state).await, |it| (&it.vhost, &it.user));
     let found = channels.iter().find(|one| channel_name(&one.connection, one.number) == name);
-    let (channel, node) = (found.ok_or(Fault::NoChannel(name))?, &state.options.node);
-    let mut consumers = state.source.consumers();
+    let channel = found.ok_or(Fault::NoChannel(name))?;
+    let mut consumers = clients::consumers(&state).await;
     consumers.retain(|one| one.channel == channel.number && one.connection == channel.connection);
-    paging.one(|_| Channel::new(channel, node, Some(&consumers)))
+    paging.one(|_| Channel::new(channel, Some(&consumers)))
 }
 
 /// Lists all consumers, or those of one virtual host's queues.
@@ -112,8 +114,8 @@ pub(crate) async fn consumers(
     visible: Visible,
     paging: Paging,
 ) -> Answer<List<Consumer>> {
-    let consumers = visible.of(state.source.consumers(), |consumer| &consumer.vhost);
-    paging.list(&consumers, |consumer| &consumer.queue, |one| Consumer::new(one, &state.options.node))
+    let consumers = visible.of(clients::consumers(&state).await, |consumer| &consumer.vhost);
+    paging.list(&consumers, |consumer| &consumer.queue, |one| Consumer::new(one, &one.node))
 }
 
 /// The query parameters of a request that closes a connection.
@@ -151,16 +153,24 @@ pub(crate) async fn close(
     Path(name): Path<String>,
     Reason(reason): Reason,
 ) -> Answer<NoContent> {
-    let owner = || state.source.connections().into_iter().find(|it| it.name == name).map(|it| it.user);
-    let by = caller.permit_closing(None).or_else(|_| caller.permit_closing(owner().as_deref()))?;
-    if !state.broker.operations().close_connection(&name, &reason) {
+    let by = match caller.permit_closing(None) {
+        Ok(by) => by,
+        Err(_) => {
+            let connections = clients::connections(&state).await;
+            caller.permit_closing(connections.iter().find(|it| it.name == name).map(|it| &*it.user))?
+        }
+    };
+    let closed =
+        clients::close(&state, &ClientQuery::Close { name: name.clone(), reason: reason.clone() }).await;
+    if closed.names.is_empty() {
+        closed.check_complete()?;
         return Err(Fault::NoConnection(name));
     }
     log_closed(&by, &name, &reason);
     Ok(NoContent)
 }
 
-/// Closes all connections of a user.
+/// Closes all connections of a user, on all nodes.
 pub(crate) async fn close_of_user(
     State(state): State<AppState>,
     caller: Caller,
@@ -168,10 +178,9 @@ pub(crate) async fn close_of_user(
     Reason(reason): Reason,
 ) -> Answer<NoContent> {
     let by = caller.permit_closing(Some(&user))?;
-    for name in state.broker.operations().close_connections_of(&user, &reason) {
-        log_closed(&by, &name, &reason);
-    }
-    Ok(NoContent)
+    let closed = clients::close(&state, &ClientQuery::CloseOfUser { user, reason: reason.clone() }).await;
+    closed.names.iter().for_each(|name| log_closed(&by, name, &reason));
+    closed.check_complete().map(|()| NoContent)
 }
 
 fn log_closed(by: &Actor, name: &str, reason: &str) {

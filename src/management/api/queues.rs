@@ -7,7 +7,7 @@ use crate::access::{Caller, Manager, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::{List, One, Paging, StatisticsQuery};
-use crate::cluster::refresh_figures;
+use crate::cluster::{clients, refresh_figures};
 use crate::lists::queue::QueueBuilder;
 use crate::model::Table;
 use crate::model::topology::{Binding, Queue};
@@ -76,8 +76,9 @@ pub(crate) async fn one(
 ) -> Answer<One<Queue>> {
     refresh_figures(&state).await;
     let queue = find(&state, vhost, name)?;
+    let consumers = clients::consumers(&state).await;
     let builder = QueueBuilder::new(&state, statistics.parse()?);
-    paging.one(|sampling| builder.queue_with_consumers(&queue, sampling))
+    paging.one(|sampling| builder.queue_with_consumers(&queue, &consumers, sampling))
 }
 
 /// A queue declaration, with the arguments of AMQP 0-9-1.

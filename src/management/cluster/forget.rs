@@ -1,5 +1,6 @@
 //! `POST /api/cluster/forget`: removes a node, reports the queues that are deleted with it, and can declare them again.
 
+use super::duties::{describe, local_durable_queues};
 use super::{full_name, of, other_nodes};
 use crate::AppState;
 use crate::access::Administrator;
@@ -26,11 +27,18 @@ pub(crate) struct Forget {
     /// Remove the node even if the cluster has no majority.
     #[serde(default)]
     lost: bool,
+    /// Remove the node even if its durable local queues had messages. `lost` and redeclaring imply this.
+    #[serde(default)]
+    discard_messages: bool,
 }
 
 impl FromFields for Forget {
     fn read(fields: &Fields) -> Result<Self, Fault> {
-        Ok(Forget { name: fields.needed_text("name")?, lost: fields.flag("lost")? })
+        Ok(Forget {
+            name: fields.needed_text("name")?,
+            lost: fields.flag("lost")?,
+            discard_messages: fields.flag("discard_messages")?,
+        })
     }
 }
 
@@ -150,11 +158,15 @@ async fn remove_in_task(
 
 async fn remove_node(
     state: AppState,
-    Forget { name, lost }: Forget,
+    Forget { name, lost, discard_messages }: Forget,
     redeclare: bool,
     by: Actor,
 ) -> Answer<Forgotten> {
     let (node, before) = (&of(&state)?.node, Definitions::read(&state));
+    let is_running = other_nodes(&state).get(&full_name(&name)) != Some(&false);
+    if !(lost || redeclare || discard_messages || is_running) {
+        check_no_messages(&state, &name)?;
+    }
     node.forget(&name, lost).await?;
     warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, node = name, lost, "node removed from the cluster");
     wait_until_applied(node).await;
@@ -185,6 +197,19 @@ async fn remove_node(
         queues.push(ForgottenQueue { vhost, name, messages, bindings, redeclared, error });
     }
     Ok(Forgotten { queues })
+}
+
+/// Refuses if the last statistics of a stopped node show messages that no other node has.
+fn check_no_messages(state: &AppState, name: &str) -> Result<(), Fault> {
+    let mut queues = local_durable_queues(state, "");
+    queues.retain(|(owner, queue)| owner == name && queue.ready + queue.unacknowledged > 0);
+    if queues.is_empty() {
+        return Ok(());
+    }
+    Err(Fault::WouldLoseQueues(format!(
+        "{name} has the only copy of the messages in {}; start it and let consumers empty these queues, or give the messages up with --redeclare (keeps the queues) or --discard-messages",
+        describe(queues.iter().map(|(_, queue)| queue))
+    )))
 }
 
 /// Waits for at most 10 s until this node's topology shows everything that is committed.

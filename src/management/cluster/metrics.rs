@@ -39,6 +39,11 @@ impl Cluster {
                 status.cut_off.into(),
             ),
             gauge(
+                "cluster_drained",
+                "1 while an operator has drained this node.",
+                self.broker.is_drained().into(),
+            ),
+            gauge(
                 "cluster_has_leader",
                 "1 while this node knows a leader and sees a majority.",
                 has_leader.into(),

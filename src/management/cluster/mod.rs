@@ -1,8 +1,14 @@
-//! `/api/cluster`: the cluster status as this node sees it, and the commands to bootstrap the cluster and remove a node.
+//! `/api/cluster`: the cluster status as this node sees it, and the commands that change the members.
 //!
+//! - `clients`: lists and closes the clients of all nodes.
+//! - `duties`: drains nodes and moves their replicas.
 //! - `forget`: removes a node.
 //! - `metrics`: the cluster status as Prometheus metrics.
 
+use crate::model::cluster::NodeShare;
+use fairlead_engine::cluster::GroupReport;
+pub(crate) mod clients;
+pub(crate) mod duties;
 mod forget;
 mod metrics;
 
@@ -16,7 +22,7 @@ use crate::model::{self, Empty};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use fairlead_cluster::{Error, Node, NodeState, NodeStatus};
+use fairlead_cluster::{Error, Node, NodeState, NodeStatus, Status};
 use fairlead_engine::report::NotReady;
 use fairlead_engine::{Broker, NodeAlarm};
 use fairlead_kernel::refusal::Unavailable;
@@ -32,6 +38,7 @@ pub struct Cluster {
     node: Node,
     broker: Arc<Broker>,
     started: AtomicBool,
+    lists_all_nodes: bool,
 }
 
 impl fmt::Debug for Cluster {
@@ -41,10 +48,11 @@ impl fmt::Debug for Cluster {
 }
 
 impl Cluster {
-    /// A node that is not ready until [`Cluster::finish_start`].
+    /// A node that is not ready until [`Cluster::finish_start`]. With `lists_all_nodes`, its lists of clients include
+    /// those of the other nodes.
     #[must_use]
-    pub fn new(node: Node, broker: Arc<Broker>) -> Cluster {
-        Cluster { node, broker, started: AtomicBool::new(false) }
+    pub fn new(node: Node, broker: Arc<Broker>, lists_all_nodes: bool) -> Cluster {
+        Cluster { node, broker, lists_all_nodes, started: AtomicBool::new(false) }
     }
 
     /// Records that the node has joined, and has imported its definitions.
@@ -64,6 +72,8 @@ impl Cluster {
             add(true, "not_joined", "this node has not joined its cluster");
         } else if !self.started.load(Ordering::Acquire) {
             add(true, "not_joined", "this node has not imported its definitions");
+        } else if self.broker.is_drained() {
+            add(true, "drained", "an operator has drained this node");
         } else if status.cut_off {
             add(true, "cut_off", "this node is partitioned from its cluster and has blocked publishers");
         } else if !status.has_majority {
@@ -83,24 +93,27 @@ impl Cluster {
         reasons
     }
 
-    /// Whether the other voters that are up are no majority.
-    pub(crate) fn is_critical(&self) -> bool {
+    /// Why this node should not stop now, if there is a reason.
+    pub(crate) fn stop_blocker(&self) -> Option<String> {
         let status = self.node.status();
-        let voters = || status.nodes.iter().filter(|node| node.voter);
-        let others = voters().filter(|node| node.name != status.name && node.state == NodeState::Up);
-        voters().count() > 1 && 2 * others.count() <= voters().count()
-    }
-
-    /// The groups that would lose their majority if this node stopped.
-    pub(crate) fn dependent_groups(&self) -> Vec<u8> {
-        let name = self.node.status().name;
-        self.broker.groups().iter().filter(|group| group.needs(&name)).map(|group| group.id).collect()
+        stop_blocker(&status, &self.broker.groups(), &status.name)
     }
 
     /// The cluster's identity, once it is founded.
     pub(crate) fn identity(&self) -> Option<String> {
         self.node.status().cluster
     }
+}
+
+/// Why the cluster or a group would lose its majority if a node stopped.
+fn stop_blocker(status: &Status, groups: &[GroupReport], name: &str) -> Option<String> {
+    let voters = || status.nodes.iter().filter(|node| node.voter);
+    let others = voters().filter(|node| node.name != name && node.state == NodeState::Up);
+    if voters().count() > 1 && 2 * others.count() <= voters().count() {
+        return Some("the cluster would lose its majority if this node stopped".to_owned());
+    }
+    let groups: Vec<u8> = groups.iter().filter(|group| group.needs(name)).map(|group| group.id).collect();
+    (!groups.is_empty()).then(|| format!("the groups {groups:?} of replicated queues would lose their majority if this node stopped: their other replicas are unavailable or behind"))
 }
 
 /// A node's name as the API has it.
@@ -129,7 +142,7 @@ pub(crate) fn alarm_of(state: &AppState, name: &str) -> Option<NodeAlarm> {
 }
 
 /// The groups of replicated queues. A single broker has none.
-pub(crate) fn groups(state: &AppState) -> Vec<fairlead_engine::cluster::GroupReport> {
+pub(crate) fn groups(state: &AppState) -> Vec<GroupReport> {
     state.options.cluster.as_ref().map(|cluster| cluster.broker.groups()).unwrap_or_default()
 }
 
@@ -178,9 +191,16 @@ pub(crate) async fn status(
     let status = cluster.node.status();
     // The hash takes the longer the more is declared.
     let (broker, groups) = (Arc::clone(&cluster.broker), cluster.broker.groups());
-    let read = move || (broker.map_hash(), state.source.local_durable_queues());
-    let (map, local) = tokio::task::spawn_blocking(read).await.map_err(|_| Fault::Ending)?;
-    Ok(Json(model::cluster::Cluster::new(status, map, groups, local)))
+    let own = status.name.clone();
+    let read = move || (broker.map_hash(), broker.members(), state.source.local_durable_queues(&own));
+    let (map, members, local) = tokio::task::spawn_blocking(read).await.map_err(|_| Fault::Ending)?;
+    let share_of = |node: &NodeStatus| {
+        let member = members.iter().find(|member| *member.name == *node.name);
+        let local = local.get(&*node.name).copied().unwrap_or(0);
+        NodeShare::new(&node.name, member, &groups, local, stop_blocker(&status, &groups, &node.name))
+    };
+    let shares = status.nodes.iter().map(share_of).collect();
+    Ok(Json(model::cluster::Cluster::new(status, shares, map, groups, local.values().sum())))
 }
 
 /// The peers to bootstrap the cluster without.

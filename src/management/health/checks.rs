@@ -1,13 +1,13 @@
 //! `/api/health/checks`: RabbitMQ's health checks. Each returns status 200, or 503 with a reason.
 
 use crate::AppState;
-use crate::access::Administrator;
+
 use crate::answers::{Answer, Fault};
 use crate::model::broker;
 use crate::model::health::{Alarm, Check, CheckStatus, Missing};
 use axum::Extension;
 use axum::extract::{Path, State};
-use axum::response::NoContent;
+
 use fairlead_tls::Acceptor;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -35,6 +35,11 @@ impl Listeners {
             tls: tls.cloned(),
         });
         self.0.lock().unwrap_or_else(PoisonError::into_inner).extend(listener);
+    }
+
+    /// When the certificate of each port with TLS expires, in seconds since 1970.
+    pub(crate) fn expiries(&self) -> impl Iterator<Item = (&'static str, i64)> {
+        self.all().filter_map(|listener| Some((listener.protocol, listener.tls?.expiry()?)))
     }
 
     fn all(&self) -> impl Iterator<Item = Listener> {
@@ -96,21 +101,8 @@ pub(crate) async fn ready_to_serve(state: State<AppState>) -> Check {
 pub(crate) async fn not_critical(State(state): State<AppState>) -> Check {
     match &state.options.cluster {
         None => Check { reason: Some("single node cluster".to_owned()), ..Check::passed() },
-        Some(cluster) if cluster.is_critical() => {
-            Check::failed("the cluster would lose its majority if this node stopped")
-        }
-        Some(cluster) => match &cluster.dependent_groups()[..] {
-            [] => Check::passed(),
-            groups => Check::failed(&format!(
-                "the groups {groups:?} of replicated queues would lose their majority if this node stopped: their other replicas are unavailable or behind"
-            )),
-        },
+        Some(cluster) => cluster.stop_blocker().map_or_else(Check::passed, |reason| Check::failed(&reason)),
     }
-}
-
-/// Succeeds at once, because leadership returns to the preferred nodes automatically.
-pub(crate) async fn rebalance(_: Administrator) -> NoContent {
-    NoContent
 }
 
 /// Fails unless the broker listens on this port.

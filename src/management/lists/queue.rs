@@ -3,6 +3,7 @@
 
 use super::rates::{Figures, Kind, Sampling};
 use crate::api::pages::Statistics;
+use crate::cluster::clients::OnNode;
 use crate::model::clients::{Consumer, Owner};
 use crate::model::policies::PolicyDefinition;
 use crate::model::topology::{Queue, QueueArguments};
@@ -95,10 +96,18 @@ impl<'a> QueueBuilder<'a> {
         queue
     }
 
-    /// A queue with its consumers.
-    pub(crate) fn queue_with_consumers(&self, report: &QueueReport, sampling: &Sampling) -> Queue {
-        let consumers = self.consumers(report).iter().map(|one| Consumer::new(one, self.node));
-        Queue { consumer_details: Some(consumers.collect()), ..self.queue(report, sampling) }
+    /// A queue with those of `consumers` that are its own.
+    pub(crate) fn queue_with_consumers(
+        &self,
+        report: &QueueReport,
+        consumers: &[OnNode<ConsumerReport>],
+        sampling: &Sampling,
+    ) -> Queue {
+        let own = consumers.iter().filter(|one| one.vhost == report.vhost && one.queue == report.name);
+        Queue {
+            consumer_details: Some(own.map(|one| Consumer::new(one, &one.node)).collect()),
+            ..self.queue(report, sampling)
+        }
     }
 
     fn location(&self, report: &QueueReport) -> Location {

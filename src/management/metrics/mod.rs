@@ -7,8 +7,9 @@ pub(crate) mod journal;
 pub(crate) mod process;
 pub(crate) mod rabbitmq;
 
-use crate::AppState;
 use crate::openapi::{Operation, Output};
+use crate::{AppState, Listeners};
+use axum::Extension;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -28,7 +29,10 @@ pub enum MetricsError {
 }
 
 /// Answers `/metrics`.
-pub(crate) async fn metrics(State(state): State<AppState>) -> Scrape {
+pub(crate) async fn metrics(
+    State(state): State<AppState>,
+    listeners: Option<Extension<Listeners>>,
+) -> Scrape {
     let source = &state.source;
     let mut families = source.journal().as_ref().map(journal::families).unwrap_or_default();
     families.extend(state.options.configuration.families());
@@ -41,9 +45,21 @@ pub(crate) async fn metrics(State(state): State<AppState>) -> Scrape {
         Ok(of_cluster) => families.extend(of_cluster.into_iter().flatten()),
         Err(error) => return Scrape(Err(error)),
     }
+    match listeners.map(|listeners| certificate_expiries(&listeners)).transpose() {
+        Ok(expiries) => families.extend(expiries.into_iter().flatten()),
+        Err(error) => return Scrape(Err(error)),
+    }
     let mut queues = source.queues();
     queues.retain(|queue| queue.runs_here);
     Scrape(render(&source.own_overview(), families, queues, state.options.queue_metrics))
+}
+
+fn certificate_expiries(listeners: &Listeners) -> Result<Vec<MetricFamily>, MetricsError> {
+    let help = "When the certificate chain of a port expires, in seconds since 1970.";
+    let expiries =
+        IntGaugeVec::new(Opts::new("fairlead_certificate_expiry_timestamp_seconds", help), &["protocol"])?;
+    listeners.expiries().for_each(|(protocol, expiry)| expiries.with_label_values(&[protocol]).set(expiry));
+    Ok(expiries.collect().into_iter().filter(|family| !family.get_metric().is_empty()).collect())
 }
 
 /// The metrics in Prometheus text format, or the error that prevented their encoding.

@@ -2,12 +2,14 @@
 
 use super::Table;
 use super::statistics::LazyDetails;
+use crate::cluster::clients::OnNode;
 use crate::lists::rates::{Figures, Kind};
 use crate::to_json;
 use fairlead_engine::report::{ChannelReport, ConnectionReport, ConsumerReport};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// An AMQP connection.
@@ -19,10 +21,10 @@ pub(crate) struct Connection {
     kind: &'static str,
     vhost: String,
     user: String,
-    protocol: &'static str,
-    state: &'static str,
+    protocol: Cow<'static, str>,
+    state: Cow<'static, str>,
     ssl: bool,
-    auth_mechanism: &'static str,
+    auth_mechanism: Cow<'static, str>,
     host: String,
     port: u16,
     peer_host: String,
@@ -54,10 +56,10 @@ impl Connection {
             kind: "network",
             vhost: report.vhost.clone(),
             user: report.user.clone(),
-            protocol: report.protocol,
-            state: report.state,
+            protocol: report.protocol.clone(),
+            state: report.state.clone(),
             ssl: report.encrypted,
-            auth_mechanism: report.mechanism,
+            auth_mechanism: report.mechanism.clone(),
             host: report.local.ip().to_string(),
             port: report.local.port(),
             peer_host: report.peer.ip().to_string(),
@@ -124,10 +126,10 @@ pub(crate) struct Channel {
 
 impl Channel {
     pub(crate) fn new(
-        report: &ChannelReport,
-        node: &Arc<str>,
-        consumers: Option<&[ConsumerReport]>,
+        report: &OnNode<ChannelReport>,
+        consumers: Option<&[OnNode<ConsumerReport>]>,
     ) -> Channel {
+        let node = &report.node;
         Channel {
             name: channel_name(&report.connection, report.number),
             number: report.number,

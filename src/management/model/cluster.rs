@@ -4,7 +4,7 @@
 //! there. The CLI parses this JSON back into those types.
 
 use fairlead_cluster::{self as source, NodeStatus, Status};
-use fairlead_engine::cluster::{GroupReport, ReplicaReport};
+use fairlead_engine::cluster::{self as engine, GroupReport, MemberReport, ReplicaReport};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::sync::Arc;
@@ -154,6 +154,97 @@ pub(crate) struct ClusterNode {
     received_bytes: u64,
     /// Why the node was last rejected or unreachable.
     problem: Option<String>,
+    /// The kind of that problem.
+    problem_code: Option<ProblemCode>,
+    #[serde(flatten)]
+    share: NodeShare,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+pub(crate) enum ProblemCode {
+    Unreachable,
+    NotRunning,
+    OneWay,
+    NotJoined,
+    DiskLost,
+    OwnDiskLost,
+    OldCopy,
+    DifferentSecret,
+    DuplicateName,
+    Rejected,
+}
+
+impl From<source::ProblemCode> for ProblemCode {
+    fn from(code: source::ProblemCode) -> ProblemCode {
+        match code {
+            source::ProblemCode::Unreachable => ProblemCode::Unreachable,
+            source::ProblemCode::NotRunning => ProblemCode::NotRunning,
+            source::ProblemCode::OneWay => ProblemCode::OneWay,
+            source::ProblemCode::NotJoined => ProblemCode::NotJoined,
+            source::ProblemCode::DiskLost => ProblemCode::DiskLost,
+            source::ProblemCode::OwnDiskLost => ProblemCode::OwnDiskLost,
+            source::ProblemCode::OldCopy => ProblemCode::OldCopy,
+            source::ProblemCode::DifferentSecret => ProblemCode::DifferentSecret,
+            source::ProblemCode::DuplicateName => ProblemCode::DuplicateName,
+            source::ProblemCode::Rejected => ProblemCode::Rejected,
+        }
+    }
+}
+
+/// A node's part in the queues of the cluster.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct NodeShare {
+    zone: Option<String>,
+    /// The node's `cluster.leads`.
+    leads: bool,
+    duty: Duty,
+    /// The number of groups that have a replica on the node.
+    replicas: usize,
+    /// The number of groups that the node leads.
+    leaderships: usize,
+    /// The number of durable queues that only this node has.
+    local_durable_queues: usize,
+    /// Whether the cluster and all groups keep their majorities without the node.
+    can_stop: bool,
+    /// Why `can_stop` is false.
+    stop_blocker: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+pub(crate) enum Duty {
+    Serving,
+    Drained,
+    Leaving,
+}
+
+impl NodeShare {
+    pub(crate) fn new(
+        name: &str,
+        member: Option<&MemberReport>,
+        groups: &[GroupReport],
+        local_durable_queues: usize,
+        stop_blocker: Option<String>,
+    ) -> NodeShare {
+        let (traits, duty) = member.map(|member| (member.traits.clone(), member.duty)).unwrap_or_default();
+        NodeShare {
+            zone: traits.zone,
+            leads: !traits.avoids_leading,
+            duty: match duty {
+                engine::Duty::Serving => Duty::Serving,
+                engine::Duty::Drained => Duty::Drained,
+                engine::Duty::Leaving { .. } => Duty::Leaving,
+            },
+            replicas: groups.iter().flat_map(|group| &group.replicas).filter(|it| *it.node == *name).count(),
+            leaderships: groups.iter().filter(|group| group.leader.as_deref() == Some(name)).count(),
+            local_durable_queues,
+            can_stop: stop_blocker.is_none(),
+            stop_blocker,
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
@@ -167,9 +258,10 @@ pub(crate) enum NodeState {
 }
 
 impl Cluster {
-    /// `map` is a log index and the hash of the metadata at that index.
+    /// `shares` belong to the nodes of `status`. `map` is a log index and the hash of the metadata at that index.
     pub(crate) fn new(
         status: Status,
+        shares: Vec<NodeShare>,
         map: Option<(u64, u64)>,
         groups: Vec<GroupReport>,
         local_durable_queues: usize,
@@ -229,7 +321,7 @@ impl Cluster {
             pending_changes,
             refused_connections,
             commit_times: CommitTimes { count, seconds, buckets: buckets.into() },
-            nodes: nodes.into_iter().map(ClusterNode::new).collect(),
+            nodes: nodes.into_iter().zip(shares).map(ClusterNode::new).collect(),
             groups: groups.into_iter().map(Group::new).collect(),
             local_durable_queues,
             map: map.map(|(index, hash)| MetadataHash { index, hash: format!("{hash:016x}") }),
@@ -238,7 +330,7 @@ impl Cluster {
 }
 
 impl ClusterNode {
-    fn new(status: NodeStatus) -> ClusterNode {
+    fn new((status, share): (NodeStatus, NodeShare)) -> ClusterNode {
         let NodeStatus {
             name,
             id,
@@ -252,6 +344,7 @@ impl ClusterNode {
             sent_bytes,
             received_bytes,
             problem,
+            problem_code,
         } = status;
         let state = match state {
             source::NodeState::Up => NodeState::Up,
@@ -272,6 +365,8 @@ impl ClusterNode {
             sent_bytes,
             received_bytes,
             problem,
+            problem_code: problem_code.map(ProblemCode::from),
+            share,
         }
     }
 }

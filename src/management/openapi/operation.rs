@@ -125,6 +125,7 @@ fn query_parameters(group: &Value) -> Vec<Value> {
 impl Input for State<AppState> {}
 impl Input for Method {}
 impl<T> Input for Extension<T> {}
+impl<T> Input for Option<Extension<T>> {}
 // Path parameters are taken from the path of the route.
 impl<T> Input for Path<T> {}
 impl<T> Input for Option<Path<T>> {}

@@ -25,13 +25,13 @@ pub fn connection(agent: &Agent, report: &ConnectionReport, map: &mut MapWriter<
         }
     }
     map.flag("shadow", false);
-    map.text("saslMechanism", report.mechanism);
+    map.text("saslMechanism", &report.mechanism);
     map.number16("saslSsf", 0);
     map.values(
         "remoteProperties",
         report.client_properties.iter().map(|(name, value)| (name.as_str(), value)),
     );
-    map.text("protocol", report.protocol);
+    map.text("protocol", &report.protocol);
     map.flag("closing", report.state == "closing");
     // Frames are not counted.
     map.number("framesFromClient", 0);

@@ -9,7 +9,7 @@ use super::watch::{WatchedEngine, Witness};
 use crate::disk::Watched;
 use crate::message::Heads;
 use crate::oracle::{Checked, violated};
-use fairlead_cluster::{FORMAT, Node, Options, Parts, Runtime};
+use fairlead_cluster::{FORMAT, Node, Options, Parts, Runtime, Secrets};
 use fairlead_engine::auth::Authentication;
 use fairlead_engine::cluster::NodeSettings;
 use fairlead_engine::{Broker, Clock, ClockHand, DeclaredHost, Settings, Storage};
@@ -166,6 +166,7 @@ impl Machine {
         let node = NodeSettings {
             place: plan.place.map(|node| node.to_string()),
             replicate: plan.replicate,
+            traits: plan.traits(self.number),
             node_timeout: Some(options.node_timeout),
             peers: options.peers.len(),
             retention: plan.retention,
@@ -212,7 +213,7 @@ impl Machine {
         let known = 0..plan.founders.max(self.number + 1);
         let peers = known.map(|node| (node.to_string(), node.to_string())).collect();
         Options {
-            secret: b"the secret of a simulated cluster".to_vec(),
+            secrets: Secrets { current: b"the secret of a simulated cluster".to_vec(), previous: None },
             node_timeout: Duration::from_millis(plan.node_timeout),
             formats: 1..=if self.is_outdated { OUTDATED_FORMAT } else { FORMAT },
             link_window: plan.link_window,

@@ -1,7 +1,7 @@
 //! What a seed chooses before its cluster starts.
 
 use super::model::NUMBERING;
-use fairlead_engine::cluster::Replicate;
+use fairlead_engine::cluster::{Replicate, Traits};
 use fairlead_journal::backend::simulated::Random;
 
 /// Which faults a seed has.
@@ -41,6 +41,8 @@ pub(crate) struct Plan {
     pub groups_per_node: Option<usize>,
     /// One in so many proposals of a group's leader fails. 0 is never.
     pub failing_proposal_one_in: u64,
+    /// Whether the nodes are in zones and the last founder avoids leading, so that replicas and leaders have to move.
+    has_traits: bool,
     /// The node for all shared queues.
     pub place: Option<usize>,
     /// The exchange that queues are bound to.
@@ -80,6 +82,7 @@ impl Plan {
             retention: [Some(0), Some(4 << 10), None][random.below(3) as usize],
             groups_per_node: (!seed.is_multiple_of(9)).then_some(1),
             failing_proposal_one_in: if is_harsh { [0, 30, 200][random.below(3) as usize] } else { 0 },
+            has_traits: is_harsh && seed.is_multiple_of(5),
             place: random.one_in(8).then_some(0),
             exchange: if seed % 4 == 3 { NUMBERING } else { "amq.direct" },
             node_timeout: if !is_harsh || random.one_in(6) { 15_000 } else { 4_000 },
@@ -88,6 +91,11 @@ impl Plan {
             actions: 300 + random.below(500),
             fault_one_in: 25 + random.below(75),
         }
+    }
+
+    pub fn traits(&self, node: usize) -> Traits {
+        let zone = self.has_traits.then(|| (node / 2).to_string());
+        Traits { zone, avoids_leading: self.has_traits && node + 1 == self.founders }
     }
 
     pub fn is_mild(&self) -> bool {

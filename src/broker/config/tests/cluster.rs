@@ -24,6 +24,13 @@ fn peers_have_host_names_or_addresses() {
 }
 
 #[test]
+fn an_error_about_all_peers_has_its_line() {
+    let error =
+        read("cluster:\n  name: a\n  peers: {a: 'localhost:1', b: 'localhost:1'}").unwrap_err().to_string();
+    assert!(error.contains(":3:") && !error.contains("built-in"), "{error}");
+}
+
+#[test]
 fn each_fault_is_named_once() {
     for (text, fault) in [
         ("{peers: {a: 'localhost:1'}}", "cluster.peers: set without cluster.name"),
@@ -39,6 +46,11 @@ fn each_fault_is_named_once() {
         ("{NODE, listen: '[::]:1'}", "cluster.listen: [::]:1 is not a loopback address"),
         ("{NODE, listen: '127.0.0.1:5672'}", "is already used by listeners.amqp"),
         ("{advertise: ['tcp:a:1']}", "cluster.advertise: set without cluster.name"),
+        (
+            "{NODE, previous_secret_file: old}",
+            "cluster.previous_secret_file: set without cluster.secret_file",
+        ),
+        ("{NODE, zone: 'a b'}", "cluster.zone: the string \"a b\", expected a name"),
         ("{NODE, advertise: ['a:1']}", "expected tcp:HOST:PORT or ssl:HOST:PORT"),
         ("{NODE, advertise: ['tcp:[::1]:1']}", "where HOST is a name or an IPv4 address"),
         ("{NODE, advertise: ['ssl:a:0']}", "expected tcp:HOST:PORT or ssl:HOST:PORT"),

@@ -255,6 +255,21 @@ impl Client {
         Ok(found)
     }
 
+    /// The log is the only trace of a refused publish whose client has not asked for a confirm.
+    fn warn_of_dropped(&self, node: Place, publish: &Publish<'_>, now: Time) {
+        if let Some(withheld) = self.cluster.dropped_publishes.pass(now) {
+            let (exchange, routing_key) = (publish.message.exchange, publish.message.routing_key);
+            let reason = self.cluster.nodes.load().away(node).to_string();
+            tracing::warn!(
+                exchange,
+                routing_key,
+                reason,
+                withheld,
+                "a message that was published without confirms is lost"
+            );
+        }
+    }
+
     /// Send a record with publishes, or refuse them if the node is away.
     fn send_publishes<'m>(
         &self,
@@ -268,8 +283,14 @@ impl Client {
             self.state.lock().published_to.insert(node, Arc::clone(peer));
             peer.publish(publishes, record)
         } else {
-            let refused = publishes.inspect(|_| services.counters().add(Counter::Refused, 1));
-            refused.filter_map(|(_, waiting)| waiting).collect()
+            let refuse = |(publish, waiting): (Publish<'_>, Option<Unconfirmed>)| {
+                services.counters().add(Counter::Refused, 1);
+                if waiting.is_none() {
+                    self.warn_of_dropped(node, &publish, now);
+                }
+                waiting
+            };
+            publishes.filter_map(refuse).collect()
         };
         self.cluster.conclude(services, unsent, Fate::Unknown(LinkEnd::Lost), now);
     }

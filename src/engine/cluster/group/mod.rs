@@ -4,7 +4,7 @@
 //! committed commands. Every node reaches a group as it reaches another node: through proxies, a link and
 //! forwarded connections.
 //!
-//! - `plan`, `placement`: which groups exist, and which one gets a new queue
+//! - `plan`, `planner`, `placement`: which groups exist, how that changes, and which one gets a new queue
 //! - `member`: this node's part in one group, with the task that drives it
 //! - `source`, `ledger`, `message`: the link to a group, which outlives its leaders
 //! - `replica`, `host`, `steering`: this node's copy of a group, its interface to Raft, and its upkeep
@@ -20,6 +20,7 @@ mod member;
 mod message;
 mod placement;
 mod plan;
+pub(super) mod planner;
 mod progress;
 mod replica;
 mod report;
@@ -28,6 +29,7 @@ mod steering;
 
 pub(crate) use message::GroupMessage;
 pub use placement::Replicate;
+pub use plan::{Duty, Traits};
 pub(crate) use plan::{GROUPS_PER_NODE, Layout, LayoutChange, REPLICAS};
 pub use progress::Lag;
 pub use report::{GroupReport, ReplicaHashes, ReplicaReport};
@@ -61,6 +63,9 @@ const TICK: u64 = 100;
 /// Milliseconds after which the proxies on the leader's node get new statistics.
 const FIGURES_EVERY: u64 = 1000;
 
+/// Milliseconds after an operator's request during which leaders hand over to the preferred nodes without delay.
+const REBALANCE_FOR: u64 = 5000;
+
 /// All groups, as this node takes part in them.
 #[derive(Default)]
 pub(super) struct Groups {
@@ -89,6 +94,8 @@ struct Known {
     groups: BTreeMap<GroupId, Arc<Member>>,
     living: BTreeSet<RunId>,
     last_run: RunId,
+    /// Until when an operator's request to balance the leaders applies.
+    rebalance_until: Time,
 }
 
 impl Known {
@@ -151,7 +158,19 @@ impl Groups {
                 member
             });
         }
-        self.known.store(Arc::new(Known { layout: layout.clone(), groups, living, last_run }));
+        let before = self.known.load();
+        let rebalance_until = if before.layout.has_groups() && before.layout.rebalances != layout.rebalances {
+            node.services.clock().now().after_milliseconds(REBALANCE_FOR)
+        } else {
+            before.rebalance_until
+        };
+        self.known.store(Arc::new(Known {
+            layout: layout.clone(),
+            groups,
+            living,
+            last_run,
+            rebalance_until,
+        }));
         if !added.is_empty() {
             node.cluster.change_nodes(|nodes| {
                 nodes.peers.extend(added.iter().map(|it| (it.peer().place, Arc::clone(it.peer()))))

@@ -1,7 +1,6 @@
-//! Which groups exist and where their replicas are. The layout is part of the cluster metadata. The planner
-//! is a pure function that proposes the next changes, and each group's leader carries them out.
+//! Which groups exist, where their replicas are, and what each node may do. The layout is part of the cluster
+//! metadata. The planner proposes its changes, and each group's leader carries them out.
 
-use crate::model::MAX_GROUPS;
 use fairlead_cluster_api::NodeId;
 use fairlead_cluster_api::replication::{GroupId, ReplicaId};
 use serde::{Deserialize, Serialize};
@@ -15,7 +14,40 @@ pub(crate) const GROUPS_PER_NODE: usize = 4;
 pub(crate) struct Layout {
     pub(super) groups: BTreeMap<GroupId, GroupPlan>,
     /// The highest replica id that was ever planned.
-    last_replica: u64,
+    pub(super) last_replica: u64,
+    /// The nodes whose traits are not the default. Cluster format 4.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    traits: BTreeMap<NodeId, Traits>,
+    /// The nodes that are out of service. Cluster format 4.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    duties: BTreeMap<NodeId, Duty>,
+    /// How often an operator has asked for the leaders to be balanced. Cluster format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) rebalances: Option<u64>,
+}
+
+/// What a node's configuration says about the placement of replicas and leaders.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Traits {
+    /// The node's failure domain.
+    pub zone: Option<String>,
+    /// Whether the node leads a group only while no other node can.
+    pub avoids_leading: bool,
+}
+
+/// What an operator has decided about a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Duty {
+    /// It serves clients and leads groups.
+    #[default]
+    Serving,
+    /// It has no clients and hands its groups over, but keeps its replicas.
+    Drained,
+    /// It is drained, and its replicas move to other nodes.
+    Leaving {
+        /// Whether a replica is dropped if no other node can take it.
+        shrink: bool,
+    },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -38,11 +70,22 @@ pub(crate) enum LayoutChange {
     /// The leader reports that exactly these replicas are members, and that all of them vote.
     Settled(GroupId, BTreeSet<ReplicaId>),
     Damaged(GroupId, ReplicaId),
+    /// Cluster format 4.
+    Traits(NodeId, Traits),
+    /// Cluster format 4.
+    Duty(NodeId, Duty),
+    /// The preferred nodes should take over their groups now. Cluster format 4.
+    Rebalance,
 }
 
 impl GroupPlan {
     pub(super) fn replica_on(&self, node: NodeId) -> Option<ReplicaId> {
         self.nodes.iter().find(|(_, other)| **other == node).map(|(replica, _)| *replica)
+    }
+
+    /// The nodes of the wanted replicas.
+    pub(super) fn wanted_nodes(&self) -> impl Iterator<Item = NodeId> + Clone {
+        self.wanted.iter().filter_map(|replica| self.nodes.get(replica)).copied()
     }
 
     pub(super) fn is_settled(&self) -> bool {
@@ -62,7 +105,29 @@ impl GroupPlan {
 
 impl Layout {
     pub(crate) fn is_empty(&self) -> bool {
-        self.groups.is_empty()
+        *self == Layout::default()
+    }
+
+    pub(crate) fn has_groups(&self) -> bool {
+        !self.groups.is_empty()
+    }
+
+    pub(crate) fn traits(&self, node: NodeId) -> &Traits {
+        static DEFAULT: Traits = Traits { zone: None, avoids_leading: false };
+        self.traits.get(&node).unwrap_or(&DEFAULT)
+    }
+
+    pub(crate) fn duty(&self, node: NodeId) -> Duty {
+        self.duties.get(&node).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn is_leaving(&self, node: NodeId) -> bool {
+        matches!(self.duty(node), Duty::Leaving { .. })
+    }
+
+    /// Whether a node may lead groups while other nodes could.
+    pub(super) fn may_lead(&self, node: NodeId) -> bool {
+        self.duty(node) == Duty::Serving && !self.traits(node).avoids_leading
     }
 
     /// Whether a group has lost all its replicas, and so its queues.
@@ -90,11 +155,20 @@ impl Layout {
                     plan.damaged.insert(*replica);
                 }
             }
+            LayoutChange::Traits(node, traits) if *traits == Traits::default() => {
+                _ = self.traits.remove(node)
+            }
+            LayoutChange::Traits(node, traits) => _ = self.traits.insert(*node, traits.clone()),
+            LayoutChange::Duty(node, Duty::Serving) => _ = self.duties.remove(node),
+            LayoutChange::Duty(node, duty) => _ = self.duties.insert(*node, *duty),
+            LayoutChange::Rebalance => self.rebalances = Some(self.rebalances.unwrap_or(0).wrapping_add(1)),
         }
     }
 
     /// Removes the replicas of nodes that are no longer members.
     pub(crate) fn keep_members(&mut self, is_member: impl Fn(NodeId) -> bool) {
+        self.traits.retain(|node, _| is_member(*node));
+        self.duties.retain(|node, _| is_member(*node));
         for plan in self.groups.values_mut() {
             plan.nodes.retain(|_, node| is_member(*node));
             plan.wanted.retain(|replica| plan.nodes.contains_key(replica));
@@ -102,173 +176,5 @@ impl Layout {
                 plan.wanted.extend(plan.nodes.keys());
             }
         }
-    }
-
-    /// The next changes for these members, of which `living` take part now. New groups are planned until there are
-    /// `groups_per_node`.
-    pub(crate) fn plan(
-        &self,
-        members: &BTreeSet<NodeId>,
-        living: &BTreeSet<NodeId>,
-        groups_per_node: usize,
-    ) -> Option<LayoutChange> {
-        let mut planner = Planner { layout: self.clone(), members, living };
-        let count =
-            if members.len() >= REPLICAS { (groups_per_node * members.len()).min(MAX_GROUPS) } else { 0 };
-        for group in (0..count.max(self.groups.len())).map(|number| GroupId(number as u8)) {
-            let plan = match planner.layout.groups.remove(&group).filter(|plan| !plan.nodes.is_empty()) {
-                Some(plan) => planner.repair(plan),
-                None => planner.found(),
-            };
-            planner.layout.groups.insert(group, plan);
-        }
-        planner.balance_leaders();
-        let changed: Vec<_> = planner
-            .layout
-            .groups
-            .into_iter()
-            .filter(|(group, plan)| self.groups.get(group) != Some(plan))
-            .collect();
-        (!changed.is_empty()).then_some(LayoutChange::Plan(changed))
-    }
-}
-
-struct Planner<'a> {
-    layout: Layout,
-    members: &'a BTreeSet<NodeId>,
-    living: &'a BTreeSet<NodeId>,
-}
-
-impl Planner<'_> {
-    fn leaderships(&self, node: NodeId) -> usize {
-        self.layout.groups.values().filter(|plan| plan.preferred == node).count()
-    }
-
-    fn least_leading(&self, nodes: impl Iterator<Item = NodeId>) -> NodeId {
-        nodes.min_by_key(|node| self.leaderships(*node)).unwrap_or_default()
-    }
-
-    /// Adds a replica on the candidate that has the fewest, living ones first. Returns false if all have one
-    /// in this group.
-    fn add_replica(&mut self, plan: &mut GroupPlan, candidates: &BTreeSet<NodeId>) -> bool {
-        let replicas =
-            |node| self.layout.groups.values().filter(|plan| plan.replica_on(node).is_some()).count();
-        let free = candidates.iter().copied().filter(|node| plan.replica_on(*node).is_none());
-        let Some(node) = free.min_by_key(|node| (!self.living.contains(node), replicas(*node))) else {
-            return false;
-        };
-        self.layout.last_replica += 1;
-        plan.nodes.insert(ReplicaId(self.layout.last_replica), node);
-        plan.wanted.insert(ReplicaId(self.layout.last_replica))
-    }
-
-    fn found(&mut self) -> GroupPlan {
-        let preferred = self.least_leading(self.members.iter().copied());
-        let mut plan = GroupPlan { preferred, ..GroupPlan::default() };
-        self.add_replica(&mut plan, &[preferred].into());
-        while plan.wanted.len() < REPLICAS && self.add_replica(&mut plan, self.members) {}
-        GroupPlan { founders: plan.wanted.clone(), voters: plan.wanted.clone(), ..plan }
-    }
-
-    /// Changes one replica at a time, and only after the leader has finished the change before.
-    fn repair(&mut self, mut plan: GroupPlan) -> GroupPlan {
-        if plan.is_settled() && !(plan.wanted.len() < REPLICAS && self.add_replica(&mut plan, self.living)) {
-            // The remaining replicas have to commit the removal, so all of them must be running.
-            let others_run = |damaged| {
-                plan.nodes.iter().all(|(replica, node)| *replica == damaged || self.living.contains(node))
-            };
-            if let Some(damaged) =
-                plan.damaged.iter().copied().find(|it| plan.wanted.len() > 1 && others_run(*it))
-            {
-                plan.wanted.remove(&damaged);
-            }
-        }
-        if !plan.replica_on(plan.preferred).is_some_and(|replica| plan.wanted.contains(&replica)) {
-            plan.preferred =
-                self.least_leading(plan.wanted.iter().filter_map(|replica| plan.nodes.get(replica)).copied());
-        }
-        plan
-    }
-
-    fn balance_leaders(&mut self) {
-        for group in Vec::from_iter(self.layout.groups.keys().copied()) {
-            let Some(plan) = self.layout.groups.get(&group).filter(|plan| plan.is_settled()) else {
-                continue;
-            };
-            let least = self.least_leading(plan.nodes.values().copied());
-            if self.leaderships(least) + 1 < self.leaderships(plan.preferred) {
-                self.layout.groups.entry(group).or_default().preferred = least;
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn nodes(numbers: &[u64]) -> BTreeSet<NodeId> {
-        numbers.iter().copied().map(NodeId).collect()
-    }
-
-    /// Lets the planner and the leaders work until nothing changes.
-    fn settle(layout: &mut Layout, members: &[u64], living: &[u64]) {
-        layout.keep_members(|node| members.contains(&node.0));
-        for _ in 0..20 {
-            for (group, plan) in layout.groups.clone() {
-                layout.apply(&LayoutChange::Settled(group, plan.wanted));
-            }
-            let Some(change) = layout.plan(&nodes(members), &nodes(living), GROUPS_PER_NODE) else { return };
-            layout.apply(&change);
-        }
-        panic!("the planner does not come to an end");
-    }
-
-    fn count(layout: &Layout, node: u64) -> (usize, usize) {
-        let plans = || layout.groups.values();
-        (
-            plans().filter(|plan| plan.replica_on(NodeId(node)).is_some()).count(),
-            plans().filter(|plan| plan.preferred == NodeId(node)).count(),
-        )
-    }
-
-    #[test]
-    fn groups_need_three_members_and_are_spread_evenly() {
-        let mut layout = Layout::default();
-        settle(&mut layout, &[1, 2], &[1, 2]);
-        assert!(layout.is_empty());
-        settle(&mut layout, &[1, 2, 3, 4, 5], &[1, 2, 3, 4, 5]);
-        assert_eq!((1..=5).map(|node| count(&layout, node)).collect::<Vec<_>>(), [(12, 4); 5]);
-    }
-
-    #[test]
-    fn the_successor_of_a_removed_node_gets_new_replicas_and_its_share_of_leaders() {
-        let mut layout = Layout::default();
-        settle(&mut layout, &[1, 2, 3], &[1, 2, 3]);
-        settle(&mut layout, &[1, 2], &[1, 2]);
-        assert!(
-            layout
-                .groups
-                .values()
-                .all(|plan| plan.keeps_majority(None) && !plan.keeps_majority(Some(NodeId(2))))
-        );
-        settle(&mut layout, &[1, 2, 4], &[1, 2, 4]);
-        assert_eq!(count(&layout, 4), (12, 4));
-        assert!(
-            layout.groups.values().all(|plan| !plan.founders.contains(&plan.replica_on(NodeId(4)).unwrap()))
-        );
-    }
-
-    #[test]
-    fn a_damaged_replica_is_replaced_only_while_the_others_run() {
-        let mut layout = Layout::default();
-        settle(&mut layout, &[1, 2, 3], &[1, 2, 3]);
-        let damaged = layout.groups[&GroupId(0)].replica_on(NodeId(1)).unwrap();
-        layout.apply(&LayoutChange::Damaged(GroupId(0), damaged));
-        settle(&mut layout, &[1, 2, 3], &[1, 2]);
-        assert!(layout.groups[&GroupId(0)].wanted.contains(&damaged));
-        settle(&mut layout, &[1, 2, 3], &[1, 2, 3]);
-        let plan = &layout.groups[&GroupId(0)];
-        assert!(plan.wanted.len() == 3 && !plan.nodes.contains_key(&damaged) && plan.damaged.is_empty());
     }
 }

@@ -125,6 +125,9 @@ impl Steering {
             self.paused_until = Time(0);
             (self.last_target, self.preferred_since, self.partitioned_since) = (None, None, None);
         }
+        if before.membership != self.view.membership {
+            self.next_request = Time(0);
+        }
         (before.term, before.leader) != (self.view.term, self.view.leader)
     }
 
@@ -274,9 +277,16 @@ impl Steering {
                 && !plan.damaged.contains(replica)
                 && (linked.contains(replica) || is_cut_off)
         };
-        let preferred = plan.replica_on(plan.preferred);
+        let (preferred, known) = (plan.replica_on(plan.preferred), cluster.groups.known.load());
+        let may_lead =
+            |replica: ReplicaId| plan.nodes.get(&replica).is_some_and(|node| known.layout.may_lead(*node));
         let successor = plan.wanted.iter().copied().filter(is_fit).max_by_key(|replica| {
-            (Some(*replica) != self.last_target, self.matched(*replica), Some(*replica) == preferred)
+            (
+                Some(*replica) != self.last_target,
+                may_lead(*replica),
+                self.matched(*replica),
+                Some(*replica) == preferred,
+            )
         });
         let preferred_is_fit = preferred.as_ref().is_some_and(is_fit);
         self.has_successor = successor.is_some();
@@ -287,7 +297,9 @@ impl Steering {
         let cannot_serve = !is_reachable || (self.is_damaged && plan.wanted.len() > 1);
         let is_leaving = cluster.groups.is_leaving.load(Ordering::Acquire);
         let is_balance_due = preferred_is_fit
-            && self.preferred_since.is_some_and(|since| scope.now.since(since) >= BALANCE_AFTER);
+            && (scope.now < known.rebalance_until
+                || (!may_lead(self.id) && preferred.is_some_and(may_lead))
+                || self.preferred_since.is_some_and(|since| scope.now.since(since) >= BALANCE_AFTER));
         match (successor, preferred) {
             _ if scope.now < self.paused_until => Course::Wait,
             (Some(successor), _)
@@ -301,6 +313,7 @@ impl Steering {
             }
             _ if cannot_serve => Course::Abstain,
             (_, Some(preferred)) if is_balance_due => Course::HandOver(preferred),
+            (Some(successor), _) if !may_lead(self.id) && may_lead(successor) => Course::HandOver(successor),
             _ => Course::Lead,
         }
     }

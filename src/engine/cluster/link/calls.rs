@@ -5,12 +5,14 @@ use crate::cluster::link::peer::Peer;
 use crate::cluster::link::statistics::Statistics;
 use crate::cluster::transaction::step::{Step, StepAnswer};
 use crate::management::LocalOperations;
+use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
 use crate::management::operations::{Operated, Operation};
 use crate::services::Services;
 use fairlead_kernel::{QueueId, Refusal, Time};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 /// Milliseconds after which figures that have changed are sent unasked.
@@ -26,6 +28,8 @@ pub(crate) enum Call {
     Transaction(Step),
     /// Does nothing, so a group answers when the earlier records are committed. Cluster format 3.
     Barrier,
+    /// Cluster format 4.
+    Clients(ClientQuery),
 }
 
 /// The result of a call.
@@ -35,6 +39,8 @@ pub(crate) struct Returned {
     pub(crate) groups: Option<GroupDetails>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) transaction: Option<StepAnswer>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) clients: Option<Box<Clients>>,
 }
 
 impl Returned {
@@ -48,7 +54,13 @@ impl Returned {
 pub(in crate::cluster) struct PendingReturns(Vec<(u64, Operated)>);
 
 impl PendingReturns {
-    pub(in crate::cluster) fn call(&mut self, services: &Services, peer: &Peer, number: u64, call: Call) {
+    pub(in crate::cluster) fn call(
+        &mut self,
+        services: &Arc<Services>,
+        peer: &Peer,
+        number: u64,
+        call: Call,
+    ) {
         let result = match call {
             Call::Figures => {
                 peer.send_figures(services);
@@ -65,6 +77,9 @@ impl PendingReturns {
                 }
             }
             Call::Barrier => Ok(Returned::default()),
+            Call::Clients(query) => {
+                Ok(Returned { clients: Some(Box::new(query.answer(services))), ..Returned::default() })
+            }
             // `Serving` executes these.
             Call::Transaction(_) => return,
         };

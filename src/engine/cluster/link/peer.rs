@@ -87,6 +87,11 @@ impl Peer {
         }
     }
 
+    /// The name of the other node.
+    pub(crate) fn name(&self) -> Arc<str> {
+        Arc::clone(&self.name)
+    }
+
     /// Writes later records in this cluster format.
     pub(crate) fn set_format(&self, format: u32) {
         self.with(|state| state.frames.format = format);

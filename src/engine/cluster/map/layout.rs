@@ -2,8 +2,9 @@
 
 use super::{Change, Map, Proposal};
 use crate::cluster::clustering::Node;
-use crate::cluster::format::THIRD_FORMAT;
+use crate::cluster::format::{FOURTH_FORMAT, THIRD_FORMAT};
 use crate::cluster::group::LayoutChange;
+use crate::cluster::group::planner::{Situation, plan};
 use crate::cluster::{Cluster, Replicate};
 use crate::store::group::{QueueHead, RecoveredGroup};
 use fairlead_cluster_api::RunId;
@@ -33,6 +34,7 @@ impl Node {
         let living = map.head.living.keys().copied().filter(|run| map.head.runs.contains_key(run)).collect();
         let last_run = map.head.runs.last_key_value().map_or(RunId::NONE, |(run, _)| *run);
         self.cluster.groups.follow(self, &map.head.layout, (living, last_run), recovered);
+        self.follow_duty(&map.head.layout);
         self.cluster.planning.lock().is_due = true;
         self.services.runtime().janitor().wake();
     }
@@ -55,7 +57,18 @@ impl Cluster {
     pub(super) fn awaits_groups(&self, map: &Map, now: Time) -> bool {
         let expects_groups = map.head.names.len() >= 3
             || (self.settings.peers >= 3 && now < self.planning.lock().awaits_groups_until);
-        self.adds_groups(map) && map.head.layout.is_empty() && expects_groups
+        self.adds_groups(map) && !map.head.layout.has_groups() && expects_groups
+    }
+
+    /// The change that gives the metadata the traits of this node's configuration, if it has others.
+    fn changed_traits(&self, map: &Map) -> Option<LayoutChange> {
+        let own = self
+            .nodes
+            .load()
+            .own
+            .filter(|own| map.head.format() >= FOURTH_FORMAT && map.head.names.contains_key(own))?;
+        let traits = &self.settings.traits;
+        (map.head.layout.traits(own) != traits).then(|| LayoutChange::Traits(own, traits.clone()))
     }
 
     /// Runs the planner if that is due. Every node does so, and the metadata skips all but the first
@@ -68,11 +81,13 @@ impl Cluster {
         planning.is_due = false;
         drop(planning);
         let map = self.map.lock();
-        let living = map.head.living.keys().filter_map(|run| map.head.runs.get(run).copied()).collect();
-        let groups_per_node = if self.adds_groups(&map) { self.groups_per_node() } else { 0 };
-        if let Some(change) =
-            map.head.layout.plan(&map.head.names.keys().copied().collect(), &living, groups_per_node)
-        {
+        let situation = Situation {
+            members: map.head.names.keys().copied().collect(),
+            living: map.head.living.keys().filter_map(|run| map.head.runs.get(run).copied()).collect(),
+            groups_per_node: if self.adds_groups(&map) { self.groups_per_node() } else { 0 },
+            moves_replicas: map.head.format() >= FOURTH_FORMAT,
+        };
+        if let Some(change) = self.changed_traits(&map).or_else(|| plan(&map.head.layout, &situation)) {
             self.proposals.propose(&Proposal::new(map.head.version, Change::Layout(change)), None);
             let mut planning = self.planning.lock();
             (planning.is_due, planning.proposal) = (true, self.proposals.last());

@@ -9,10 +9,12 @@
 //! - `application`: callbacks from the cluster layer
 //! - `follow`: applies metadata changes to the running broker
 //! - `layout`: proposals about the groups of replicated queues
+//! - `duties`: proposals that take nodes out of service
 //! - `declared`: proposals from the configuration and from administrators
 
 mod application;
 mod declared;
+pub(super) mod duties;
 mod follow;
 pub(super) mod layout;
 pub(crate) mod proposals;

@@ -1,0 +1,133 @@
+//! `fairlead ctl cluster`: shows the cluster, and changes its members.
+//!
+//! - `status`: the tables of the status.
+//! - `operations`: the commands that wait for the cluster to finish.
+
+mod operations;
+mod status;
+
+use super::api::{Api, CtlError};
+use super::table;
+use clap::Subcommand;
+use operations::Wait;
+use serde_json::{Value, json};
+
+const QUEUES: [&str; 6] = ["vhost", "name", "messages", "bindings", "redeclared", "error"];
+
+/// A cluster command.
+#[derive(Debug, Subcommand)]
+pub enum Cluster {
+    /// Show the cluster as seen by the node at --url
+    Status,
+    /// Take a node out of service: close its connections, refuse new ones, and move its leaderships away
+    Drain {
+        /// The node's name
+        node: String,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Put a drained node back into service, or cancel its removal
+    Resume {
+        /// The node's name
+        node: String,
+    },
+    /// Remove a node without loss: drain it, move its replicas, wait until it is stopped, and forget it
+    Remove {
+        /// The node's name
+        node: String,
+        /// Continue even if replicated queues are left with two replicas
+        #[arg(long)]
+        shrink: bool,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Return leadership to the preferred nodes now, and wait until all replicas are in place
+    Rebalance {
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Remove a stopped node permanently; its local queues and their messages are lost
+    Forget {
+        /// The node's name
+        node: String,
+        /// Remove the node even without a majority. Use only if the node will never start from its data
+        /// directory again
+        #[arg(long)]
+        lost: bool,
+        /// Declare the node's durable queues again, empty and with their bindings
+        #[arg(long)]
+        redeclare: bool,
+        /// Remove the node even if its durable local queues had messages; implied by --lost and --redeclare
+        #[arg(long)]
+        discard_messages: bool,
+    },
+    /// Bootstrap the cluster without waiting for peers that were never started
+    Found {
+        /// A peer to leave out; may be repeated
+        #[arg(long, required = true, value_name = "NODE")]
+        without: Vec<String>,
+    },
+}
+
+impl Cluster {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// The broker does not answer or refuses.
+    pub fn run(&self, api: &Api, as_json: bool) -> Result<String, CtlError> {
+        let (answer, text) = match self {
+            Cluster::Status => {
+                let status = api.get("cluster")?;
+                let text =
+                    status::tables(&status).ok_or_else(|| api.unexpected("a list of nodes was expected"))?;
+                (status, text)
+            }
+            Cluster::Drain { node, wait } => {
+                (operations::drain(api, node, *wait)?, format!("drained node {node:?}\n"))
+            }
+            Cluster::Resume { node } => (
+                api.post("cluster/resume", &json!({ "name": node }))?,
+                format!("node {node:?} is no longer drained\n"),
+            ),
+            Cluster::Remove { node, shrink, wait } => {
+                operations::evacuate(api, node, *shrink, *wait)?;
+                return forget(api, node, (json!({ "name": node }), false), as_json);
+            }
+            Cluster::Rebalance { wait } => {
+                (operations::rebalance(api, *wait)?, "the cluster is balanced\n".to_owned())
+            }
+            Cluster::Forget { node, lost, redeclare, discard_messages } => {
+                let mut request = json!({ "name": node, "lost": lost });
+                if *discard_messages {
+                    request["discard_messages"] = true.into();
+                }
+                return forget(api, node, (request, *redeclare), as_json);
+            }
+            Cluster::Found { without } => (
+                api.post("cluster/found", &json!({ "without": without }))?,
+                format!("cluster bootstrap no longer waits for {}\n", without.join(", ")),
+            ),
+        };
+        Ok(if as_json { format!("{answer:#}\n") } else { text })
+    }
+}
+
+fn forget(
+    api: &Api,
+    node: &str,
+    (request, redeclare): (Value, bool),
+    as_json: bool,
+) -> Result<String, CtlError> {
+    let path = if redeclare { "cluster/forget/redeclare" } else { "cluster/forget" };
+    let answer = api.post(path, &request)?;
+    let queues = answer["queues"].as_array().map_or(&[][..], Vec::as_slice);
+    let text = match queues {
+        _ if as_json => format!("{answer:#}\n"),
+        [] => format!("removed node {node:?}\n"),
+        _ => format!("removed node {node:?} and deleted its queues:\n{}", table::render(&QUEUES, queues)),
+    };
+    if queues.iter().any(|queue| queue["error"].is_string()) {
+        return Err(CtlError::NotRedeclared(text));
+    }
+    Ok(text)
+}

@@ -1,0 +1,63 @@
+//! The tables of `fairlead ctl cluster status`.
+
+use crate::table;
+use serde_json::{Value, json};
+
+const SUMMARY: [&str; 7] = ["name", "cluster", "phase", "leader", "has_majority", "cut_off", "waiting_for"];
+const NODES: [&str; 8] = ["name", "state", "address", "voter", "run", "applied", "format", "problem"];
+const GROUPS: [&str; 5] = ["group", "leader", "queues", "replicas", "behind_bytes"];
+const SHARES: [&str; 7] =
+    ["name", "zone", "duty", "replicas", "leaderships", "local_durable_queues", "can_stop"];
+
+pub(super) fn tables(status: &Value) -> Option<String> {
+    let nodes = table::render(&NODES, status["nodes"].as_array()?);
+    let older: Vec<_> =
+        status["format_waits_for"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let upgrade = match &older[..] {
+        [] => String::new(),
+        older => format!(
+            "\nThe cluster keeps format {} until these nodes run the new version: {}\n",
+            status["cluster_format"],
+            older.join(", ")
+        ),
+    };
+    let (summary, groups) = (table::render(&SUMMARY, std::slice::from_ref(status)), groups(status));
+    // Nodes of older versions do not report their shares.
+    let shares = status["nodes"].as_array().filter(|nodes| nodes.iter().any(|node| node["duty"].is_string()));
+    let shares = shares.map(|nodes| format!("\n{}", table::render(&SHARES, nodes))).unwrap_or_default();
+    Some(format!("{summary}\n{nodes}{shares}{groups}{upgrade}"))
+}
+
+/// The table of the groups, or an empty string if the cluster has none.
+fn groups(status: &Value) -> String {
+    let rows: Vec<_> = status["groups"].as_array().into_iter().flatten().map(group_row).collect();
+    if rows.is_empty() {
+        return String::new();
+    }
+    let local = &status["local_durable_queues"];
+    format!("\n{}\nDurable queues that are not replicated: {local}\n", table::render(&GROUPS, &rows))
+}
+
+fn group_row(group: &Value) -> Value {
+    let replicas = || group["replicas"].as_array().into_iter().flatten();
+    json!({
+        "group": group["id"],
+        "leader": group["leader"],
+        "queues": group["queues"],
+        "replicas": replicas().map(replica_name).collect::<Vec<_>>().join(","),
+        "behind_bytes": replicas().filter_map(|replica| replica["behind_bytes"].as_u64()).max(),
+    })
+}
+
+/// The node of a replica, with the reason why the replica is not current.
+fn replica_name(replica: &Value) -> String {
+    let node = replica["node"].as_str().unwrap_or_default();
+    let notes = [
+        (replica["online"] == false, "offline"),
+        (replica["damaged"] == true, "damaged"),
+        (replica["needs_snapshot"] == true, "snapshot"),
+        (replica["voter"] == false, "joining"),
+        (replica["current"] == false && !replica["behind_bytes"].is_null(), "behind"),
+    ];
+    notes.iter().find(|(applies, _)| *applies).map_or(node.to_owned(), |(_, note)| format!("{node}({note})"))
+}

@@ -1,0 +1,64 @@
+//! Why a node cannot be reached, in words for people and as a code for programs.
+
+use serde::{Deserialize, Serialize};
+
+use crate::net::Failure;
+use crate::net::handshake::{OTHER_SECRET, other_disk, same_name};
+use crate::rollback::old_copy;
+
+/// The kind of a problem with another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProblemCode {
+    /// Its name does not resolve, it does not respond, or the connection broke.
+    Unreachable,
+    /// Its machine refuses connections to the cluster port.
+    NotRunning,
+    /// This node is connected to it, but it has not connected to this node.
+    OneWay,
+    /// It is running, and has not joined or bootstrapped the cluster yet.
+    NotJoined,
+    /// It runs on an empty or different data directory.
+    DiskLost,
+    /// It reports that this node runs on an empty or different data directory.
+    OwnDiskLost,
+    /// It runs on an old copy of its data directory.
+    OldCopy,
+    /// The two nodes have no secret in common.
+    DifferentSecret,
+    /// Two running nodes have the same name.
+    DuplicateName,
+    /// One of the nodes rejects the other for another reason.
+    Rejected,
+}
+
+#[derive(Clone, Debug)]
+pub struct Problem {
+    pub code: ProblemCode,
+    pub text: String,
+}
+
+impl Problem {
+    /// The problem between this node and a peer. Refusals travel as text only, so they are recognised by
+    /// their wording.
+    pub fn new(failure: &Failure, own: &str, peer: &str) -> Problem {
+        let text = failure.to_string();
+        let code = match failure {
+            _ if text == other_disk(peer) => ProblemCode::DiskLost,
+            _ if text == other_disk(own) => ProblemCode::OwnDiskLost,
+            _ if text == old_copy(peer) => ProblemCode::OldCopy,
+            _ if text == same_name(peer) || text == same_name(own) => ProblemCode::DuplicateName,
+            _ if text == OTHER_SECRET => ProblemCode::DifferentSecret,
+            Failure::Gone(_) if text == crate::DialError::Refused.to_string() => ProblemCode::NotRunning,
+            Failure::Gone(_) | Failure::Rejected(_) => ProblemCode::Rejected,
+            Failure::NotYet(_) => ProblemCode::NotJoined,
+            Failure::Silent | Failure::Broken(_) => ProblemCode::Unreachable,
+        };
+        Problem { code, text }
+    }
+
+    pub fn one_way(own_address: &str) -> Problem {
+        let text = format!("it accepts connections, but has not connected to this node at {own_address}");
+        Problem { code: ProblemCode::OneWay, text }
+    }
+}

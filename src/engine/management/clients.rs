@@ -1,0 +1,75 @@
+//! Questions about the clients of one broker, as values that can be sent to another node.
+
+use super::Reports;
+use super::report::{ChannelReport, ConnectionReport, ConsumerReport};
+use crate::connections::Entry;
+use crate::services::Services;
+use fairlead_kernel::session::{CloseReason, Event};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// A request about the clients of a broker.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ClientQuery {
+    /// Lists the connections.
+    Connections,
+    /// Lists the channels and sessions.
+    Channels,
+    /// Lists the consumers.
+    Consumers,
+    /// Closes a connection.
+    Close {
+        /// The connection's name.
+        name: String,
+        /// What its client is told.
+        reason: String,
+    },
+    /// Closes all connections of a user.
+    CloseOfUser {
+        /// The user's name.
+        user: String,
+        /// What the clients are told.
+        reason: String,
+    },
+}
+
+/// The answer to a [`ClientQuery`]. Only the list that was asked for has entries.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Clients {
+    /// The connections, oldest first.
+    pub connections: Vec<ConnectionReport>,
+    /// The channels and sessions.
+    pub channels: Vec<ChannelReport>,
+    /// The consumers.
+    pub consumers: Vec<ConsumerReport>,
+    /// The names of the connections that were closed.
+    pub closed: Vec<String>,
+}
+
+impl ClientQuery {
+    pub(crate) fn answer(&self, services: &Arc<Services>) -> Clients {
+        let (reports, mut clients) = (Reports::new(Arc::clone(services)), Clients::default());
+        match self {
+            ClientQuery::Connections => clients.connections = reports.connections(),
+            ClientQuery::Channels => clients.channels = reports.channels(),
+            ClientQuery::Consumers => clients.consumers = reports.consumers(),
+            ClientQuery::Close { name, reason } => {
+                clients.closed = close(services, reason, |entry| entry.name() == *name)
+            }
+            ClientQuery::CloseOfUser { user, reason } => {
+                let is_users =
+                    |entry: &Entry| entry.description.load().as_ref().is_some_and(|it| it.user == *user);
+                clients.closed = close(services, reason, is_users);
+            }
+        }
+        clients
+    }
+}
+
+fn close(services: &Services, reason: &str, selects: impl Fn(&Entry) -> bool) -> Vec<String> {
+    let close = |entry: Arc<Entry>| {
+        entry.outbox.send_urgently(Event::Close { reason: CloseReason::Operator(reason.to_owned()) });
+        entry.name()
+    };
+    services.connections().all().into_iter().filter(|entry| selects(entry)).map(close).collect()
+}
