@@ -98,3 +98,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is partitioned from its cluster, or has not joined it"
           runbook: docs/operating/alerts.md#fairleadclusternodenotserving
+      - alert: FairleadReplicaBehind
+        expr: fairlead_group_behind_bytes > 4 * 1024 * 1024
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The replica of group {{ $labels.group }} on {{ $labels.replica }} lacks {{ $value | humanize1024 }}B"
+          runbook: docs/operating/alerts.md#fairleadreplicabehind
+      - alert: FairleadCertificateExpiring
+        expr: fairlead_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.protocol }} certificate of {{ $labels.instance }} expires within 14 days"
+          runbook: docs/operating/alerts.md#fairleadcertificateexpiring

@@ -9,6 +9,10 @@ const ALERTS: &str = include_str!("../../../config/prometheus/alerts.yaml");
 const PAGE: &str = include_str!("../../../docs/operating/alerts.md");
 const METRICS: &str = include_str!("../../../docs/reference/metrics.md");
 
+/// These need groups or certificates. The tests in `tests/cluster` read them.
+const CONDITIONAL: [&str; 3] =
+    ["fairlead_group_leader", "fairlead_group_behind_bytes", "fairlead_certificate_expiry_timestamp_seconds"];
+
 /// The metrics of a broker that has a queue, since queues have none without one, and those of a node.
 fn metrics() -> String {
     metrics_with("topology: {queues: [{name: orders}]}") + &metrics_with(crate::LONE_NODE)
@@ -26,7 +30,9 @@ fn missing<'a>(queries: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let words = queries.flat_map(|query| query.split(|c: char| !c.is_alphanumeric() && c != '_'));
     let names: BTreeSet<&str> = words.filter(|word| word.starts_with("fairlead_")).collect();
     assert!(names.len() > 8, "only {names:?} are asked for");
-    let of_the_broker = names.into_iter().filter(|name| !name.starts_with("fairlead_operator_"));
+    let of_the_broker = names
+        .into_iter()
+        .filter(|name| !name.starts_with("fairlead_operator_") && !CONDITIONAL.contains(name));
     of_the_broker
         .filter(|name| !metrics.contains(&format!("# TYPE {} ", name.trim_end_matches("_bucket"))))
         .collect()
