@@ -5,7 +5,7 @@
 
 use super::entries::contents::Contents;
 use super::{Queue, Volume};
-use crate::command::{Command, SequenceRange};
+use crate::command::{Command, DropReason, SequenceRange};
 use crate::ids::{Sequence, Time};
 use crate::settings::Limits;
 use std::collections::{BTreeMap, VecDeque};
@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Debug, Default)]
 pub(super) struct Proposals {
     commands: u64,
+    /// How many of the commands have to be applied before the next delivery.
+    before_delivery: u64,
     /// The new messages, including those of transactions.
     volume: Volume,
     parts: BTreeMap<u64, ProposedPart>,
@@ -51,6 +53,13 @@ impl Queue {
     /// The messages that are proposed, including those of transactions.
     pub(super) fn proposed_volume(&self) -> Volume {
         self.proposals.as_ref().map_or_else(Volume::default, |proposals| proposals.volume)
+    }
+
+    /// Whether a proposed command will make messages available that later ones must not overtake. Only consumers cause
+    /// such commands, so the wait ends by itself.
+    #[inline]
+    pub(super) fn delivery_waits(&self) -> bool {
+        self.proposals.as_ref().is_some_and(|proposals| proposals.before_delivery > 0)
     }
 
     /// The limits once all proposed commands are applied.
@@ -95,6 +104,15 @@ impl Queue {
         let proposals = self.proposals.get_or_insert_default();
         proposals.commands += 1;
         proposals.volume += volume;
+        let frees_group = matches!(
+            command,
+            Command::Settle { .. }
+                | Command::TxCommit { .. }
+                | Command::Drop { reason: DropReason::Rejected, .. }
+        );
+        if matches!(command, Command::Requeue { .. }) || (frees_group && self.groups.is_some()) {
+            proposals.before_delivery = proposals.commands;
+        }
         if let Command::Configure { limits } = command {
             proposals.limits = Some(Limits::clone(limits));
         }
@@ -149,6 +167,7 @@ impl Queue {
             return;
         };
         proposals.commands -= 1;
+        proposals.before_delivery = proposals.before_delivery.saturating_sub(1);
         proposals.volume -= volume;
         if let Some(transaction) = transaction_of(command)
             && let Some(part) = proposals.parts.get_mut(&transaction)

@@ -37,7 +37,7 @@ use std::sync::Arc;
 impl Queue {
     /// Deliver ready entries until there are no more, or no consumer has credit.
     pub(super) fn dispatch<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
-        if self.paused {
+        if self.paused || self.delivery_waits() {
             return;
         }
         self.dispatch_ready(turn);
@@ -46,7 +46,7 @@ impl Queue {
         }
     }
 
-    fn dispatch_ready<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
+    pub(super) fn dispatch_ready<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
         if !self.consumers.browsers.is_empty() {
             turn.effects.pass += 1;
             self.dispatch_browsers(turn);

@@ -28,7 +28,7 @@ impl Queue {
         if offer_at.0 != 0 {
             // A time to live of 0 means "deliver now or drop", so the wait for the log must not count.
             let now = std::mem::replace(&mut turn.now, offer_at);
-            self.dispatch(turn);
+            self.dispatch_ready(turn);
             turn.now = now;
         }
         self.retry_kept_letters(turn);

@@ -43,6 +43,19 @@ fn a_transaction_takes_its_room_once_however_far_it_is_applied() {
 }
 
 #[test]
+fn no_message_overtakes_a_requeue_that_is_not_applied() {
+    let mut bench = Bench::late(&QueueSettings::default());
+    bench.publish_bodies(&["a", "b"]);
+    bench.attach(1, &acking(1)).expect("it exists");
+    bench.apply_all();
+    assert_eq!(bench.bodies(), ["a"]);
+    bench.settle(1, "a", Outcome::Returned);
+    assert_eq!(bench.bodies(), [""; 0]);
+    bench.apply_all();
+    assert_eq!(bench.bodies(), ["a"]);
+}
+
+#[test]
 fn a_deletion_that_is_never_applied_leaves_the_queue_usable() {
     let mut bench = Bench::late(&QueueSettings::default());
     bench.publish_bodies(&["a"]);
