@@ -181,7 +181,7 @@ def test_forget_names_the_queues_that_it_deletes(nodes):
     publish(nodes[2], "one", "two")
     until(lambda: nodes[0].api.get("queues/%2F/far")["messages"] == 2, "c1 has the count")
     take_down(nodes)
-    assert [line.split() for line in nodes[0].ctl("forget", "c3").splitlines()[2:]] == [["/", "far", "2", "1", "false", "-"]]
+    assert [line.split() for line in nodes[0].ctl("forget", "c3", "--discard-messages").splitlines()[2:]] == [["/", "far", "2", "1", "false", "-"]]
     nodes[0].logs("a queue was deleted with its node", "far")
     assert [queue["name"] for queue in nodes[0].api.get("queues")] == ["kept"]
 
