@@ -111,7 +111,9 @@ def test_status_nodes_and_metrics(pair):
     check_flow(c1, c2)
     until(lambda: c1.status()["map"] == c2.status()["map"], "both have the same map")
     assert json.loads(c1.ctl("status", "--json"))["cluster"] == c2.status()["cluster"]
-    assert [line.split()[:2] for line in c2.ctl("status").splitlines()[-3:]] == [["NAME", "STATE"], ["c1", "up"], ["c2", "up"]]
+    _, states, shares = ([line.split() for line in table.splitlines()] for table in c2.ctl("status").split("\n\n"))
+    assert [row[:2] for row in states] == [["NAME", "STATE"], ["c1", "up"], ["c2", "up"]]
+    assert [(row[0], row[2], row[-1]) for row in shares] == [("NAME", "DUTY", "CAN_STOP"), ("c1", "serving", "false"), ("c2", "serving", "false")]
     assert [(node["name"], node["running"]) for node in c2.api.get("nodes")] == [("fairlead@c2", True), ("fairlead@c1", True)]
     assert c2.api.get("nodes/fairlead@c1")["running"]
     metrics = c1.metrics()
