@@ -177,7 +177,7 @@ def test_without_a_majority_nobody_takes_over(members):
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_a_home_that_catches_up_by_a_snapshot_keeps_its_histories(members):
-    home, other, _ = home_first(members.started(3, node_timeout="300 s"))
+    home, other, third = home_first(members.started(3, node_timeout="300 s"))
     channel = other.channel()
     channel.basic_publish(declare(other, "news"), "k", "before")
     channel.queue_declare("late")
@@ -189,6 +189,7 @@ def test_a_home_that_catches_up_by_a_snapshot_keeps_its_histories(members):
                 channel.queue_bind("late", "amq.direct", str(number))
                 if number == 2000:
                     binding = threads.submit(other.channel().queue_bind, "late", "news", "#")
+            until(lambda: all(node.status()["log_entries"] < 4000 for node in (other, third)), "the logs are purged")
         finally:
             home.process.send_signal(signal.SIGCONT)
         binding.result()

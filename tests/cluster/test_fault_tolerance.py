@@ -20,6 +20,8 @@ def with_messages(members, size):
     """Starts the nodes, and fills one queue in each group. Returns the nodes, and the replicas' nodes by queue."""
     nodes = members.started(size, replicate="durable")
     until(lambda: len(nodes[0].status()["groups"]) == 4 * size and are_current(nodes), "the groups are founded", pause=0.1)
+    # The first groups may be founded before all nodes have joined, and their replicas then move.
+    nodes[0].ctl("rebalance")
     for node in nodes:
         with node.connect() as connection:
             channel = connection.channel()

@@ -150,11 +150,12 @@ def test_a_hanging_disk_does_not_stop_the_other_replicas(nodes, role):
     victim, *others = with_queue(nodes, leader=role == "follower")
     channel = others[0].channel()
     with hanging_disk(victim):
-        pass_through(channel, 400)
+        pass_through(channel, 800)
         victim.logs("sync", "journal", "takes longer than")
         until(lambda: leader_of(others[0], "q") not in (None, victim.name), "a node with a working disk leads")
         publish(channel, range(100))
-        assert max(map(peak_memory, nodes)) < 300 * MIB
+        # A leader retains 256 MiB of entries while it sends a snapshot.
+        assert max(map(peak_memory, nodes)) < 450 * MIB
     check_replica(victim, others, range(100))
 
 
