@@ -23,6 +23,8 @@ pub(super) struct Proposals {
     limits: Option<Limits>,
     /// The first sequence and the time of each `Enqueue` that has a message with a time to live of 0.
     immediate: VecDeque<(Sequence, Time)>,
+    /// The first sequence of the stored page that was last found unreadable.
+    lost_page: Option<Sequence>,
 }
 
 /// The part of a transaction as it will be when all proposed commands are applied.
@@ -60,6 +62,12 @@ impl Queue {
     #[inline]
     pub(super) fn delivery_waits(&self) -> bool {
         self.proposals.as_ref().is_some_and(|proposals| proposals.before_delivery > 0)
+    }
+
+    /// Whether the first stored page is unreadable, and only waits for the command that drops it.
+    pub(super) fn first_page_is_lost(&self) -> bool {
+        let lost = self.proposals.as_ref().and_then(|proposals| proposals.lost_page);
+        lost.is_some() && lost == self.stored_pages().next().map(|page| page.first)
     }
 
     /// The limits once all proposed commands are applied.
@@ -112,6 +120,11 @@ impl Queue {
         );
         if matches!(command, Command::Requeue { .. }) || (frees_group && self.groups.is_some()) {
             proposals.before_delivery = proposals.commands;
+        }
+        if let Command::Drop { ids: [range], reason: DropReason::Unreadable } = command
+            && self.state.contents.stored_pages.front().is_some_and(|page| page.first == range.first)
+        {
+            proposals.lost_page = Some(range.first);
         }
         if let Command::Configure { limits } = command {
             proposals.limits = Some(Limits::clone(limits));

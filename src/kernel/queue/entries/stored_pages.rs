@@ -235,15 +235,17 @@ impl Queue {
         let low = self.front_and_page_size().map_or(0, |(_, page)| page as u64);
         let short = self.state.contents.levels.first().is_none_or(|front| front.ready < low);
         if (short || !self.may_have_stored_pages()) && !self.state.contents.page_wanted {
-            self.state.contents.page_wanted = true;
             effects.page = self.next_page();
+            self.state.contents.page_wanted = effects.page.is_some();
         }
     }
 
-    /// The position of the first page in the store, whether it was asked for or not.
+    /// The position of the first page in the store, whether it was asked for or not. A page that has proved
+    /// unreadable is not named again.
     #[must_use]
     pub fn next_page(&self) -> Option<u64> {
-        self.state.contents.stored_pages.front().map(|stored_page| stored_page.page)
+        let first = self.state.contents.stored_pages.front();
+        first.filter(|_| !self.first_page_is_lost()).map(|stored_page| stored_page.page)
     }
 
     /// Put the entries of the first page into memory. With `None` the page cannot be read, and its messages
@@ -302,7 +304,7 @@ impl Queue {
                 !removes || stored_page.first < range.first || range.last < stored_page.last
             })
         });
-        if touched { self.next_page() } else { None }
+        stored_pages.front().filter(|_| touched).map(|stored_page| stored_page.page)
     }
 
     /// Load pages until a command can be applied to these entries: see [`Queue::page_touched`]. `read` gives

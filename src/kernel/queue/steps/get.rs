@@ -38,11 +38,7 @@ impl Queue {
         let mut expired = 0;
         loop {
             let Some(entry_index) = self.next_in_turn() else {
-                return Err(if self.state.contents.stored_pages.is_empty() {
-                    Got::Empty
-                } else {
-                    Got::Waiting
-                });
+                return Err(if self.next_page().is_some() { Got::Waiting } else { Got::Empty });
             };
             let entry = self.state.contents.at(entry_index);
             if !entry.expired_at(expiry) {

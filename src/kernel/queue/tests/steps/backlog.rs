@@ -1,9 +1,10 @@
 //! Messages that were in a queue before it got its time to live.
 
-use crate::ids::{Sequence, Time};
+use crate::command::{Command, DropReason, SequenceRange};
+use crate::ids::{Sequence, SessionId, Time};
 use crate::message::{DeathReason, MessageView};
 use crate::queue::tests::model::harness::*;
-use crate::queue::{Queue, SavedEntry};
+use crate::queue::{Got, Queue, SavedEntry};
 use crate::session::Outcome;
 use crate::settings::{ConsumerSettings, Limits};
 use std::collections::BTreeMap;
@@ -178,7 +179,7 @@ fn a_range_removes_whole_pages_and_needs_those_that_it_cuts() {
     for (from, to) in edges().flat_map(|from| edges().filter(move |to| from <= *to).map(move |to| (from, to)))
     {
         let mut queue = long(130).0.queue;
-        let ids = [crate::command::SequenceRange { first: Sequence(from), last: Sequence(to) }];
+        let ids = [SequenceRange { first: Sequence(from), last: Sequence(to) }];
         let touched = pages.iter().filter(|(first, last)| from <= *last && *first <= to).count();
         let whole = pages.iter().filter(|(first, last)| from <= *first && *last <= to).count();
         assert_eq!(queue.page_touched(&ids, false).is_some(), touched > 0);
@@ -200,7 +201,7 @@ fn dead_letters_of_a_long_queue_leave_in_order() {
         let letters = bench.dead_letters();
         let gone: Vec<Sequence> = letters.iter().filter_map(|(_, _, sequence)| *sequence).collect();
         dead.extend(gone.iter().map(|sequence| sequence.0));
-        let reason = crate::command::DropReason::Expired;
+        let reason = DropReason::Expired;
         bench.step(|queue, turn| queue.departed(&gone, reason, turn)).expect("it exists");
         if !store.serve(&mut bench) && bench.effects.dead_letters.is_empty() {
             break;
@@ -247,7 +248,7 @@ fn only_a_few_dead_letters_leave_at_a_time() {
         let gone: Vec<Sequence> =
             bench.dead_letters().iter().filter_map(|(_, _, sequence)| *sequence).collect();
         assert!(gone.len() <= 1024, "{} at once", gone.len());
-        let reason = crate::command::DropReason::Expired;
+        let reason = DropReason::Expired;
         bench.step(|queue, turn| queue.departed(&gone, reason, turn)).expect("it exists");
         if std::mem::take(&mut bench.effects.more) {
             bench.tick();
@@ -255,4 +256,23 @@ fn only_a_few_dead_letters_leave_at_a_time() {
         turns += 1;
     }
     assert_eq!((turns, bench.bodies()), (5, vec!["new".to_owned()]));
+}
+
+#[test]
+fn an_unreadable_page_is_not_asked_for_while_its_drop_is_proposed() {
+    let (mut bench, _) = long(130);
+    let lost = bench.queue.stored_pages().next().cloned().expect("the queue has pages");
+    let front = [SequenceRange { first: Sequence(0), last: Sequence(lost.first.0 - 1) }];
+    bench.queue.apply(&Command::Drop { ids: &front, reason: DropReason::Purged }, &[]);
+    bench.log.later = Some(bench.log.commands.len());
+
+    bench.step(|queue, turn| queue.page_loaded(lost.page, None, turn)).expect("it exists");
+    assert_eq!((bench.effects.page, bench.queue.next_page()), (None, None));
+    assert_eq!(bench.step(|queue, turn| queue.get(SessionId(1), true, turn)), Ok(Got::Empty));
+    bench.step(|queue, turn| queue.page_loaded(lost.page, None, turn)).expect("it exists");
+    assert_eq!(bench.commands().1.len(), 1);
+
+    bench.apply_all();
+    bench.tick();
+    assert!(bench.effects.page.is_some_and(|next| next != lost.page));
 }
