@@ -108,6 +108,9 @@ cluster:
   zone: ""
   # If false, this node stores replicas and votes, but leads replicated queues only while no other node can.
   leads: true
+  # If true, a data directory with the data of a single broker becomes the first node of a new cluster. This cannot be
+  # undone. An empty directory, or that of a member, ignores the key.
+  adopt: false
   # Whose connections, channels and consumers the HTTP API lists: node (those of this node) or all.
   lists: node
   # For tests only: the node that owns or leads all shared queues declared through this node. If empty, this node does.

@@ -3,6 +3,9 @@
 //! A node without a cluster repeatedly introduces itself to all its peers. If a peer belongs to a cluster,
 //! that peer proposes to admit the node. If no peer does, the node whose name sorts first bootstraps a
 //! cluster with all of them.
+//!
+//! A node that adopts the data of a single broker agrees to no other node's bootstrap. It bootstraps a cluster
+//! alone when all peers have agreed, and admits them when its data is in the log.
 
 use crate::problem::Problem;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +27,9 @@ use fairlead_consensus::codec;
 /// How long an answer counts.
 const ANSWER_LASTS: Duration = Duration::from_secs(2);
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+
+/// The answer of a node that adopts the data of a single broker. Other such nodes recognise it by its wording.
+const ADOPTING: &str = "it has the data of a single broker, and will bootstrap the cluster";
 
 /// The beginning of a cluster. It is the same on every node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,10 +128,11 @@ fn found(shared: &Shared, state: &State) -> Option<Charter> {
         return None;
     }
     let mut founders = BTreeMap::from([(shared.id, shared.contact())]);
+    let is_adopting = shared.application.is_adopting();
     for (name, peer) in peers.iter().filter(|(name, _)| !without.contains(*name)) {
-        let agrees = *name > shared.options.name && state.now < peer.agreed? + ANSWER_LASTS;
+        let agrees = (is_adopting || *name > shared.options.name) && state.now < peer.agreed? + ANSWER_LASTS;
         let (id, contact) = peer.found.clone().filter(|_| agrees)?;
-        founders.insert(id, contact);
+        founders.extend((!is_adopting).then_some((id, contact)));
     }
     Some(Charter { cluster: shared.runtime.random(), founders })
 }
@@ -155,9 +162,24 @@ async fn ask(
     contact: &Contact,
 ) -> Result<(Hello, Reply), Failure> {
     let (stream, hello) = handshake::dial(shared, contact, None, Purpose::Introduction).await?;
+    let is_adopting = shared.application.is_adopting();
+    if is_adopting && hello.cluster.is_some() {
+        // An introduction would make this node a member, and the cluster would take its queues for deleted ones.
+        let reason = "it already belongs to a cluster, and only a new cluster can adopt the data of a single \
+            broker; expected an empty data directory on all other nodes";
+        return Ok((hello, Reply::Refused(reason.into())));
+    }
     let request = Request::Introduce(peers.keys().cloned().collect());
     let call = conversation::call_once(shared, stream, &hello, request);
     let reply = unless(call, shared.runtime.sleep(ANSWER_WITHIN)).await.flatten().ok_or(Failure::Silent)?;
+    if is_adopting && matches!(&reply, Reply::NotYet(reason) if reason == ADOPTING) {
+        let (own, other) = (&shared.options.name, &contact.name);
+        let reason = format!(
+            "both {own} and {other} have the data of a single broker, and a cluster can adopt only one; \
+             expected an empty data directory on all other nodes"
+        );
+        return Ok((hello, Reply::Refused(reason)));
+    }
     Ok((hello, reply))
 }
 
@@ -195,6 +217,9 @@ fn note(shared: &Shared, state: &mut State, name: &str, answer: Result<(Hello, R
 /// Answers a node that has no cluster.
 pub fn answer(shared: &Shared, state: &mut State, from: &Hello, names: &BTreeSet<String>) -> Reply {
     let (own, name) = (&shared.options.name, &from.contact.name);
+    if shared.application.is_adopting() {
+        return Reply::NotYet(ADOPTING.into());
+    }
     if let Some(charter) = &state.charter {
         return match state.roster.find(name) {
             Some(id) if id == from.id => Reply::Welcome(charter.clone()),

@@ -46,7 +46,7 @@ pub struct Shared {
     pub replicas: Arc<Replicas>,
     /// Who holds this has the turn to call the application.
     pub turn: Mutex<Arc<dyn Application>>,
-    /// Only for `Application::durable_position`, which needs no turn.
+    /// Only for `Application::durable_position` and `Application::is_adopting`, which need no turn.
     pub application: Arc<dyn Application>,
     pub state: Mutex<State>,
     /// Wakes all that wait for a condition, also when only time has passed.

@@ -70,6 +70,13 @@ pub trait Application: Send + Sync {
         Ok(())
     }
 
+    /// Whether the application has the data of a single broker, and the log does not have it yet. Such a node
+    /// bootstraps a cluster alone and joins no other, and its cluster admits no node. This may be called at any time,
+    /// even under the layer's locks.
+    fn is_adopting(&self) -> bool {
+        false
+    }
+
     /// Provides the means to run replicas of queue groups. This is the second call.
     fn set_replication(&self, _replication: Arc<dyn Replication>) {}
 

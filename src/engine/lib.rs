@@ -53,5 +53,5 @@ pub use session::Connection;
 pub use session::Queries;
 pub use store::{
     CLUSTER_FOLDER, Described, Describer, Detail, Fatal, Interrupt, JOURNAL_FOLDER, Snapshot, SnapshotError,
-    holds_data, missing,
+    has_belonged_to_node, holds_data, missing,
 };

@@ -2,7 +2,8 @@
 //! other's queues as deleted.
 
 use super::SetupError;
-use fairlead_engine::{JOURNAL_FOLDER, holds_data};
+use crate::config::Cluster;
+use fairlead_engine::{JOURNAL_FOLDER, has_belonged_to_node, holds_data};
 use fairlead_journal::{Folder, Stopped};
 use fairlead_kernel::message::HeadReaders;
 use std::path::Path;
@@ -11,26 +12,29 @@ use std::path::Path;
 /// crash in between does not leave what looks like a single broker.
 pub const NAME: &str = fairlead_engine::CLUSTER_FOLDER;
 
-/// Checks that the data folder is new, or of the right kind.
+/// Checks that the data folder is new, of the right kind, or to be adopted.
 ///
 /// # Errors
 /// It is of the other kind, or incomplete.
-pub fn check(data_dir: &Path, is_node: bool, readers: HeadReaders) -> Result<(), SetupError> {
+pub fn check(data_dir: &Path, cluster: Option<&Cluster>, readers: HeadReaders) -> Result<(), SetupError> {
     let has_files = |name| data_dir.join(name).read_dir().is_ok_and(|mut files| files.next().is_some());
     // A journal that cannot be opened is left to the start, which says what is wrong with it.
-    let has_data = || {
+    let journal_is = |check: fn(&Stopped, HeadReaders) -> bool| {
         Folder::new(data_dir.join(JOURNAL_FOLDER))
             .and_then(|folder| Stopped::open(&folder))
-            .is_ok_and(|journal| holds_data(&journal, readers))
+            .is_ok_and(|journal| check(&journal, readers))
     };
-    let error = match (is_node, data_dir.join(NAME).is_dir()) {
-        (false, true) => SetupError::FolderOfNode,
-        (true, false) if has_files(JOURNAL_FOLDER) => SetupError::FolderOfSingleBroker,
-        (true, true) if !has_files(NAME) && has_files(JOURNAL_FOLDER) && has_data() => {
+    let is_marked = data_dir.join(NAME).is_dir();
+    let error = match (cluster, has_files(NAME), has_files(JOURNAL_FOLDER)) {
+        (None, ..) if is_marked => SetupError::FolderOfNode,
+        (Some(Cluster { adopt: true, .. }), false, true) if journal_is(has_belonged_to_node) => {
+            SetupError::JournalOfFormerNode
+        }
+        (Some(Cluster { adopt: false, .. }), false, true) if !is_marked || journal_is(holds_data) => {
             SetupError::FolderOfSingleBroker
         }
-        (true, true) if has_files(NAME) && !has_files(JOURNAL_FOLDER) => SetupError::JournalLost,
-        (false, false) | (true, _) => return Ok(()),
+        (Some(_), true, false) => SetupError::JournalLost,
+        _ => return Ok(()),
     };
     Err(error(data_dir.to_owned()))
 }

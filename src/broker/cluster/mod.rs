@@ -33,9 +33,15 @@ pub enum SetupError {
     #[error("cluster.tls: {0}")]
     Tls(#[from] fairlead_tls::TlsError),
     /// A node was given the folder of a single broker.
-    #[error("data_dir: {} has the data of a single broker, but `cluster` is set; nothing was changed: use \
-         an empty directory, or remove `cluster`", .0.display())]
+    #[error("data_dir: {} has the data of a single broker, but `cluster` is set; nothing was changed: set \
+         `cluster.adopt: true` to make it the first node of a new cluster, use an empty directory, or remove \
+         `cluster`", .0.display())]
     FolderOfSingleBroker(PathBuf),
+    /// The journal that is to be adopted has queue ids of another cluster.
+    #[error("data_dir: the journal in {} has belonged to a cluster node, but `cluster.adopt` expects the data of \
+         a single broker; nothing was changed: restore its `cluster` directory, or use an empty directory",
+         .0.display())]
+    JournalOfFormerNode(PathBuf),
     /// A single broker was given the folder of a node.
     #[error("data_dir: {} has the data of a cluster node, but `cluster` is not set; nothing was changed: \
          restore the `cluster` section, or use another directory", .0.display())]

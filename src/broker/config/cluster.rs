@@ -37,6 +37,8 @@ pub struct Cluster {
     pub node_timeout: Duration,
     /// The node for all shared queues that are declared here.
     pub place: Option<String>,
+    /// Whether the data directory of a single broker becomes that of a new cluster's first node.
+    pub adopt: bool,
     /// Which new queues are replicated.
     pub replicate: Replicate,
     /// The failure domain of this node.
@@ -93,6 +95,7 @@ impl Cluster {
         }
         let zone = section.optional("zone", node_name).filter(|zone| !zone.is_empty());
         let leads = section.optional("leads", boolean).unwrap_or(true);
+        let adopt = section.optional("adopt", boolean).unwrap_or_default();
         let lists_all_nodes =
             section.optional("lists", choice(&[("node", false), ("all", true)])).unwrap_or_default();
         let tls = section.section("tls", ClusterTls::read);
@@ -118,6 +121,7 @@ impl Cluster {
                 tls,
                 node_timeout,
                 place,
+                adopt,
                 replicate,
                 zone,
                 leads,
@@ -130,6 +134,7 @@ impl Cluster {
             ("secret_file", secret_file.is_some()),
             ("tls", tls.is_some()),
             ("place", place.is_some()),
+            ("adopt", adopt),
         ];
         if let Some((key, _)) = given.into_iter().find(|(_, is_given)| *is_given) {
             section.fault(

@@ -23,7 +23,7 @@ pub struct RunningNode {
 
 /// Checks all that can be refused without a change. Then marks the data folder as that of a node, if this is one.
 pub fn prepare(config: &Config) -> Result<Option<Credentials>, StartError> {
-    folder::check(&config.data_dir, config.cluster.is_some(), super::READERS)?;
+    folder::check(&config.data_dir, config.cluster.as_ref(), super::READERS)?;
     let Some(cluster) = &config.cluster else { return Ok(None) };
     let credentials = Credentials::read(cluster)?;
     super::definitions::check(&config.definitions)?;

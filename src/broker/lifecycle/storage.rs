@@ -57,6 +57,7 @@ pub fn open(
         Some(cluster) => {
             let node = NodeSettings {
                 place: cluster.place.clone(),
+                adopt: cluster.adopt,
                 replicate: cluster.replicate,
                 traits: Traits { zone: cluster.zone.clone(), avoids_leading: !cluster.leads },
                 node_timeout: Some(cluster.node_timeout),

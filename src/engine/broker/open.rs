@@ -2,7 +2,7 @@
 
 use crate::administration::SettingsError;
 use crate::broker::Broker;
-use crate::cluster::{Clustering, NodeSettings};
+use crate::cluster::{Adoption, Clustering, NodeSettings};
 use crate::lifecycle::Startup;
 use crate::model::{AdministeredState, Settings};
 use crate::runtime::Clock;
@@ -128,8 +128,11 @@ impl Broker {
         node: NodeSettings,
     ) -> Result<Opened, OpenError> {
         let Storage { backend, options, clock, fatal } = storage;
-        let Recovered { store, writer, keeper, hosts, mut queues, found, .. } =
+        let Recovered { store, writer, keeper, administered, hosts, mut queues, found, .. } =
             recover(backend, options, fatal, readers, clock.now())?;
+        let adoption = store.node().is_none().then(|| Adoption::of(&administered, &hosts)).flatten();
+        // From an empty state, the node would record a new seed and a new guest over those of a single broker.
+        let administered = if adoption.is_some() { administered } else { AdministeredState::default() };
         for (host, snapshot) in hosts {
             queues.recorded.extend(
                 snapshot.queues.into_iter().map(|(id, _, settings)| (Arc::clone(&host), id, settings)),
@@ -139,8 +142,8 @@ impl Broker {
             &settings,
             (readers, clock),
             Some(store),
-            AdministeredState::default(),
-            Clustering::node(node, queues),
+            administered,
+            Clustering::node(node, queues, adoption),
         );
         broker.services.logins().record_basis();
         broker.administration.take_settings(settings, true)?;

@@ -9,7 +9,7 @@ use crate::cluster::client::mailbox::Mailbox;
 use crate::cluster::format::FOURTH_FORMAT;
 use crate::cluster::link::calls::copy_led_figures;
 use crate::cluster::link::calls::{Call, Returned};
-use crate::cluster::{Cluster, NodeSettings};
+use crate::cluster::{Adoption, Cluster, NodeSettings};
 use crate::cluster::{Duty, DutyError, GroupReport, MemberReport, ReplicaHashes};
 use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
@@ -41,8 +41,12 @@ impl Clustering {
         Clustering(None)
     }
 
-    pub(crate) fn node(settings: NodeSettings, recovered: RecoveredQueues) -> Clustering {
-        Clustering(Some(Arc::new(Cluster::new(settings, recovered))))
+    pub(crate) fn node(
+        settings: NodeSettings,
+        recovered: RecoveredQueues,
+        adoption: Option<Adoption>,
+    ) -> Clustering {
+        Clustering(Some(Arc::new(Cluster::new(settings, recovered, adoption))))
     }
 
     pub(crate) fn remote_queues(&self) -> Arc<dyn RemoteQueues> {

@@ -32,6 +32,7 @@ mod transaction;
 pub use addresses::NodeAddresses;
 pub(crate) use clustering::Clustering;
 pub use group::{Duty, GroupReport, Lag, ReplicaHashes, ReplicaReport, Replicate, Traits};
+pub(crate) use map::adoption::Adoption;
 pub use map::duties::{DutyError, MemberReport};
 
 #[cfg(feature = "fuzzing")]
@@ -80,6 +81,8 @@ pub struct NodeSettings {
     pub replicate: Replicate,
     /// What matters for the placement of replicas and leaders.
     pub traits: Traits,
+    /// Whether the journal of a single broker becomes that of a new cluster's first node.
+    pub adopt: bool,
     /// How long publishes wait for a group without a leader. `None` is the default of 15 s.
     pub node_timeout: Option<Duration>,
     /// The number of nodes in the configuration, including this one.
@@ -105,6 +108,8 @@ pub(crate) struct Cluster {
     addresses: Addresses,
     /// The queues of the journal, until the first run begins. Before that they would lack policies and exchanges.
     recovered: Mutex<Option<RecoveredQueues>>,
+    /// The definitions of the single broker whose journal this is, until the map has them. Rank: leaf.
+    adoption: Mutex<Option<Adoption>>,
     /// No earlier process has recorded a queue with this id or a higher one.
     unrecorded_from: QueueId,
     /// The highest id of a queue that was created here. Checkpoints save this instead of the next id, because a queue
@@ -203,7 +208,11 @@ impl Nodes {
 }
 
 impl Cluster {
-    pub(crate) fn new(settings: NodeSettings, recovered: RecoveredQueues) -> Cluster {
+    pub(crate) fn new(
+        settings: NodeSettings,
+        recovered: RecoveredQueues,
+        adoption: Option<Adoption>,
+    ) -> Cluster {
         Cluster {
             settings,
             map: Mutex::default(),
@@ -217,6 +226,7 @@ impl Cluster {
             unrecorded_from: recovered.unrecorded_from,
             last_recorded: AtomicU64::new(recovered.unrecorded_from.0.saturating_sub(1)),
             recovered: Mutex::new(Some(recovered)),
+            adoption: Mutex::new(adoption),
             following: AtomicBool::new(false),
             joined: watch::Sender::new(false),
             declaring: Mutex::default(),

@@ -38,7 +38,7 @@ pub use records::describe::{Described, Describer, Detail};
 pub(crate) use records::prepared_branches::BranchesByNumber;
 pub(crate) use recovered_queue::RecoveredQueue;
 pub(crate) use recovery::{Recovered, RecoveredQueues, TransactionOutcome, recover};
-pub use recovery::{holds_data, missing};
+pub use recovery::{has_belonged_to_node, holds_data, missing};
 pub(crate) use shared_bodies::with_shared_bodies;
 pub use snapshot::{Snapshot, SnapshotError};
 pub use waiting_for_disk::{NotOnDisk, PendingWrite};

@@ -16,6 +16,7 @@ use crate::store::records::{entries, transaction_parts};
 use crate::store::waiting_for_disk::DurabilityWaits;
 use crate::store::{ADMINISTERED, CATALOGUE, Fatal, JournalEvents, Store, kind};
 use bytes::Bytes;
+use fairlead_cluster_api::RunId;
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_journal::{
     Backend, Journal, Keeper, LiveCounts, Options, Rejected, Replay, Stopped, Stored, StreamId, Writer,
@@ -157,6 +158,16 @@ pub fn holds_data(stopped: &Stopped, readers: HeadReaders) -> bool {
         || recovery.node.is_some()
         || recovery.hosts.values().any(|host| !host.is_empty())
         || recovery.administered.users.values().any(|user| !user.built_in)
+}
+
+/// Whether a stopped journal has ever belonged to a cluster node. The ids of its queues may then name the
+/// incarnations of that cluster, so no other cluster can adopt it. Nothing is changed.
+#[must_use]
+pub fn has_belonged_to_node(stopped: &Stopped, readers: HeadReaders) -> bool {
+    let mut recovery = Recovery::new(readers, Time(0));
+    // Damage is left to the start, which reports it.
+    drop(stopped.missing(&mut recovery));
+    recovery.node.is_some() || RunId::of_number(recovery.last_queue) != RunId::NONE
 }
 
 struct Recovery {

@@ -165,6 +165,7 @@ impl Machine {
         let options = self.options(plan);
         let node = NodeSettings {
             place: plan.place.map(|node| node.to_string()),
+            adopt: false,
             replicate: plan.replicate,
             traits: plan.traits(self.number),
             node_timeout: Some(options.node_timeout),

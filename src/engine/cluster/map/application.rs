@@ -2,6 +2,7 @@
 
 use super::Change;
 use super::Map;
+use super::adoption::ADOPTED_RUN;
 use crate::cluster::clustering::Node;
 use crate::cluster::link::OpenLink;
 use crate::cluster::transaction::held_parts::RecoveredParts;
@@ -19,7 +20,9 @@ impl Node {
         let oldest_run = map.head.living.keys().next().copied();
         self.cluster.change_nodes(|nodes| {
             let known = nodes.runs.last().map_or(RunId(0), |(run, _)| *run);
-            map.head.runs.range(known..).for_each(|(run, node)| nodes.runs.insert_mut(*run, *node));
+            let runs =
+                map.head.runs.get_key_value(&ADOPTED_RUN).into_iter().chain(map.head.runs.range(known..));
+            runs.for_each(|(run, node)| nodes.runs.insert_mut(*run, *node));
             nodes.names.clone_from(&map.head.names);
             nodes.oldest_run = oldest_run;
             nodes.format = map.head.format();
@@ -40,6 +43,37 @@ impl Node {
         }
     }
 
+    /// Begins the work of this process's run. The first run also registers the queues of the journal.
+    fn take_part(&self, map: &Map) {
+        let Node { services, cluster } = self;
+        if let (Some(store), Some(node)) = (services.store(), cluster.nodes.load().own) {
+            store.record_node(node);
+        }
+        let mut recovered = cluster.recovered.lock().take();
+        cluster.begin_planning(services.clock().now());
+        self.follow_layout(
+            map,
+            recovered.as_mut().map(|it| std::mem::take(&mut it.groups)).unwrap_or_default(),
+        );
+        if let Some(mut recovered) = recovered {
+            let parts = RecoveredParts::take_from(&mut recovered);
+            cluster.align(services, map);
+            Startup(services).register_queues(recovered);
+            cluster.transactions.held().restore(services, parts);
+            cluster.following.store(true, Ordering::Release);
+        }
+        cluster.delete_missing_queues(services);
+        cluster.declare_soon(services);
+    }
+
+    /// Continues a run that has waited for its adoption to be applied.
+    fn follow_adoption(&self, map: &Map) -> Result<(), Unreadable> {
+        if self.cluster.end_adoption(map)? && self.own_run().is_some() {
+            self.take_part(map);
+        }
+        Ok(())
+    }
+
     fn own_run(&self) -> Option<RunId> {
         self.cluster.nodes.load().run.as_ref().map(|(run, _)| *run)
     }
@@ -53,6 +87,17 @@ impl Node {
 impl Application for Node {
     fn check_identity(&self, node: NodeId, is_member: bool) -> Result<(), String> {
         let recorded = self.services.store().and_then(|store| store.node());
+        if let Some(adoption) = &mut *self.cluster.adoption.lock() {
+            adoption.node = node;
+            if self.cluster.settings.adopt {
+                return Ok(());
+            }
+            if !is_member {
+                return Err("the journal has the data of a single broker; no message was changed: set \
+                    `cluster.adopt: true` to make it the first node of a new cluster"
+                    .to_owned());
+            }
+        }
         let recovered = self.cluster.recovered.lock();
         let mut queues = recovered.iter().flat_map(|recovered| recovered.queues.keys());
         let owner = match recorded {
@@ -69,6 +114,10 @@ impl Application for Node {
              restore both directories from one copy, or empty the data directory to join as a new node",
             node.0
         ))
+    }
+
+    fn is_adopting(&self) -> bool {
+        self.cluster.adoption.lock().is_some()
     }
 
     fn set_replication(&self, replication: Arc<dyn Replication>) {
@@ -89,7 +138,7 @@ impl Application for Node {
         let changes = map.apply(index, agreed)?;
         cluster.proposals.applying(index);
         cluster.groups.set_metadata_version(map.head.version);
-        if !matches!(agreed, Agreed::Change(..)) {
+        if !matches!(agreed, Agreed::Change(..)) || matches!(changes[..], [Change::Adoption(_)]) {
             self.follow_runs(&map);
         }
         if cluster.is_following()
@@ -105,6 +154,7 @@ impl Application for Node {
             last = Some(cluster.follow(services, &map, change));
         }
         cluster.proposals.applied(map.head.version, self.own_number(&map), last.as_ref());
+        self.follow_adoption(&map)?;
         if cluster.declaring.lock().is_some() {
             services.runtime().janitor().wake();
         }
@@ -128,7 +178,7 @@ impl Application for Node {
             cluster.delete_missing_queues(services);
         }
         cluster.proposals.applied(map.head.version, self.own_number(&map), None);
-        Ok(())
+        self.follow_adoption(&map)
     }
 
     fn begin(&self, run: RunId, log: Arc<dyn AgreedLog>) {
@@ -142,24 +192,9 @@ impl Application for Node {
             nodes.run = Some((run, Arc::clone(&log)));
         });
         cluster.proposals.set_log(Some(log));
-        if let (Some(store), Some(node)) = (services.store(), map.head.runs.get(&run)) {
-            store.record_node(*node);
+        if !cluster.propose_adoption(&map) {
+            self.take_part(&map);
         }
-        let mut recovered = cluster.recovered.lock().take();
-        cluster.begin_planning(services.clock().now());
-        self.follow_layout(
-            &map,
-            recovered.as_mut().map(|it| std::mem::take(&mut it.groups)).unwrap_or_default(),
-        );
-        if let Some(mut recovered) = recovered {
-            let parts = RecoveredParts::take_from(&mut recovered);
-            cluster.align(services, &map);
-            Startup(services).register_queues(recovered);
-            cluster.transactions.held().restore(services, parts);
-            cluster.following.store(true, Ordering::Release);
-        }
-        cluster.delete_missing_queues(services);
-        cluster.declare_soon(services);
     }
 
     fn known_everywhere(&self, index: u64) {

@@ -44,7 +44,8 @@ impl Cluster {
                 }
             }
             Change::ReplyAddress(token, queue) => self.follow_reply_address(services, &token, queue),
-            Change::Layout(_) => {}
+            // No node follows the metadata before an adoption.
+            Change::Layout(_) | Change::Adoption(_) => {}
         }
         None
     }

@@ -11,7 +11,9 @@
 //! - `layout`: proposals about the groups of replicated queues
 //! - `duties`: proposals that take nodes out of service
 //! - `declared`: proposals from the configuration and from administrators
+//! - `adoption`: the import of a single broker's definitions
 
+pub(super) mod adoption;
 mod application;
 mod declared;
 pub(super) mod duties;
@@ -26,11 +28,12 @@ use crate::cluster::group::{Layout, LayoutChange};
 use crate::model::group_of;
 use crate::model::{AdministeredChange, AdministeredState, encode_named};
 use crate::store::outlives_restart;
+use adoption::Adoption;
 use fairlead_cluster_api::{Agreed, FIRST_FORMAT, NodeId, RunId, Unreadable};
 use fairlead_kernel::QueueId;
 use fairlead_kernel::session::Request;
 use fairlead_kernel::settings::Destination;
-use fairlead_kernel::topology::{Topology, TopologyBounds, TopologyCommand};
+use fairlead_kernel::topology::{Topology, TopologyBounds, TopologyCommand, TopologySnapshot};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,6 +49,8 @@ pub(crate) enum Change {
     ReplyAddress(Box<str>, Option<QueueId>),
     /// Cluster format 3.
     Layout(LayoutChange),
+    /// The first definitions of a cluster that a single broker has become. Cluster format 5.
+    Adoption(Adoption),
 }
 
 /// A part of the map, by a hash of its name. Parts that share a hash only make nodes decide again.
@@ -80,6 +85,10 @@ impl Proposal {
                     AdministeredChange::NoVirtualHost(host, _) => Some(part(&[host])),
                     _ => None,
                 }));
+            }
+            Change::Adoption(_) => {
+                reads.insert(part(&[]));
+                writes.insert(part(&[]));
             }
             Change::ReplyAddress(..) => {}
             Change::Layout(_) => {
@@ -142,6 +151,18 @@ fn add_parts(host: &str, command: &TopologyCommand, reads: &mut BTreeSet<Part>, 
     };
     reads.insert(own);
     writes.insert(own);
+}
+
+/// The commands that build a topology, without its policies.
+fn declarations(all: TopologySnapshot) -> Vec<TopologyCommand> {
+    let exchanges =
+        all.exchanges.into_iter().map(|(name, settings)| TopologyCommand::DeclareExchange { name, settings });
+    let queues = all.queues.into_iter().map(|(id, name, settings)| TopologyCommand::DeclareQueue {
+        id,
+        name,
+        settings,
+    });
+    exchanges.chain(queues).chain(all.bindings.into_iter().map(TopologyCommand::Bind)).collect()
 }
 
 /// The agreed state.
@@ -305,6 +326,7 @@ impl Map {
                 // A node may have been removed since the change was planned.
                 self.head.keep_members();
             }
+            Change::Adoption(adoption) => adoption.apply_to(self),
         }
     }
 
@@ -323,19 +345,7 @@ impl Map {
     fn snapshot(&self) -> Vec<u8> {
         let mut changes = vec![Change::Administered(self.administered.records().collect())];
         for (host, topology) in &self.hosts {
-            let all = topology.snapshot();
-            let exchanges = all
-                .exchanges
-                .into_iter()
-                .map(|(name, settings)| TopologyCommand::DeclareExchange { name, settings });
-            let queues = all.queues.into_iter().map(|(id, name, settings)| TopologyCommand::DeclareQueue {
-                id,
-                name,
-                settings,
-            });
-            let bindings = all.bindings.into_iter().map(TopologyCommand::Bind);
-            changes
-                .push(Change::Topology(Arc::clone(host), exchanges.chain(queues).chain(bindings).collect()));
+            changes.push(Change::Topology(Arc::clone(host), declarations(topology.snapshot())));
         }
         changes.extend(
             self.replies.iter().map(|(token, queue)| Change::ReplyAddress(token.clone(), Some(*queue))),

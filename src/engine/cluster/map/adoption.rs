@@ -1,0 +1,104 @@
+//! The adoption of a single broker's data by a new cluster. docs/decisions/0025-adoption-and-backup.md has
+//! the reasons.
+//!
+//! The node bootstraps the cluster alone, and proposes everything that its journal defines as one change.
+//! Until that change is applied, the node registers no queue and makes no checkpoint, and the cluster admits
+//! no other node. The journal therefore stays that of a single broker, and a crash only repeats the proposal.
+
+use super::{Change, Map, Proposal, declarations};
+use crate::cluster::Cluster;
+use crate::model::{AdministeredChange, AdministeredState};
+use fairlead_cluster_api::{NodeId, RunId, Unreadable};
+use fairlead_kernel::topology::{TopologyCommand, TopologySnapshot};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// The incarnation that the ids of a single broker's queues name.
+pub(super) const ADOPTED_RUN: RunId = RunId(0);
+
+/// The definitions of a single broker. This is part of cluster format 5.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Adoption {
+    /// The node that has the broker's journal.
+    pub(super) node: NodeId,
+    administered: Vec<AdministeredChange>,
+    hosts: Vec<(Arc<str>, Vec<TopologyCommand>)>,
+}
+
+impl Adoption {
+    /// The definitions in a journal that names no node. `None` if it has only what every broker creates.
+    pub(crate) fn of(
+        administered: &AdministeredState,
+        hosts: &[(Arc<str>, TopologySnapshot)],
+    ) -> Option<Adoption> {
+        let adoption = Adoption {
+            node: NodeId::default(),
+            administered: administered.records().collect(),
+            hosts: hosts.iter().map(|(name, all)| (Arc::clone(name), declarations(all.clone()))).collect(),
+        };
+        let is_default = |record: &AdministeredChange| match record {
+            // The deletion of the built-in guest must outlast the adoption.
+            AdministeredChange::Basis(basis) => !basis.guest_made || !administered.users.is_empty(),
+            AdministeredChange::User(_, user) => user.built_in,
+            _ => false,
+        };
+        (!adoption.administered.iter().all(is_default) || adoption.commands().next().is_some())
+            .then_some(adoption)
+    }
+
+    fn commands(&self) -> impl Iterator<Item = &TopologyCommand> {
+        self.hosts.iter().flat_map(|(_, commands)| commands)
+    }
+
+    /// The number of queues that a single broker has declared.
+    fn queues(&self) -> usize {
+        let is_adopted = |command: &&TopologyCommand| matches!(command, TopologyCommand::DeclareQueue { id, .. } if RunId::of_number(id.0) == ADOPTED_RUN);
+        self.commands().filter(is_adopted).count()
+    }
+
+    pub(super) fn apply_to(&self, map: &mut Map) {
+        map.head.runs.insert(ADOPTED_RUN, self.node);
+        map.change(&Change::Administered(self.administered.clone()));
+        for (host, commands) in &self.hosts {
+            let topology = map.host(host);
+            *topology = topology.apply_all(commands);
+        }
+    }
+}
+
+impl Cluster {
+    /// Proposes the adoption, if one is pending. Returns whether it is.
+    pub(super) fn propose_adoption(&self, map: &Map) -> bool {
+        let Some(adoption) = self.adoption.lock().clone() else { return false };
+        tracing::info!(queues = adoption.queues(), "importing the definitions of the single broker");
+        self.proposals.propose(&Proposal::new(map.head.version, Change::Adoption(adoption)), None);
+        true
+    }
+
+    /// Ends the pending adoption when the metadata has definitions. Returns whether it has ended now.
+    ///
+    /// # Errors
+    /// The definitions are not those of this journal, so the node would delete the journal's queues.
+    pub(super) fn end_adoption(&self, map: &Map) -> Result<bool, Unreadable> {
+        let mut pending = self.adoption.lock();
+        let Some(adoption) = &*pending else { return Ok(false) };
+        if map.head.runs.get(&ADOPTED_RUN) == Some(&adoption.node) {
+            tracing::info!(
+                queues = adoption.queues(),
+                "the cluster has adopted the data of the single broker"
+            );
+        } else if map.administered.basis.is_none() {
+            return Ok(false);
+        } else if adoption.queues() > 0 {
+            return Err(Unreadable(
+                "the journal belongs to a single broker, but the `cluster` directory belongs to a cluster that \
+                 has not adopted it; no message was changed: restore both directories from one copy, or delete \
+                 the `cluster` directory to use the journal again"
+                    .to_owned(),
+            ));
+        }
+        // Otherwise this is the journal of a member from a release that recorded no identity.
+        *pending = None;
+        Ok(true)
+    }
+}
