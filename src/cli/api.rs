@@ -45,6 +45,9 @@ pub struct Target {
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CtlError {
+    /// The backup of a cluster has failed, for this reason.
+    #[error("cannot create the backup: {0}")]
+    Backup(String),
     /// A user was given without a password.
     #[error("no password for the user {0:?}, expected --user NAME:PASSWORD, or the password in {PASSWORD}")]
     NoPassword(String),

@@ -1,11 +1,13 @@
 //! `fairlead journal`: inspects or copies a broker's journal. `verify`, `dump` and `stats` read the data
-//! directory of a stopped broker and change nothing. `snapshot` lets a running broker copy its data.
+//! directory of a stopped broker and change nothing. `snapshot` lets a running broker copy its data, and
+//! `merge` restores the backup of a cluster.
 
 use super::api::{Api, CtlError, Target};
 use super::table;
 use super::{FindDataDir, USAGE};
 use clap::{Args, Subcommand};
 use fairlead_amqp_0_9_1::translate::HEAD_READER;
+use fairlead_engine::cluster::{MergeError, Merged, merge_backup};
 use fairlead_engine::{CLUSTER_FOLDER, Described, Describer, Detail, JOURNAL_FOLDER, missing};
 use fairlead_journal::{Error, Folder, Report, Stopped, Stored, StreamId};
 use fairlead_kernel::message::HeadReaders;
@@ -16,12 +18,16 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// The exit code if something is damaged, or if no snapshot was made.
+/// The exit code if something is damaged, or if no snapshot or merge was made.
 const DAMAGED: u8 = 1;
 /// How often to ask for the progress of a snapshot.
 const ASK_EVERY: Duration = Duration::from_millis(100);
+/// How often a merge shows what it is doing.
+const SHOW_EVERY: Duration = Duration::from_secs(2);
+const READERS: HeadReaders =
+    HeadReaders { amqp_0_9_1: &HEAD_READER, amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER };
 
 /// Inspect or copy the journal.
 #[derive(Args, Debug)]
@@ -46,6 +52,16 @@ enum Action {
         #[command(flatten)]
         target: Target,
         /// Print the broker's JSON instead of a sentence
+        #[arg(long)]
+        json: bool,
+    },
+    /// Build the data directory of a single broker from the backup of a cluster
+    Merge {
+        /// The directory with the copies of all nodes; it is not changed
+        backup: PathBuf,
+        /// The data directory to create; it must be new or empty
+        directory: PathBuf,
+        /// Print JSON instead of a sentence
         #[arg(long)]
         json: bool,
     },
@@ -91,13 +107,16 @@ enum Failure {
     /// The broker tried, but failed.
     #[error("cannot create the snapshot: {0}")]
     Snapshot(String),
+    /// The backup of a cluster cannot be restored.
+    #[error("cannot merge the backup: {0}")]
+    Merge(#[from] MergeError),
 }
 
 impl Failure {
     fn code(&self) -> u8 {
         match self {
             Failure::Journal { source, .. } if is_damage(source) => DAMAGED,
-            Failure::Broker(_) | Failure::Snapshot(_) => DAMAGED,
+            Failure::Broker(_) | Failure::Snapshot(_) | Failure::Merge(_) => DAMAGED,
             Failure::Config(_) | Failure::NoJournal(_) | Failure::Journal { .. } | Failure::Output(_) => {
                 USAGE
             }
@@ -125,6 +144,7 @@ impl Journal {
             Action::Dump(place) => place.opened(find_data_dir).and_then(|stopped| stopped.dump(&mut out)),
             Action::Stats(place) => place.opened(find_data_dir).and_then(|stopped| stopped.stats(&mut out)),
             Action::Snapshot { folder, target, json } => snapshot(&folder, &target, json, &mut out),
+            Action::Merge { backup, directory, json } => merge(&backup, &directory, json, &mut out),
         };
         match done.and_then(|code| Ok(out.flush().map(|()| code)?)) {
             Ok(code) => ExitCode::from(code),
@@ -182,10 +202,7 @@ impl StoppedJournal {
 
     fn verify(&self, out: &mut impl Write) -> Result<u8, Failure> {
         let mut report = self.stopped.verify();
-        report.faults.extend(missing(
-            &self.stopped,
-            HeadReaders { amqp_0_9_1: &HEAD_READER, amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER },
-        ));
+        report.faults.extend(missing(&self.stopped, READERS));
         let (cluster_log, cluster_faults) = self.verify_cluster_log()?;
         let is_sound = report.faults.is_empty() && cluster_faults.is_empty();
         if self.json {
@@ -424,6 +441,29 @@ fn snapshot(folder: &Path, target: &Target, json: bool, out: &mut impl Write) ->
             return Err(Failure::Snapshot(answer["reason"].as_str().unwrap_or_default().to_owned()));
         }
         _ => return Err(api.unexpected("the response has no valid snapshot state").into()),
+    }
+    Ok(0)
+}
+
+/// Merges a backup, and shows the progress on standard error.
+fn merge(backup: &Path, directory: &Path, json: bool, out: &mut impl Write) -> Result<u8, Failure> {
+    let mut shown: Option<Instant> = None;
+    let merged = merge_backup(backup, directory, READERS, &mut |step| {
+        if shown.is_none_or(|shown| shown.elapsed() >= SHOW_EVERY) {
+            eprintln!("{step}");
+            shown = Some(Instant::now());
+        }
+    })?;
+    if json {
+        writeln!(out, "{}", json!(merged))?;
+    } else {
+        let Merged { nodes, queues, messages, prepared_branches } = merged;
+        writeln!(
+            out,
+            "merged the copies of {nodes} nodes into {}: {queues} queues, {messages} messages, \
+             {prepared_branches} prepared branches",
+            directory.display()
+        )?;
     }
     Ok(0)
 }

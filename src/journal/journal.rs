@@ -23,6 +23,7 @@ use crate::segments::{LiveCounts, SegmentTable, State};
 use crate::statistics::{Statistics, WriterStatistics};
 use crate::writer::append_buffer::AppendBuffer;
 use crate::writer::batch::Part;
+use crate::writer::pause::Gate;
 
 /// What the journal tells its caller. The calls come from the threads of the writer and the keeper. They must
 /// be short; the journal holds no lock meanwhile.
@@ -90,6 +91,7 @@ pub(crate) struct Shared {
     pub append_buffer: Mutex<AppendBuffer>,
     /// The writer waits here for something to write.
     pub writer_wakeup: Condvar,
+    pub gate: Gate,
     pub table: Arc<RwLock<SegmentTable>>,
     pub file_pool: Mutex<FilePool>,
     /// The keeper waits here for something to do.

@@ -29,7 +29,7 @@ mod segments;
 mod statistics;
 mod writer;
 
-pub use backend::{Backend, Folder};
+pub use backend::{Backend, Folder, ReadOnlyFolder};
 pub use checkpoint::{Checkpoint, CheckpointError};
 pub use error::{Error, ReadError, Refused, Rejected};
 pub use ids::{Kind, Position, SegmentId, StreamId};
@@ -43,4 +43,5 @@ pub use segments::copy::KeptSegments;
 pub use segments::keeper::Keeper;
 pub use statistics::Statistics;
 pub use writer::batch::Part;
+pub use writer::pause::Pause;
 pub use writer::{Step, Writer};

@@ -102,6 +102,7 @@ struct AppState {
     logins: Arc<Logins>,
     options: Options,
     snapshots: snapshot::Snapshots,
+    backups: snapshot::Snapshots,
     samples: Arc<fairlead_engine::samples::Samples>,
     reading_slots: messages::Slots,
     large_publish_slots: messages::Slots,
@@ -133,6 +134,7 @@ fn router(broker: Arc<Broker>, options: Options) -> Router {
         logins: Arc::default(),
         options,
         snapshots: snapshot::Snapshots::default(),
+        backups: snapshot::Snapshots::default(),
         reading_slots: messages::Slots::for_reading(),
         large_publish_slots: messages::Slots::for_large_publishes(),
     };

@@ -109,6 +109,15 @@ fn broker_routes(routes: &mut Routes) {
     routes
         .post(&["/api/cluster/found"], cluster::found, "Bootstrap the cluster without unstarted peers")
         .may_fail_with(StatusCode::CONFLICT);
+    let paths = &["/api/cluster/backup"];
+    routes.get(
+        paths,
+        cluster::backup::progress,
+        "Show the state of the last backup that this node has started",
+    );
+    routes
+        .post(paths, cluster::backup::begin, "Start a consistent backup of all nodes")
+        .may_fail_with(StatusCode::CONFLICT);
     routes.get(&["/api/configuration"], configuration::configuration, "Show the active configuration");
     let paths = &["/api/journal/snapshot"];
     routes.get(paths, snapshot::progress, "Show the state of the last snapshot");

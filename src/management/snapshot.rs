@@ -14,10 +14,10 @@ use axum::response::{IntoResponse, Response};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-/// The state of the last snapshot of the data directory.
+/// The state of the last snapshot of the data directory, or of the last backup of the cluster.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[schemars(rename = "Snapshot")]
 pub(crate) struct Progress {
@@ -27,6 +27,12 @@ pub(crate) struct Progress {
     /// The journal position up to which a finished snapshot is complete.
     #[serde(skip_serializing_if = "Option::is_none")]
     position: Option<u64>,
+    /// The bytes that the nodes have copied for a cluster's backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    copied_bytes: Option<u64>,
+    /// The bytes that the nodes have to copy for a cluster's backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    total_bytes: Option<u64>,
     /// How long a finished snapshot took.
     #[serde(skip_serializing_if = "Option::is_none")]
     seconds: Option<f64>,
@@ -46,17 +52,11 @@ enum Stage {
     Failed,
 }
 
-impl Progress {
-    fn new(state: Stage, folder: PathBuf) -> Progress {
-        Progress { state, folder: Some(folder), ..Progress::default() }
-    }
-}
-
 /// The destination of a snapshot.
 #[derive(JsonSchema)]
 pub(crate) struct NewSnapshot {
     /// An absolute path on the broker's machine.
-    folder: PathBuf,
+    pub(crate) folder: PathBuf,
 }
 
 impl FromFields for NewSnapshot {
@@ -70,7 +70,7 @@ impl FromFields for NewSnapshot {
 }
 
 /// Status 202 with the state of a snapshot that has started.
-pub(crate) struct Started(Progress);
+pub(crate) struct Started(pub(crate) Progress);
 
 impl IntoResponse for Started {
     fn into_response(self) -> Response {
@@ -89,22 +89,38 @@ impl Output for Started {
 pub(crate) struct Snapshots(Arc<Mutex<Progress>>);
 
 impl Snapshots {
-    fn get(&self) -> Progress {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    fn lock(&self) -> MutexGuard<'_, Progress> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn set(&self, progress: Progress) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = progress;
+    pub(crate) fn get(&self) -> Progress {
+        self.lock().clone()
     }
 
     /// Marks a snapshot as running, unless another one is.
-    fn begin(&self, folder: &Path) -> Result<(), Fault> {
-        let mut progress = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn begin(&self, folder: &Path) -> Result<(), Fault> {
+        let mut progress = self.lock();
         if let Progress { state: Stage::Running, folder: Some(other), .. } = &*progress {
             return Err(Fault::SnapshotRunning(other.clone()));
         }
-        *progress = Progress::new(Stage::Running, folder.to_path_buf());
+        *progress =
+            Progress { state: Stage::Running, folder: Some(folder.to_path_buf()), ..Progress::default() };
         Ok(())
+    }
+
+    pub(crate) fn note_bytes(&self, copied: u64, total: u64) {
+        let mut progress = self.lock();
+        (progress.copied_bytes, progress.total_bytes) = (Some(copied), Some(total));
+    }
+
+    pub(crate) fn finish(&self, position: Option<u64>, seconds: f64) {
+        let mut progress = self.lock();
+        (progress.state, progress.position, progress.seconds) = (Stage::Done, position, Some(seconds));
+    }
+
+    pub(crate) fn fail(&self, reason: String) {
+        let mut progress = self.lock();
+        (progress.state, progress.reason) = (Stage::Failed, Some(reason));
     }
 }
 
@@ -124,30 +140,25 @@ pub(crate) async fn begin(
     let (peer, user, name) = (by.peer, &*by.user, folder.to_string_lossy().into_owned());
     tracing::info!(target: "audit", audit = "change", %peer, user, folder = name, "snapshot started");
     let running = state.snapshots.get();
-    tokio::task::spawn_blocking(move || make(&state, folder));
+    tokio::task::spawn_blocking(move || make(&state, &folder));
     Ok(Started(running))
 }
 
 /// Makes a snapshot, and logs the outcome. The client chose the folder's name, so it is logged as a text
 /// field like any other.
-fn make(state: &AppState, folder: PathBuf) {
+fn make(state: &AppState, folder: &Path) {
     let began = Instant::now();
     let name = folder.to_string_lossy().into_owned();
-    let progress = match state.broker.operations().snapshot(&folder) {
+    match state.broker.operations().snapshot(folder) {
         Ok(snapshot) => {
             let seconds = began.elapsed().as_secs_f64();
             tracing::info!(folder = name, position = snapshot.position, seconds, "snapshot completed");
-            Progress {
-                position: Some(snapshot.position),
-                seconds: Some(seconds),
-                ..Progress::new(Stage::Done, folder)
-            }
+            state.snapshots.finish(Some(snapshot.position), seconds);
         }
         Err(error) => {
             let error = error.to_string();
             tracing::warn!(folder = name, error, "snapshot failed");
-            Progress { reason: Some(error), ..Progress::new(Stage::Failed, folder) }
+            state.snapshots.fail(error);
         }
-    };
-    state.snapshots.set(progress);
+    }
 }

@@ -46,6 +46,10 @@ pub enum SetupError {
     #[error("data_dir: {} has the data of a cluster node, but `cluster` is not set; nothing was changed: \
          restore the `cluster` section, or use another directory", .0.display())]
     FolderOfNode(PathBuf),
+    /// The folder is one node's copy in the backup of a cluster.
+    #[error("data_dir: {} is one node's part of a cluster backup; nothing was changed: run `fairlead journal \
+         merge` on the backup, and use the directory that it creates", .0.display())]
+    PartOfBackup(PathBuf),
     /// The node has its identity, and has lost its queues.
     #[error("data_dir: {} has the identity of a node, but no journal; nothing was changed: restore the \
          journal, or empty the directory to start as a new node", .0.display())]

@@ -2,7 +2,9 @@
 //!
 //! - `status`: the tables of the status.
 //! - `operations`: the commands that wait for the cluster to finish.
+//! - `backup`: the command that has all nodes copy their data.
 
+mod backup;
 mod operations;
 mod status;
 
@@ -11,6 +13,7 @@ use super::table;
 use clap::Subcommand;
 use operations::Wait;
 use serde_json::{Value, json};
+use std::path::PathBuf;
 
 const QUEUES: [&str; 6] = ["vhost", "name", "messages", "bindings", "redeclared", "error"];
 
@@ -61,6 +64,11 @@ pub enum Cluster {
         #[arg(long)]
         discard_messages: bool,
     },
+    /// Have all nodes copy their data consistently; `fairlead journal merge` restores the copies
+    Backup {
+        /// A new or empty directory, on the machine of every node
+        directory: PathBuf,
+    },
     /// Bootstrap the cluster without waiting for peers that were never started
     Found {
         /// A peer to leave out; may be repeated
@@ -103,6 +111,7 @@ impl Cluster {
                 }
                 return forget(api, node, (request, *redeclare), as_json);
             }
+            Cluster::Backup { directory } => backup::run(api, directory)?,
             Cluster::Found { without } => (
                 api.post("cluster/found", &json!({ "without": without }))?,
                 format!("cluster bootstrap no longer waits for {}\n", without.join(", ")),

@@ -2,7 +2,7 @@
 
 use crate::administration::{Administration, SettingsError};
 use crate::broker::Broker;
-use crate::cluster::{Duty, DutyError};
+use crate::cluster::{BackupError, BackupProgress, Duty, DutyError};
 use crate::connections::Endpoints;
 use crate::lifecycle::{maintenance, shutdown};
 use crate::management::Reports;
@@ -337,6 +337,15 @@ impl Broker {
     /// See [`DutyError`].
     pub async fn rebalance(&self) -> Result<(), DutyError> {
         self.clustering.rebalance(&self.services).await
+    }
+
+    /// Has every node of the cluster copy its data to a subdirectory of `folder` on its own machine. The copies are
+    /// consistent with each other, and [`merge_backup`](crate::cluster::merge_backup) restores them.
+    ///
+    /// # Errors
+    /// See [`BackupError`]. The copies that some nodes have finished stay.
+    pub async fn back_up(&self, folder: &str, report: impl FnMut(BackupProgress)) -> Result<(), BackupError> {
+        self.clustering.back_up(&self.services, folder, report).await
     }
 
     /// The times from proposing an entry to applying it, in the groups that this node has led.

@@ -9,7 +9,7 @@ use crate::cluster::client::mailbox::Mailbox;
 use crate::cluster::format::FOURTH_FORMAT;
 use crate::cluster::link::calls::copy_led_figures;
 use crate::cluster::link::calls::{Call, Returned};
-use crate::cluster::{Adoption, Cluster, NodeSettings};
+use crate::cluster::{Adoption, BackupError, BackupProgress, Cluster, NodeSettings};
 use crate::cluster::{Duty, DutyError, GroupReport, MemberReport, ReplicaHashes};
 use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
@@ -144,6 +144,15 @@ impl Clustering {
 
     pub(crate) async fn rebalance(&self, services: &Arc<Services>) -> Result<(), DutyError> {
         self.with(services).ok_or(Unavailable::NotJoined)?.rebalance().await
+    }
+
+    pub(crate) async fn back_up(
+        &self,
+        services: &Arc<Services>,
+        folder: &str,
+        report: impl FnMut(BackupProgress),
+    ) -> Result<(), BackupError> {
+        self.with(services).ok_or(BackupError::NotJoined)?.back_up(folder, report).await
     }
 
     pub(crate) fn group_commit_seconds(&self) -> Distribution {

@@ -19,6 +19,9 @@ pub(crate) const THIRD_FORMAT: u32 = 3;
 /// The format that adds zones, drained nodes, the balancing of replicas, and calls about the clients of other nodes.
 pub(crate) const FOURTH_FORMAT: u32 = 4;
 
+/// The format that adds adoption and backups.
+pub(crate) const FIFTH_FORMAT: u32 = 5;
+
 fn is_new_exchange(command: &TopologyCommand) -> bool {
     matches!(command, TopologyCommand::DeclareExchange { settings, .. }
         if matches!(settings.kind, ExchangeKind::ModulusHash | ExchangeKind::JmsTopic))

@@ -9,6 +9,7 @@
 //! - `group`: replicated queues
 //! - `transaction`: transactions in a group or over several places
 //! - `departures`: messages that the broker itself sends to other nodes, such as dead letters
+//! - `backup`: consistent copies of all nodes' data, and their merge
 //! - `addresses`: where clients can reach the nodes
 //! - `alarms`: the resource alarms of other nodes
 //! - `format`: features that are unavailable until all nodes are upgraded
@@ -19,6 +20,7 @@
 use crate::runtime::LogLimit;
 mod addresses;
 mod alarms;
+mod backup;
 mod client;
 mod clustering;
 mod departures;
@@ -30,6 +32,7 @@ mod remote_queues;
 mod transaction;
 
 pub use addresses::NodeAddresses;
+pub use backup::{BACKUP_MANIFEST, BackupError, BackupProgress, MergeError, Merged, merge_backup};
 pub(crate) use clustering::Clustering;
 pub use group::{Duty, GroupReport, Lag, ReplicaHashes, ReplicaReport, Replicate, Traits};
 pub(crate) use map::adoption::Adoption;
@@ -106,6 +109,7 @@ pub(crate) struct Cluster {
     /// Rank: above `proposals`.
     planning: Mutex<map::layout::Planning>,
     addresses: Addresses,
+    backup: backup::Participant,
     /// The queues of the journal, until the first run begins. Before that they would lack policies and exchanges.
     recovered: Mutex<Option<RecoveredQueues>>,
     /// The definitions of the single broker whose journal this is, until the map has them. Rank: leaf.
@@ -223,6 +227,7 @@ impl Cluster {
             transactions: Transactions::default(),
             planning: Mutex::default(),
             addresses: Addresses::default(),
+            backup: backup::Participant::default(),
             unrecorded_from: recovered.unrecorded_from,
             last_recorded: AtomicU64::new(recovered.unrecorded_from.0.saturating_sub(1)),
             recovered: Mutex::new(Some(recovered)),
@@ -294,6 +299,7 @@ impl Cluster {
         self.addresses.exchange(&nodes, self.is_drained.load(Ordering::SeqCst));
         alarms::exchange(&nodes, services.runtime());
         self.suspended.wake_due(now);
+        self.backup.run_due(now);
         let has_departures = self.tend_departures(services, now);
         now.after_milliseconds(if self.end_connections(now) && !has_departures { TICK } else { 2 })
     }

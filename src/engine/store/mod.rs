@@ -37,10 +37,11 @@ pub(crate) use records::catalogue::{CatalogueItem, durable_items, outlives_resta
 pub use records::describe::{Described, Describer, Detail};
 pub(crate) use records::prepared_branches::BranchesByNumber;
 pub(crate) use recovered_queue::RecoveredQueue;
-pub(crate) use recovery::{Recovered, RecoveredQueues, TransactionOutcome, recover};
+pub(crate) use recovery::{Recovered, RecoveredQueues, TransactionOutcome, recover, recover_copy};
 pub use recovery::{has_belonged_to_node, holds_data, missing};
 pub(crate) use shared_bodies::with_shared_bodies;
 pub use snapshot::{Snapshot, SnapshotError};
+pub(crate) use snapshot::{prepare_folder, write_journal};
 pub use waiting_for_disk::{NotOnDisk, PendingWrite};
 
 use crate::model::{DEFAULT_HOST, encode_named};

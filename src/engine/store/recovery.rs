@@ -19,7 +19,8 @@ use bytes::Bytes;
 use fairlead_cluster_api::RunId;
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_journal::{
-    Backend, Journal, Keeper, LiveCounts, Options, Rejected, Replay, Stopped, Stored, StreamId, Writer,
+    Backend, Journal, Keeper, LiveCounts, Options, ReadOnlyFolder, Rejected, Replay, Stopped, Stored,
+    StreamId, Writer,
 };
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::Queue;
@@ -87,9 +88,32 @@ pub(crate) fn recover(
     readers: HeadReaders,
     now: Time,
 ) -> Result<Recovered, fairlead_journal::Error> {
+    recover_with(backend, options, fatal, Recovery::new(readers, now))
+}
+
+/// Reads the copy of a node's journal. Each replica applies its whole log, committed or not.
+///
+/// # Errors
+/// The journal's errors.
+pub(crate) fn recover_copy(
+    backend: ReadOnlyFolder,
+    readers: HeadReaders,
+    now: Time,
+) -> Result<(Arc<Store>, RecoveredQueues), fairlead_journal::Error> {
+    let mut recovery = Recovery::new(readers, now);
+    recovery.groups.apply_whole_logs();
+    let recovered = recover_with(Arc::new(backend), Options::default(), Box::new(|_| ()), recovery)?;
+    Ok((recovered.store, recovered.queues))
+}
+
+fn recover_with(
+    backend: Arc<dyn Backend>,
+    options: Options,
+    fatal: Fatal,
+    mut recovery: Recovery,
+) -> Result<Recovered, fairlead_journal::Error> {
     let durability_waits = Arc::new(DurabilityWaits::default());
     let journal_events = JournalEvents { durability_waits: Arc::clone(&durability_waits), fatal };
-    let mut recovery = Recovery::new(readers, now);
     let opened = Journal::open(backend, options, Box::new(journal_events), &mut recovery)?;
     let checkpoint_at = opened.recovered.end.0.saturating_sub(opened.recovered.bytes) + EVERY;
     let epoch = opened.recovered.epoch;

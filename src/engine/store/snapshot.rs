@@ -1,8 +1,9 @@
 //! Snapshots of a running broker's data directory. Another broker can start from a snapshot.
 
 use super::{JOURNAL_FOLDER, Store};
-use fairlead_journal::Folder;
+use fairlead_journal::{Folder, KeptSegments, Pause, Position};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
 /// The name of an unfinished copy, on which nothing starts.
@@ -24,10 +25,7 @@ pub enum SnapshotError {
     #[error("cannot create a snapshot: this broker has no disk storage")]
     NothingKept,
     /// The broker is a node, whose journal is only a part of what a cluster has.
-    #[error(
-        "a cluster node cannot create snapshots: export the definitions, or copy the directories of \
-         stopped nodes"
-    )]
+    #[error("a cluster node cannot create snapshots: use `fairlead ctl cluster backup`")]
     Node,
     /// The folder is not empty.
     #[error("the directory {} is not empty, expected an empty or new directory", .0.display())]
@@ -69,35 +67,63 @@ fn is_journal(folder: &Path) -> bool {
     folder.file_name().is_some_and(|name| name == JOURNAL_FOLDER) && folder.join(LOCK).exists()
 }
 
+/// Creates a directory for a copy, and checks that it is empty and outside all journals.
+pub(crate) fn prepare_folder(folder: &Path) -> Result<(), SnapshotError> {
+    let absolute = std::path::absolute(folder).map_err(io_error("finding", folder))?;
+    if let Some(journal) = absolute.ancestors().find(|ancestor| is_journal(ancestor)) {
+        let (folder, journal) = (folder.to_path_buf(), journal.to_path_buf());
+        return Err(SnapshotError::InsideJournal { folder, journal });
+    }
+    fs::create_dir_all(folder).map_err(io_error("creating", folder))?;
+    let mut there = fs::read_dir(folder).map_err(io_error("listing", folder))?;
+    if there.next().is_some() { Err(SnapshotError::NotEmpty(folder.to_path_buf())) } else { Ok(()) }
+}
+
+/// Lets `write` create the journal of an empty directory. The journal gets its name only when it is complete.
+pub(crate) fn write_journal<T, E: From<SnapshotError>>(
+    folder: &Path,
+    write: impl FnOnce(Folder) -> Result<T, E>,
+) -> Result<T, E> {
+    prepare_folder(folder)?;
+    let unfinished = folder.join(UNFINISHED);
+    let written = write(Folder::new(&unfinished).map_err(SnapshotError::from)?);
+    written.and_then(|result| Ok(finish_journal(folder, &unfinished).map(|()| result)?)).inspect_err(|_| {
+        // An unfinished copy would be in the way of the next one. The first error says more than this one
+        // could.
+        let _ = fs::remove_dir_all(&unfinished);
+    })
+}
+
+fn finish_journal(folder: &Path, unfinished: &Path) -> Result<(), SnapshotError> {
+    let lock = unfinished.join(LOCK);
+    fs::remove_file(&lock).map_err(io_error("removing", &lock))?;
+    let journal = folder.join(JOURNAL_FOLDER);
+    fs::rename(unfinished, &journal).map_err(io_error("naming", &journal))?;
+    let folder_file = fs::File::open(folder).map_err(io_error("opening", folder))?;
+    folder_file.sync_all().map_err(io_error("syncing", folder))
+}
+
 impl Store {
     /// Copies everything that is on disk to an empty directory. No segment is freed meanwhile.
     pub(crate) fn copy_to(&self, folder: &Path) -> Result<Snapshot, SnapshotError> {
-        let absolute = std::path::absolute(folder).map_err(io_error("finding", folder))?;
-        if let Some(journal) = absolute.ancestors().find(|ancestor| is_journal(ancestor)) {
-            let (folder, journal) = (folder.to_path_buf(), journal.to_path_buf());
-            return Err(SnapshotError::InsideJournal { folder, journal });
-        }
-        fs::create_dir_all(folder).map_err(io_error("creating", folder))?;
-        let mut there = fs::read_dir(folder).map_err(io_error("listing", folder))?;
-        if there.next().is_some() {
-            return Err(SnapshotError::NotEmpty(folder.to_path_buf()));
-        }
-        let unfinished = folder.join(UNFINISHED);
-        self.copy_whole(folder, &unfinished).inspect_err(|_| {
-            // An unfinished copy would be in the way of the next one. The first error says more than this one
-            // could.
-            let _ = fs::remove_dir_all(&unfinished);
-        })
+        write_journal(folder, |target| Ok(Snapshot { position: self.journal.copy_to(&target)?.0 }))
     }
 
-    fn copy_whole(&self, folder: &Path, unfinished: &Path) -> Result<Snapshot, SnapshotError> {
-        let position = self.journal.copy_to(&Folder::new(unfinished)?)?;
-        let lock = unfinished.join(LOCK);
-        fs::remove_file(&lock).map_err(io_error("removing", &lock))?;
-        let journal = folder.join(JOURNAL_FOLDER);
-        fs::rename(unfinished, &journal).map_err(io_error("naming", &journal))?;
-        let folder_file = fs::File::open(folder).map_err(io_error("opening", folder))?;
-        folder_file.sync_all().map_err(io_error("syncing", folder))?;
-        Ok(Snapshot { position: position.0 })
+    /// See [`Journal::copy_until`](fairlead_journal::Journal::copy_until).
+    pub(crate) fn copy_until(
+        &self,
+        folder: &Path,
+        position: Position,
+        progress: &dyn Fn(u64, u64),
+    ) -> Result<(), SnapshotError> {
+        write_journal(folder, |target| Ok(self.journal.copy_until(&target, position, progress)?))
+    }
+
+    pub(crate) fn keep_segments(&self) -> KeptSegments {
+        self.journal.keep_segments()
+    }
+
+    pub(crate) fn pause(&self, most: Duration) -> Pause {
+        self.journal.pause(most)
     }
 }

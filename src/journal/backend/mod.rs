@@ -5,6 +5,7 @@
 
 mod direct;
 mod folder;
+mod read_only;
 pub mod simulated;
 
 use std::io::{self, IoSlice};
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use folder::Folder;
+pub use read_only::ReadOnlyFolder;
 
 use crate::error::Error;
 

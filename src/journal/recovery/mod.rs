@@ -34,6 +34,7 @@ use crate::segments::keeper::{FilePool, Keeper, UNFINISHED};
 use crate::segments::{LiveCounts, Segment, SegmentTable, State, UsageCounts, file_name};
 use crate::statistics::WriterStatistics;
 use crate::writer::append_buffer::{AppendBuffer, Cursor};
+use crate::writer::pause::Gate;
 use crate::writer::{Active, Writer};
 
 /// A record that is given back.
@@ -138,6 +139,7 @@ impl Journal {
             next: AtomicU64::new(append_buffer.next()),
             append_buffer: Mutex::new(append_buffer),
             writer_wakeup: Condvar::new(),
+            gate: Gate::default(),
             table,
             file_pool: Mutex::new(file_pool),
             keeper_wakeup: Condvar::new(),

@@ -9,7 +9,7 @@ use crate::backend::{Backend, File, read_full, write_full};
 use crate::error::Error;
 use crate::ids::Position;
 use crate::journal::{Journal, Shared};
-use crate::segments::parse_file_name;
+use crate::segments::{Segment, parse_file_name};
 
 /// Bytes that are copied at a time.
 const CHUNK: usize = 1 << 20;
@@ -48,6 +48,22 @@ impl Journal {
     /// # Errors
     /// The folder is in use or has segments, or the disk fails.
     pub fn copy_to(&self, target: &dyn Backend) -> Result<Position, Error> {
+        let _hold = self.keep_segments();
+        let durable = self.durable();
+        self.copy_until(target, durable, &|_, _| ()).map(|()| durable)
+    }
+
+    /// Like [`Journal::copy_to`], up to a position that was the durable one earlier. The caller must have kept the
+    /// segments since then. `progress` gets the bytes that are copied, and those of the whole copy.
+    ///
+    /// # Errors
+    /// The folder is in use or has segments, or the disk fails.
+    pub fn copy_until(
+        &self,
+        target: &dyn Backend,
+        durable: Position,
+        progress: &dyn Fn(u64, u64),
+    ) -> Result<(), Error> {
         let _lock = target.lock()?;
         let names = target.list().map_err(Error::io("listing", "the destination directory"))?;
         if let Some(name) = names.iter().find(|name| parse_file_name(name).is_some()) {
@@ -55,20 +71,22 @@ impl Journal {
                 "the destination directory must be empty, but contains {name}"
             )));
         }
-        let _hold = self.keep_segments();
-        let durable = self.durable();
         let segments: Vec<_> =
             self.shared.table.read().iter().filter(|segment| segment.first < durable.0).cloned().collect();
-        for segment in segments {
+        let length_of = |segment: &Segment| segment.end.min(durable.0) - segment.first;
+        let (mut copied, total) = (0, segments.iter().filter(|it| it.file.is_some()).map(length_of).sum());
+        for segment in &segments {
+            progress(copied, total);
             let name = segment.name();
             if let Some(file) = &segment.file {
-                let length = segment.end.min(durable.0) - segment.first;
+                let length = length_of(segment);
                 let made = target.create(&name).map_err(Error::io("creating", &name))?;
                 copy(&**file, &*made, length, segment.size).map_err(Error::io("copying", &name))?;
+                copied += length;
             }
         }
-        target.sync_folder().map_err(Error::io("syncing", "the destination directory"))?;
-        Ok(durable)
+        progress(copied, total);
+        target.sync_folder().map_err(Error::io("syncing", "the destination directory"))
     }
 }
 

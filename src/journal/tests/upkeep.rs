@@ -342,6 +342,23 @@ fn a_copy_of_a_running_journal_opens_with_what_was_durable() {
 }
 
 #[test]
+fn a_pause_holds_the_durable_position_until_it_ends_or_its_time_is_over() {
+    let mut opened = open(&Disk::new(1, 64 << 20), &mut Owner::default());
+    let (journal, before) = (opened.journal.clone(), opened.journal.durable());
+    let pause = journal.pause(Duration::from_secs(3600));
+    let position = journal.append(item(1), &[Part::Slice(b"held")]).expect("taken");
+    std::thread::scope(|scope| {
+        scope.spawn(|| opened.writer.step());
+        assert_eq!(pause.end(), Some(before));
+    });
+    assert!(journal.durable() > position);
+
+    let pause = journal.pause(Duration::from_millis(1));
+    append_items(&mut opened, 1, 1);
+    assert_eq!(pause.end(), None, "the writer has not waited for a pause that was over");
+}
+
+#[test]
 fn a_stopped_folder_can_be_verified_and_dumped() {
     let disk = Disk::new(1, 64 << 20);
     let mut opened = open(&disk, &mut Owner::default());

@@ -7,6 +7,7 @@
 pub(crate) mod aligned;
 pub(crate) mod append_buffer;
 pub(crate) mod batch;
+pub(crate) mod pause;
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -243,7 +244,9 @@ impl Writer {
         if let Some(segment) = self.shared.table.write().at_mut(batch.segment) {
             segment.end = end;
         }
+        let unpaused = self.shared.gate.pass(&*self.shared.backend);
         self.shared.durable.store(end, Ordering::Release);
+        drop(unpaused);
         self.shared.append_buffer.lock().done(batch);
         if let Some(root) = root {
             self.install_root(root);

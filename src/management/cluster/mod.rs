@@ -7,6 +7,7 @@
 
 use crate::model::cluster::NodeShare;
 use fairlead_engine::cluster::GroupReport;
+pub(crate) mod backup;
 pub(crate) mod clients;
 pub(crate) mod duties;
 mod forget;

@@ -112,6 +112,11 @@ impl Layout {
         !self.groups.is_empty()
     }
 
+    /// The replica of a group that a node has, or is to have.
+    pub(crate) fn replica_of(&self, group: GroupId, node: NodeId) -> Option<ReplicaId> {
+        self.groups.get(&group)?.replica_on(node)
+    }
+
     pub(crate) fn traits(&self, node: NodeId) -> &Traits {
         static DEFAULT: Traits = Traits { zone: None, avoids_leading: false };
         self.traits.get(&node).unwrap_or(&DEFAULT)

@@ -1,6 +1,7 @@
 //! Operator requests for queues on another node, and the statistics of those queues.
 
 use super::wire::Record;
+use crate::cluster::backup::{BackupProgress, BackupStep};
 use crate::cluster::link::peer::Peer;
 use crate::cluster::link::statistics::Statistics;
 use crate::cluster::transaction::step::{Step, StepAnswer};
@@ -30,6 +31,8 @@ pub(crate) enum Call {
     Barrier,
     /// Cluster format 4.
     Clients(ClientQuery),
+    /// A step of the backup with this number. Cluster format 5.
+    Backup(u64, BackupStep),
 }
 
 /// The result of a call.
@@ -41,6 +44,8 @@ pub(crate) struct Returned {
     pub(crate) transaction: Option<StepAnswer>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) clients: Option<Box<Clients>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) backup: Option<Box<Result<BackupProgress, String>>>,
 }
 
 impl Returned {
@@ -81,7 +86,7 @@ impl PendingReturns {
                 Ok(Returned { clients: Some(Box::new(query.answer(services))), ..Returned::default() })
             }
             // `Serving` executes these.
-            Call::Transaction(_) => return,
+            Call::Transaction(_) | Call::Backup(..) => return,
         };
         peer.send(Record::Return(number, result));
     }

@@ -81,6 +81,10 @@ impl Serving {
                 }
             }
             Record::Call(number, Call::Transaction(step)) => self.take_step(number, step, messages, now)?,
+            Record::Call(number, Call::Backup(backup, step)) => {
+                let backup = Some(Box::new(cluster.backup.take((services, cluster), backup, step)));
+                peer.send(Record::Return(number, Ok(Returned { backup, ..Returned::default() })));
+            }
             Record::Call(number, call) => returns.call(services, peer, number, call),
             _ => return Err(unreadable("expected a request")),
         }

@@ -11,10 +11,12 @@
 //! - `layout`: proposals about the groups of replicated queues
 //! - `duties`: proposals that take nodes out of service
 //! - `declared`: proposals from the configuration and from administrators
+//! - `contents`: the metadata as a backup reads it
 //! - `adoption`: the import of a single broker's definitions
 
 pub(super) mod adoption;
 mod application;
+mod contents;
 mod declared;
 pub(super) mod duties;
 mod follow;
@@ -166,7 +168,7 @@ fn declarations(all: TopologySnapshot) -> Vec<TopologyCommand> {
 }
 
 /// The agreed state.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Map {
     head: Head,
     administered: AdministeredState,
@@ -342,7 +344,7 @@ impl Map {
         (self.head.index, crc32c::crc32c(&self.snapshot()).into())
     }
 
-    fn snapshot(&self) -> Vec<u8> {
+    pub(super) fn snapshot(&self) -> Vec<u8> {
         let mut changes = vec![Change::Administered(self.administered.records().collect())];
         for (host, topology) in &self.hosts {
             changes.push(Change::Topology(Arc::clone(host), declarations(topology.snapshot())));
@@ -353,7 +355,7 @@ impl Map {
         encode_named(&(&self.head, changes))
     }
 
-    fn restore(snapshot: &[u8]) -> Result<Map, Unreadable> {
+    pub(super) fn restore(snapshot: &[u8]) -> Result<Map, Unreadable> {
         let (head, changes): (Head, Vec<Change>) = rmp_serde::from_slice(snapshot)
             .map_err(|error| Unreadable(format!("cannot decode a cluster metadata snapshot: {error}")))?;
         let mut map = Map { head, ..Map::default() };

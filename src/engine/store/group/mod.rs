@@ -11,6 +11,7 @@
 //! - `recovery`: rebuilds a replica at startup
 //! - `describe`: the records in words, for `fairlead journal dump`
 //! - `capture`, `transfer`: copy the queues of a replica to another one
+//! - `merging`: copies captured queues into the journal of a single broker
 
 mod capture;
 mod describe;
@@ -18,6 +19,7 @@ mod entry;
 #[cfg(test)]
 mod golden;
 mod log;
+mod merging;
 mod open_entry;
 mod recovery;
 mod state;
@@ -28,6 +30,7 @@ pub(crate) use capture::QueueCapture;
 pub(super) use describe::GroupDescriber;
 pub(crate) use entry::{Conversation, Header, Item, QueueHead};
 pub(crate) use log::{GroupLog, StoredMessages};
+pub(crate) use merging::{CopyError, MergedJournal, SourceQueue};
 pub(crate) use open_entry::OpenEntry;
 pub(crate) use recovery::RecoveredGroup;
 pub(super) use recovery::RecoveredGroups;

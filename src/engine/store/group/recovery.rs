@@ -26,6 +26,8 @@ pub(in crate::store) struct RecoveredGroups {
     groups: BTreeMap<GroupId, RecoveredGroup>,
     /// The first parts of a replica's checkpoint.
     saved: HashMap<GroupId, Vec<u8>>,
+    /// `Some` if the entries that are left at the end are applied too, with the result of that.
+    whole_logs: Option<Result<(), Rejected>>,
 }
 
 pub(crate) struct RecoveredGroup {
@@ -79,7 +81,12 @@ impl ReplicaQueues for Replaying<'_> {
 
 impl RecoveredGroups {
     pub(in crate::store) fn new(readers: HeadReaders, now: Time) -> RecoveredGroups {
-        RecoveredGroups { readers, now, groups: BTreeMap::new(), saved: HashMap::new() }
+        RecoveredGroups { readers, now, groups: BTreeMap::new(), saved: HashMap::new(), whole_logs: None }
+    }
+
+    /// Has each replica apply all its entries at the end. It cannot take part in its group afterwards.
+    pub(in crate::store) fn apply_whole_logs(&mut self) {
+        self.whole_logs = Some(Ok(()));
     }
 
     /// Whether a stream belongs to a group or to one of its queues.
@@ -182,6 +189,11 @@ impl RecoveredGroups {
     }
 
     pub(in crate::store) fn finish(&mut self, live: &mut LiveCounts, old_pages: &mut Vec<u64>) {
+        if self.whole_logs.is_some() {
+            let mut groups = Vec::from_iter(self.groups.keys().copied()).into_iter();
+            let apply = |group| self.change(group, LogChange::Applied(u64::MAX), live, old_pages);
+            self.whole_logs = Some(groups.try_for_each(apply));
+        }
         for group in self.groups.values_mut() {
             std::mem::take(&mut group.next).release(live);
             group.queues.values_mut().for_each(|queue| queue.finish(live, old_pages));
@@ -193,6 +205,9 @@ impl RecoveredGroups {
         mut self,
         journal: &Journal,
     ) -> Result<BTreeMap<GroupId, RecoveredGroup>, fairlead_journal::Error> {
+        if let Some(Err(Rejected(reason))) = self.whole_logs {
+            return Err(fairlead_journal::Error::Rejected { position: journal.durable(), reason });
+        }
         self.groups
             .values_mut()
             .flat_map(|group| group.queues.values_mut())

@@ -296,9 +296,9 @@ impl Drop for SnapshotReader {
 }
 
 /// The position of a message, and those of its body if that is stored apart.
-type Records = (u64, Box<[u64]>);
+pub(super) type Records = (u64, Box<[u64]>);
 
-fn store_message<'a>(
+pub(super) fn store_message<'a>(
     store: &Store,
     queue: QueueId,
     bytes: &'a [u8],

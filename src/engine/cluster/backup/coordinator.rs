@@ -1,0 +1,117 @@
+//! Takes all nodes through the steps of a backup.
+
+use super::participant::{BackupProgress, BackupStep, PAUSE};
+use crate::cluster::PATIENCE;
+use crate::cluster::clustering::Node;
+use crate::cluster::format::FIFTH_FORMAT;
+use crate::cluster::link::calls::Call;
+use crate::cluster::link::peer::Peer;
+use crate::model::Place;
+use crate::runtime::counters::Counter;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// How often the nodes try to pause at the same time.
+const ATTEMPTS: u32 = 5;
+const REPORT_EVERY: Duration = Duration::from_millis(100);
+
+/// Why a cluster was not backed up.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// This broker is not a node that has joined its cluster.
+    #[error("this node has not joined the cluster")]
+    NotJoined,
+    /// Some node would not understand the steps.
+    #[error("a backup needs cluster format 5; upgrade the nodes that `fairlead ctl cluster status` names")]
+    Format,
+    /// A member does not take part.
+    #[error("node {0} is unavailable, and a backup needs all members")]
+    Unavailable(Arc<str>),
+    /// A node could not do a step, for this reason.
+    #[error("node {0}: {1}")]
+    Node(Arc<str>, String),
+    /// The nodes are too slow or too far apart.
+    #[error("the nodes could not pause together within {} s in {ATTEMPTS} attempts", PAUSE.as_secs())]
+    TooSlow,
+}
+
+struct Backup<'a> {
+    node: &'a Node,
+    number: u64,
+    own_name: Arc<str>,
+    others: Vec<Arc<Peer>>,
+}
+
+impl Node {
+    /// See [`Broker::back_up`](crate::Broker::back_up).
+    pub(in crate::cluster) async fn back_up(
+        &self,
+        folder: &str,
+        report: impl FnMut(BackupProgress),
+    ) -> Result<(), BackupError> {
+        let result = async { Backup::new(self)?.run(folder, report).await }.await;
+        let counter = if result.is_ok() { Counter::SnapshotsMade } else { Counter::SnapshotsFailed };
+        self.services.counters().add(counter, 1);
+        result
+    }
+}
+
+impl Backup<'_> {
+    fn new(node: &Node) -> Result<Backup<'_>, BackupError> {
+        let nodes = node.cluster.nodes.load();
+        let own_name = nodes.own.and_then(|own| nodes.names.get(&own)).ok_or(BackupError::NotJoined)?;
+        if nodes.format < FIFTH_FORMAT {
+            return Err(BackupError::Format);
+        }
+        let others = nodes.names.iter().filter(|(id, _)| Some(**id) != nodes.own).map(|(id, name)| {
+            nodes.peer(Place::Node(*id)).map_err(|_| BackupError::Unavailable(Arc::clone(name)))
+        });
+        let (own_name, others) = (Arc::clone(own_name), others.collect::<Result<_, _>>()?);
+        Ok(Backup { node, number: node.services.clock().seed(), own_name, others })
+    }
+
+    async fn run(&self, folder: &str, mut report: impl FnMut(BackupProgress)) -> Result<(), BackupError> {
+        self.step(BackupStep::Prepare(folder.to_owned())).await?;
+        self.cut().await?;
+        let mut progress = self.step(BackupStep::Copy).await?;
+        while !progress.is_done {
+            sleep(REPORT_EVERY).await;
+            progress = self.step(BackupStep::Report).await?;
+            report(progress);
+        }
+        Ok(())
+    }
+
+    /// Has every node take the metadata while all journals are paused.
+    async fn cut(&self) -> Result<(), BackupError> {
+        for _ in 0..ATTEMPTS {
+            self.step(BackupStep::Pause).await?;
+            self.step(BackupStep::Capture).await?;
+            if self.step(BackupStep::Resume).await?.is_done {
+                return Ok(());
+            }
+            // The nodes write what has waited before they are paused again.
+            sleep(PAUSE).await;
+        }
+        Err(BackupError::TooSlow)
+    }
+
+    /// Has all nodes do a step, and adds up their progress.
+    async fn step(&self, step: BackupStep) -> Result<BackupProgress, BackupError> {
+        let Node { services, cluster } = self.node;
+        let call = |peer: &Arc<Peer>| peer.call(Call::Backup(self.number, step.clone()));
+        let (calls, until) = (Vec::from_iter(self.others.iter().map(call)), Instant::now() + PATIENCE);
+        let own = cluster.backup.take((services, cluster), self.number, step);
+        let mut sum = own.map_err(|reason| BackupError::Node(Arc::clone(&self.own_name), reason))?;
+        for (peer, call) in self.others.iter().zip(calls) {
+            let answer = timeout_at(until, call).await.ok().and_then(|returned| returned.ok()?.backup);
+            let answer = answer.ok_or_else(|| BackupError::Unavailable(peer.name()))?;
+            let progress = (*answer).map_err(|reason| BackupError::Node(peer.name(), reason))?;
+            sum.copied_bytes = sum.copied_bytes.saturating_add(progress.copied_bytes);
+            sum.total_bytes = sum.total_bytes.saturating_add(progress.total_bytes);
+            sum.is_done &= progress.is_done;
+        }
+        Ok(sum)
+    }
+}

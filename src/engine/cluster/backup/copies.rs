@@ -1,0 +1,107 @@
+//! Finds the nodes' copies in a backup, checks that they are complete and belong together, and opens them.
+
+use super::COPY_PREFIX;
+use super::manifest::Manifest;
+use crate::cluster::map::Map;
+use crate::store::{JOURNAL_FOLDER, RecoveredQueues, SnapshotError, Store, recover_copy};
+use fairlead_cluster_api::NodeId;
+use fairlead_journal::{ReadOnlyFolder, Stopped};
+use fairlead_kernel::Time;
+use fairlead_kernel::message::HeadReaders;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Why a backup was not merged.
+#[derive(Debug, thiserror::Error)]
+pub enum MergeError {
+    /// A copy is missing or damaged, or does not belong to the others.
+    #[error("{}: {cause}", place.display())]
+    Backup {
+        /// The directory of the backup, or of the copy.
+        place: PathBuf,
+        /// What is wrong there.
+        cause: String,
+    },
+    /// The new data directory cannot be used.
+    #[error(transparent)]
+    Target(#[from] SnapshotError),
+    /// The new journal cannot be written, for this reason.
+    #[error("cannot write the new journal: {0}")]
+    Write(String),
+}
+
+pub(super) fn fault(place: &Path, cause: impl Display) -> MergeError {
+    MergeError::Backup { place: place.to_owned(), cause: cause.to_string() }
+}
+
+/// One node's part of a backup.
+pub(super) struct NodeCopy {
+    pub(super) folder: PathBuf,
+    pub(super) manifest: Manifest,
+}
+
+/// The newest cluster metadata in a backup, and the copies of all its members.
+pub(super) fn find(backup: &Path) -> Result<(Map, Vec<NodeCopy>), MergeError> {
+    let names = fs::read_dir(backup).and_then(|all| all.map(|it| Ok(it?.file_name())).collect());
+    let mut names: Vec<_> = names.map_err(|error| fault(backup, error))?;
+    names.retain(|name| name.to_string_lossy().starts_with(COPY_PREFIX));
+    names.sort();
+    let (mut copies, mut maps) = (BTreeMap::<NodeId, NodeCopy>::new(), Vec::new());
+    for folder in names.into_iter().map(|name| backup.join(name)) {
+        let manifest = Manifest::read(&folder).map_err(|cause| fault(&folder, cause))?;
+        if let Some(other) = copies.values().find(|other| other.manifest.backup != manifest.backup) {
+            let other = other.folder.display();
+            return Err(fault(&folder, format!("this copy and {other} belong to different backups")));
+        }
+        if let Some(other) = copies.get(&manifest.node) {
+            let (name, other) = (&manifest.name, other.folder.display());
+            return Err(fault(&folder, format!("this copy and {other} are both of node {name}")));
+        }
+        maps.push(Map::restore(&manifest.metadata).map_err(|error| fault(&folder, error))?);
+        copies.insert(manifest.node, NodeCopy { folder, manifest });
+    }
+    let map = maps.into_iter().max_by_key(Map::progress).ok_or_else(|| {
+        fault(backup, format!("no copy was found; expected a subdirectory {COPY_PREFIX}NAME for each node"))
+    })?;
+    if let Some((_, name)) = map.members().iter().find(|(node, _)| !copies.contains_key(node)) {
+        let cause =
+            format!("the copy of node {name} is missing; expected {COPY_PREFIX}{name} from its machine");
+        return Err(fault(backup, cause));
+    }
+    Ok((map, copies.into_values().collect()))
+}
+
+impl NodeCopy {
+    /// Verifies every checksum of the journal, and reads its queues. The copy is not changed.
+    pub(super) fn open(
+        &self,
+        readers: HeadReaders,
+        now: Time,
+    ) -> Result<(Arc<Store>, RecoveredQueues), MergeError> {
+        let folder = self.folder.join(JOURNAL_FOLDER);
+        let backend = ReadOnlyFolder::new(&folder);
+        let report = Stopped::open(&backend).map_err(|error| fault(&folder, error))?.verify();
+        if let Some(error) = report.faults.first() {
+            return Err(fault(&folder, error));
+        }
+        let (end, expected) = (report.end.0, self.manifest.position);
+        if end != expected {
+            let cause = format!(
+                "the journal ends at position {end}, expected {expected}: it is damaged, was changed, or belongs \
+                 to another copy"
+            );
+            return Err(fault(&folder, cause));
+        }
+        let (store, queues) = recover_copy(backend, readers, now).map_err(|error| fault(&folder, error))?;
+        if store.node() != Some(self.manifest.node) {
+            return Err(fault(
+                &folder,
+                format!("the journal does not belong to node {}", self.manifest.name),
+            ));
+        }
+        Ok((store, queues))
+    }
+}

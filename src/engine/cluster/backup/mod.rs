@@ -1,0 +1,27 @@
+//! Backups of a running cluster. docs/decisions/0025-adoption-and-backup.md explains the design.
+//!
+//! All nodes pause their journals at the same time. Each then copies its journal up to the paused position,
+//! so the copies are what a power failure of the whole cluster would have left at that moment.
+//!
+//! - `coordinator`: takes all nodes through the steps
+//! - `participant`: one node's steps
+//! - `manifest`: the file that completes a node's copy
+//! - `copies`: finds, checks and opens the copies
+//! - `merge`: builds the data directory of a single broker from them
+
+mod coordinator;
+mod copies;
+mod manifest;
+mod merge;
+mod participant;
+
+pub use coordinator::BackupError;
+pub use copies::MergeError;
+pub use manifest::BACKUP_MANIFEST;
+pub use merge::{Merged, merge_backup};
+pub use participant::BackupProgress;
+pub(crate) use participant::BackupStep;
+pub(super) use participant::Participant;
+
+/// A node's copy is in the subdirectory whose name is this prefix followed by the node's name.
+const COPY_PREFIX: &str = "node-";

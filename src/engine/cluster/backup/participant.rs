@@ -1,0 +1,161 @@
+//! One node's part in a backup.
+
+use super::COPY_PREFIX;
+use super::manifest::Manifest;
+use crate::cluster::Cluster;
+use crate::cluster::map::Map;
+use crate::runtime::run_blocking;
+use crate::services::Services;
+use crate::store::{Store, prepare_folder};
+use fairlead_journal::{KeptSegments, Pause, Position};
+use fairlead_kernel::Time;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest pause of a journal. A leader hands its groups over when one sync takes twice as long.
+pub(super) const PAUSE: Duration = Duration::from_secs(1);
+/// A node gives a backup up if its copy has not begun after this time, because the coordinator may be gone.
+const BEGIN_WITHIN: Duration = Duration::from_secs(60);
+
+/// The steps of a backup. Every node finishes a step before any node gets the next. Cluster format 5.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum BackupStep {
+    /// Creates this directory, checks that it is empty, and keeps the journal's segments from now on.
+    Prepare(String),
+    Pause,
+    /// Takes the cluster metadata.
+    Capture,
+    /// Ends the pause. It is done if nothing has become durable meanwhile.
+    Resume,
+    Copy,
+    Report,
+}
+
+/// How far a backup has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupProgress {
+    /// The bytes of journals that are copied.
+    pub copied_bytes: u64,
+    /// The bytes of journals that are to be copied.
+    pub total_bytes: u64,
+    /// Whether the step has reached its goal.
+    pub(crate) is_done: bool,
+}
+
+type Report = Arc<Mutex<Result<BackupProgress, String>>>;
+
+/// The backup in which this node has last taken part, with its number. Rank: above the map.
+#[derive(Default)]
+pub(in crate::cluster) struct Participant(Mutex<Option<(u64, Stage)>>);
+
+enum Stage {
+    Cutting(Box<Cut>),
+    Copying(Report),
+}
+
+struct Cut {
+    folder: PathBuf,
+    segments: KeptSegments,
+    until: Time,
+    pause: Option<Pause>,
+    map: Option<Map>,
+    position: Option<Position>,
+}
+
+impl Participant {
+    /// Executes a step of the backup with this number.
+    pub(in crate::cluster) fn take(
+        &self,
+        (services, cluster): (&Services, &Cluster),
+        number: u64,
+        step: BackupStep,
+    ) -> Result<BackupProgress, String> {
+        let store =
+            services.store().filter(|_| cluster.has_joined()).ok_or("it has not joined the cluster")?;
+        if let BackupStep::Prepare(folder) = step {
+            return run_blocking(|| self.prepare(store, number, folder.into(), services.clock().now()));
+        }
+        let mut current = self.0.lock();
+        let (_, stage) = (current.as_mut().filter(|(own, _)| *own == number))
+            .ok_or("it has restarted, or another backup has replaced this one")?;
+        let cut = match stage {
+            Stage::Copying(report) => return report.lock().clone(),
+            Stage::Cutting(cut) => cut,
+        };
+        match step {
+            BackupStep::Pause if cut.pause.is_none() => cut.pause = Some(store.pause(PAUSE)),
+            BackupStep::Capture => cut.map = Some(cluster.map.lock().clone()),
+            BackupStep::Resume => cut.position = cut.pause.take().and_then(Pause::end),
+            BackupStep::Copy => {
+                let report = Arc::new(Mutex::new(Ok(BackupProgress::default())));
+                if let Stage::Cutting(cut) = std::mem::replace(stage, Stage::Copying(Arc::clone(&report))) {
+                    let store = Arc::clone(store);
+                    tokio::task::spawn_blocking(move || cut.copy_and_report(&store, number, &report));
+                }
+                return Ok(BackupProgress::default());
+            }
+            BackupStep::Prepare(_) | BackupStep::Pause | BackupStep::Report => {}
+        }
+        Ok(BackupProgress { is_done: cut.position.is_some(), ..BackupProgress::default() })
+    }
+
+    fn prepare(
+        &self,
+        store: &Store,
+        number: u64,
+        folder: PathBuf,
+        now: Time,
+    ) -> Result<BackupProgress, String> {
+        prepare_folder(&folder).map_err(|error| error.to_string())?;
+        let (segments, until) = (store.keep_segments(), now.after(BEGIN_WITHIN));
+        let mut current = self.0.lock();
+        if let Some((_, Stage::Copying(report))) = &*current
+            && report.lock().as_ref().is_ok_and(|progress| !progress.is_done)
+        {
+            return Err("it is still copying its journal for another backup".to_owned());
+        }
+        let cut = Cut { folder, segments, until, pause: None, map: None, position: None };
+        *current = Some((number, Stage::Cutting(Box::new(cut))));
+        Ok(BackupProgress::default())
+    }
+
+    /// Frees the segments of a backup that its coordinator has abandoned.
+    pub(in crate::cluster) fn run_due(&self, now: Time) {
+        self.0.lock().take_if(|(_, stage)| matches!(stage, Stage::Cutting(cut) if cut.until <= now));
+    }
+}
+
+impl Cut {
+    fn copy_and_report(self, store: &Store, number: u64, report: &Report) {
+        let result = self.copy(store, number, report);
+        drop(self.segments);
+        let (mut report, folder) = (report.lock(), self.folder.to_string_lossy());
+        match result {
+            Ok(()) => {
+                tracing::info!(folder = &*folder, "this node's part of a backup is complete");
+                report.iter_mut().for_each(|progress| progress.is_done = true);
+            }
+            Err(error) => {
+                tracing::warn!(folder = &*folder, error, "this node's part of a backup has failed");
+                *report = Err(error);
+            }
+        }
+    }
+
+    fn copy(&self, store: &Store, backup: u64, report: &Report) -> Result<(), String> {
+        let (map, position) = self.map.as_ref().zip(self.position).ok_or("the journal was not paused")?;
+        let (node, name) = (store.node().and_then(|node| Some((node, map.members().get(&node)?))))
+            .ok_or("it is not a member of the cluster")?;
+        let folder = self.folder.join(format!("{COPY_PREFIX}{name}"));
+        let progress = |copied_bytes, total_bytes| {
+            *report.lock() = Ok(BackupProgress { copied_bytes, total_bytes, is_done: false });
+        };
+        store.copy_until(&folder, position, &progress).map_err(|error| error.to_string())?;
+        Manifest { backup, node, name: name.to_string(), position: position.0, metadata: map.snapshot() }
+            .write(&folder)
+            .map_err(|error| format!("writing the manifest in {}: {error}", folder.display()))
+    }
+}

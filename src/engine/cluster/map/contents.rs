@@ -1,0 +1,38 @@
+//! Read access to the cluster metadata, for backups.
+
+use super::Map;
+use crate::cluster::group::Layout;
+use crate::model::AdministeredState;
+use fairlead_cluster_api::{NodeId, RunId};
+use fairlead_kernel::QueueId;
+use fairlead_kernel::topology::Topology;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl Map {
+    /// Of two states of one cluster, the later has the higher value. Several changes may share an index.
+    pub(in crate::cluster) fn progress(&self) -> (u64, u64) {
+        (self.head.index, self.head.version)
+    }
+
+    pub(in crate::cluster) fn members(&self) -> &BTreeMap<NodeId, Arc<str>> {
+        &self.head.names
+    }
+
+    /// The owner node of a local queue.
+    pub(in crate::cluster) fn owner_of(&self, queue: QueueId) -> Option<NodeId> {
+        self.head.runs.get(&RunId::of_number(queue.0)).copied()
+    }
+
+    pub(in crate::cluster) fn layout(&self) -> &Layout {
+        &self.head.layout
+    }
+
+    pub(in crate::cluster) fn administered(&self) -> &AdministeredState {
+        &self.administered
+    }
+
+    pub(in crate::cluster) fn hosts(&self) -> &BTreeMap<Arc<str>, Topology> {
+        &self.hosts
+    }
+}

@@ -1,0 +1,274 @@
+"""`ctl cluster backup` and `journal merge`: a running cluster is restored as one broker, or as a new cluster."""
+
+import itertools
+import json
+import random
+import shutil
+import subprocess
+import threading
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pika
+import pytest
+
+from cluster.adopting import check_furnished, furnish, hand_over
+from cluster.members import PERSISTENT, Members, start, together
+from support.node import Node, binary
+from support.steps import Inbox, depth, get_one
+from support.waiting import TIMEOUT, until
+
+LOCAL = {"x-queue-type": "quorum", "x-quorum-initial-group-size": 1}
+
+
+def merge(backup, target, code=0):
+    """What `fairlead journal merge --json` prints, or its error."""
+    command = [binary(), "journal", "merge", "--json", backup, target]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
+    assert ended.returncode == code, ended.stderr
+    return ended.stderr if code else json.loads(ended.stdout)
+
+
+def as_single_broker(members, backup):
+    single = members.make(kind=Node)
+    merge(backup, single.folder / "data")
+    return single.start()
+
+
+def as_cluster(members, backup):
+    nodes = members.planned(3, adopt=True)
+    merge(backup, members.folder / "merged")
+    hand_over(members.folder / "merged", nodes[0])
+    return together(*start(*nodes))
+
+
+def everywhere(nodes, name, arguments=lambda _: {}):
+    """A replicated queue and a local one for each node. `arguments` gets the name of the next queue in the ring."""
+    places = list(itertools.product(nodes, [{}, LOCAL]))
+    queues = [f"{name}.{number}" for number in range(len(places))]
+    for (node, kind), queue, following in zip(places, queues, queues[1:] + queues[:1], strict=True):
+        node.channel().queue_declare(queue, durable=True, arguments={**kind, **arguments(following)})
+    return queues
+
+
+def contents(node, queue):
+    with node.connect() as connection:
+        channel = connection.channel()
+        count, inbox = depth(channel, queue), Inbox(channel, queue, auto_ack=True)
+        inbox.wait(count)
+        return inbox.bodies
+
+
+def files(folder):
+    return {path: (path.stat().st_size, path.stat().st_mtime_ns) for path in folder.rglob("*")}
+
+
+@pytest.fixture(scope="module")
+def backed_up(tmp_path_factory):
+    """Running nodes, their definitions, and a backup."""
+    with Members(tmp_path_factory.mktemp("backed_up")) as members:
+        nodes = members.started(3)
+        nodes[1].channel().queue_declare("local", durable=True, arguments=LOCAL)
+        nodes[1].channel().basic_publish("", "local", b"kept", PERSISTENT)
+        definitions = furnish(nodes[0])
+        nodes[2].channel().queue_declare("transient")
+        nodes[2].ctl("backup", members.folder / "backup")
+        yield nodes, definitions, members.folder / "backup"
+
+
+def test_a_backup_is_restored_as_a_single_broker(members, backed_up):
+    _, definitions, backup = backed_up
+    single, before = members.make(kind=Node), files(backup)
+    assert merge(backup, single.folder / "data") == {"nodes": 3, "queues": 3, "messages": 22, "prepared_branches": 0}
+    assert files(backup) == before
+    check_furnished(single.start(), definitions)
+    assert contents(single, "local") == [b"kept"]
+
+
+def test_a_backup_needs_an_empty_directory_and_an_administrator(backed_up):
+    (node, *_), _, backup = backed_up
+    assert "is not empty" in node.ctl("backup", backup, code=1)
+    assert "is inside the journal" in node.ctl("backup", node.folder / "data/journal/copy", code=1)
+    node.api.refused(400, "POST", "cluster/backup", folder="relative")
+    node.api.add_user("watcher", tags="monitoring").refused(403, "POST", "cluster/backup", folder=str(backup))
+
+
+@pytest.mark.long
+def test_a_backup_is_restored_as_a_cluster(members, backed_up):
+    _, definitions, backup = backed_up
+    check_furnished(as_cluster(members, backup)[1], definitions)
+
+
+def flip(path, words):
+    with path.open("r+b") as file:
+        file.seek(file.read().index(words))
+        file.write(b"?")
+
+
+def damage_journal(copy):
+    flip(next(path for path in sorted(copy.glob("journal/*.segment")) if b"longlong" in path.read_bytes()), b"longlong")
+
+
+def replace(path, other):
+    shutil.rmtree(path)
+    shutil.copytree(other, path)
+
+
+FAULTS = {
+    "the copy of node c2 is missing": lambda copy, _: shutil.rmtree(copy),
+    "node-c2: backup.manifest is missing": lambda copy, _: (copy / "backup.manifest").unlink(),
+    "node-c2: backup.manifest is damaged": lambda copy, _: flip(copy / "backup.manifest", b"orders"),
+    ".segment is damaged at offset": lambda copy, _: damage_journal(copy),
+    "node-c2/journal: the journal ends at": lambda copy, _: max(copy.glob("journal/*.segment")).unlink(),
+    "belong to different backups": lambda copy, other: replace(copy, other / "node-c2"),
+    "or belongs to another copy": lambda copy, other: replace(copy / "journal", other / "node-c2/journal"),
+    "are both of node c2": lambda copy, _: shutil.copytree(copy, copy.with_name("node-c2.old")),
+    "no copy was found": lambda copy, _: [shutil.rmtree(it) for it in copy.parent.iterdir()],
+}
+
+
+@pytest.mark.long
+def test_missing_damaged_and_mixed_copies_are_refused(members, backed_up, tmp_path):
+    nodes, _, backup = backed_up
+    nodes[1].channel().basic_publish("", "local", b"later", PERSISTENT)
+    nodes[0].ctl("backup", tmp_path / "other")
+    for words, spoil in FAULTS.items():
+        spoil(shutil.copytree(backup, tmp_path / "spoilt") / "node-c2", tmp_path / "other")
+        assert words in merge(tmp_path / "spoilt", tmp_path / "data", code=1)
+        assert not list(tmp_path.glob("data/*"))
+        shutil.rmtree(tmp_path / "spoilt")
+    assert "is not empty" in merge(backup, tmp_path, code=1)
+    single = hand_over(tmp_path / "other/node-c1", members.make(kind=Node))
+    single.spawn()
+    assert single.ended() != 0
+    assert "run `fairlead journal merge`" in single.log()
+
+
+@pytest.mark.long
+def test_a_backup_fails_without_a_member_and_leaves_the_others_working(members, tmp_path):
+    *nodes, absent = members.started(3)
+    absent.pause()
+    assert "node c3 is unavailable" in nodes[0].ctl("backup", tmp_path / "backup", code=1)
+    absent.kill()
+    together(*nodes, absent.start())[1].ctl("backup", tmp_path / "backup")
+    assert merge(tmp_path / "backup", tmp_path / "data")["nodes"] == 3
+
+
+@pytest.mark.long
+def test_prepared_branches_long_queues_and_delivery_counts_are_restored(members, qpid, tmp_path):
+    nodes = members.started(3)
+    queues = everywhere(nodes, "q")
+    for queue in queues:
+        nodes[0].channel().basic_publish("", queue, b"old", PERSISTENT)
+    worker = qpid(nodes[0])
+    assert worker.start("worker", "branch") == 0
+    for queue in queues:
+        assert worker.take("worker", queue, 1) == ["old"]
+        worker.put("worker", queue, "new")
+    assert (worker.end("worker", "branch"), worker.prepare("worker", "branch")) == (0, 0)
+
+    # The queue is long enough for pages, and a replicated queue also stores transient messages.
+    channel, backlog = nodes[1].channel(confirms=False), [str(number).encode() for number in range(30_000)]
+    channel.queue_declare("long", durable=True)
+    for body in backlog:
+        channel.basic_publish("", "long", body)
+    until(lambda: depth(channel, "long") == len(backlog), "the backlog")
+    channel.queue_declare("failing", durable=True, arguments={"x-queue-type": "quorum"})
+    channel.basic_publish("", "failing", b"failed", PERSISTENT)
+    channel.basic_reject(get_one(channel, "failing", auto_ack=False).method.delivery_tag)
+    assert get_one(channel, "failing", auto_ack=False).properties.headers["x-delivery-count"] == 1
+    nodes[2].ctl("backup", tmp_path / "backup")
+
+    for end, expected in [("commit", b"new"), ("rollback", b"old")]:
+        single = as_single_broker(members, tmp_path / "backup")
+        manager = qpid(single)
+        assert manager.recover("manager") == ["branch"]
+        assert [depth(single.channel(), queue) for queue in queues] == [0] * len(queues)
+        assert getattr(manager, end)("manager", "branch") == 0
+        assert [contents(single, queue) for queue in queues] == [[expected]] * len(queues)
+    assert get_one(single.channel(), "failing").properties.headers["x-delivery-count"] == 1
+    assert contents(single, "long") == backlog
+
+
+class Load:
+    """Transactions move tokens between queues, rejections move letters around a ring, and a publisher counts."""
+
+    def __init__(self, nodes):
+        self.nodes, self.steps, self.confirmed = nodes, Counter(), 0
+        self.accounts = everywhere(nodes, "account")
+        self.ring = everywhere(nodes, "ring", lambda to: {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": to})
+        self.tokens = [f"{number:03}".encode() for number in range(120)]
+        channel = nodes[0].channel()
+        channel.queue_declare("counted", durable=True)
+        for queues in (self.accounts, self.ring):
+            for token, queue in zip(self.tokens, itertools.cycle(queues)):
+                channel.basic_publish("", queue, token, PERSISTENT)
+
+    def transfer(self, channel):
+        for queue in random.sample(self.accounts, 3):
+            method, _, body = channel.basic_get(queue)
+            if method:
+                channel.basic_ack(method.delivery_tag)
+                channel.basic_publish("", random.choice(self.accounts), body, PERSISTENT)
+        channel.tx_commit()
+
+    def reject(self, channel):
+        for queue in self.ring:
+            method = channel.basic_get(queue)[0]
+            if method:
+                channel.basic_reject(method.delivery_tag, requeue=False)
+
+    def count(self, channel):
+        channel.basic_publish("", "counted", str(self.confirmed).encode(), PERSISTENT)
+        self.confirmed += 1
+
+    def repeat(self, node, work, stop):
+        with pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", node.port, heartbeat=0)) as connection:
+            channel = connection.channel()
+            (channel.tx_select if work == self.transfer else channel.confirm_delivery)()
+            while not stop.is_set():
+                work(channel)
+                self.steps[node.name, work.__name__] += 1
+
+    @contextmanager
+    def running(self):
+        jobs = [*itertools.product(self.nodes, [self.transfer, self.transfer, self.reject]), (self.nodes[0], self.count)]
+        stop = threading.Event()
+        with ThreadPoolExecutor(len(jobs)) as pool:
+            clients = [pool.submit(self.repeat, node, work, stop) for node, work in jobs]
+            try:
+                yield
+            finally:
+                stop.set()
+        # No client may have noticed a backup.
+        assert [client.exception() for client in clients] == [None] * len(jobs)
+
+    def await_progress(self):
+        before = self.steps.copy()
+        until(lambda: len(self.steps - before) == 2 * len(self.nodes) + 1, "all clients work")
+
+    def check(self, node, confirmed):
+        assert sorted(body for queue in self.accounts for body in contents(node, queue)) == self.tokens
+        # Dead letters arrive at least once.
+        assert sorted({body for queue in self.ring for body in contents(node, queue)}) == self.tokens
+        counted = [int(body) for body in contents(node, "counted")]
+        assert counted == list(range(max(len(counted), confirmed)))
+
+
+@pytest.mark.long
+def test_backups_under_load_restore_whole(members, tmp_path):
+    nodes = members.started(3)
+    load, backups = Load(nodes), {}
+    with load.running():
+        for number in range(12):
+            load.await_progress()
+            backups[tmp_path / f"backup.{number}"] = load.confirmed
+            nodes[number % 3].ctl("backup", tmp_path / f"backup.{number}")
+    for node in nodes:
+        node.kill()
+    for backup, confirmed in backups.items():
+        single = as_single_broker(members, backup)
+        load.check(single, confirmed)
+        single.close()
+    load.check(as_cluster(members, backup)[1], confirmed)
