@@ -47,7 +47,10 @@ pub enum Error {
     #[error("{0}")]
     Options(String),
     /// The folder cannot be used.
-    #[error("cannot open the Raft log: {0}")]
+    #[error(
+        "cannot open the Raft log: {0}; no message was changed: if `fairlead journal verify` finds damage, replace \
+         this node as after a lost disk"
+    )]
     Storage(String),
     /// No node has this name.
     #[error("the cluster has no node {0:?}")]

@@ -25,7 +25,16 @@ pub(super) fn tables(status: &Value) -> Option<String> {
     // Nodes of older versions do not report their shares.
     let shares = status["nodes"].as_array().filter(|nodes| nodes.iter().any(|node| node["duty"].is_string()));
     let shares = shares.map(|nodes| format!("\n{}", table::render(&SHARES, nodes))).unwrap_or_default();
-    Some(format!("{summary}\n{nodes}{shares}{groups}{upgrade}"))
+    let differences: String = status["nodes"].as_array()?.iter().filter_map(difference).collect();
+    Some(format!("{summary}\n{nodes}{shares}{differences}{groups}{upgrade}"))
+}
+
+/// A paragraph about a node whose configuration differs from that of the asked node.
+fn difference(node: &Value) -> Option<String> {
+    let sections: Vec<_> =
+        node["configuration_differs"].as_array()?.iter().filter_map(Value::as_str).collect();
+    let (name, sections) = (node["name"].as_str()?, sections.join(" and "));
+    (!sections.is_empty()).then(|| format!("\nNode {name} has other configured {sections} than this node.\n"))
 }
 
 /// The table of the groups, or an empty string if the cluster has none.

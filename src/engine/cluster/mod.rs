@@ -12,6 +12,7 @@
 //! - `backup`: consistent copies of all nodes' data, and their merge
 //! - `addresses`: where clients can reach the nodes
 //! - `alarms`: the resource alarms of other nodes
+//! - `digests`: differences between the nodes' configured users and policies
 //! - `format`: features that are unavailable until all nodes are upgraded
 //! - `clustering`, `remote_queues`: the cluster's implementations of the other components' interfaces
 //!
@@ -24,6 +25,7 @@ mod backup;
 mod client;
 mod clustering;
 mod departures;
+mod digests;
 mod format;
 mod group;
 mod link;
@@ -34,6 +36,7 @@ mod transaction;
 pub use addresses::NodeAddresses;
 pub use backup::{BACKUP_MANIFEST, BackupError, BackupProgress, MergeError, Merged, merge_backup};
 pub(crate) use clustering::Clustering;
+pub use digests::COMPARED_SECTIONS;
 pub use group::{Duty, GroupReport, Lag, ReplicaHashes, ReplicaReport, Replicate, Traits};
 pub(crate) use map::adoption::Adoption;
 pub use map::duties::{DutyError, MemberReport};
@@ -110,6 +113,7 @@ pub(crate) struct Cluster {
     planning: Mutex<map::layout::Planning>,
     addresses: Addresses,
     backup: backup::Participant,
+    comparison: digests::Comparison,
     /// The queues of the journal, until the first run begins. Before that they would lack policies and exchanges.
     recovered: Mutex<Option<RecoveredQueues>>,
     /// The definitions of the single broker whose journal this is, until the map has them. Rank: leaf.
@@ -228,6 +232,7 @@ impl Cluster {
             planning: Mutex::default(),
             addresses: Addresses::default(),
             backup: backup::Participant::default(),
+            comparison: digests::Comparison::default(),
             unrecorded_from: recovered.unrecorded_from,
             last_recorded: AtomicU64::new(recovered.unrecorded_from.0.saturating_sub(1)),
             recovered: Mutex::new(Some(recovered)),
@@ -297,6 +302,7 @@ impl Cluster {
         self.propose_declarations(services);
         nodes.node_peers().for_each(|peer| peer.run_due(services, now));
         self.addresses.exchange(&nodes, self.is_drained.load(Ordering::SeqCst));
+        self.comparison.exchange(&nodes, &services.settings());
         alarms::exchange(&nodes, services.runtime());
         self.suspended.wake_due(now);
         self.backup.run_due(now);

@@ -4,7 +4,7 @@ use super::{Cluster, is_member};
 use crate::MetricsError;
 use crate::metrics::journal::{counter, gauge, histogram};
 use fairlead_cluster::{CommitTimes, NodeState, Status};
-use fairlead_engine::cluster::GroupReport;
+use fairlead_engine::cluster::{COMPARED_SECTIONS, GroupReport};
 use fairlead_engine::report::Distribution;
 use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
@@ -86,10 +86,22 @@ impl Cluster {
             "Time from proposing an entry to applying it, in the groups that this node leads.",
             &self.broker.group_commit_seconds(),
         ));
-        families.extend(of_nodes(&status)?.into_iter().chain(of_groups(&groups)?));
+        families.extend([of_nodes(&status)?, of_groups(&groups)?, self.of_configurations()?].concat());
         // Prometheus reports a metric without series as an error.
         families.retain(|family| !family.get_metric().is_empty());
         Ok(families)
+    }
+
+    fn of_configurations(&self) -> Result<Vec<MetricFamily>, MetricsError> {
+        let members = self.broker.members();
+        let help = "Linked nodes whose configured users or policies differ from those of this node.";
+        let nodes =
+            IntGaugeVec::new(Opts::new("fairlead_cluster_configuration_differs", help), &["section"])?;
+        for section in COMPARED_SECTIONS {
+            let count = members.iter().filter(|member| member.differences.contains(&section)).count();
+            nodes.with_label_values(&[section]).set(count as i64);
+        }
+        Ok(nodes.collect())
     }
 }
 

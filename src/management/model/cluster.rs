@@ -210,6 +210,8 @@ pub(crate) struct NodeShare {
     can_stop: bool,
     /// Why `can_stop` is false.
     stop_blocker: Option<String>,
+    /// `users` or `policies`, if the node's configuration has other ones than that of the answering node.
+    configuration_differs: Vec<&'static str>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
@@ -243,6 +245,7 @@ impl NodeShare {
             local_durable_queues,
             can_stop: stop_blocker.is_none(),
             stop_blocker,
+            configuration_differs: member.map(|member| member.differences.clone()).unwrap_or_default(),
         }
     }
 }

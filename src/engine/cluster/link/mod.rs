@@ -114,6 +114,7 @@ impl OpenLink {
                 peer.set_alarm(cluster.nodes.load().names.get(&self.node).cloned().zip(alarm))
             }
             Record::Addresses(addresses) => peer.addresses.lock().received = addresses,
+            Record::Digests(digests) => peer.digests.lock().received = Some(digests),
             Record::Group(group, message) => {
                 let node = Node { services: Arc::clone(services), cluster: Arc::clone(cluster) };
                 cluster.groups.receive(&node, (self.run, peer), (group, message), messages)?

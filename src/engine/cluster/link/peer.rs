@@ -10,6 +10,7 @@ use crate::cluster::client::handle::ClientHandle;
 use crate::cluster::client::mailbox::Mailbox;
 use crate::cluster::client::publish::Confirm;
 use crate::cluster::departures::Departure;
+use crate::cluster::digests::LinkDigests;
 use crate::model::Place;
 use bytes::Bytes;
 use fairlead_kernel::refusal::Unavailable;
@@ -51,6 +52,8 @@ pub(crate) struct Peer {
     pub(in crate::cluster) figures: Mutex<SentFigures>,
     /// Rank: above `state`.
     pub(in crate::cluster) addresses: Mutex<LinkAddresses>,
+    /// Rank: above `state`.
+    pub(in crate::cluster) digests: Mutex<LinkDigests>,
     /// Rank: below `state`, above an outbox.
     pub(in crate::cluster) alarms: Mutex<LinkAlarms>,
 }
@@ -83,6 +86,7 @@ impl Peer {
             owed: AtomicU64::new(0),
             figures: Mutex::default(),
             addresses: Mutex::default(),
+            digests: Mutex::default(),
             alarms: Mutex::default(),
         }
     }

@@ -6,6 +6,7 @@
 
 use super::calls::Call;
 use super::forms::{AnswerForm, CallResult, CallResultForm, RefusalForm, RequestForm};
+use crate::cluster::digests::Digests;
 use crate::cluster::format::SECOND_FORMAT;
 use crate::cluster::group::GroupMessage;
 use crate::cluster::link::statistics::Statistics;
@@ -64,6 +65,8 @@ pub(crate) enum Record {
     Addresses(Vec<String>),
     /// Traffic between a group's leader and one of its sources. Cluster format 3.
     Group(GroupId, GroupMessage),
+    /// The digests of the sender's configuration. Cluster format 5.
+    Digests(Digests),
 }
 
 /// The resource that a node is short of.

@@ -12,7 +12,7 @@ use fairlead_kernel::session::{CloseReason, Event};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// What the cluster metadata says about a member.
+/// What this node knows about a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberReport {
     /// The node's name.
@@ -21,6 +21,8 @@ pub struct MemberReport {
     pub traits: Traits,
     /// What an operator has set.
     pub duty: Duty,
+    /// The sections in which the node's configuration differs from this node's.
+    pub differences: Vec<&'static str>,
 }
 
 /// Why a request about a node was not carried out.
@@ -141,6 +143,7 @@ impl Cluster {
             name: Arc::clone(name),
             traits: head.layout.traits(*node).clone(),
             duty: head.layout.duty(*node),
+            differences: self.comparison.differences(name),
         };
         head.names.iter().map(report).collect()
     }
