@@ -16,7 +16,7 @@ use hyper_util::client::legacy::{Builder, Client};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -76,6 +76,14 @@ pub struct FoundQueue {
     pub auto_delete: bool,
     #[serde(default)]
     pub arguments: Arguments,
+    pub messages: Option<i64>,
+    pub consumers: Option<i64>,
+    /// `down` while the owner node or the majority of the replicas is unavailable.
+    pub state: Option<String>,
+    /// The nodes with a replica, if the queue is replicated.
+    pub members: Option<Vec<IgnoredAny>>,
+    /// The members that are available.
+    pub online: Option<Vec<IgnoredAny>>,
 }
 
 /// An exchange in the broker.
@@ -189,6 +197,8 @@ pub struct Overview {
 /// The broker's answer when it refuses.
 #[derive(Deserialize)]
 struct Refusal {
+    #[serde(default)]
+    error: String,
     reason: String,
 }
 
@@ -359,6 +369,9 @@ impl BrokerClient {
             }
             StatusCode::NOT_FOUND => Err(Error::Missing(reason())),
             status if status.is_client_error() => Err(Error::Refused(reason())),
+            _ if serde_json::from_slice::<Refusal>(body).is_ok_and(|it| it.error == "unavailable") => {
+                Err(Error::Unavailable(reason()))
+            }
             _ => Err(self.unreachable(reason())),
         }
     }

@@ -4,15 +4,19 @@ use crate::broker_client::{
     BrokerClient, FoundBinding, FoundExchange, FoundMark, FoundPermission, FoundPolicy, FoundQueue,
     FoundUser, FoundVhost, ReadResult,
 };
+use crate::controllers::pods;
+use crate::crd::BrokerCluster;
 use crate::error::Error;
-use crate::resources::{HTTP_PORT, HTTPS_PORT, admin_secret, client_service, labels, stateful_set};
+use crate::resources::{
+    HTTP_PORT, HTTPS_PORT, admin_secret, client_service, labels, member_pod, stateful_set,
+};
 use crate::secrets;
 use crate::silence::Silence;
 use crate::tls::Certificates;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::Client;
 use kube::api::{Api, ListParams};
-use serde::de::DeserializeOwned;
+use kube::{Client, ResourceExt};
+use serde::de::{DeserializeOwned, IgnoredAny};
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
@@ -57,6 +61,8 @@ pub struct Broker {
     pub lists: Lists,
     /// Its certificates at the time when it was found, if it has TLS.
     pub tls: Option<Certificates>,
+    /// The UID of its pod.
+    pod: Option<String>,
 }
 
 /// The lists of a broker's objects, each cached for some seconds.
@@ -154,7 +160,7 @@ impl Broker {
             permissions: SharedList::new("/api/permissions"),
             marks: SharedList::new("/api/owners"),
         };
-        Self { client, lists, tls: None }
+        Self { client, lists, tls: None, pod: None }
     }
 }
 
@@ -211,6 +217,29 @@ impl Brokers {
         }
     }
 
+    /// Lets a cluster's broker be searched for again if its pod no longer serves clients, or if it was found with
+    /// other certificates than `tls`.
+    pub async fn forget_if_stale(
+        &self,
+        cluster: &BrokerCluster,
+        pods: &[Pod],
+        tls: Option<&Option<Certificates>>,
+    ) {
+        let key = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+        let is_usable = |broker: &Arc<Broker>| {
+            pods.iter().any(|pod| pod.metadata.uid == broker.pod && pods::serves(pod))
+                && tls.is_none_or(|tls| *tls == broker.tls)
+        };
+        let mut known = self.known.lock().await;
+        if known
+            .get(&key)
+            .and_then(|last| last.found.get())
+            .is_some_and(|it| !it.as_ref().is_ok_and(is_usable))
+        {
+            known.remove(&key);
+        }
+    }
+
     async fn silence(&self, address: SocketAddr) -> Arc<Silence> {
         let mut silences = self.silences.lock().await;
         silences.retain(|_, silence| silence.strong_count() > 0);
@@ -222,9 +251,32 @@ impl Brokers {
     async fn find(&self, namespace: &str, cluster: &str) -> Result<Arc<Broker>, Error> {
         let pods: Api<Pod> = Api::namespaced(self.kubernetes.clone(), namespace);
         let pods = pods.list(&ListParams::default().labels(&labels::selector(cluster))).await?;
-        let (pod, address) = pods.iter().find_map(|pod| Some((pod, address(pod)?))).ok_or_else(|| {
-            Error::Waiting(format!("BrokerCluster '{cluster}' has no pod with an IP address yet"))
-        })?;
+        // A node that has not joined its cluster would report that the cluster's objects do not exist.
+        let is_usable =
+            |pod: &&Pod| address(pod).is_some() && (pods::serves(pod) || !member_pod::is_member(pod));
+        let Some(pod) = pods.iter().find(is_usable) else {
+            let lack = if pods.iter().any(member_pod::is_member) {
+                "ready pod"
+            } else {
+                "pod with an IP address yet"
+            };
+            return Err(Error::Waiting(format!("BrokerCluster '{cluster}' has no {lack}")));
+        };
+        let broker = self.connect(cluster, pod).await?;
+        if member_pod::is_member(pod) && !replicates(&broker.client).await? {
+            return Err(Error::Waiting(format!("BrokerCluster '{cluster}' does not replicate queues yet")));
+        }
+        Ok(broker)
+    }
+
+    /// Returns the broker in one pod of a cluster.
+    ///
+    /// # Errors
+    /// The pod has no address, or the cluster has no login or certificate yet.
+    pub async fn connect(&self, cluster: &str, pod: &Pod) -> Result<Arc<Broker>, Error> {
+        let namespace = &pod.namespace().unwrap_or_default();
+        let address = address(pod)
+            .ok_or_else(|| Error::Waiting(format!("pod '{}' has no IP address yet", pod.name_any())))?;
         let of_namespace: Api<Secret> = Api::namespaced(self.kubernetes.clone(), namespace);
         let secret = secrets::find(&of_namespace, &admin_secret::name(cluster), cluster).await?;
         let login = secret.as_ref().and_then(admin_secret::login).ok_or_else(|| {
@@ -232,11 +284,25 @@ impl Brokers {
         })?;
         let client = BrokerClient::new(address.to_string(), &login.user, &login.password)?
             .with_silence(self.silence(address).await);
-        let Some(secret) = stateful_set::tls_secret(pod) else { return Ok(Arc::new(Broker::new(client))) };
+        let Some(secret) = stateful_set::tls_secret(pod) else {
+            return Ok(Arc::new(Broker { pod: pod.uid(), ..Broker::new(client) }));
+        };
         let tls = Certificates::read(&self.kubernetes, namespace, secret).await?;
         let client = client.with_tls(tls.client_config(&client_service::host(namespace, cluster))?);
-        Ok(Arc::new(Broker { tls: Some(tls), ..Broker::new(client) }))
+        Ok(Arc::new(Broker { tls: Some(tls), pod: pod.uid(), ..Broker::new(client) }))
     }
+}
+
+/// Whether a cluster has its groups. Two of three nodes can be ready before that, and a queue that is declared
+/// through them stays unreplicated.
+async fn replicates(client: &BrokerClient) -> Result<bool, Error> {
+    #[derive(serde::Deserialize)]
+    struct Cluster {
+        groups: Vec<IgnoredAny>,
+    }
+    // As `Waiting`, a failure is shared by all objects that need the broker.
+    let found = client.get("/api/cluster").await.map_err(|error| Error::Waiting(error.to_string()))?;
+    Ok(matches!(found, ReadResult::Found(Cluster { groups }) if !groups.is_empty()))
 }
 
 /// The address of a pod's HTTP API, unless the pod is being deleted.

@@ -65,6 +65,12 @@ pub enum Error {
         /// A message that names the object.
         message: String,
     },
+    /// The broker runs, but the nodes that have a queue do not.
+    #[error("{0}")]
+    Unavailable(String),
+    /// A change needs a restart, which the user has postponed.
+    #[error("spec.upgradePaused is true, so a change that needs a restart is not applied")]
+    Paused,
     /// This replica is no longer the leader, for the given reason.
     #[error("lost the leader lease: {0}")]
     LeaseLost(String),
@@ -108,6 +114,8 @@ impl Error {
             Error::NotEmpty(_) => "NotEmpty",
             Error::Configuration(_) => "ConfigurationRefused",
             Error::Pod { reason, .. } => reason,
+            Error::Unavailable(_) => "Unavailable",
+            Error::Paused => "UpgradePaused",
             Error::LeaseLost(_) => "LeaseLost",
             Error::System { .. } => "System",
         }
@@ -120,6 +128,7 @@ impl Error {
             | Error::Waiting(_)
             | Error::Unreachable { .. }
             | Error::Login(_)
+            | Error::Unavailable(_)
             | Error::Missing(_) => true,
             // A conflict can disappear; an invalid value or an exceeded quota cannot.
             Error::Denied(status) => !matches!(status.code, 400 | 403 | 422),
@@ -131,6 +140,7 @@ impl Error {
             | Error::NotEmpty(_)
             | Error::Configuration(_)
             | Error::Pod { .. }
+            | Error::Paused
             | Error::LeaseLost(_)
             | Error::System { .. } => false,
         }

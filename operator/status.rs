@@ -1,4 +1,4 @@
-//! Status conditions. All custom resources have the same conditions, and a condition's transition time
+//! Status conditions. All custom resources have Ready, Progressing and Degraded. A condition's transition time
 //! changes only when its status does.
 
 use crate::error::Error;
@@ -35,16 +35,78 @@ impl Health {
             message: truncated(message.into()),
         }
     }
+
+    /// The state of an object that will match its spec without the user's help.
+    pub fn progressing(reason: &str, message: String) -> Self {
+        Self { progressing: true, ..Self::idle(reason, message) }
+    }
+
+    /// The state of an object that needs the user's help.
+    pub fn degraded(reason: &str, message: String) -> Self {
+        Self { degraded: true, ..Self::idle(reason, message) }
+    }
+
+    /// The state of a cluster whose restarts the user has postponed.
+    pub fn paused(message: String) -> Self {
+        Self::idle(Error::Paused.reason(), message)
+    }
+
+    /// The state of a cluster with zero replicas that still has this many pods.
+    pub fn stopped(pods: usize) -> Self {
+        match pods {
+            0 => Self::idle("Stopped", "spec.replicas is 0; the volumes are kept".into()),
+            _ => Self::progressing("Stopping", "spec.replicas is 0; waiting for the pods to stop".into()),
+        }
+    }
+
+    fn idle(reason: &str, message: String) -> Self {
+        Self { ready: false, reason: reason.into(), ..Self::ready(message) }
+    }
 }
 
 impl From<&Error> for Health {
     fn from(error: &Error) -> Self {
-        Self {
-            ready: false,
-            progressing: error.is_temporary(),
-            degraded: !error.is_temporary(),
-            reason: error.reason().into(),
-            message: truncated(error.to_string()),
+        match error {
+            Error::Paused => Self::paused(error.to_string()),
+            _ if error.is_temporary() => Self::progressing(error.reason(), error.to_string()),
+            _ => Self::degraded(error.reason(), error.to_string()),
+        }
+    }
+}
+
+/// A condition without its time and generation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fact {
+    type_: &'static str,
+    /// Whether the status is `True`, or `None` for `Unknown`.
+    pub holds: Option<bool>,
+    /// The reason, for programs.
+    pub reason: String,
+    message: String,
+}
+
+impl Fact {
+    /// Creates the condition of this type.
+    pub fn new(type_: &'static str, holds: bool, reason: &str, message: impl Into<String>) -> Self {
+        Self { type_, holds: Some(holds), reason: reason.into(), message: truncated(message.into()) }
+    }
+
+    /// Changes the status to `Unknown`.
+    pub fn unknown(self) -> Self {
+        Self { holds: None, ..self }
+    }
+
+    /// Completes the condition. It keeps the time from `before` if its status has not changed.
+    pub fn condition(self, before: &[Condition], generation: i64, now: Timestamp) -> Condition {
+        let status = self.holds.map_or("Unknown", |holds| if holds { "True" } else { "False" });
+        let same = before.iter().find(|old| old.type_ == self.type_ && old.status == status);
+        Condition {
+            type_: self.type_.into(),
+            status: status.into(),
+            reason: self.reason,
+            message: self.message,
+            observed_generation: Some(generation),
+            last_transition_time: same.map_or(Time(now), |old| old.last_transition_time.clone()),
         }
     }
 }
@@ -61,17 +123,8 @@ pub fn truncated(mut message: String) -> String {
 
 /// The conditions for this state. A condition keeps its time if its status does not change.
 pub fn conditions(before: &[Condition], health: &Health, generation: i64, now: Timestamp) -> Vec<Condition> {
-    let condition = |type_: &str, holds: bool| {
-        let status = if holds { "True" } else { "False" };
-        let same = before.iter().find(|old| old.type_ == type_ && old.status == status);
-        Condition {
-            type_: type_.into(),
-            status: status.into(),
-            reason: health.reason.clone(),
-            message: health.message.clone(),
-            observed_generation: Some(generation),
-            last_transition_time: same.map_or(Time(now), |old| old.last_transition_time.clone()),
-        }
+    let condition = |type_, holds| {
+        Fact::new(type_, holds, &health.reason, &*health.message).condition(before, generation, now)
     };
     vec![
         condition("Ready", health.ready),

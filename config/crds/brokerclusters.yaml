@@ -15,6 +15,15 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
+    - jsonPath: .spec.replicas
+      name: Replicas
+      type: string
+    - jsonPath: .status.readyReplicas
+      name: Ready-Replicas
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="QuorumHealthy")].status
+      name: Quorum
+      type: string
     - jsonPath: .status.version
       name: Version
       type: string
@@ -37,11 +46,24 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A Fairlead broker, with its volume, Services and configuration
+        description: >-
+          A Fairlead broker or a cluster of brokers, with its volumes, Services and
+          configuration
         properties:
           spec:
             description: The desired state of a broker and of its Kubernetes objects.
             properties:
+              acceptDataLoss:
+                description: |-
+                  The members with lost volumes that the operator may replace even though confirmed messages can be lost. Each
+                  entry has the form `POD/ID`, and the condition `Degraded` names the required entries. An entry applies to
+                  one volume only, so it has no effect on a later loss.
+                items:
+                  maxLength: 80
+                  pattern: ^[-a-z0-9]+/[0-9a-f]{16}$
+                  type: string
+                maxItems: 16
+                type: array
               config:
                 default: {}
                 description: |-
@@ -92,12 +114,20 @@ spec:
                       installed.
                     type: boolean
                 type: object
+              networkPolicy:
+                default: true
+                description: |-
+                  If true, a cluster gets a NetworkPolicy that restricts port 5680 to its own pods and allows the client ports
+                  from everywhere. Set it to false if your own policies restrict the clients.
+                type: boolean
               placement:
                 default:
                   nodeSelector: {}
                   tolerations: []
                   topologySpreadConstraints: []
-                description: Scheduling constraints for the broker's pod.
+                description: |-
+                  Scheduling constraints for the brokers' pods. Without `affinity.podAntiAffinity`, the pods of a cluster
+                  prefer different nodes and zones.
                 properties:
                   affinity:
                     description: The pod's affinity and anti-affinity rules.
@@ -1095,12 +1125,15 @@ spec:
                 type: object
               replicas:
                 default: 1
-                description: The number of brokers. This version supports only 1.
+                description: |-
+                  The number of brokers: 1 for a single broker, and 3 or 5 for a cluster with replicated queues. 0 stops all
+                  brokers and keeps their volumes. A single broker can become a cluster, but a cluster cannot become a single
+                  broker.
                 format: int32
                 type: integer
                 x-kubernetes-validations:
-                - message: "replicas must be 1: this version runs 1 broker per BrokerCluster"
-                  rule: self == 1
+                - message: "replicas must be 0, 1, 3 or 5: an even number of brokers tolerates no more failures than one broker fewer"
+                  rule: self in [0, 1, 3, 5]
               resources:
                 default:
                   limits:
@@ -1263,7 +1296,7 @@ spec:
                 default:
                   size: 10Gi
                 description: |-
-                  The persistent volume that stores messages. It is kept when the BrokerCluster is deleted, and a new
+                  The persistent volume of each broker. It is kept when the BrokerCluster is deleted, and a new
                   BrokerCluster with the same name reuses it.
                 properties:
                   className:
@@ -1306,6 +1339,11 @@ spec:
                 required:
                 - secretName
                 type: object
+              upgradePaused:
+                description: >-
+                  If true, the operator restarts no pod and postpones changes that need a
+                  restart. Defaults to false.
+                type: boolean
             type: object
           status:
             description: The observed state of the broker.
@@ -1313,7 +1351,9 @@ spec:
             properties:
               conditions:
                 default: []
-                description: The conditions Ready, Progressing and Degraded.
+                description: >-
+                  The conditions Ready, Progressing, Degraded, AllReplicasReady, QuorumHealthy
+                  and UpgradePaused.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -1411,11 +1451,34 @@ spec:
                 description: The image that the broker runs.
                 nullable: true
                 type: string
+              leader:
+                description: The pod that leads the cluster metadata.
+                nullable: true
+                type: string
+              members:
+                description: The pods that are members of the cluster. A single broker has none.
+                items:
+                  type: string
+                type: array
               observedGeneration:
                 default: 0
                 description: The generation of the spec that this status describes.
                 format: int64
                 type: integer
+              readyReplicas:
+                default: 0
+                description: The number of pods that serve clients.
+                format: int32
+                type: integer
+              replicas:
+                default: 0
+                description: The number of pods.
+                format: int32
+                type: integer
+              selector:
+                description: The label selector of the pods, for the `scale` subresource.
+                nullable: true
+                type: string
               version:
                 description: The version that the broker reports.
                 nullable: true
@@ -1431,4 +1494,8 @@ spec:
     served: true
     storage: true
     subresources:
+      scale:
+        labelSelectorPath: .status.selector
+        specReplicasPath: .spec.replicas
+        statusReplicasPath: .status.replicas
       status: {}

@@ -311,6 +311,35 @@ spec:
                   - toExchange
                   type: object
                 type: array
+              statistics:
+                description: |-
+                  Queues only. A recent sample of the queue's statistics. A large change is written at most once per minute,
+                  and a small change at most once in 10 minutes.
+                nullable: true
+                properties:
+                  consumers:
+                    description: The number of consumers.
+                    format: int64
+                    type: integer
+                  messages:
+                    description: The number of ready and unacknowledged messages.
+                    format: int64
+                    type: integer
+                  replicas:
+                    description: >-
+                      The replicas that are online and all replicas, as in `2/3`. A queue that is not
+                      replicated has `1/1`.
+                    type: string
+                  sampledAt:
+                    description: When the sample was taken.
+                    format: date-time
+                    type: string
+                required:
+                - consumers
+                - messages
+                - replicas
+                - sampledAt
+                type: object
               warnings:
                 description: Warnings about settings that are valid but probably unintended.
                 items:

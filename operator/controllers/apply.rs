@@ -76,6 +76,25 @@ pub async fn apply_over(
     Ok(())
 }
 
+/// Merges a change into the object that has the cluster's name.
+///
+/// # Errors
+/// When the API server refuses.
+pub async fn patch<K: Resource<DynamicType = ()>>(
+    client: &Client,
+    cluster: &BrokerCluster,
+    change: Value,
+) -> Result<(), Error> {
+    let params = PatchParams { field_manager: Some(MANAGER.into()), ..PatchParams::default() };
+    objects(client, cluster, &kind::<K>()).patch(&cluster.name_any(), &params, &Patch::Merge(change)).await?;
+    Ok(())
+}
+
+/// Describes a built-in kind.
+pub fn kind<K: Resource<DynamicType = ()>>() -> ApiResource {
+    ApiResource::erase::<K>(&())
+}
+
 /// Deletes an object that the cluster does not need any more.
 ///
 /// # Errors

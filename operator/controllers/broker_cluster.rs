@@ -1,33 +1,29 @@
 //! The BrokerCluster controller. It writes the Kubernetes objects, then checks the broker's pod and
-//! configuration.
+//! configuration. It leaves a cluster of several brokers to `members`.
 
-use super::apply::{apply, apply_over, find, remove};
-use super::configuration::{self, ConfigurationState, WantedFile};
+use super::apply::{find, kind};
+use super::broker_objects::{self, Files};
+use super::configuration::{self, ConfigurationState};
+use super::members::{self, conditions};
 use super::pods::{self, PodState};
 use super::watched::{self, Changes};
-use super::{Stop, live, missing, preflight, refused_configuration, reports, service_accounts};
-use crate::broker_client::{Overview, ReadResult};
+use super::{Stop, live, missing, refused_configuration, reports};
 use crate::brokers::Broker;
 use crate::context::{Context, Guarded};
-use crate::crd::{BrokerCluster, BrokerClusterStatus, Configuration, Endpoints};
+use crate::crd::{BrokerCluster, BrokerClusterStatus, Endpoints};
 use crate::error::{Error, backoff};
-use crate::resources::{
-    AMQP_PORT, AMQPS_PORT, HTTP_PORT, HTTPS_PORT, admin_secret, client_service, config_map, labels,
-    pod_monitor, pods_service, quantity, stateful_set,
-};
-use crate::secrets;
-use crate::status::{self, Health};
-use crate::tls::Certificates;
+use crate::resources::{AMQP_PORT, AMQPS_PORT, HTTP_PORT, HTTPS_PORT, client_service, labels, stateful_set};
+use crate::status::{self, Fact, Health};
 use futures::StreamExt;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
 use kube::api::{Api, DynamicObject, ListParams};
-use kube::core::{ApiResource, PartialObjectMeta};
+use kube::core::PartialObjectMeta;
 use kube::runtime::controller::{self, Action};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::{Controller, watcher};
-use kube::{Client, Resource, ResourceExt};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +34,8 @@ const CONCURRENCY: u16 = 4;
 /// How often a cluster is checked for changes that only the broker knows. Changes of its objects are noticed
 /// at once.
 const CHECK_EVERY: Duration = Duration::from_secs(60);
+/// The same for a cluster of several brokers, whose quorum can change while all its pods stay ready.
+const CHECK_CLUSTER_EVERY: Duration = Duration::from_secs(15);
 
 /// Runs the controller until it is stopped.
 pub async fn run(
@@ -54,16 +52,17 @@ pub async fn run(
         .owns(Api::<PartialObjectMeta<Service>>::all(client.clone()), ours())
         .owns(Api::<PartialObjectMeta<ConfigMap>>::all(client.clone()), ours())
         .owns(Api::<PartialObjectMeta<Secret>>::all(client.clone()), ours().labels(labels::CLUSTER))
-        .watches(Api::<PartialObjectMeta<Pod>>::all(client.clone()), ours(), of_pod)
+        .watches(Api::<PartialObjectMeta<Pod>>::all(client.clone()), ours(), of_instance)
+        .watches(Api::<PartialObjectMeta<PersistentVolumeClaim>>::all(client.clone()), ours(), of_instance)
         .graceful_shutdown_on(stop)
         .run(reconcile, error_policy, context)
         .for_each(async |outcome| watched::log_error("BrokerCluster", outcome))
         .await;
 }
 
-fn of_pod(pod: PartialObjectMeta<Pod>) -> Option<ObjectRef<Guarded<BrokerCluster>>> {
-    let cluster = pod.labels().get("app.kubernetes.io/instance")?;
-    Some(ObjectRef::new(cluster).within(&pod.namespace()?))
+fn of_instance<K: ResourceExt>(object: K) -> Option<ObjectRef<Guarded<BrokerCluster>>> {
+    let cluster = object.labels().get("app.kubernetes.io/instance")?;
+    Some(ObjectRef::new(cluster).within(&object.namespace()?))
 }
 
 fn error_policy(cluster: Arc<Guarded<BrokerCluster>>, error: &Error, context: Arc<Context>) -> Action {
@@ -80,46 +79,103 @@ async fn reconcile(cluster: Arc<Guarded<BrokerCluster>>, context: Arc<Context>) 
         return Ok(Action::await_change());
     }
     let before: BrokerClusterStatus = found.status();
-    let (mut status, mut serves) = (before.clone(), false);
+    let mut findings = Findings { status: before.clone(), ..Findings::default() };
     let outcome = match &found.object {
-        Ok(cluster) => apply_spec(&context, cluster, &mut status, &mut serves).await,
+        Ok(cluster) => apply_spec(&context, cluster, &mut findings).await,
         Err(error) => Err(Error::Unreadable(error.to_string())),
     };
     let health = match outcome {
         Ok(health) => health,
         // If the API server does not answer, the state is assumed to be as before.
         Err(error @ Error::Kubernetes(_)) => return Err(error),
-        Err(error) => Health { ready: serves, ..Health::from(&error) },
+        Err(error) => Health::from(&error),
     };
-    let generation = found.metadata.generation.unwrap_or_default();
-    report(&context, &cluster, generation, &before, status, &health).await
+    let health = Health { ready: findings.serves, ..health };
+    let Findings { mut status, serves, quorum, has_update_failed } = findings;
+    let (generation, now) = (found.metadata.generation.unwrap_or_default(), Timestamp::now());
+    let is_cluster = quorum.is_some();
+    status.observed_generation = generation;
+    status.conditions = status::conditions(&before.conditions, &health, generation, now);
+    if let Ok(BrokerCluster { spec, .. }) = &found.object {
+        let facts = [
+            conditions::all_replicas_ready(&status, spec.replicas),
+            quorum.unwrap_or_else(|| conditions::single_quorum(serves || status.ready_replicas > 0)),
+            conditions::upgrade_paused(spec.upgrade_paused, has_update_failed, &health),
+        ];
+        status.conditions.extend(facts.map(|fact| fact.condition(&before.conditions, generation, now)));
+    }
+    if status != before {
+        reports::write_status(&context, &*cluster, &status).await?;
+    }
+    if !status::matches(&before.conditions, &health) {
+        reports::report_change(&context, &*cluster, &health).await;
+    }
+    let in_progress = status::progressing_for(&status.conditions, now);
+    Ok(Action::requeue(match (is_cluster, health.progressing) {
+        // An operation of a cluster has many steps, and only the brokers know when each one has ended.
+        (true, true) => backoff(in_progress / 60),
+        (true, false) => CHECK_CLUSTER_EVERY,
+        (false, true) => backoff(in_progress),
+        (false, false) => CHECK_EVERY,
+    }))
 }
 
-/// Writes all objects of a cluster, and returns the state of its broker. A broker that serves clients is
-/// reported as such, whatever else is wrong.
+/// What a reconciliation has found out, even if it then fails.
+#[derive(Default)]
+pub(super) struct Findings {
+    /// The new status, without its conditions.
+    pub status: BrokerClusterStatus,
+    /// Whether clients are served. This is reported whatever else is wrong.
+    pub serves: bool,
+    /// The condition `QuorumHealthy`, for a cluster of several brokers.
+    pub quorum: Option<Fact>,
+    /// Whether a rolling update has stopped at a pod that cannot start.
+    pub has_update_failed: bool,
+}
+
+/// Writes all objects of a cluster, and returns the state of its brokers.
 async fn apply_spec(
     context: &Context,
     cluster: &BrokerCluster,
-    status: &mut BrokerClusterStatus,
-    serves: &mut bool,
+    findings: &mut Findings,
 ) -> Result<Health, Error> {
     let (client, name) = (&context.client, cluster.name_any());
     let set = find(client, cluster, &kind::<StatefulSet>(), &name).await?;
     let image = image(cluster, set.as_ref(), context.broker_image.as_deref())?;
     let pods: Api<Pod> = Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
     let pods = pods.list(&ListParams::default().labels(&labels::selector(&name))).await?.items;
-    let is_running = |pod: &&Pod| {
-        pod.metadata.deletion_timestamp.is_none()
-            && pods::container(pod)
-                .and_then(|it| it.state.as_ref())
-                .is_some_and(|state| state.running.is_some())
-    };
-    let files = objects(context, cluster, &image, status, (json!(set), pods.iter().find(is_running))).await;
+    let count = |pods: usize| i32::try_from(pods).unwrap_or(i32::MAX);
+    findings.status.replicas = count(pods.len());
+    findings.status.ready_replicas = count(pods.iter().filter(|pod| pods::serves(pod)).count());
+    findings.status.selector = Some(labels::selector(&name));
+    findings.status.endpoints = Some(endpoints(cluster));
+    let set = json!(set);
+    if members::is_cluster(client, cluster, &set, &pods).await? {
+        members::reconcile(context, cluster, &image, (set, &pods), findings).await
+    } else {
+        reconcile_single(context, cluster, &image, (set, &pods), findings).await
+    }
+}
+
+async fn reconcile_single(
+    context: &Context,
+    cluster: &BrokerCluster,
+    image: &str,
+    (set, pods): (Value, &[Pod]),
+    Findings { status, serves, .. }: &mut Findings,
+) -> Result<Health, Error> {
+    let (client, name) = (&context.client, cluster.name_any());
+    // The user may have withdrawn the growth to a cluster.
+    members::remove_network_policy(client, cluster).await?;
+    let wanted = stateful_set::stateful_set(cluster, image);
+    let files = broker_objects::write(context, cluster, wanted, status, (set, pods)).await;
     let set = json!(find(client, cluster, &kind::<StatefulSet>(), &name).await?);
-    let image = set["spec"]["template"]["spec"]["containers"][0]["image"].as_str().unwrap_or(&image);
+    let image = stateful_set::image(&set).unwrap_or(image);
     status.image = Some(image.to_owned());
-    status.endpoints = Some(endpoints(cluster));
-    match pods::find_state(&pods, &set, image) {
+    if cluster.spec.replicas == 0 {
+        return files.map(|_| Health::stopped(pods.len()));
+    }
+    match pods::find_state(pods, &set, image) {
         PodState::Ready(pod) => {
             *serves = true;
             let files = files?;
@@ -142,122 +198,9 @@ async fn apply_spec(
             if let Some(fault) = files.fault.filter(|_| files.is_held) {
                 return Err(fault);
             }
-            refused_configuration::put_back_after_crash(client, cluster, &pods, status).await?;
+            refused_configuration::put_back_after_crash(client, cluster, pods, status).await?;
             Err(missing::find_cause(client, cluster, error).await?)
         }
-    }
-}
-
-/// The configuration files for a broker.
-struct Files {
-    files: [WantedFile; 2],
-    /// Why the files do not match the spec. The previous ones stay then.
-    fault: Option<Error>,
-    /// Whether the pod stays as it is, because its replacement has not passed the check.
-    is_held: bool,
-    /// What the pod's TLS Secret has now.
-    tls: Option<Certificates>,
-}
-
-async fn certificates(
-    client: &Client,
-    cluster: &BrokerCluster,
-    secret: Option<&str>,
-) -> Result<Option<Certificates>, Error> {
-    let Some(secret) = secret else { return Ok(None) };
-    Certificates::read(client, &cluster.namespace().unwrap_or_default(), secret).await.map(Some)
-}
-
-/// Writes the cluster's objects. `before` has the existing StatefulSet, and its pod if the broker runs.
-async fn objects(
-    context: &Context,
-    cluster: &BrokerCluster,
-    image: &str,
-    status: &BrokerClusterStatus,
-    before: (Value, Option<&Pod>),
-) -> Result<Files, Error> {
-    let (client, name) = (&context.client, cluster.name_any());
-    // First of all, so that a broker that runs is not replaced by one that waits for its Secret.
-    let tls = certificates(client, cluster, cluster.spec.tls_secret()).await?;
-    let secrets: Api<Secret> = Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
-    let wanted = |password: &str| admin_secret::admin_secret(cluster, password);
-    let password = secrets::ensure(&secrets, &admin_secret::name(&name), &name, wanted).await?;
-    let users = admin_secret::users_yaml(cluster, &password.text)?;
-    let files = |broker_yaml: &str| {
-        [WantedFile::new(config_map::FILE, broker_yaml), WantedFile::new(admin_secret::FILE, &users)]
-    };
-    let there = find(client, cluster, &kind::<ConfigMap>(), &config_map::name(&name)).await?;
-    let (broker_yaml, fault) = broker_yaml(client, cluster, image, there.as_ref()).await?;
-    apply(client, cluster, &kind::<Service>(), pods_service::pods_service(cluster)).await?;
-    apply(client, cluster, &kind::<Service>(), client_service::client_service(cluster)).await?;
-    quantity::check(cluster)?;
-    let set = stateful_set::stateful_set(cluster, image);
-    if let (existing, Some(pod)) = &before
-        && stateful_set::replaces_pod(&set, existing)
-    {
-        let certificate = tls.as_ref().map_or(&[][..], |tls| &tls.own);
-        match preflight::check(client, cluster, (&set, image), &broker_yaml, certificate).await {
-            Ok(()) => {}
-            Err(error @ Error::Kubernetes(_)) => return Err(error),
-            Err(fault) => {
-                let tls = certificates(client, cluster, stateful_set::tls_secret(pod)).await?;
-                return Ok(Files {
-                    files: files(file_of(there.as_ref()).unwrap_or_default()),
-                    fault: Some(fault),
-                    is_held: true,
-                    tls,
-                });
-            }
-        }
-    }
-    if fault.is_none() {
-        let in_force = status.configuration.as_ref().map(|known| &*known.sha256);
-        let keep =
-            |wanted: &mut Value, there: &Value| refused_configuration::keep_before(wanted, there, in_force);
-        apply_over(
-            client,
-            cluster,
-            &kind::<ConfigMap>(),
-            config_map::config_map(cluster, &broker_yaml),
-            keep,
-        )
-        .await?;
-    }
-    apply_over(client, cluster, &kind::<StatefulSet>(), set, stateful_set::keep).await?;
-    preflight::clean_up(client, cluster).await?;
-    monitor(context, cluster).await?;
-    Ok(Files { files: files(&broker_yaml), fault, is_held: false, tls })
-}
-
-fn file_of(config_map: Option<&DynamicObject>) -> Option<&str> {
-    config_map?.data["data"][config_map::FILE].as_str()
-}
-
-/// The broker.yaml of the spec. If that is not possible, the file of the existing ConfigMap is returned with the reason.
-async fn broker_yaml(
-    client: &Client,
-    cluster: &BrokerCluster,
-    image: &str,
-    there: Option<&DynamicObject>,
-) -> Result<(String, Option<Error>), Error> {
-    let issuer = if cluster.spec.service_account_logins {
-        service_accounts::issuer(client).await.map(Some)
-    } else {
-        Ok(None)
-    };
-    let wanted = issuer.and_then(|issuer| config_map::broker_yaml(&cluster.spec, issuer)).and_then(|file| {
-        match refused_configuration::reason(there, &file, image) {
-            Some(reason) => Err(Error::Configuration(reason)),
-            None => Ok(file),
-        }
-    });
-    match (wanted, file_of(there)) {
-        (Ok(file), _) => Ok((file, None)),
-        (Err(fault), Some(file)) if config_map::has_tls(file) == cluster.spec.tls.is_some() => {
-            Ok((file.to_owned(), Some(fault)))
-        }
-        // A new pod would have no file that it can start with.
-        (Err(fault), _) => Err(fault),
     }
 }
 
@@ -291,22 +234,6 @@ fn endpoints(cluster: &BrokerCluster) -> Endpoints {
     }
 }
 
-/// Writes the PodMonitor, if the Prometheus operator is installed.
-async fn monitor(context: &Context, cluster: &BrokerCluster) -> Result<(), Error> {
-    let (client, kind) = (&context.client, pod_monitor::kind());
-    match client.list_api_group_resources(&kind.api_version).await {
-        Ok(known) if known.resources.iter().any(|resource| resource.kind == kind.kind) => {}
-        Ok(_) => return Ok(()),
-        Err(kube::Error::Api(status)) if status.is_not_found() => return Ok(()),
-        Err(error) => return Err(error.into()),
-    }
-    if cluster.spec.monitoring.pod_monitor {
-        apply(client, cluster, &kind, pod_monitor::pod_monitor(cluster)).await
-    } else {
-        remove(client, cluster, &kind, &cluster.name_any()).await
-    }
-}
-
 /// Checks which configuration the broker has, and lets kubelet bring it the new one.
 async fn check_configuration(
     context: &Context,
@@ -334,11 +261,7 @@ async fn check_configuration(
             if let Some(fault) = wanted.fault {
                 return Err(fault);
             }
-            let waiting = status.configuration.as_ref().map(|known| known.waiting_for_restart.join(", "));
-            Ok(Health::ready(match waiting.filter(|keys| !keys.is_empty()) {
-                Some(keys) => format!("the broker is ready; restart it to apply {keys}"),
-                None => "the broker is ready".into(),
-            }))
+            Ok(configuration::ready("the broker is ready", status))
         }
         Ok(ConfigurationState::Refused(reason)) => {
             refused_configuration::put_back(&context.client, cluster, status.image.as_deref(), &reason)
@@ -366,50 +289,14 @@ async fn compare(
     wanted: &Files,
     status: &mut BrokerClusterStatus,
 ) -> Result<ConfigurationState, Error> {
-    if let ReadResult::Found(overview) = broker.client.get::<Overview>("/api/overview").await? {
-        status.version = Some(overview.product_version);
-    }
+    configuration::record_version(&broker.client, status).await?;
     let Some(found) = configuration::read(&broker.client).await? else {
         return Ok(ConfigurationState::UpToDate);
     };
     let in_force = configuration::compare_files(&found, &wanted.files);
-    let is_as_asked = in_force == ConfigurationState::UpToDate && wanted.fault.is_none();
-    let before = status.configuration.as_ref().and_then(|known| known.generation);
-    status.configuration = Some(Configuration {
-        sha256: configuration::broker_yaml(&found).unwrap_or_default(),
-        generation: if is_as_asked { cluster.metadata.generation } else { before },
-        waiting_for_restart: found.waiting_for_restart,
-    });
+    let matches_spec = in_force == ConfigurationState::UpToDate && wanted.fault.is_none();
+    configuration::record(cluster, &found, matches_spec, status);
     Ok(in_force)
-}
-
-/// Writes the status of a cluster if it has changed, and returns when to check it again.
-async fn report(
-    context: &Context,
-    cluster: &Guarded<BrokerCluster>,
-    generation: i64,
-    before: &BrokerClusterStatus,
-    mut status: BrokerClusterStatus,
-    health: &Health,
-) -> Result<Action, Error> {
-    let now = Timestamp::now();
-    status.observed_generation = generation;
-    status.conditions = status::conditions(&before.conditions, health, generation, now);
-    if status != *before {
-        reports::write_status(context, cluster, &status).await?;
-    }
-    if !status::matches(&before.conditions, health) {
-        reports::report_change(context, cluster, health).await;
-    }
-    Ok(Action::requeue(if health.progressing {
-        backoff(status::progressing_for(&status.conditions, now))
-    } else {
-        CHECK_EVERY
-    }))
-}
-
-fn kind<K: Resource<DynamicType = ()>>() -> ApiResource {
-    ApiResource::erase::<K>(&())
 }
 
 #[cfg(test)]

@@ -1,10 +1,12 @@
 //! Determines which configuration a broker has loaded, and gets a new one to its pod within seconds. The
 //! kubelet refreshes a pod's volumes when the pod changes, so the operator updates an annotation on the pod.
 
-use crate::broker_client::{BrokerClient, ConfigurationFile, FoundConfiguration, ReadResult};
+use crate::broker_client::{BrokerClient, ConfigurationFile, FoundConfiguration, Overview, ReadResult};
 use crate::context::MANAGER;
+use crate::crd::{BrokerCluster, BrokerClusterStatus, Configuration};
 use crate::error::Error;
 use crate::resources::config_map;
+use crate::status::Health;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::{Api, Patch, PatchParams};
@@ -17,20 +19,22 @@ const REFRESH_ANNOTATION: &str = "fairlead.dev/configuration-changed";
 const MIN_INTERVAL: SignedDuration = SignedDuration::from_secs(3);
 
 /// A file that the broker should have read, by the end of its path and its hash.
+#[derive(Clone)]
 pub struct WantedFile {
-    name: &'static str,
+    name: String,
     sha256: String,
 }
 
 impl WantedFile {
     /// Creates this for a file with this content.
-    pub fn new(name: &'static str, content: &str) -> Self {
-        Self { name, sha256: config_map::sha256(content) }
+    pub fn new(name: &str, content: &str) -> Self {
+        Self { name: name.into(), sha256: config_map::sha256(content) }
     }
 
     fn is_in(&self, files: &[ConfigurationFile]) -> bool {
         let is = |file: &ConfigurationFile| {
-            file.name.rsplit('/').next() == Some(self.name) && file.sha256.eq_ignore_ascii_case(&self.sha256)
+            file.name.rsplit('/').next() == Some(&*self.name)
+                && file.sha256.eq_ignore_ascii_case(&self.sha256)
         };
         files.iter().any(is)
     }
@@ -69,9 +73,45 @@ pub fn compare_files(found: &FoundConfiguration, wanted: &[WantedFile]) -> Confi
 }
 
 /// The hash of the broker.yaml in force.
-pub fn broker_yaml(found: &FoundConfiguration) -> Option<String> {
+fn broker_yaml(found: &FoundConfiguration) -> Option<String> {
     let is = |file: &&ConfigurationFile| file.name.rsplit('/').next() == Some(config_map::FILE);
     found.files.iter().find(is).map(|file| file.sha256.clone())
+}
+
+/// Writes a broker's version into the status.
+///
+/// # Errors
+/// When the broker does not answer.
+pub async fn record_version(client: &BrokerClient, status: &mut BrokerClusterStatus) -> Result<(), Error> {
+    if let ReadResult::Found(overview) = client.get::<Overview>("/api/overview").await? {
+        status.version = Some(overview.product_version);
+    }
+    Ok(())
+}
+
+/// Writes a broker's configuration into the status. `matches_spec` says whether it is that of the current spec.
+pub fn record(
+    cluster: &BrokerCluster,
+    found: &FoundConfiguration,
+    matches_spec: bool,
+    status: &mut BrokerClusterStatus,
+) {
+    let before = status.configuration.as_ref().and_then(|known| known.generation);
+    status.configuration = Some(Configuration {
+        sha256: broker_yaml(found).unwrap_or_default(),
+        generation: if matches_spec { cluster.metadata.generation } else { before },
+        waiting_for_restart: found.waiting_for_restart.clone(),
+    });
+}
+
+/// The state of ready brokers. It adds the keys that wait for a restart to the message.
+pub fn ready(message: &str, status: &BrokerClusterStatus) -> Health {
+    let waiting = status.configuration.as_ref().map(|known| known.waiting_for_restart.join(", "));
+    let brokers = if status.replicas > 1 { "them" } else { "it" };
+    Health::ready(match waiting.filter(|keys| !keys.is_empty()) {
+        Some(keys) => format!("{message}; restart {brokers} to apply {keys}"),
+        None => message.to_owned(),
+    })
 }
 
 /// Lets kubelet check a pod's volumes, unless it was asked only just now.

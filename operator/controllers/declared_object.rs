@@ -104,7 +104,9 @@ impl DeclaredObject {
         // The mark comes first, so that nothing is left without one if the operator stops in between.
         self.mark.set(client).await?;
         let written = client.put(&self.path, &self.body).await;
-        if !written.as_ref().is_err_and(Error::is_broker_unavailable) {
+        let is_in_doubt =
+            |error: &Error| error.is_broker_unavailable() || matches!(error, Error::Unavailable(_));
+        if !written.as_ref().is_err_and(is_in_doubt) {
             // If somebody else was quicker, the object is not ours.
             status.created = matches!(written, Ok(WriteResult::Created));
             if !status.created {

@@ -12,7 +12,8 @@
 //!
 //! `broker_cluster` manages a broker's Kubernetes objects. It uses these modules:
 //!
-//! - `apply`: writes the objects.
+//! - `broker_objects`, `apply`: write the objects.
+//! - `members`: grows, shrinks, restarts and repairs a cluster of several brokers.
 //! - `pods`, `missing`: explain why a pod is not running.
 //! - `configuration`, `refused_configuration`: track and roll back the broker's configuration.
 //! - `service_accounts`: fetches the keys that verify service account tokens.
@@ -23,6 +24,7 @@
 mod apply;
 mod bindings;
 mod broker_cluster;
+mod broker_objects;
 mod configuration;
 mod declared;
 mod declared_object;
@@ -32,10 +34,11 @@ mod exchange;
 pub mod fake_kubernetes;
 mod finalizers;
 mod live;
+mod members;
 mod missing;
 mod ownership;
 mod permissions;
-mod pods;
+pub mod pods;
 mod policy;
 mod preflight;
 mod queue;

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 use serde_json::Value;
 
-/// The state of the cluster's only pod.
+/// The state of a single broker's pod.
 pub enum PodState<'a> {
     /// The pod serves clients.
     Ready(&'a Pod),
@@ -22,11 +22,7 @@ pub fn find_state<'a>(pods: &'a [Pod], set: &Value, image: &str) -> PodState<'a>
             None => "the pod does not exist yet; if this persists, run `kubectl describe statefulset` for the cause".into(),
         }));
     };
-    // Admission may have changed the pod, so it cannot be compared with its template.
-    let revision = pod.labels().get("controller-revision-hash").map(String::as_str);
-    if set["status"]["observedGeneration"] != set["metadata"]["generation"]
-        || set["status"]["updateRevision"].as_str() != revision
-    {
+    if set["status"]["observedGeneration"] != set["metadata"]["generation"] || is_outdated(pod, set) {
         return PodState::Not(Error::Waiting(format!(
             "pod '{}' is being replaced by a pod with image {image}",
             pod.name_any()
@@ -34,9 +30,41 @@ pub fn find_state<'a>(pods: &'a [Pod], set: &Value, image: &str) -> PodState<'a>
     }
     match problem(pod, image) {
         Some(problem) => PodState::Not(problem),
-        None if condition(pod, "Ready").is_some_and(|(holds, _)| holds) => PodState::Ready(pod),
+        None if is_ready(pod) => PodState::Ready(pod),
         None => PodState::Not(Error::Waiting(format!("pod '{}' is starting", pod.name_any()))),
     }
+}
+
+/// Whether a pod has an older template than its StatefulSet.
+pub fn is_outdated(pod: &Pod, set: &Value) -> bool {
+    // Admission may have changed the pod, so it cannot be compared with its template.
+    set["status"]["updateRevision"].as_str()
+        != pod.labels().get("controller-revision-hash").map(String::as_str)
+}
+
+/// Whether a pod passes its readiness probe.
+pub fn is_ready(pod: &Pod) -> bool {
+    condition(pod, "Ready").is_some_and(|(holds, _)| holds)
+}
+
+/// Whether the Service sends clients to a pod.
+pub fn serves(pod: &Pod) -> bool {
+    is_ready(pod) && pod.metadata.deletion_timestamp.is_none()
+}
+
+/// Whether a pod's broker runs and has not been asked to stop.
+pub fn is_running(pod: &Pod) -> bool {
+    pod.metadata.deletion_timestamp.is_none()
+        && container(pod).and_then(|it| it.state.as_ref()).is_some_and(|state| state.running.is_some())
+}
+
+/// The image of a pod's broker.
+pub fn image(pod: &Pod) -> &str {
+    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    containers
+        .find(|it| it.name == stateful_set::CONTAINER)
+        .and_then(|it| it.image.as_deref())
+        .unwrap_or_default()
 }
 
 /// The status of the broker's container. Admission may have added others.

@@ -7,9 +7,11 @@ use super::differences::Differences;
 use super::exchange::missing_exchange;
 use crate::broker_client::{FoundQueue, path};
 use crate::brokers::Broker;
-use crate::crd::{DataDeletionPolicy, DeclaredStatus, Queue};
+use crate::crd::{DataDeletionPolicy, DeclaredStatus, Queue, QueueStatistics};
 use crate::error::Error;
 use fairlead_arguments::compatibility::Place;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
 /// The query of a deletion that must not lose messages, whether they are ready, unacknowledged or in a transaction.
@@ -37,7 +39,9 @@ impl Declared for Queue {
         let (vhost, name) = self.name_in_broker();
         let is_this = |there: &FoundQueue| there.vhost == vhost && there.name == name;
         let there = lists.queues.find(client, &declared_object(self).path, is_this).await?;
-        if !there.is_some_and(|there| compare(self, &there).list().is_empty()) {
+        let written = self.status.as_ref().and_then(|status| status.statistics.as_ref());
+        let is_reported = |there: &FoundQueue| !is_down(there) && new_statistics(there, written).is_none();
+        if !there.is_some_and(|there| compare(self, &there).list().is_empty() && is_reported(&there)) {
             return Ok(false);
         }
         destination(self).has_all(access.broker, &self.spec.bindings).await
@@ -45,7 +49,20 @@ impl Declared for Queue {
 
     async fn apply(&self, access: &BrokerAccess<'_>, status: &mut DeclaredStatus) -> Result<bool, Error> {
         let client = &access.broker.client;
-        let changed = declared_object(self).apply(client, status, |there| compare(self, there)).await?;
+        let mut found = None;
+        let compare = |there: &FoundQueue| compare(self, found.insert(there.clone()));
+        let changed = declared_object(self).apply(client, status, compare).await?;
+        if let Some(found) = found.filter(|_| !changed) {
+            status.statistics =
+                new_statistics(&found, status.statistics.as_ref()).or(status.statistics.take());
+            if is_down(&found) {
+                let cause = match found.members {
+                    Some(_) => "a majority of its replicas is unavailable",
+                    None => "it is not replicated, and its pod is unavailable",
+                };
+                return Err(Error::Unavailable(format!("the queue is down: {cause}")));
+            }
+        }
         Ok(destination(self).bind(client, &self.spec.bindings, status).await? || changed)
     }
 
@@ -74,6 +91,25 @@ impl Declared for Queue {
             other => other,
         }
     }
+}
+
+fn is_down(queue: &FoundQueue) -> bool {
+    queue.state.as_deref() == Some("down")
+}
+
+/// The queue's statistics, if they should replace those in the status.
+fn new_statistics(queue: &FoundQueue, written: Option<&QueueStatistics>) -> Option<QueueStatistics> {
+    let (online, all) = match &queue.members {
+        Some(members) => (queue.online.as_ref().map_or(0, Vec::len), members.len()),
+        None => (usize::from(!is_down(queue)), 1),
+    };
+    let sample = QueueStatistics {
+        messages: queue.messages?,
+        consumers: queue.consumers?,
+        replicas: format!("{online}/{all}"),
+        sampled_at: Time(Timestamp::now()),
+    };
+    sample.supersedes(written).then_some(sample)
 }
 
 fn name(queue: &Queue) -> &str {

@@ -20,8 +20,13 @@ use std::collections::BTreeMap;
     kind = "BrokerCluster",
     namespaced,
     category = "fairlead",
-    doc = "A Fairlead broker, with its volume, Services and configuration",
+    doc = "A Fairlead broker or a cluster of brokers, with its volumes, Services and configuration",
     status = "BrokerClusterStatus",
+    scale(
+        spec_replicas_path = ".spec.replicas",
+        status_replicas_path = ".status.replicas",
+        label_selector_path = ".status.selector",
+    ),
     validation = (
         "self.metadata.name.matches('^[a-z]([-a-z0-9]{0,50}[a-z0-9])?$')",
         "metadata.name must be a valid Service name: 1 to 52 characters from a-z, 0-9 and '-', starting with a letter",
@@ -29,10 +34,28 @@ use std::collections::BTreeMap;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct BrokerClusterSpec {
-    /// The number of brokers. This version supports only 1.
+    /// The number of brokers: 1 for a single broker, and 3 or 5 for a cluster with replicated queues. 0 stops all
+    /// brokers and keeps their volumes. A single broker can become a cluster, but a cluster cannot become a single
+    /// broker.
     #[serde(default = "one")]
-    #[x_kube(validation = ("self == 1", "replicas must be 1: this version runs 1 broker per BrokerCluster"))]
+    #[x_kube(validation = (
+        "self in [0, 1, 3, 5]",
+        "replicas must be 0, 1, 3 or 5: an even number of brokers tolerates no more failures than one broker fewer",
+    ))]
     pub replicas: i32,
+    /// If true, the operator restarts no pod and postpones changes that need a restart. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub upgrade_paused: bool,
+    /// The members with lost volumes that the operator may replace even though confirmed messages can be lost. Each
+    /// entry has the form `POD/ID`, and the condition `Degraded` names the required entries. An entry applies to
+    /// one volume only, so it has no effect on a later loss.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(max = 80), pattern(r"^[-a-z0-9]+/[0-9a-f]{16}$")))]
+    pub accept_data_loss: Vec<String>,
+    /// If true, a cluster gets a NetworkPolicy that restricts port 5680 to its own pods and allows the client ports
+    /// from everywhere. Set it to false if your own policies restrict the clients.
+    #[serde(default = "yes")]
+    pub network_policy: bool,
     /// The broker's container image. If it is not set, the broker keeps the image that was the operator's
     /// default when the BrokerCluster was created, so upgrading the operator does not restart the broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -48,7 +71,7 @@ pub struct BrokerClusterSpec {
     /// The resource requests and limits of the broker's container.
     #[serde(default = "default_resources")]
     pub resources: ResourceRequirements,
-    /// The persistent volume that stores messages. It is kept when the BrokerCluster is deleted, and a new
+    /// The persistent volume of each broker. It is kept when the BrokerCluster is deleted, and a new
     /// BrokerCluster with the same name reuses it.
     #[serde(default)]
     pub storage: Storage,
@@ -69,7 +92,8 @@ pub struct BrokerClusterSpec {
     /// The Service that clients connect to.
     #[serde(default)]
     pub service: Service,
-    /// Scheduling constraints for the broker's pod.
+    /// Scheduling constraints for the brokers' pods. Without `affinity.podAntiAffinity`, the pods of a cluster
+    /// prefer different nodes and zones.
     #[serde(default)]
     pub placement: Placement,
     /// How Prometheus discovers the broker's metrics.
@@ -208,10 +232,25 @@ pub struct BrokerClusterStatus {
     /// The generation of the spec that this status describes.
     #[serde(default)]
     pub observed_generation: i64,
-    /// The conditions Ready, Progressing and Degraded.
+    /// The conditions Ready, Progressing, Degraded, AllReplicasReady, QuorumHealthy and UpgradePaused.
     #[serde(default)]
     #[schemars(schema_with = "conditions")]
     pub conditions: Vec<Condition>,
+    /// The number of pods.
+    #[serde(default)]
+    pub replicas: i32,
+    /// The number of pods that serve clients.
+    #[serde(default)]
+    pub ready_replicas: i32,
+    /// The label selector of the pods, for the `scale` subresource.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selector: Option<String>,
+    /// The pods that are members of the cluster. A single broker has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<String>,
+    /// The pod that leads the cluster metadata.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<String>,
     /// The image that the broker runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,

@@ -136,6 +136,10 @@ pub struct DeclaredStatus {
     /// The bindings that the operator has yet to restore after recreating the queue or exchange.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub saved_bindings: Vec<SavedBinding>,
+    /// Queues only. A recent sample of the queue's statistics. A large change is written at most once per minute,
+    /// and a small change at most once in 10 minutes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub statistics: Option<super::QueueStatistics>,
 }
 
 /// What a user may do.

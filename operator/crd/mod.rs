@@ -11,6 +11,7 @@ mod common;
 mod exchange;
 mod policy;
 mod queue;
+mod queue_statistics;
 mod user;
 pub mod values_schema;
 mod vhost;
@@ -21,6 +22,7 @@ pub use common::{EffectiveAccess, SavedBinding, SecretName, UpdatePolicy};
 pub use exchange::Exchange;
 pub use policy::Policy;
 pub use queue::Queue;
+pub use queue_statistics::QueueStatistics;
 pub use user::{Access, Permission, User};
 pub use vhost::Vhost;
 
@@ -33,11 +35,25 @@ pub fn definitions() -> [CustomResourceDefinition; 6] {
     [
         columns::with(
             BrokerCluster::crd(),
-            &[("Version", ".status.version"), ("AMQP", ".status.endpoints.amqp")],
+            &[
+                ("Replicas", ".spec.replicas"),
+                ("Ready-Replicas", ".status.readyReplicas"),
+                ("Quorum", ".status.conditions[?(@.type==\"QuorumHealthy\")].status"),
+                ("Version", ".status.version"),
+                ("AMQP", ".status.endpoints.amqp"),
+            ],
         ),
         columns::with(Vhost::crd(), &[cluster]),
         columns::with(Exchange::crd(), &[cluster, ("Type", ".spec.type")]),
-        columns::with(Queue::crd(), &[cluster]),
+        columns::with(
+            Queue::crd(),
+            &[
+                cluster,
+                ("Messages", ".status.statistics.messages"),
+                ("Consumers", ".status.statistics.consumers"),
+                ("Replicas", ".status.statistics.replicas"),
+            ],
+        ),
         columns::with(Policy::crd(), &[cluster, ("Pattern", ".spec.pattern")]),
         columns::with(
             User::crd(),

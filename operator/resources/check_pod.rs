@@ -1,6 +1,6 @@
 //! The pod `NAME-check`, which runs `fairlead check-config` with a new image, configuration and certificate.
 
-use super::{config_map, metadata};
+use super::{config_map, member_pod, metadata, stateful_set};
 use crate::crd::BrokerCluster;
 use kube::ResourceExt;
 use serde_json::{Value, json};
@@ -31,7 +31,11 @@ pub fn check_pod(cluster: &BrokerCluster, set: &Value, broker_yaml: &str) -> Val
     for field in ["ports", "startupProbe", "livenessProbe", "readinessProbe"] {
         container[field] = Value::Null;
     }
-    container["args"] = json!(["check-config", "/etc/fairlead/config", "/etc/fairlead/secrets"]);
+    let first_node = member_pod::file_path(&stateful_set::pod_name(&cluster.name_any(), 0));
+    let mut arguments = vec!["check-config"];
+    arguments.extend(member_pod::is_template_of(set).then_some(&*first_node));
+    arguments.extend(["/etc/fairlead/config", "/etc/fairlead/secrets"]);
+    container["args"] = json!(arguments);
     container["resources"]["requests"] = json!({ "cpu": "1m", "memory": "8Mi" });
     if let Value::Array(mounts) = &mut container["volumeMounts"] {
         mounts.retain(|mount| mount["readOnly"] == true);

@@ -75,7 +75,7 @@ fn refuse_own(spec: &BrokerClusterSpec) -> Result<(), Error> {
     for (key, why) in [
         ("listeners", "no value, because the Services use fixed ports"),
         ("data_dir", "no value, because the operator sets it to the volume's mount path"),
-        ("cluster", "no value, because this version runs one broker per BrokerCluster"),
+        ("cluster", "no value, because the operator sets it from spec.replicas"),
     ] {
         if let Some(value) = config.get(key) {
             return Err(invalid(key, value, why));

@@ -10,7 +10,12 @@ pub mod check_pod;
 pub mod client_service;
 pub mod config_map;
 pub mod covers;
+pub mod disruption_budget;
 pub mod labels;
+pub mod link_secret;
+pub mod member_pod;
+pub mod members_config_map;
+pub mod network_policy;
 pub mod password;
 pub mod pod_monitor;
 pub mod pods_service;
@@ -32,6 +37,8 @@ pub const HTTP_PORT: u16 = 15672;
 pub const AMQPS_PORT: u16 = 5671;
 /// The port for management over TLS.
 pub const HTTPS_PORT: u16 = 15671;
+/// The port for the connections between the nodes of a cluster.
+pub const CLUSTER_PORT: u16 = 5680;
 /// Where a pod has the Secret of `spec.tls`.
 const TLS_FOLDER: &str = "/etc/fairlead/tls";
 

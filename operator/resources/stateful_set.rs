@@ -1,11 +1,13 @@
-//! The StatefulSet `NAME`, with the broker's pod and its volume.
+//! The StatefulSet `NAME`, with the brokers' pods and their volumes.
 //!
 //! Changing the pod template restarts the broker, so the template changes only when the user changes a
 //! setting that affects the pod. An operator upgrade leaves the existing template unchanged.
 
 use super::config_map::sha256;
 use super::covers::without_empty;
-use super::{HTTP_PORT, TLS_FOLDER, admin_secret, config_map, labels, metadata, pods_service, ports};
+use super::{
+    HTTP_PORT, TLS_FOLDER, admin_secret, config_map, labels, member_pod, metadata, pods_service, ports,
+};
 use crate::crd::BrokerCluster;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -22,7 +24,7 @@ const DATA: &str = "data";
 /// The name of the volume with the Secret of `spec.tls`.
 const TLS: &str = "tls";
 
-/// Creates the StatefulSet for this image.
+/// Creates the StatefulSet of a single broker.
 pub fn stateful_set(cluster: &BrokerCluster, image: &str) -> Value {
     let name = cluster.name_any();
     let mut metadata = metadata(cluster, &name);
@@ -41,6 +43,44 @@ pub fn stateful_set(cluster: &BrokerCluster, image: &str) -> Value {
             "volumeClaimTemplates": [claim(cluster)],
         },
     })
+}
+
+/// Creates the StatefulSet of a cluster with `size` pods.
+pub fn clustered(cluster: &BrokerCluster, image: &str, size: usize) -> Value {
+    let mut set = stateful_set(cluster, image);
+    let mut requested = requested(cluster, image);
+    requested["clustered"] = json!(true);
+    set["metadata"]["annotations"][REQUESTED] = json!(sha256(&requested.to_string()));
+    set["spec"]["replicas"] = json!(size);
+    // The operator restarts the pods, because readiness does not say whether the next pod may stop.
+    set["spec"]["updateStrategy"] = json!({ "type": "OnDelete" });
+    member_pod::extend(&mut set["spec"]["template"]["spec"], cluster);
+    set
+}
+
+/// The number of pods that a StatefulSet should have, or 0 for null.
+pub fn size(set: &Value) -> usize {
+    set["spec"]["replicas"].as_u64().and_then(|size| usize::try_from(size).ok()).unwrap_or_default()
+}
+
+/// The broker's image in a StatefulSet.
+pub fn image(set: &Value) -> Option<&str> {
+    set["spec"]["template"]["spec"]["containers"][0]["image"].as_str()
+}
+
+/// The name of the pod with this ordinal.
+pub fn pod_name(cluster: &str, ordinal: usize) -> String {
+    format!("{cluster}-{ordinal}")
+}
+
+/// The name of the volume claim with this ordinal.
+pub fn claim_name(cluster: &str, ordinal: usize) -> String {
+    format!("{DATA}-{}", pod_name(cluster, ordinal))
+}
+
+/// The ordinal at the end of the name of a pod or a claim. A cluster has at most 64 nodes.
+pub fn ordinal(name: &str) -> Option<usize> {
+    name.rsplit_once('-')?.1.parse().ok().filter(|ordinal| *ordinal < 64)
 }
 
 /// What the user has requested for the pod. Empty values are left out, so that a field of a later version
@@ -69,11 +109,8 @@ pub fn keep(wanted: &mut Value, there: &Value) {
 
 /// Whether the user has asked for another pod than the existing StatefulSet has.
 pub fn replaces_pod(wanted: &Value, there: &Value) -> bool {
-    let pod = |set: &Value| {
-        let image = &set["spec"]["template"]["spec"]["containers"][0]["image"];
-        (set["metadata"]["annotations"][REQUESTED].clone(), image.clone())
-    };
-    pod(wanted) != pod(there)
+    let hash = |set: &Value| set["metadata"]["annotations"][REQUESTED].clone();
+    hash(wanted) != hash(there) || image(wanted) != image(there)
 }
 
 fn claim(cluster: &BrokerCluster) -> Value {
@@ -211,6 +248,15 @@ mod tests {
             },
         }));
         snapshot::check("stateful_set_with_all", &stateful_set(&cluster, "example.org/fairlead:1"));
+    }
+
+    #[test]
+    fn the_pods_of_a_cluster_do_not_depend_on_its_size() {
+        let set =
+            |replicas: usize| clustered(&snapshot::cluster(json!({ "replicas": replicas })), "a:1", replicas);
+        snapshot::check("stateful_set_of_a_cluster", &set(3));
+        assert!(!replaces_pod(&set(5), &set(3)));
+        assert!(replaces_pod(&set(3), &stateful_set(&snapshot::cluster(json!({})), "a:1")));
     }
 
     #[test]

@@ -40,7 +40,7 @@ class Broker:
         self.namespace.until_condition(kind, name, "Ready")
 
     def pod(self):
-        """Its only pod."""
+        """Its first pod."""
         return self.namespace.get("pod", f"{self.name}-0")
 
     def starts(self):
@@ -69,20 +69,22 @@ class Broker:
 
     def connect(self, user, **changes):
         """A connection as a User's Secret says, with `changes` to its keys."""
+        return pika.BlockingConnection(self.parameters(user, **changes))
+
+    def parameters(self, user, **changes):
+        """The parameters of such a connection."""
         login = self.namespace.secret(f"{user}-binding") | changes
         tls = None
         if login["port"] == "5671":
             tls = pika.SSLOptions(ssl.create_default_context(cadata=login["ca.crt"]), login["host"])
         credentials = pika.PlainCredentials(login["username"], login["password"])
         # The name in the Secret is one of the cluster's own DNS, which this process does not ask.
-        return pika.BlockingConnection(
-            pika.ConnectionParameters(
-                self.namespace.address(self.name),
-                int(login["port"]),
-                login.get("virtual-host", "/"),
-                credentials,
-                ssl_options=tls,
-                socket_timeout=5,
-                blocked_connection_timeout=30,
-            )
+        return pika.ConnectionParameters(
+            self.namespace.address(self.name),
+            int(login["port"]),
+            login.get("virtual-host", "/"),
+            credentials,
+            ssl_options=tls,
+            socket_timeout=5,
+            blocked_connection_timeout=30,
         )

@@ -12,9 +12,13 @@ def degraded(namespace, kind, name):
     return namespace.until_condition(kind, name, "Degraded")["message"]
 
 
-def test_more_than_one_replica_is_refused(namespace):
-    with pytest.raises(Refused, match="this version runs 1"):
-        namespace.apply(declared("BrokerCluster", "three", replicas=3))
+@pytest.mark.parametrize("replicas", [-1, 2, 4, 7])
+def test_an_unsupported_number_of_replicas_is_refused(broker, namespace, replicas):
+    with pytest.raises(Refused, match="replicas must be 0, 1, 3 or 5"):
+        namespace.apply(declared("BrokerCluster", "other", replicas=replicas))
+    if replicas > 0:
+        with pytest.raises(Refused, match="replicas must be 0, 1, 3 or 5"):
+            namespace.kubectl("scale", "brokercluster", broker.name, f"--replicas={replicas}")
 
 
 def test_an_amount_that_kubernetes_cannot_read_is_named(namespace):

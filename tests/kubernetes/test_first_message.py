@@ -2,11 +2,14 @@
 
 import json
 import tarfile
+import time
 
 import pytest
 
 from kubernetes.installation import LINES
-from kubernetes.kube import run
+from kubernetes.kube import Namespace, run
+from kubernetes.ledger import Ledger
+from kubernetes.replicas import Cluster
 
 MEGABYTE = 1_000_000
 
@@ -24,6 +27,17 @@ def test_every_pod_is_held_to_the_strictest_rules(installation, broker):
     for namespace in namespaces:
         if namespace["metadata"]["name"] in ours:
             assert namespace["metadata"]["labels"]["pod-security.kubernetes.io/enforce"] == "restricted"
+
+
+@pytest.mark.usefixtures("installation")
+def test_three_replicas_replace_a_lost_volume_and_lose_no_message(measured):
+    begun = time.monotonic()
+    with Cluster(Namespace("three-replicas")).example() as cluster, Ledger(cluster) as ledger:
+        before = cluster.member_ids()
+        cluster.lose_volumes(0)
+        cluster.until_replaced(before, 0)
+        ledger.until_flowing()
+    measured("three replicas have started and replaced a volume after", f"{time.monotonic() - begun:.1f} s")
 
 
 @pytest.mark.parametrize("name", ["fairlead", "fairlead-operator"])

@@ -166,7 +166,7 @@ pub static ALL: &[Suite] = &[
     Suite::new(
         "kubernetes",
         Runner::Kubernetes("kubernetes"),
-        &[(Long, &[Python, Images, Kubernetes, Prometheus])],
+        &[(Long, &[Python, Images, Kubernetes, Prometheus, EarlierRelease, EarlierOperator])],
     )
     .stage(Stage::Alone),
     Suite::new(

@@ -95,6 +95,8 @@ pub enum Tool {
     Images,
     /// The broker of [`EARLIER_RELEASE`].
     EarlierRelease,
+    /// The operator and the charts of [`EARLIER_RELEASE`].
+    EarlierOperator,
     /// The fuzz targets with coverage instrumentation.
     Fuzzer,
     /// Debian's RabbitMQ, which has the first `rabbitmqadmin`, and the second one from crates.io.
@@ -160,6 +162,7 @@ impl Tool {
             }),
             Tool::Kubernetes => installer.kubernetes(),
             Tool::EarlierRelease => installer.script("earlier-release", EARLIER_RELEASE),
+            Tool::EarlierOperator => installer.script("earlier-operator", EARLIER_RELEASE),
             Tool::Fuzzer => installer.run(&mut fuzz::build(root)),
             Tool::DebianRabbitMq => {
                 machine::with_apt(|| installer.script("debian-rabbitmq", ""))?;
@@ -229,6 +232,7 @@ pub fn variables(root: &Path) -> Vec<(&'static str, PathBuf)> {
         ("API_TOOLS", at("api-tools/bin/python")),
         ("DEBIAN_RABBITMQ", at("debian-rabbitmq")),
         ("EARLIER_FAIRLEAD", at("earlier-release").join(EARLIER_RELEASE).join("fairlead")),
+        ("EARLIER_OPERATOR", at("earlier-operator").join(EARLIER_RELEASE)),
         ("EXAMPLES", BROKER.path(root, "dev").with_file_name("examples")),
         ("FAIRLEAD_IMAGES", root.join("target/image")),
         ("LIBRARIES", at("libraries")),

@@ -31,13 +31,24 @@ rules:
     verbs: [get, list, watch, create, patch]
   # patch: the operator annotates a pod after a configuration change, so that the kubelet refreshes its volumes.
   # create, delete: a short-lived pod checks a new image and configuration before the broker is restarted.
+  # delete: the operator restarts the pods of a cluster itself.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, patch, create, delete]
-  # To report why a broker does not start.
+  # delete: a cluster that shrinks deletes the claim of a pod after its data has moved to the other pods.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [list]
+    verbs: [list, watch, delete]
+  # To give each pod of a cluster its zone, and to report a node that is down.
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get]
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [get, create, patch]
+  - apiGroups: [networking.k8s.io]
+    resources: [networkpolicies]
+    verbs: [get, create, patch, delete]
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [get]

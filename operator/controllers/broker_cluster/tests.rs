@@ -2,8 +2,9 @@
 
 use super::super::fake_kubernetes::{self, SharedServer, change};
 use super::*;
-use crate::resources::config_map::sha256;
-use crate::resources::snapshot;
+use crate::resources::config_map::{self, sha256};
+use crate::resources::{admin_secret, snapshot};
+use crate::secrets;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};

@@ -1,0 +1,231 @@
+//! The observed state of a cluster. It contains everything that a decision depends on, so the operator needs no
+//! memory of its earlier steps.
+
+use crate::resources::stateful_set;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+
+/// A cluster, as Kubernetes and its brokers report it.
+#[derive(Clone, Debug, Default)]
+pub struct State {
+    /// The name of the BrokerCluster.
+    pub name: String,
+    /// `spec.replicas`.
+    pub wanted: usize,
+    /// `spec.upgradePaused`.
+    pub is_paused: bool,
+    /// `spec.acceptDataLoss`.
+    pub accepted_losses: Vec<String>,
+    /// The replicas of the StatefulSet.
+    pub size: usize,
+    /// Whether Kubernetes has processed the latest change of the StatefulSet.
+    pub is_set_current: bool,
+    /// The pods by ordinal.
+    pub pods: BTreeMap<usize, PodState>,
+    /// The volume claims by ordinal.
+    pub claims: BTreeMap<usize, Claim>,
+}
+
+/// One pod.
+#[derive(Clone, Debug, Default)]
+pub struct PodState {
+    /// The name of its Kubernetes node, once it is scheduled.
+    pub host: Option<String>,
+    /// Whether Kubernetes has lost contact with that node.
+    pub is_host_down: bool,
+    pub is_ready: bool,
+    pub is_terminating: bool,
+    /// Whether it runs a single broker instead of a cluster node.
+    pub is_single: bool,
+    /// Whether it has an older template than the StatefulSet.
+    pub is_outdated: bool,
+    /// Whether its broker has started with another zone than the one it is in.
+    pub has_wrong_zone: bool,
+    /// The reason and the message, if it cannot start.
+    pub problem: Option<(String, String)>,
+    /// The cluster as its broker sees it, if the broker responds.
+    pub view: Option<View>,
+}
+
+/// One volume claim.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Claim {
+    /// Whether it has ever had a volume.
+    pub has_volume: bool,
+    pub is_terminating: bool,
+}
+
+/// The response of `GET /api/cluster`.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct View {
+    /// The name of the responding node.
+    pub name: String,
+    /// The id of its cluster, once it is a member.
+    pub cluster: Option<String>,
+    /// What prevents it from joining.
+    pub waiting_for: Option<String>,
+    pub leader: Option<String>,
+    pub has_majority: bool,
+    pub cut_off: bool,
+    pub applied: u64,
+    pub nodes: Vec<Member>,
+    pub groups: Vec<Group>,
+}
+
+/// A node in a [`View`].
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct Member {
+    pub name: String,
+    /// A node gets a new id with each new data directory.
+    pub id: Option<String>,
+    pub state: String,
+    pub voter: bool,
+    pub problem_code: Option<String>,
+    pub duty: String,
+    pub replicas: usize,
+    pub local_durable_queues: usize,
+    /// Why the cluster or a group would lose its majority without the node.
+    pub stop_blocker: Option<String>,
+}
+
+/// A group of replicated queues in a [`View`].
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct Group {
+    pub leader: Option<String>,
+    pub replicas: Vec<Replica>,
+}
+
+/// One copy of a [`Group`].
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct Replica {
+    pub node: String,
+    pub online: bool,
+    pub voter: bool,
+}
+
+impl State {
+    /// The name of a pod, which is also the name of its node in the cluster.
+    pub fn pod_name(&self, ordinal: usize) -> String {
+        stateful_set::pod_name(&self.name, ordinal)
+    }
+
+    /// The views of all pods that belong to a cluster.
+    pub fn views(&self) -> impl Iterator<Item = &View> {
+        self.pods.values().filter_map(|pod| pod.view.as_ref()).filter(|view| view.cluster.is_some())
+    }
+
+    /// The best-informed view: that of the leader, or of another node with a majority.
+    pub fn view(&self) -> Option<&View> {
+        self.views().max_by_key(|view| {
+            (view.is_authoritative(), view.leader.as_ref() == Some(&view.name), view.applied)
+        })
+    }
+
+    /// Why a member cannot stop without an outage. Every other pod is asked, because two pods may both reach the
+    /// leader but not each other, for example while DNS still has their old addresses.
+    pub fn stop_blocker(&self, name: &str) -> Option<String> {
+        let mut others = (0..self.size).filter(|ordinal| self.pod_name(*ordinal) != name);
+        others.find_map(|ordinal| {
+            let Some(view) = self.pods.get(&ordinal).and_then(|pod| pod.view.as_ref()) else {
+                return Some(format!("pod '{}' does not respond to the operator", self.pod_name(ordinal)));
+            };
+            match view.members().find(|member| member.name != name && !member.is_up()) {
+                Some(absent) => Some(format!("pod '{}' does not reach pod '{}'", view.name, absent.name)),
+                None => view.member(name)?.stop_blocker.clone(),
+            }
+        })
+    }
+
+    /// The number of pods that serve clients.
+    pub fn ready_pods(&self) -> usize {
+        self.pods.values().filter(|pod| pod.serves()).count()
+    }
+
+    /// The first pod, if it still runs a single broker.
+    pub fn single_broker(&self) -> Option<&PodState> {
+        self.pods.get(&0).filter(|pod| pod.is_single && !pod.is_terminating)
+    }
+
+    /// The number of pods that gives every existing volume its pod.
+    pub fn claimed_size(&self) -> usize {
+        self.claims.last_key_value().map_or(0, |(ordinal, _)| ordinal + 1)
+    }
+
+    /// Whether the user has withdrawn the growth of a single broker, and nothing of it is left to delete.
+    pub fn is_single_again(&self) -> bool {
+        self.wanted == 1
+            && self.single_broker().is_some()
+            && (self.size, self.pods.len(), self.claimed_size()) == (1, 1, 1)
+    }
+}
+
+impl PodState {
+    /// Whether the Service sends clients to the pod.
+    pub fn serves(&self) -> bool {
+        self.is_ready && !self.is_terminating
+    }
+}
+
+impl View {
+    /// Whether the view includes every committed change of the membership.
+    pub fn is_authoritative(&self) -> bool {
+        self.has_majority && !self.cut_off && self.member(&self.name).is_some_and(Member::is_up)
+    }
+
+    /// The members, without the peers that have not joined.
+    pub fn members(&self) -> impl Iterator<Item = &Member> {
+        self.nodes.iter().filter(|node| node.id.is_some())
+    }
+
+    pub fn member(&self, name: &str) -> Option<&Member> {
+        self.members().find(|member| member.name == name)
+    }
+
+    /// Whether the cluster metadata and every group have a majority without these members.
+    pub fn survives_without(&self, is_absent: impl Fn(&str) -> bool) -> bool {
+        let voters = self.members().filter(|member| member.voter);
+        is_majority(voters.map(|member| !is_absent(&member.name)))
+            && self.groups.iter().all(|group| group.has_majority(|replica| !is_absent(&replica.node)))
+    }
+}
+
+impl Member {
+    pub fn is_up(&self) -> bool {
+        self.state == "up"
+    }
+
+    /// Whether the node's process responds, even if it cannot join.
+    pub fn responds(&self) -> bool {
+        self.is_up() || self.state == "joining"
+    }
+
+    pub fn is_leaving(&self) -> bool {
+        self.duty == "leaving"
+    }
+
+    /// Whether the node's pod runs on another volume than the one with which the node joined.
+    pub fn has_lost_volume(&self) -> bool {
+        !self.responds() && self.problem_code.as_deref() == Some("disk_lost")
+    }
+
+    /// Whether the node has no data that the cluster needs, and gets none.
+    pub fn is_evacuated(&self) -> bool {
+        self.is_leaving() && self.replicas == 0 && self.local_durable_queues == 0
+    }
+
+    /// The entry of `spec.acceptDataLoss` for this node. The id keeps it from applying to a later volume.
+    pub fn loss_token(&self) -> String {
+        format!("{}/{}", self.name, self.id.as_deref().unwrap_or_default())
+    }
+}
+
+impl Group {
+    /// Whether more than half of the voting replicas count.
+    pub fn has_majority(&self, counts: impl Fn(&Replica) -> bool) -> bool {
+        is_majority(self.replicas.iter().filter(|replica| replica.voter).map(counts))
+    }
+}
+
+fn is_majority(votes: impl Iterator<Item = bool>) -> bool {
+    votes.map(|counts| if counts { 1 } else { -1 }).sum::<i32>() > 0
+}

@@ -1,0 +1,18 @@
+//! The PodDisruptionBudget `NAME`, which lets Kubernetes evict one pod of a cluster at a time.
+
+use super::{labels, metadata};
+use crate::crd::BrokerCluster;
+use kube::ResourceExt;
+use serde_json::{Value, json};
+
+/// Creates the PodDisruptionBudget.
+pub fn disruption_budget(cluster: &BrokerCluster) -> Value {
+    let name = cluster.name_any();
+    json!({
+        "apiVersion": "policy/v1",
+        "kind": "PodDisruptionBudget",
+        "metadata": metadata(cluster, &name),
+        // A group has three replicas even in a cluster of five, so two evictions could stop it.
+        "spec": { "maxUnavailable": 1, "selector": { "matchLabels": labels::selecting(&name) } },
+    })
+}

@@ -1,0 +1,177 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  annotations:
+    fairlead.dev/asked-of-pod: 032b27da21996ba2eed313f155e8c3b250ef695a1e4d3487c98d0137386c1398
+  labels:
+    app.kubernetes.io/component: broker
+    app.kubernetes.io/instance: broker
+    app.kubernetes.io/managed-by: fairlead-operator
+    app.kubernetes.io/name: fairlead
+  name: broker
+  namespace: shop
+  ownerReferences:
+  - apiVersion: fairlead.dev/v1alpha1
+    controller: true
+    kind: BrokerCluster
+    name: broker
+    uid: 1b4e28ba-2fa1-11d2-883f-0016d3cca427
+spec:
+  podManagementPolicy: Parallel
+  replicas: 3
+  selector:
+    matchLabels:
+      app.kubernetes.io/component: broker
+      app.kubernetes.io/instance: broker
+      app.kubernetes.io/name: fairlead
+  serviceName: broker-pods
+  template:
+    metadata:
+      annotations:
+        prometheus.io/path: /metrics
+        prometheus.io/port: "15672"
+        prometheus.io/scrape: "true"
+      labels:
+        app.kubernetes.io/component: broker
+        app.kubernetes.io/instance: broker
+        app.kubernetes.io/managed-by: fairlead-operator
+        app.kubernetes.io/name: fairlead
+    spec:
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/component: broker
+                  app.kubernetes.io/instance: broker
+                  app.kubernetes.io/name: fairlead
+              topologyKey: kubernetes.io/hostname
+            weight: 100
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/component: broker
+                  app.kubernetes.io/instance: broker
+                  app.kubernetes.io/name: fairlead
+              topologyKey: topology.kubernetes.io/zone
+            weight: 100
+      automountServiceAccountToken: false
+      containers:
+      - args:
+        - --config
+        - /etc/fairlead/cluster/$(POD).yaml
+        - --config
+        - /etc/fairlead/config
+        - --config
+        - /etc/fairlead/secrets
+        env:
+        - name: POD
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.name
+        image: a:1
+        imagePullPolicy: IfNotPresent
+        livenessProbe:
+          httpGet:
+            path: /health/live
+            port: http
+          timeoutSeconds: 5
+        name: broker
+        ports:
+        - containerPort: 5672
+          name: amqp
+          protocol: TCP
+        - containerPort: 15672
+          name: http
+          protocol: TCP
+        - containerPort: 5680
+          name: cluster
+          protocol: TCP
+        readinessProbe:
+          httpGet:
+            path: /health/ready
+            port: http
+          periodSeconds: 1
+          timeoutSeconds: 2
+        resources:
+          limits:
+            memory: 512Mi
+          requests:
+            cpu: 100m
+            memory: 128Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        startupProbe:
+          failureThreshold: 600
+          httpGet:
+            path: /health/live
+            port: http
+          periodSeconds: 1
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - mountPath: /etc/fairlead/config
+          name: config
+          readOnly: true
+        - mountPath: /etc/fairlead/secrets
+          name: secrets
+          readOnly: true
+        - mountPath: /var/lib/fairlead
+          name: data
+        - mountPath: /etc/fairlead/cluster
+          name: cluster
+          readOnly: true
+        - mountPath: /etc/fairlead/link
+          name: link
+          readOnly: true
+      enableServiceLinks: false
+      imagePullSecrets: []
+      nodeSelector: {}
+      securityContext:
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 10001
+        runAsNonRoot: true
+        runAsUser: 10001
+        seccompProfile:
+          type: RuntimeDefault
+      terminationGracePeriodSeconds: 60
+      tolerations: []
+      topologySpreadConstraints: []
+      volumes:
+      - configMap:
+          name: broker-config
+        name: config
+      - name: secrets
+        secret:
+          items:
+          - key: users.yaml
+            path: users.yaml
+          secretName: broker-admin
+      - configMap:
+          name: broker-cluster
+        name: cluster
+      - name: link
+        secret:
+          defaultMode: 288
+          secretName: broker-link
+  updateStrategy:
+    type: OnDelete
+  volumeClaimTemplates:
+  - metadata:
+      labels:
+        app.kubernetes.io/component: broker
+        app.kubernetes.io/instance: broker
+        app.kubernetes.io/managed-by: fairlead-operator
+        app.kubernetes.io/name: fairlead
+      name: data
+    spec:
+      accessModes:
+      - ReadWriteOnce
+      resources:
+        requests:
+          storage: 10Gi

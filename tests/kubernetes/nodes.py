@@ -1,0 +1,78 @@
+"""The machines of the test cluster, and their images."""
+
+import contextlib
+import re
+import shutil
+
+from kubernetes.kube import Namespace, run
+from support import ROOT
+
+SCRIPTS = ROOT / "tests/kubernetes/cluster"
+NODES = ["node-1", "node-2", "node-3"]
+IMAGE = "localhost/fairlead:dev"
+
+
+def power_on(node):
+    run(SCRIPTS / "node.sh", node.removeprefix("node-"))
+
+
+def power_off(node):
+    run(SCRIPTS / "down.sh", node)
+
+
+def drain(node, *options):
+    """Cordons a node and evicts its pods."""
+    run("kubectl", "drain", node, "--force", "--delete-emptydir-data", "--timeout=150s", *options)
+
+
+def uncordon(*nodes):
+    run("kubectl", "uncordon", *nodes)
+
+
+def tag(image, *nodes):
+    """Gives the broker's image another name on these nodes."""
+    for node in nodes:
+        run(SCRIPTS / "in.sh", node, "ctr", "-n", "k8s.io", "images", "tag", "--force", IMAGE, image)
+
+
+def load_binary(binary, name, image, directory):
+    """Loads an image that has a dynamically linked binary, with its libraries, in place of the program `name`."""
+    root = directory / name
+    for library in re.findall(r"(/\S+) \(0x", run("ldd", binary)):
+        target = root / "image" / library.lstrip("/")
+        target.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(library, target)
+    for empty in ("image/usr/bin", "image/var/lib", "data"):
+        (root / empty).mkdir(parents=True)
+    run("strip", "-o", root / "image/usr/bin" / name, binary)
+    dockerfile = ROOT / "docker" / ("Dockerfile" if name == "fairlead" else "operator.Dockerfile")
+    archive = directory / f"{re.sub('[/:]', '-', image)}.tar"
+    run(ROOT / "docker/image.sh", dockerfile, root, image, archive)
+    run(SCRIPTS / "load.sh", archive)
+
+
+def set_dns_ttl(seconds):
+    """Sets how long the cluster's DNS server caches answers, including those for names that do not exist."""
+    system = Namespace("kube-system")
+    corefile = system.get("configmap", "coredns")["data"]["Corefile"]
+    system.patch("configmap", "coredns", {"data": {"Corefile": re.sub(r"(ttl|cache) \d+", rf"\1 {seconds}", corefile)}})
+    system.kubectl("rollout", "restart", "deployment/coredns")
+    system.kubectl("rollout", "status", "deployment/coredns", "--timeout=60s")
+
+
+@contextlib.contextmanager
+def three_nodes():
+    """Adds the nodes that are missing, and uses a DNS TTL of 30 s as real clusters do."""
+    present = run("kubectl", "get", "nodes", "-o", "name")
+    added = [node for node in NODES if node not in present]
+    set_dns_ttl(30)
+    for node in added:
+        power_on(node)
+    try:
+        yield
+    finally:
+        for node in added:
+            drain(node, "--disable-eviction")
+            power_off(node)
+            run("kubectl", "delete", "node", node)
+        set_dns_ttl(2)

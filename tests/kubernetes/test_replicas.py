@@ -1,0 +1,360 @@
+"""Clusters on three Kubernetes nodes: they grow, shrink, update and survive failures while clients use the Service."""
+
+import json
+import os
+import pathlib
+import re
+import time
+
+import pika
+import pytest
+
+from kubernetes import nodes
+from kubernetes.authority import Authority
+from kubernetes.installation import CHART, IMAGES
+from kubernetes.kube import Namespace
+from kubernetes.ledger import PERSISTENT, Ledger
+from kubernetes.replicas import EXAMPLE, PODS, Cluster, eventually
+from support import ROOT
+
+pytestmark = [pytest.mark.timeout(900), pytest.mark.usefixtures("three_nodes")]
+LOCAL = {"x-quorum-initial-group-size": 1}
+
+
+@pytest.fixture(scope="module")
+def three_nodes(installation):
+    with nodes.three_nodes():
+        yield
+
+
+@pytest.fixture
+def fresh():
+    """A cluster that does not exist yet, in a namespace of its own."""
+    return Cluster(Namespace(f"replicas-{time.time_ns()}"))
+
+
+@pytest.fixture
+def cluster(fresh):
+    with fresh.example():
+        fresh.until_replicated()
+        yield fresh
+
+
+def kill_operator(installation):
+    leader = eventually(installation.leader, "an operator that leads")
+    installation.operator.kubectl("delete", "pod", leader, "--force", "--grace-period=0")
+
+
+def holds(status, *types):
+    return [status[type_]["status"] == "True" for type_ in types]
+
+
+def table(cluster, kind):
+    """The first row of `kubectl get`, by column."""
+    heading, row, *_ = cluster.namespace.kubectl("get", kind).splitlines()
+    return dict(zip(heading.split(), row.split(), strict=False))
+
+
+def declare_local_queue(cluster, pod):
+    """Declares the durable queue `local` on one pod, with one message in it."""
+    parameters = cluster.parameters("shop", **cluster.namespace.secret("cluster-admin"))
+    parameters.host = cluster.pods()[pod]["status"]["podIP"]
+    with pika.BlockingConnection(parameters) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.queue_declare("local", durable=True, arguments=LOCAL)
+        channel.basic_publish("", "local", b"only copy", PERSISTENT)
+
+
+def test_three_replicas_pass_a_message_within_45_seconds_of_helm_install(installation, fresh, timed):
+    installation.helm("uninstall", "fairlead", "--wait", "--timeout=60s")
+    begun = time.monotonic()
+    installation.install()
+    with fresh.example() as cluster, Ledger(cluster):
+        seconds = time.monotonic() - begun
+        assert sorted(pod["spec"]["nodeName"] for pod in cluster.pods().values()) == nodes.NODES
+        assert sorted(node["zone"] for node in cluster.view()["nodes"]) == ["zone-1", "zone-2", "zone-3"]
+        row = table(cluster, "brokerclusters")
+        assert [row[column] for column in ("REPLICAS", "READY-REPLICAS", "QUORUM")] == ["3", "3", "True"]
+        queue = {"CONSUMERS": "1", "REPLICAS": "3/3"}
+        eventually(lambda: queue.items() <= table(cluster, "queues").items(), "the statistics of the queue")
+    timed("from helm install to the first message on three replicas", seconds, 45)
+
+
+def test_replicas_go_from_1_to_3_to_5_to_3_while_the_operator_is_killed(installation, fresh, measured):
+    with fresh.example(replicas=1) as cluster, Ledger(cluster, backlog=True) as ledger:
+        for replicas in (3, 5, 3):
+            begun = time.monotonic()
+            cluster.scale(replicas)
+            cluster.until_reason("ScalingUp", "ScalingDown", "Waiting")
+            kill_operator(installation)
+            cluster.until_settled(replicas)
+            measured(f"scaling to {replicas} with a killed operator", f"{time.monotonic() - begun:.1f} s")
+            eventually(lambda: (cluster.view() or {}).get("local_durable_queues") == 0, "a replicated queue")
+            ledger.until_flowing()
+        eventually(lambda: len(cluster.claims()) == 3, "the deletion of two claims")
+        # The backlog must no longer depend on the single broker's volume.
+        cluster.until_replicated()
+        before = cluster.member_ids()
+        cluster.lose_volumes(0)
+        cluster.until_replaced(before, 0)
+
+
+def test_a_scale_down_keeps_the_messages_of_a_local_queue(cluster):
+    cluster.scale(5)
+    cluster.until_settled(5)
+    declare_local_queue(cluster, "cluster-4")
+    with Ledger(cluster):
+        cluster.scale(3)
+        cluster.until_settled(3)
+    with cluster.connect("shop") as connection:
+        assert connection.channel().basic_get("local", auto_ack=True)[2] == b"only copy"
+
+
+def test_a_cluster_stops_and_starts_but_does_not_become_a_single_broker(cluster):
+    with Ledger(cluster, backlog=True) as ledger:
+        cluster.scale(0)
+        assert cluster.until_reason("Stopped")["replicas"] == 0
+        cluster.scale(1)
+        status = cluster.until_reason("ScaleDownRefused")
+        assert holds(status, "Ready", "Degraded") == [True, True] and status["readyReplicas"] == 3
+        ledger.until_flowing()
+
+
+def test_a_rolling_update_can_be_paused_and_disturbs_only_the_clients_of_each_pod(cluster, measured, timed):
+    nodes.tag("localhost/fairlead:next", *nodes.NODES)
+    before = cluster.uids()
+    with Ledger(cluster) as ledger:
+        begun = time.monotonic()
+        cluster.change(image="localhost/fairlead:next")
+        eventually(lambda: cluster.uids() != before, "the first restart")
+        cluster.change(upgradePaused=True)
+        cluster.until_status(lambda it: it["Ready"]["reason"] == "UpgradePaused" and it["readyReplicas"] == 3, "a pause")
+        ledger.until_flowing()
+        assert holds(cluster.status(), "Ready", "UpgradePaused", "Progressing") == [True, True, False]
+        assert len(cluster.uids().items() & before.items()) == 2
+        cluster.change(upgradePaused=False)
+        cluster.until_restarted(before)
+        measured("a rolling update with a pause", f"{time.monotonic() - begun:.1f} s")
+        ledger.until_flowing()
+    assert {pod["spec"]["containers"][0]["image"] for pod in cluster.pods().values()} == {"localhost/fairlead:next"}
+    assert [publisher.nacked for publisher in ledger.publishers] == [0] * 3
+    assert ledger.endings() and all("shut" in ending for ending in ledger.endings()), ledger.endings()
+    timed("the longest wait for a confirm in a rolling update", max(it.longest_wait for it in ledger.publishers), 2)
+
+
+def test_an_image_that_does_not_start_stops_the_update_and_can_be_undone(cluster):
+    # Only the node of the first pod to restart has the image, so the update fails at the second.
+    leader, pods = cluster.status()["leader"], cluster.pods()
+    first = max(pods.keys() - {leader})
+    image = f"localhost/fairlead:{cluster.namespace.name}"
+    nodes.tag(image, pods[first]["spec"]["nodeName"])
+    cluster.namespace.kubectl("annotate", "brokercluster", "cluster", "fairlead.dev/skip-check=true")
+    with Ledger(cluster) as ledger:
+        cluster.change(image=image, imagePullPolicy="Never")
+        status = cluster.until_reason("ErrImageNeverPull")
+        assert holds(status, "Ready", "QuorumHealthy", "Degraded", "UpgradePaused") == [True] * 4
+        assert image in status["Degraded"]["message"] and "undo" in status["Degraded"]["message"]
+        ledger.until_flowing()
+        assert cluster.uids()[leader] == pods[leader]["metadata"]["uid"]
+        cluster.change(image=nodes.IMAGE, imagePullPolicy="IfNotPresent")
+        cluster.until_settled()
+    assert {pod["spec"]["containers"][0]["image"] for pod in cluster.pods().values()} == {nodes.IMAGE}
+
+
+def test_a_cluster_recovers_from_a_deleted_pod_a_deleted_volume_and_the_deletion_of_all_pods(cluster, measured):
+    with Ledger(cluster, backlog=True) as ledger:
+        for names in (["cluster-1"], ["cluster-0", "cluster-1", "cluster-2"]):
+            before, begun = cluster.uids(), time.monotonic()
+            cluster.namespace.kubectl("delete", "pod", *names, "--wait=false")
+            cluster.until_restarted({name: before[name] for name in names})
+            measured(f"ready again after the deletion of {len(names)} pods", f"{time.monotonic() - begun:.1f} s")
+            ledger.until_flowing()
+        before, begun = cluster.member_ids(), time.monotonic()
+        # The operator restarts the pod, which releases the claim.
+        cluster.namespace.delete("pvc", "data-cluster-2")
+        cluster.until_replaced(before, 2)
+        measured("replicated again after the deletion of a volume", f"{time.monotonic() - begun:.1f} s")
+        ledger.until_flowing()
+
+
+def test_clients_are_served_while_a_node_is_off(cluster):
+    # The tests reach Services through node-1. The operator and DNS must not be on the node either.
+    nodes.drain("node-3", "--pod-selector", PODS.replace("=", "!="))
+    nodes.uncordon("node-3")
+    with Ledger(cluster) as ledger:
+        nodes.power_off("node-3")
+        try:
+            status = cluster.until_reason("NodeDown")
+            assert holds(status, "Ready", "QuorumHealthy") == [True, True] and "node-3" in status["Ready"]["message"]
+            cluster.until_status(lambda it: holds(it, "QuorumHealthy", "AllReplicasReady") == [True, False], "2 of 3")
+            ledger.until_flowing()
+            cluster.declare("Queue", "meanwhile")
+        finally:
+            nodes.power_on("node-3")
+        cluster.until_settled()
+        ledger.until_flowing()
+
+
+def test_each_node_can_be_drained_in_turn(cluster):
+    with Ledger(cluster) as ledger:
+        for node in nodes.NODES:
+            try:
+                nodes.drain(node)
+                # The test cluster's volumes cannot move to another node.
+                message = cluster.until_reason("Unschedulable")["Degraded"]["message"]
+                assert "cannot be scheduled" in message and "uncordon" in message
+                assert cluster.namespace.get("pdb", "cluster")["status"]["disruptionsAllowed"] == 0
+                ledger.until_flowing()
+            finally:
+                nodes.uncordon(node)
+            cluster.until_settled()
+
+
+def required_consent(cluster):
+    """The entries of spec.acceptDataLoss that the condition asks for."""
+    return json.loads(re.search(r"\[.*\]", cluster.until_reason("VolumeLost")["Degraded"]["message"])[0])
+
+
+def test_two_lost_volumes_are_replaced_only_with_consent(cluster):
+    with Ledger(cluster, backlog=True) as ledger:
+        # The survivor has every message only if nothing is in flight.
+        for publisher in ledger.publishers:
+            publisher.stop()
+        cluster.until_replicated()
+        before = cluster.member_ids()
+        cluster.lose_volumes(0, 2)
+        consent = required_consent(cluster)
+        assert consent == [f"{name}/{before[name]}" for name in ("cluster-0", "cluster-2")]
+        assert holds(cluster.status(), "Ready", "QuorumHealthy") == [False, False]
+        cluster.change(acceptDataLoss=consent)
+        cluster.until_replaced(before, 0, 2)
+
+
+def test_a_lost_volume_with_a_local_queue_is_replaced_only_with_consent(cluster):
+    declare_local_queue(cluster, "cluster-1")
+    cluster.declare("Queue", "local", arguments=LOCAL)
+    with Ledger(cluster) as ledger:
+        before = cluster.member_ids()
+        cluster.lose_volumes(1)
+        consent = required_consent(cluster)
+        assert cluster.namespace.until_condition("queue.fairlead.dev", "local", "Ready", "False")["reason"] == "Unavailable"
+        ledger.until_flowing()
+        cluster.change(acceptDataLoss=consent)
+        cluster.until_replaced(before, 1)
+    cluster.namespace.until_condition("queue.fairlead.dev", "local", "Ready")
+
+
+def test_a_single_broker_keeps_running_if_the_new_pods_cannot_be_scheduled(fresh):
+    # Each pod needs a node of its own, and only one node qualifies.
+    term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": dict([PODS.split("=")])}}
+    placement = {
+        "nodeSelector": {"kubernetes.io/hostname": "node-2"},
+        "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}},
+    }
+    with fresh.example(replicas=1, spec=f"placement: {json.dumps(placement)}") as cluster, Ledger(cluster) as ledger:
+        before = cluster.starts()
+        cluster.scale(3)
+        assert holds(cluster.until_reason("Unschedulable"), "Ready", "Degraded") == [True, True]
+        cluster.scale(1)
+        cluster.until_settled(1)
+        assert cluster.claims() == ["data-cluster-0"] and cluster.starts() == before
+    assert ledger.endings() == []
+
+
+def test_all_pods_load_a_new_configuration_and_a_wrong_one_is_rolled_back(cluster):
+    before = cluster.uids()
+    cluster.change(config={"timeouts": {"heartbeat": "soon"}})
+    assert "soon" in cluster.until_reason("ConfigurationRefused")["Degraded"]["message"]
+    cluster.change(config={"timeouts": {"heartbeat": "17 s"}})
+    cluster.until_settled()
+    parameters = cluster.parameters("shop")
+    for pod in cluster.pods().values():
+        parameters.host = pod["status"]["podIP"]
+        with pika.BlockingConnection(parameters) as connection:
+            assert connection._impl.params.heartbeat == 17
+    assert cluster.uids() == before
+
+
+def test_all_pods_accept_a_new_password_of_the_operator(cluster):
+    cluster.namespace.patch("secret", "cluster-admin", {"stringData": {"password": "a-new-password-for-the-operator"}})
+    cluster.declare("Queue", "afterwards")
+    cluster.until_settled()
+    parameters = cluster.parameters("shop", **cluster.namespace.secret("cluster-admin"))
+    for pod in cluster.pods().values():
+        parameters.host = pod["status"]["podIP"]
+        with pika.BlockingConnection(parameters) as connection:
+            assert connection.channel().queue_declare("afterwards", passive=True).method.message_count == 0
+
+
+def test_only_the_pod_with_a_wrong_zone_restarts(cluster):
+    before, zone = cluster.uids(), "topology.kubernetes.io/zone"
+    cluster.namespace.kubectl("label", "node", "node-2", f"{zone}=elsewhere", "--overwrite")
+    try:
+        eventually(lambda: "elsewhere" in [node["zone"] for node in (cluster.view() or {}).get("nodes", [])], "the new zone")
+        cluster.until_settled()
+        assert len(cluster.uids().items() & before.items()) == 2
+    finally:
+        cluster.namespace.kubectl("label", "node", "node-2", f"{zone}=zone-2", "--overwrite")
+
+
+def test_tls_is_enabled_one_pod_at_a_time(cluster, tmp_path):
+    before = cluster.uids()
+    cluster.namespace.apply(Authority(tmp_path).secret(f"cluster.{cluster.namespace.name}.svc"))
+    with Ledger(cluster, backlog=True) as ledger:
+        cluster.change(tls={"secretName": "pair"}, config={"authentication": {"plain_without_tls": True}})
+        cluster.until_restarted(before)
+        ledger.until_flowing()
+    eventually(lambda: cluster.namespace.secret("shop-binding")["port"] == "5671", "the port for TLS in the binding")
+    with Ledger(cluster):
+        cluster.declare("Queue", "over-tls")
+
+
+def test_a_rotated_link_secret_holds_in_a_requested_restart(cluster):
+    before, old = cluster.uids(), cluster.namespace.secret("cluster-link")["password"]
+    with Ledger(cluster) as ledger:
+        cluster.namespace.patch("secret", "cluster-link", {"stringData": {"previous": old, "password": old[::-1]}})
+        cluster.namespace.kubectl("rollout", "restart", "statefulset", "cluster")
+        cluster.until_restarted(before)
+        ledger.until_flowing()
+    assert cluster.namespace.secret("cluster-link")["password"] == old[::-1]
+
+
+def test_a_new_brokercluster_finds_the_messages_of_a_deleted_one(cluster):
+    before = cluster.member_ids()
+    with Ledger(cluster, backlog=True) as ledger:
+        cluster.namespace.kubectl("delete", "brokercluster", "cluster")
+        eventually(lambda: not cluster.pods(), "the end of the pods")
+        cluster.namespace.apply(EXAMPLE.read_text())
+        cluster.until_settled()
+        ledger.follow(cluster)
+        ledger.until_flowing()
+    assert cluster.member_ids() == before
+
+
+def test_a_broker_of_the_earlier_release_is_upgraded_and_grown_to_three(installation, fresh, tmp_path):
+    earlier = pathlib.Path(os.environ["EARLIER_OPERATOR"])
+    nodes.load_binary(os.environ["EARLIER_FAIRLEAD"], "fairlead", "localhost/fairlead:earlier", tmp_path)
+    nodes.load_binary(earlier / "fairlead-operator", "fairlead-operator", "localhost/fairlead-operator:earlier", tmp_path)
+    installation.helm("uninstall", "fairlead", "--wait", "--timeout=60s")
+    installation.helm("upgrade", "fairlead-crds", earlier / "charts/fairlead-crds")
+    installation.helm("install", "fairlead", earlier / "charts/fairlead", *IMAGES, "--set", "image.tag=earlier")
+
+    def upgrade():
+        installation.helm("upgrade", "fairlead-crds", ROOT / "charts/fairlead-crds")
+        installation.helm("upgrade", "fairlead", CHART, *IMAGES, "--wait", "--timeout=90s")
+
+    try:
+        with fresh.example(replicas=1) as cluster, Ledger(cluster, backlog=True) as ledger:
+            before = cluster.starts()
+            upgrade()
+            cluster.until_status(lambda it: "QuorumHealthy" in it and it["Ready"]["reason"] == "Ready", "the new operator")
+            assert cluster.starts() == before
+            cluster.change(image=nodes.IMAGE)
+            cluster.until_settled(1)
+            cluster.scale(3)
+            cluster.until_settled(3)
+            eventually(lambda: (cluster.view() or {}).get("local_durable_queues") == 0, "a replicated queue")
+            ledger.until_flowing()
+    finally:
+        upgrade()
