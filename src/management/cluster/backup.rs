@@ -24,8 +24,8 @@ pub(crate) async fn begin(
     Operator(by): Operator,
     body: Body<NewSnapshot>,
 ) -> Answer<Started> {
-    of(&state)?;
     let NewSnapshot { folder } = body.parse()?;
+    of(&state)?;
     state.backups.begin(&folder)?;
     let (peer, user, name) = (by.peer, &*by.user, folder.to_string_lossy().into_owned());
     tracing::info!(target: "audit", audit = "change", %peer, user, folder = name, "backup started");
