@@ -209,6 +209,9 @@ pub enum Unavailable {
     /// An operator has taken this node out of service.
     #[error("this node is drained; connect to another node")]
     Drained,
+    /// The operation cannot be done while a queue moves into a group, or with deliveries from before its move.
+    #[error("a queue is moving into a group, or has just moved; try again")]
+    Moving,
 }
 
 /// The name of an exchange's kind or of a flag. The alias keeps serde from borrowing it.

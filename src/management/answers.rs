@@ -8,7 +8,7 @@ use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use fairlead_engine::administration;
 use fairlead_engine::auth::LoginFault;
-use fairlead_engine::cluster::DutyError;
+use fairlead_engine::cluster::{DutyError, MoveError};
 use fairlead_engine::report::NotOnDisk;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::branch::Xid;
@@ -37,6 +37,9 @@ pub(crate) enum Fault {
     /// A node cannot be drained, resumed or removed.
     #[error(transparent)]
     Duty(#[from] DutyError),
+    /// Queues cannot be moved into groups.
+    #[error(transparent)]
+    Move(#[from] MoveError),
     /// Removing a node would delete queues or messages without consent.
     #[error("{0}")]
     WouldLoseQueues(String),
@@ -204,6 +207,7 @@ impl Fault {
             Fault::NoAddress(_)
             | Fault::NoCluster
             | Fault::Duty(DutyError::UnknownNode(..))
+            | Fault::Move(MoveError::UnknownHost(_) | MoveError::UnknownQueue(..))
             | Fault::NoNode(_)
             | Fault::NoVirtualHost(_)
             | Fault::NoQueue { .. }
@@ -229,6 +233,7 @@ impl Fault {
             }
             Fault::Refused(Refusal::Unavailable(_))
             | Fault::Duty(DutyError::Unavailable(_))
+            | Fault::Move(MoveError::Unavailable(_))
             | Fault::Command(administration::Fault::Unavailable(_)) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "unavailable")
             }
@@ -244,7 +249,7 @@ impl Fault {
             Fault::NoPage { .. } => (StatusCode::BAD_REQUEST, "page_out_of_range"),
             Fault::Paging(_) => (StatusCode::BAD_REQUEST, "invalid_pagination_parameters"),
             Fault::WouldLoseQueues(_) => (StatusCode::CONFLICT, "would_lose_queues"),
-            Fault::SnapshotRunning(_) | Fault::StaleCursor | Fault::Duty(_) => {
+            Fault::SnapshotRunning(_) | Fault::StaleCursor | Fault::Duty(_) | Fault::Move(_) => {
                 (StatusCode::CONFLICT, "conflict")
             }
             Fault::NotOnDisk(_) | Fault::Ending => (StatusCode::SERVICE_UNAVAILABLE, "not_on_disk"),

@@ -101,7 +101,10 @@ fn broker_routes(routes: &mut Routes) {
         )
         .may_fail_with(StatusCode::CONFLICT);
     routes
-        .post(&["/api/cluster/remove"], duties::remove, "Drain a node and move its replicas away")
+        .post(&["/api/cluster/remove"], duties::remove, "Drain a node and move its queues and replicas away")
+        .may_fail_with(StatusCode::CONFLICT);
+    routes
+        .post(&["/api/cluster/replicate"], cluster::moves::replicate, "Move durable local queues into groups")
         .may_fail_with(StatusCode::CONFLICT);
     routes
         .post(&["/api/cluster/resume"], duties::resume, "End the drain or the removal of a node")

@@ -71,11 +71,7 @@ def test_requests_that_would_stop_the_service_or_lose_queues_are_refused(nodes):
     assert 'no node "c9"' in c1.ctl("drain", "c9", code=1)
     assert "--shrink" in c1.ctl("remove", "c3", code=1)
     assert "a node that stays" in c1.ctl("remove", "c1", "--shrink", code=3)
-    channel = c3.channel()
-    channel.queue_declare("alone", durable=True, arguments={"x-quorum-initial-group-size": 1})
-    channel.basic_publish("", "alone", b"only here", PERSISTENT)
-    assert '"alone"' in c1.ctl("remove", "c3", "--shrink", code=1)
-    assert set(shares(c1, "duty").values()) == {"serving"} and shares(c1, "local_durable_queues")["c3"] == 1
+    assert set(shares(c1, "duty").values()) == {"serving"}
     assert c1.api.add_user("ann").request("POST", "cluster/drain", {"name": "c2"})[0] == 403
     c1.ctl("drain", "c2")
     c2.ctl("drain", "c3")

@@ -34,13 +34,24 @@ pub enum Cluster {
         /// The node's name
         node: String,
     },
-    /// Remove a node without loss: drain it, move its replicas, wait until it is stopped, and forget it
+    /// Remove a node without loss: drain it, move its queues and replicas, wait until it is stopped, and forget it
     Remove {
         /// The node's name
         node: String,
         /// Continue even if replicated queues are left with two replicas
         #[arg(long)]
         shrink: bool,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Turn durable local queues into replicated ones, while their clients work
+    Replicate {
+        /// The queues; by default all that were not declared with x-quorum-initial-group-size 1
+        #[arg(value_name = "QUEUE")]
+        queues: Vec<String>,
+        /// The virtual host; by default "/" for named queues, and otherwise all
+        #[arg(long)]
+        vhost: Option<String>,
         #[command(flatten)]
         wait: Wait,
     },
@@ -100,6 +111,11 @@ impl Cluster {
             Cluster::Remove { node, shrink, wait } => {
                 operations::evacuate(api, node, *shrink, *wait)?;
                 return forget(api, node, (json!({ "name": node }), false), as_json);
+            }
+            Cluster::Replicate { queues, vhost, wait } => {
+                let answer = operations::replicate(api, vhost.as_deref(), queues, *wait)?;
+                let text = format!("replicated {} queues\n", answer["queues"]);
+                (answer, text)
             }
             Cluster::Rebalance { wait } => {
                 (operations::rebalance(api, *wait)?, "the cluster is balanced\n".to_owned())

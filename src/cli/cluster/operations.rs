@@ -94,15 +94,55 @@ pub(super) fn evacuate(api: &Api, name: &str, shrink: bool, wait: Wait) -> Resul
     let pending = |status: &Value| {
         let node = node_of(status, name, &["leaving"])?;
         Ok(match (&node["replicas"], &node["local_durable_queues"]) {
-            (replicas, _) if replicas != 0 => Some(format!("{name} has {replicas} replicas")),
             (_, queues) if queues != 0 => {
-                Some(format!("{name} has {queues} durable queues that are not replicated; delete them"))
+                Some(format!("{name} has {queues} durable local queues{}", moves(status)))
             }
+            (replicas, _) if replicas != 0 => Some(format!("{name} has {replicas} replicas")),
+
             _ if node["state"] != "down" => Some(format!("{name} has no replicas left; stop it now")),
             _ => None,
         })
     };
     wait.until(api, Duration::ZERO, pending).map(drop)
+}
+
+/// Describes the progress of the moves, and the first one that has failed.
+fn moves(status: &Value) -> String {
+    let copied: u64 = items(&status["moves"]).filter_map(|it| it["copied"].as_u64()).sum();
+    let problem = items(&status["moves"]).find_map(|it| {
+        Some(format!("; the last attempt for {} failed: {}", it["name"], it["problem"].as_str()?))
+    });
+    let copied = (copied > 0).then(|| format!("; {copied} messages are copied"));
+    copied.into_iter().chain(problem).collect()
+}
+
+/// Returns the answer to the request when the selected queues have moved.
+pub(super) fn replicate(
+    api: &Api,
+    vhost: Option<&str>,
+    queues: &[String],
+    wait: Wait,
+) -> Result<Value, CtlError> {
+    let mut request = json!({});
+    if let Some(vhost) = vhost {
+        request["vhost"] = vhost.into();
+    }
+    if !queues.is_empty() {
+        request["queues"] = queues.into();
+    }
+    let answer = api.post("cluster/replicate", &request)?;
+    let vhost = vhost.or(queues.first().map(|_| "/"));
+    let is_selected = |it: &&Value| {
+        vhost.is_none_or(|vhost| it["vhost"] == vhost)
+            && (queues.is_empty() || queues.iter().any(|name| it["name"] == **name))
+    };
+    wait.until(api, Duration::ZERO, |status| {
+        // The status lists only some moves, so the others may be selected ones.
+        let others = items(&status["moves"]).filter(|it| !is_selected(it)).count() as u64;
+        let left = status["moving_queues"].as_u64().unwrap_or(0).saturating_sub(others);
+        Ok((left > 0).then(|| format!("{left} queues have yet to move{}", moves(status))))
+    })?;
+    Ok(answer)
 }
 
 pub(super) fn rebalance(api: &Api, wait: Wait) -> Result<Value, CtlError> {

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 const SUMMARY: [&str; 7] = ["name", "cluster", "phase", "leader", "has_majority", "cut_off", "waiting_for"];
 const NODES: [&str; 8] = ["name", "state", "address", "voter", "run", "applied", "format", "problem"];
 const GROUPS: [&str; 5] = ["group", "leader", "queues", "replicas", "behind_bytes"];
+const MOVES: [&str; 6] = ["vhost", "name", "node", "phase", "copied", "problem"];
 const SHARES: [&str; 7] =
     ["name", "zone", "duty", "replicas", "leaderships", "local_durable_queues", "can_stop"];
 
@@ -44,7 +45,15 @@ fn groups(status: &Value) -> String {
         return String::new();
     }
     let local = &status["local_durable_queues"];
-    format!("\n{}\nDurable queues that are not replicated: {local}\n", table::render(&GROUPS, &rows))
+    let moves = status["moves"].as_array().filter(|moves| !moves.is_empty()).map(|moves| {
+        format!(
+            "Of these, {} are moving into groups:\n{}",
+            status["moving_queues"],
+            table::render(&MOVES, moves)
+        )
+    });
+    let groups = table::render(&GROUPS, &rows);
+    format!("\n{groups}\nDurable queues that are not replicated: {local}\n{}", moves.unwrap_or_default())
 }
 
 fn group_row(group: &Value) -> Value {

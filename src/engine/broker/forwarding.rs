@@ -2,7 +2,7 @@
 
 use crate::administration::{Administration, SettingsError};
 use crate::broker::Broker;
-use crate::cluster::{BackupError, BackupProgress, Duty, DutyError};
+use crate::cluster::{BackupError, BackupProgress, Duty, DutyError, MoveError, MoveReport};
 use crate::connections::Endpoints;
 use crate::lifecycle::{maintenance, shutdown};
 use crate::management::Reports;
@@ -329,6 +329,29 @@ impl Broker {
     /// See [`DutyError`].
     pub async fn set_duty(&self, node: &str, duty: Duty) -> Result<(), DutyError> {
         self.clustering.set_duty(&self.services, node, duty).await
+    }
+
+    /// Starts to move durable local queues into groups: the named ones of a virtual host, or without names all that
+    /// have not asked to be local. Returns how many of them have yet to move.
+    ///
+    /// # Errors
+    /// See [`MoveError`].
+    pub async fn replicate_queues(&self, vhost: Option<&str>, names: &[String]) -> Result<usize, MoveError> {
+        self.clustering.request_moves(&self.services, vhost, names).await
+    }
+
+    /// Checks that queues can move into groups.
+    ///
+    /// # Errors
+    /// The cluster has an older format, or no groups.
+    pub fn check_moves_possible(&self) -> Result<(), MoveError> {
+        self.clustering.check_moves_possible()
+    }
+
+    /// The number of queues that have yet to move into groups, and at most `most` of them.
+    #[must_use]
+    pub fn moves(&self, most: usize) -> (usize, Vec<MoveReport>) {
+        self.clustering.move_reports(most)
     }
 
     /// Lets the preferred nodes take over their groups without the usual delay.

@@ -10,7 +10,7 @@ use crate::cluster::format::FOURTH_FORMAT;
 use crate::cluster::link::calls::copy_led_figures;
 use crate::cluster::link::calls::{Call, Returned};
 use crate::cluster::{Adoption, BackupError, BackupProgress, Cluster, NodeSettings};
-use crate::cluster::{Duty, DutyError, GroupReport, MemberReport, ReplicaHashes};
+use crate::cluster::{Duty, DutyError, GroupReport, MemberReport, MoveError, MoveReport, ReplicaHashes};
 use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
 use crate::management::operations::{Operation, RemoteOperations};
@@ -32,6 +32,9 @@ use tokio::sync::watch;
 
 /// How long a reader waits for fresh statistics before it uses the last ones.
 const FIGURES_PATIENCE: Duration = Duration::from_millis(500);
+
+/// Milliseconds between two ticks while this node moves queues, whose clients may be waiting.
+const MOVING_TICK: u64 = 5;
 
 #[derive(Clone)]
 pub(crate) struct Clustering(Option<Arc<Cluster>>);
@@ -99,7 +102,9 @@ impl Clustering {
         cluster.transactions.held().run_due(&self.with(services)?, now);
         cluster.groups.run_due(services, now);
         cluster.propose_layout();
-        Some(cluster.run_due(services, now))
+        let next = cluster.run_due(services, now);
+        let is_moving = self.with(services)?.tend_moves(now);
+        Some(if is_moving { next.min(now.after_milliseconds(MOVING_TICK)) } else { next })
     }
 
     pub(crate) fn end_run(&self, now: Time) {
@@ -153,6 +158,23 @@ impl Clustering {
         report: impl FnMut(BackupProgress),
     ) -> Result<(), BackupError> {
         self.with(services).ok_or(BackupError::NotJoined)?.back_up(folder, report).await
+    }
+
+    pub(crate) async fn request_moves(
+        &self,
+        services: &Arc<Services>,
+        host: Option<&str>,
+        names: &[String],
+    ) -> Result<usize, MoveError> {
+        self.with(services).ok_or(MoveError::NoGroups)?.request_moves(host, names).await
+    }
+
+    pub(crate) fn check_moves_possible(&self) -> Result<(), MoveError> {
+        self.0.as_ref().ok_or(MoveError::NoGroups)?.check_moves_possible()
+    }
+
+    pub(crate) fn move_reports(&self, most: usize) -> (usize, Vec<MoveReport>) {
+        self.0.as_ref().map(|cluster| cluster.move_reports(most)).unwrap_or_default()
     }
 
     pub(crate) fn group_commit_seconds(&self) -> Distribution {

@@ -18,8 +18,7 @@ pub(crate) const THIRD_FORMAT: u32 = 3;
 
 /// The format that adds zones, drained nodes, the balancing of replicas, and calls about the clients of other nodes.
 pub(crate) const FOURTH_FORMAT: u32 = 4;
-
-/// The format that adds adoption and backups.
+/// The format that adds adoption, backups and the moving of queues.
 pub(crate) const FIFTH_FORMAT: u32 = 5;
 
 fn is_new_exchange(command: &TopologyCommand) -> bool {

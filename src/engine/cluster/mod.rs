@@ -8,6 +8,7 @@
 //! - `client`: requests, publishes and transactions of this node's clients
 //! - `group`: replicated queues
 //! - `transaction`: transactions in a group or over several places
+//! - `moving`: moves local queues into groups
 //! - `departures`: messages that the broker itself sends to other nodes, such as dead letters
 //! - `backup`: consistent copies of all nodes' data, and their merge
 //! - `addresses`: where clients can reach the nodes
@@ -30,6 +31,7 @@ mod format;
 mod group;
 mod link;
 mod map;
+mod moving;
 mod remote_queues;
 mod transaction;
 
@@ -40,6 +42,7 @@ pub use digests::COMPARED_SECTIONS;
 pub use group::{Duty, GroupReport, Lag, ReplicaHashes, ReplicaReport, Replicate, Traits};
 pub(crate) use map::adoption::Adoption;
 pub use map::duties::{DutyError, MemberReport};
+pub use map::move_requests::{MoveError, MovePhase, MoveReport};
 
 #[cfg(feature = "fuzzing")]
 pub use link::fuzzing::decode_frame;
@@ -109,6 +112,7 @@ pub(crate) struct Cluster {
     departures: Departures,
     groups: Groups,
     transactions: Transactions,
+    moving: moving::Moving,
     /// Rank: above `proposals`.
     planning: Mutex<map::layout::Planning>,
     addresses: Addresses,
@@ -229,6 +233,7 @@ impl Cluster {
             departures: Departures::default(),
             groups: Groups::default(),
             transactions: Transactions::default(),
+            moving: moving::Moving::default(),
             planning: Mutex::default(),
             addresses: Addresses::default(),
             backup: backup::Participant::default(),
@@ -276,7 +281,8 @@ impl Cluster {
         let reason = if nodes.is_cut_off() {
             CUT_OFF
         } else {
-            nodes.peers.values().any(|peer| peer.is_far_behind()).then_some(PEER_BEHIND)?
+            let is_behind = nodes.peers.values().any(|peer| peer.is_far_behind());
+            (is_behind || self.moving.detours.is_full()).then_some(PEER_BEHIND)?
         };
         self.has_blocked.store(true, Ordering::SeqCst);
         Some(reason)

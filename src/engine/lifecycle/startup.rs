@@ -5,7 +5,7 @@
 //! queues stay paused until the definitions file is applied too. Otherwise a message that expired during the
 //! downtime could leave before its dead-letter exchange or its policy exists.
 
-use crate::queue::{DeleteIf, EmptyingQueue, QueueCell, Scratch};
+use crate::queue::{DeleteIf, EmptyingQueue, QueueCell, Scratch, is_other_half};
 use crate::runtime::OVERHEAD;
 use crate::services::Services;
 use crate::store::{BranchesByNumber, RecoveredQueue, RecoveredQueues, Store, TransactionOutcome};
@@ -79,6 +79,11 @@ impl Startup<'_> {
         }
         left.iter().for_each(|cell| self.0.queues().resume_emptying(cell, now));
         for cell in deleted {
+            if cell.host.topology().queue(&cell.name).is_some_and(|it| is_other_half(it.id(), cell.id())) {
+                // Its messages have moved, so they must not go to its alternate exchange.
+                self.0.queues().delete_outright(&cell, None, now);
+                continue;
+            }
             tracing::info!(
                 vhost = &**cell.host.name(),
                 queue = &*cell.name,

@@ -15,7 +15,7 @@ use crate::store::with_recorded_position;
 use fairlead_kernel::command::{DropReason, NewEntry};
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::Moving;
-use fairlead_kernel::refusal::Resource;
+use fairlead_kernel::refusal::{Resource, Unavailable};
 use fairlead_kernel::settings::Destination;
 use fairlead_kernel::{MessageView, Refusal, Sequence, Time};
 use std::sync::Arc;
@@ -120,6 +120,10 @@ impl LocalOperations<'_> {
         operation: &Operation,
     ) -> Result<Operated, Refusal> {
         let Operation { most, header, to } = operation;
+        let closing = self.0.queues().closing().enter();
+        if !closing.is_empty() && (to.is_some() || closing.contains(&self.find_queue(vhost, queue)?.id())) {
+            return Err(Unavailable::Moving.into());
+        }
         let picks = |message: &MessageView<'_>| {
             header.as_ref().is_none_or(|(name, value)| {
                 self.0

@@ -82,6 +82,11 @@ impl EmptyingQueues {
     }
 }
 
+/// Whether two queues of one name are the local and the replicated side of a move.
+pub(crate) fn is_other_half(queue: QueueId, other: QueueId) -> bool {
+    group_of(queue).is_some() != group_of(other).is_some()
+}
+
 impl Queues {
     /// Delete a queue if it meets the conditions. Returns how many ready messages go.
     pub(crate) fn delete_cell(
@@ -216,6 +221,9 @@ impl Queues {
             self.acknowledgement_timeouts.set(cell.id(), None);
             return 0;
         }
+        if cell.host.topology().queue(&cell.name).is_some_and(|it| is_other_half(it.id(), cell.id())) {
+            return self.discard_half(cell, now);
+        }
         let mut held = 0;
         let deleted = self.step(cell, now, |q| {
             held = q.queue.depth().messages;
@@ -232,6 +240,21 @@ impl Queues {
             name: Arc::clone(&cell.name),
         });
         messages
+    }
+
+    /// Removes a queue that has moved, or the copy of one that has not. Clients and statistics see no deletion.
+    fn discard_half(&self, cell: &Arc<QueueCell>, now: Time) -> u64 {
+        let deleted = self.step(cell, now, |q| {
+            let deleted = q.queue.delete_outright(&mut q.turn);
+            // Their connections are closed instead, so that the client libraries subscribe again.
+            q.turn.effects.cancelled.clear();
+            deleted
+        });
+        if deleted.is_ok() {
+            self.emptying_queues.remove(cell.id());
+            self.remove_cell(cell);
+        }
+        0
     }
 
     fn remove_cell(&self, cell: &QueueCell) {

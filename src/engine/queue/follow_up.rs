@@ -36,6 +36,7 @@ impl Queues {
             if scratch.dead_letter_queues.is_empty() {
                 return self.emit_crossings(scratch);
             }
+            let _passage = self.closing.enter();
             if self.dead_letters_wait() {
                 break;
             }

@@ -6,6 +6,7 @@
 //! - `follow_up`, `scratch`: the work that follows a step on a queue, after its lock is released
 //! - `dead_letters`, `leaving`: messages on their way to other queues
 //! - `deletion`: deletes queues
+//! - `closing`: the queues in the last phase of a move
 //! - `paging`: loads messages that are only on disk
 //! - `delayed_confirms`: producer flow control
 //! - `consumers`: timeouts, session windows, and the queues outside the topology
@@ -13,6 +14,7 @@
 
 mod apply;
 mod cell;
+mod closing;
 mod consumers;
 mod dead_letters;
 mod delayed_confirms;
@@ -27,6 +29,7 @@ mod scratch;
 
 pub(crate) use apply::{apply_commands, send_last_message, update_queues};
 pub(crate) use cell::{LockedQueue, QueueCell};
+pub(crate) use closing::{ClosingQueues, Passage};
 pub use consumers::internal::Addressed;
 pub(crate) use consumers::internal::{INTERNAL_BYTES, INTERNAL_MESSAGES, InternalQueue};
 pub(crate) use consumers::reply_to::REPLY_BYTES;
@@ -34,7 +37,7 @@ pub use consumers::reply_to::REPLY_PREFIX;
 pub(crate) use consumers::session_window::SessionWindow;
 pub(crate) use delayed_confirms::{ConfirmsToDelay, add_confirm_to_delay, queues_to_wait_for};
 pub use deletion::DeleteIf;
-pub(crate) use deletion::EmptyingQueue;
+pub(crate) use deletion::{EmptyingQueue, is_other_half};
 pub(crate) use figures::Figures;
 pub use figures::traffic::{TotalTraffic, Traffic};
 pub(crate) use leaving::{Cause, Leaving, Progress, conclude};
@@ -82,6 +85,7 @@ pub(crate) struct Queues {
     /// The queues of the groups that this node leads. `registry` has proxies with the same ids.
     led: QueueRegistry,
     proxy_queue: cell::ProxyQueue,
+    closing: ClosingQueues,
     /// No queue has taken a step after this time.
     quiet_from: AtomicU64,
     acknowledgement_timeouts: AcknowledgementTimeouts,
@@ -116,6 +120,7 @@ impl Queues {
             registry: QueueRegistry::default(),
             led: QueueRegistry::default(),
             proxy_queue: cell::ProxyQueue::new(*runtime.readers()),
+            closing: ClosingQueues::default(),
             quiet_from: AtomicU64::new(0),
             acknowledgement_timeouts: AcknowledgementTimeouts::default(),
             emptying_queues: EmptyingQueues::default(),
@@ -138,6 +143,11 @@ impl Queues {
     #[inline]
     pub(crate) fn led(&self) -> &QueueRegistry {
         &self.led
+    }
+
+    #[inline]
+    pub(crate) fn closing(&self) -> &ClosingQueues {
+        &self.closing
     }
 
     /// The cell that has a queue's messages if this node stores or leads the queue, and otherwise its proxy.
@@ -406,6 +416,11 @@ impl Queues {
     /// Lists queues that were registered in the paused state, for [`Queues::resume_paused`].
     pub(crate) fn add_paused(&self, cells: impl IntoIterator<Item = Arc<QueueCell>>) {
         self.paused.lock().extend(cells);
+    }
+
+    /// Whether recovered queues still wait for [`Queues::resume_paused`].
+    pub(crate) fn has_paused(&self) -> bool {
+        !self.paused.lock().is_empty()
     }
 
     pub(crate) fn resume_paused(&self, now: Time) {

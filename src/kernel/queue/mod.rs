@@ -11,6 +11,7 @@
 //! - `dispatch`: consumers, their credit, and which consumer gets the next message.
 //! - `steps`: the operations on a queue. `steps/finish.rs` ends every step.
 //! - `features`: optional features, such as message groups and selectors.
+//! - `copying`: copies a queue to another one while it serves.
 //!
 //! `state.rs` holds the state that is built from the log. It is hashed, and a [`Snapshot`] has it as plain
 //! data. Everything else is never logged: it is lost with the process, and rebuilt as consumers attach.
@@ -19,6 +20,7 @@
 //! a consumer. If it goes to another queue, a [`crate::effect::DeadLetter`] asks for that, and
 //! [`Queue::departed`] removes the entry once the target queues have the message.
 
+mod copying;
 mod counters;
 mod dispatch;
 mod entries;
@@ -33,6 +35,7 @@ mod turn;
 #[cfg(test)]
 mod tests;
 
+pub use copying::Uncopied;
 pub use counters::{Counters, SeldomCounters};
 pub use dispatch::delivery_batch::{DeliveryBatch, DeliveryCursor, Run, Slot};
 pub use entries::cursor::{Ahead, Cursor, Seen};
@@ -112,6 +115,8 @@ pub struct Queue {
     prepared: Option<Box<steps::transaction::PreparedSettlements>>,
     /// Dead letters that wait for a target, if there are any.
     kept_letters: Option<Box<steps::dead_letter::kept::KeptLetters>>,
+    /// Only while the queue is being copied.
+    changes: Option<Box<copying::Changes>>,
     /// See [`Queue::set_paused`].
     paused: bool,
     /// When the queue last had a consumer, a Get or a declaration.
@@ -181,6 +186,7 @@ impl Queue {
             retry_parked: false,
             prepared: None,
             kept_letters: None,
+            changes: None,
             paused: false,
             last_used: now,
             trim_at: Time(0),
@@ -354,6 +360,9 @@ impl Queue {
     }
 
     fn apply_to_state(&mut self, command: &Command<'_>, positions: &[u64]) {
+        if self.changes.is_some() {
+            self.note_change(command);
+        }
         let before = self.state.next;
         match command {
             Command::Settle { ids, .. } | Command::Drop { ids, .. } => self.forget(ids),

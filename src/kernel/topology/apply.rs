@@ -27,6 +27,21 @@ impl Topology {
         next
     }
 
+    /// The snapshot in which a queue has another id, and keeps its settings and bindings.
+    #[must_use]
+    pub fn with_queue_id(&self, name: &str, id: QueueId) -> Topology {
+        let mut next = self.clone();
+        let Some(queue) = self.queues.get(name) else { return next };
+        next.version += 1;
+        next.queues.insert_mut(Arc::clone(&queue.name), Arc::new(QueueRecord { id, ..(**queue).clone() }));
+        for binding in self.bindings_to(&Target::Queue(queue.id)) {
+            // An auto-delete exchange stays, because it gets its binding back.
+            next.remove_binding(binding, &mut Vec::new());
+            next.bind(&binding.to_binding());
+        }
+        next
+    }
+
     pub(super) fn apply_one(&mut self, command: &TopologyCommand) {
         self.version += 1;
         match command {

@@ -70,7 +70,7 @@ pub(crate) async fn resume(
     set_duty(&state, &body.parse()?.name, Duty::Serving, &by).await
 }
 
-/// Drains a node, and moves its replicas away.
+/// Drains a node, and moves its replicas and its durable local queues away.
 pub(crate) async fn remove(
     State(state): State<AppState>,
     Administrator(by): Administrator,
@@ -79,9 +79,9 @@ pub(crate) async fn remove(
     let Removal { name, shrink } = body.parse()?;
     let mut queues = local_durable_queues(&state, &of(&state)?.node.status().name);
     queues.retain(|(owner, _)| *owner == name);
-    if !queues.is_empty() {
+    if let (false, Err(reason)) = (queues.is_empty(), of(&state)?.broker.check_moves_possible()) {
         return Err(Fault::WouldLoseQueues(format!(
-            "{name} has durable queues that are not replicated: {}; let consumers empty them, then delete them and declare them through another node",
+            "{name} has durable queues that are not replicated: {}; they cannot be moved: {reason}",
             describe(queues.iter().map(|(_, queue)| queue))
         )));
     }

@@ -4,6 +4,7 @@
 //! - `duties`: drains nodes and moves their replicas.
 //! - `forget`: removes a node.
 //! - `metrics`: the cluster status as Prometheus metrics.
+//! - `moves`: moves local queues into groups.
 
 use crate::model::cluster::NodeShare;
 use fairlead_engine::cluster::GroupReport;
@@ -12,6 +13,7 @@ pub(crate) mod clients;
 pub(crate) mod duties;
 mod forget;
 mod metrics;
+pub(crate) mod moves;
 
 pub(crate) use forget::{forget, forget_and_redeclare};
 
@@ -193,15 +195,19 @@ pub(crate) async fn status(
     // The hash takes the longer the more is declared.
     let (broker, groups) = (Arc::clone(&cluster.broker), cluster.broker.groups());
     let own = status.name.clone();
-    let read = move || (broker.map_hash(), broker.members(), state.source.local_durable_queues(&own));
-    let (map, members, local) = tokio::task::spawn_blocking(read).await.map_err(|_| Fault::Ending)?;
+    let read = move || {
+        // A move that ends in between is still counted, so the queues never seem to be done too early.
+        let moves = broker.moves(moves::LISTED_MOVES);
+        (broker.map_hash(), broker.members(), moves, state.source.local_durable_queues(&own))
+    };
+    let (map, members, moves, local) = tokio::task::spawn_blocking(read).await.map_err(|_| Fault::Ending)?;
     let share_of = |node: &NodeStatus| {
         let member = members.iter().find(|member| *member.name == *node.name);
         let local = local.get(&*node.name).copied().unwrap_or(0);
         NodeShare::new(&node.name, member, &groups, local, stop_blocker(&status, &groups, &node.name))
     };
     let shares = status.nodes.iter().map(share_of).collect();
-    Ok(Json(model::cluster::Cluster::new(status, shares, map, groups, local.values().sum())))
+    Ok(Json(model::cluster::Cluster::new(status, shares, map, groups, local.values().sum(), moves)))
 }
 
 /// The peers to bootstrap the cluster without.

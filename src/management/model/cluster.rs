@@ -4,7 +4,7 @@
 //! there. The CLI parses this JSON back into those types.
 
 use fairlead_cluster::{self as source, NodeStatus, Status};
-use fairlead_engine::cluster::{self as engine, GroupReport, MemberReport, ReplicaReport};
+use fairlead_engine::cluster::{self as engine, GroupReport, MemberReport, MoveReport, ReplicaReport};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::sync::Arc;
@@ -52,7 +52,52 @@ pub(crate) struct Cluster {
     groups: Vec<Group>,
     /// The number of durable queues that are not replicated. Exclusive queues are not counted.
     local_durable_queues: usize,
+    /// The number of those queues that are moving into groups, or are waiting to.
+    moving_queues: usize,
+    /// At most 100 of them. Those that are being copied come first.
+    moves: Vec<Move>,
     map: Option<MetadataHash>,
+}
+
+/// A durable local queue on its way into a group.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Move {
+    vhost: Arc<str>,
+    name: Arc<str>,
+    /// The queue's owner node.
+    node: Arc<str>,
+    phase: MovePhase,
+    /// The number of messages that were copied.
+    copied: u64,
+    /// Why the last attempt has failed.
+    problem: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+pub(crate) enum MovePhase {
+    Waiting,
+    Copying,
+    Closing,
+}
+
+impl Move {
+    fn new(MoveReport { vhost, name, node, phase, copied, problem }: MoveReport) -> Move {
+        let phase = match phase {
+            engine::MovePhase::Waiting => MovePhase::Waiting,
+            engine::MovePhase::Copying => MovePhase::Copying,
+            engine::MovePhase::Closing => MovePhase::Closing,
+        };
+        Move { vhost, name, node, phase, copied, problem }
+    }
+}
+
+/// The result of a request to replicate queues.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct RequestedMoves {
+    /// How many of the selected queues were not replicated yet.
+    pub(crate) queues: usize,
 }
 
 /// A Raft group of replicated queues, as seen by the node that serves the request.
@@ -268,6 +313,7 @@ impl Cluster {
         map: Option<(u64, u64)>,
         groups: Vec<GroupReport>,
         local_durable_queues: usize,
+        (moving_queues, moves): (usize, Vec<MoveReport>),
     ) -> Cluster {
         let Status {
             name,
@@ -327,6 +373,8 @@ impl Cluster {
             nodes: nodes.into_iter().zip(shares).map(ClusterNode::new).collect(),
             groups: groups.into_iter().map(Group::new).collect(),
             local_durable_queues,
+            moving_queues,
+            moves: moves.into_iter().map(Move::new).collect(),
             map: map.map(|(index, hash)| MetadataHash { index, hash: format!("{hash:016x}") }),
         }
     }

@@ -44,6 +44,7 @@ impl Dispatcher for Client {
     }
 
     fn resume(&self, connection: &mut Connection, now: Time) {
+        self.close_if_queue_has_moved(connection);
         self.remove_lost_visits(connection);
         self.send_queued_requests(connection.id());
         let mut previous = None;

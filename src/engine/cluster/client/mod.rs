@@ -12,6 +12,7 @@
 //! - `absent_owner`: requests for a queue whose owner node is unavailable
 //! - `remote_consumers`: suspends and resumes the consumers of such a queue
 //! - `stale_deliveries`: ignores the settlements of deliveries from a lost link
+//! - `moved_queues`: requests and consumers whose queue moves into a group
 //! - `publish`: publishes to queues on other nodes
 //! - `transactions`: decides where a transaction ends
 //! - `coordinated`: transactions in a group or over several places
@@ -33,6 +34,7 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use visits::Visit;
 mod absent_owner;
 pub(crate) mod changes;
@@ -40,6 +42,7 @@ mod coordinated;
 mod dispatcher;
 pub(crate) mod handle;
 pub(crate) mod mailbox;
+mod moved_queues;
 pub(crate) mod publish;
 pub(super) mod remote_consumers;
 mod requests;
@@ -55,6 +58,8 @@ pub(crate) struct Client {
     cluster: Arc<Cluster>,
     handle: Arc<ClientHandle>,
     state: Mutex<State>,
+    /// How many queues had moved when the consumers were last checked.
+    known_moves: AtomicU64,
 }
 
 #[derive(Default)]
@@ -149,7 +154,12 @@ impl std::fmt::Debug for Client {
 impl Client {
     pub(crate) fn new(cluster: &Arc<Cluster>, outbox: &Arc<Outbox>) -> Arc<Client> {
         let handle = Arc::new(ClientHandle::new(outbox));
-        Arc::new(Client { cluster: Arc::clone(cluster), handle, state: Mutex::default() })
+        Arc::new(Client {
+            cluster: Arc::clone(cluster),
+            handle,
+            state: Mutex::default(),
+            known_moves: AtomicU64::new(0),
+        })
     }
 
     fn is_waiting(&self, session: SessionId) -> bool {

@@ -4,10 +4,12 @@
 //! disk.
 
 use super::Client;
+use crate::cluster::clustering::Node;
 use crate::cluster::group::MAX_ENTRY_BODIES;
 use crate::cluster::link::Fate;
 use crate::cluster::link::peer::Unconfirmed;
 use crate::cluster::link::wire::Record;
+use crate::cluster::moving::detours::HeldPublish;
 use crate::cluster::{Nodes, owner_of};
 use crate::model::{Place, group_of};
 use crate::queue::{BatchScratch, Scratch};
@@ -87,6 +89,14 @@ pub(crate) fn tell_confirms(services: &Services, confirms: impl Iterator<Item = 
     }
 }
 
+/// Where a part of a batch goes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Way {
+    Place(Place),
+    /// It waits on this node, because its queue is closing.
+    Detour(QueueId),
+}
+
 /// The part of a batch that goes to one node.
 struct Share<'a> {
     /// Its queues, each with the indexes of its publishes in the batch.
@@ -113,22 +123,26 @@ impl Share<'_> {
 /// The `oversized` publishes are left out for groups.
 fn shares<'a>(
     lists: &'a BatchScratch,
-    publishes: usize,
+    batch: &Batch<'_, '_>,
     oversized: &[u32],
     nodes: &Nodes,
-) -> BTreeMap<Place, Share<'a>> {
+) -> BTreeMap<Way, Share<'a>> {
     let (mut shares, mut rest) = (BTreeMap::new(), lists.ordered.as_slice());
     for group in &lists.groups {
         let indexes = rest.split_off(..group.count as usize).unwrap_or_default();
-        let Some(home) = owner_of(&group.cell).filter(|_| !nodes.has_gone(&group.cell)) else { continue };
+        let (way, is_durable) = match owner_of(&group.cell) {
+            _ if batch.closing.contains(&group.cell.id()) => (Way::Detour(group.cell.id()), true),
+            Some(home) if !nodes.has_gone(&group.cell) => (Way::Place(home.place), home.durable),
+            Some(_) | None => continue,
+        };
         let share = shares
-            .entry(home.place)
-            .or_insert_with(|| Share { queues: Vec::new(), durable: vec![None; publishes] });
+            .entry(way)
+            .or_insert_with(|| Share { queues: Vec::new(), durable: vec![None; batch.publishes.len()] });
         let mut indexes = Cow::Borrowed(indexes);
-        if !oversized.is_empty() && matches!(home.place, Place::Group(_)) {
+        if !oversized.is_empty() && matches!(way, Way::Place(Place::Group(_))) {
             indexes.to_mut().retain(|index| !oversized.contains(index));
         }
-        indexes.iter().for_each(|index| *share.durable[*index as usize].get_or_insert(false) |= home.durable);
+        indexes.iter().for_each(|index| *share.durable[*index as usize].get_or_insert(false) |= is_durable);
         share.queues.push((group.cell.id(), indexes));
     }
     shares
@@ -170,7 +184,7 @@ impl Client {
             batch.caller.services().counters().add(Counter::Refused, 1);
             lists.refused.push(*index);
         }
-        let shares = shares(lists, count, &oversized, &nodes);
+        let shares = shares(lists, batch, &oversized, &nodes);
         if shares.is_empty() {
             return;
         }
@@ -179,27 +193,63 @@ impl Client {
         let confirms = confirms(sessions, batch, &forwarded);
         let refused = lists.refused.iter().filter_map(|index| confirms[*index as usize].as_ref());
         refused.for_each(|confirm| confirm.refused.store(true, Ordering::Relaxed));
-        for (node, share) in shares {
-            let publishes = share.durable.iter().enumerate().filter_map(|(index, durable)| {
-                let durable = (*durable)?;
-                let message = batch.entry(index as u32).message;
-                // The other node refuses a mandatory message if one of its queues has just gone. An operator's move
-                // needs that, and a client does not expect it.
-                let mandatory = batch.publishes[index].mandatory && batch.caller.role().is_unlisted();
-                let publish = Publish { message, mandatory, ..batch.publishes[index] };
-                Some((publish, confirms[index].clone().map(|confirm| Unconfirmed::Publish(confirm, durable))))
-            });
-            self.send_publishes(
-                batch.caller.services(),
-                node,
-                publishes,
-                Record::Publish(share.targets()),
-                batch.now,
-            );
+        for (way, share) in shares {
+            self.send_share(batch, way, &share, &confirms);
         }
         tell_confirms(batch.caller.services(), confirms.into_iter().flatten().filter_map(Arc::into_inner));
         forwarded.iter_mut().zip(&lists.forwarded).for_each(|(forwarded, relayed)| *forwarded |= relayed);
         lists.forwarded = forwarded;
+    }
+
+    fn send_share(
+        &self,
+        batch: &Batch<'_, '_>,
+        way: Way,
+        share: &Share<'_>,
+        confirms: &[Option<Arc<Confirm>>],
+    ) {
+        let publishes = share.durable.iter().enumerate().filter_map(|(index, durable)| {
+            let durable = (*durable)?;
+            // The other node refuses a mandatory message if one of its queues has just gone. An operator's move
+            // needs that, and a client does not expect it.
+            let mandatory = batch.publishes[index].mandatory && batch.caller.role().is_unlisted();
+            Some((
+                index,
+                mandatory,
+                confirms[index].clone().map(|confirm| Unconfirmed::Publish(confirm, durable)),
+            ))
+        });
+        match way {
+            Way::Place(place) => {
+                let publishes = publishes.map(|(index, mandatory, confirm)| {
+                    (
+                        Publish {
+                            message: batch.entry(index as u32).message,
+                            mandatory,
+                            ..batch.publishes[index]
+                        },
+                        confirm,
+                    )
+                });
+                self.send_publishes(
+                    batch.caller.services(),
+                    place,
+                    publishes,
+                    Record::Publish(share.targets()),
+                    batch.now,
+                );
+            }
+            Way::Detour(queue) => {
+                let held = publishes.map(|(index, mandatory, confirm)| HeldPublish {
+                    entry: (&batch.entry(index as u32)).into(),
+                    mandatory,
+                    confirm,
+                });
+                let node =
+                    Node { services: batch.caller.shared_services(), cluster: Arc::clone(&self.cluster) };
+                node.detour(queue, held.collect());
+            }
+        }
     }
 
     /// Send the publishes with these indexes to the home of their exchanges. They are checked, counted and returned

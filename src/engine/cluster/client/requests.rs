@@ -5,6 +5,7 @@
 
 use super::absent_owner::is_repeatable;
 use super::mailbox::Outcome;
+use super::moved_queues::waits_for_move;
 use super::transactions::{Needs, Reach};
 use super::{Asked, Client, Wait};
 use crate::cluster::{PATIENCE, owner_of};
@@ -65,6 +66,10 @@ pub(super) fn declares_exclusive(request: &Request) -> Option<bool> {
 
 impl Client {
     pub(super) fn dispatch(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
+        let closing = connection.caller().services().queues().closing().enter();
+        if !closing.is_empty() && waits_for_move(connection.caller(), &asked.request, &closing) {
+            return self.wait_for_move(connection, asked);
+        }
         if names_queue(&asked.request) {
             return self.dispatch_by_queue(connection, asked, now);
         }
@@ -340,7 +345,8 @@ impl Client {
             outcome = session::Outcome::Released { delivered: true };
         }
         if outcome == session::Outcome::Accepted
-            && let Err(refusal) = self.place_branch(&mut connection.requester(), session, |_| {
+            && let Err(refusal) = self.place_branch(&mut connection.requester(), session, |caller| {
+                self.check_not_moving(caller, deliveries)?;
                 Ok(Reach { places: by_node.keys().copied().collect(), needs: Needs::Guest })
             })
         {

@@ -101,6 +101,7 @@ impl Client {
         publishes: &[Publish<'_>],
         deliveries: &[Unsettled],
     ) -> Result<Site, Refusal> {
+        self.check_not_moving(caller, deliveries)?;
         let (Reach { mut places, needs }, settled) =
             (self.reached_by(caller, publishes)?, self.by_node(deliveries));
         places.extend(settled.keys());

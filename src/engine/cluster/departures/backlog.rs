@@ -42,6 +42,10 @@ impl Backlog {
         self.ready.len() + self.stored.len() + self.recent.len() + self.oversized.len()
     }
 
+    pub(super) fn all(&mut self) -> impl Iterator<Item = &mut Departure> {
+        self.ready.iter_mut().chain(&mut self.stored).chain(&mut self.recent)
+    }
+
     pub(super) fn stored(&self) -> usize {
         self.stored.len()
     }

@@ -37,6 +37,13 @@ const RECORD_BYTES: usize = size_of::<Departure>() + size_of::<Source>() + 64;
 #[derive(Default)]
 pub(super) struct Departures(Mutex<BTreeMap<Place, Backlog>>);
 
+impl Departures {
+    /// Whether transfers to a place have yet to be sent.
+    pub(super) fn wait_for(&self, place: Place) -> bool {
+        self.0.lock().get(&place).is_some_and(|backlog| backlog.len() > 0)
+    }
+}
+
 /// A message on its way to queues of one node.
 #[derive(Debug)]
 pub(crate) struct Departure {
@@ -144,6 +151,29 @@ impl Cluster {
             }
         }
         count > 0
+    }
+
+    /// Sends the transfers that still wait for a moved queue to its successor. Only a node that has missed the move has any.
+    pub(super) fn redirect_departures(&self, services: &Services, old: &QueueCell, new: &Arc<QueueCell>) {
+        let (Some(from), Some(to)) = (owner_of(old), owner_of(new)) else { return };
+        let (mut all, mut redirected) = (self.departures.0.lock(), Vec::new());
+        let Some(backlog) = all.get_mut(&from.place) else { return };
+        for departure in backlog.all().filter(|it| it.targets.iter().any(|cell| cell.id() == old.id())) {
+            // The original ends like a transfer to a deleted queue.
+            departure.targets.retain(|cell| cell.id() != old.id());
+            let (message, source) = (departure.message.clone(), departure.source.clone());
+            redirected.push(Departure {
+                node: to.place,
+                targets: vec![Arc::clone(new)],
+                message,
+                source,
+                ..*departure
+            });
+        }
+        for departure in redirected {
+            services.runtime().memory_changed(departure.bytes());
+            all.entry(to.place).or_default().push(departure, false);
+        }
     }
 
     /// Sends the transfers that are ready, after credit has arrived.

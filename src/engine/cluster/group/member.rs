@@ -54,6 +54,8 @@ pub(super) struct Member {
 #[derive(Default)]
 pub(super) struct Declared {
     pub(super) queues: BTreeMap<QueueId, QueueHead>,
+    /// Those of them that are copies of queues that have not moved yet.
+    pub(super) incoming: BTreeSet<QueueId>,
     /// The queues that have come or gone since the leader last looked. `None` unless this node leads.
     pub(super) changed: Option<BTreeSet<QueueId>>,
 }
@@ -134,7 +136,20 @@ impl Member {
     }
 
     pub(super) fn set_declared(&self, queue: QueueId, head: Option<QueueHead>) {
+        self.declare(&mut self.declared(), queue, head);
+    }
+
+    pub(super) fn set_incoming(&self, queue: QueueId, head: Option<QueueHead>, is_incoming: bool) {
         let mut declared = self.declared();
+        if is_incoming {
+            declared.incoming.insert(queue)
+        } else {
+            declared.incoming.remove(&queue)
+        };
+        self.declare(&mut declared, queue, head);
+    }
+
+    fn declare(&self, declared: &mut Declared, queue: QueueId, head: Option<QueueHead>) {
         match head {
             Some(head) => drop(declared.queues.insert(queue, head)),
             None => drop(declared.queues.remove(&queue)),

@@ -249,6 +249,13 @@ impl Groups {
             .inspect(|member| member.set_declared(queue, head));
     }
 
+    /// Like [`Groups::set_declared`], for the copy of a queue. It stays paused while it is incoming.
+    pub(super) fn set_incoming(&self, queue: QueueId, head: Option<QueueHead>, is_incoming: bool) {
+        if let Some(member) = group_of(queue).and_then(|group| self.member(group)) {
+            member.set_incoming(queue, head, is_incoming);
+        }
+    }
+
     pub(super) fn link_opened(&self, run: RunId, peer: &Arc<Peer>) {
         self.links.lock().insert(run, Arc::clone(peer));
         self.tick_all();

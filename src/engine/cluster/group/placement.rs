@@ -4,8 +4,9 @@ use super::Groups;
 use crate::cluster::{Cluster, Nodes};
 use crate::model::replicated_id;
 use crate::store::outlives_restart;
-use fairlead_cluster_api::NodeId;
 use fairlead_cluster_api::replication::GroupId;
+use fairlead_cluster_api::{NodeId, RunId};
+use fairlead_kernel::QueueId;
 use fairlead_kernel::settings::{QueueKind, QueueSettings};
 use fairlead_kernel::topology::TopologyCommand;
 use fairlead_kernel::value::Value;
@@ -30,7 +31,7 @@ pub enum Replicate {
 }
 
 impl Replicate {
-    fn applies_to(self, settings: &QueueSettings) -> bool {
+    pub(in crate::cluster) fn applies_to(self, settings: &QueueSettings) -> bool {
         let asks_for_one = settings
             .arguments
             .iter()
@@ -46,6 +47,17 @@ impl Replicate {
 }
 
 impl Cluster {
+    /// This node's incarnation, and ids in groups for the copies of some of its queues.
+    pub(in crate::cluster) fn ids_for_copies(&self, count: usize) -> Option<(RunId, Vec<QueueId>)> {
+        let (nodes, mut counts) = (self.nodes.load(), self.groups.queue_counts());
+        let run = nodes.run.as_ref()?.0;
+        let next_id = |_| {
+            let group = choose(&mut counts, nodes.own, true)?;
+            replicated_id(run, group, self.groups.declared_queues.fetch_add(1, Ordering::Relaxed))
+        };
+        Some((run, (0..count).map(next_id).collect::<Option<_>>()?))
+    }
+
     /// Gives the new queues that are to be replicated their ids in a group.
     pub(in crate::cluster) fn place_queues(&self, nodes: &Nodes, commands: &mut [TopologyCommand]) {
         let Some((run, _)) = nodes.run else { return };

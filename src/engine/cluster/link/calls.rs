@@ -4,6 +4,7 @@ use super::wire::Record;
 use crate::cluster::backup::{BackupProgress, BackupStep};
 use crate::cluster::link::peer::Peer;
 use crate::cluster::link::statistics::Statistics;
+use crate::cluster::moving::copy::CopyStep;
 use crate::cluster::transaction::step::{Step, StepAnswer};
 use crate::management::LocalOperations;
 use crate::management::clients::{ClientQuery, Clients};
@@ -33,6 +34,10 @@ pub(crate) enum Call {
     Clients(ClientQuery),
     /// A step of the backup with this number. Cluster format 5.
     Backup(u64, BackupStep),
+    /// Commands for the copy of a queue that moves into a group. Cluster format 5.
+    Copy(Box<CopyStep>),
+    /// Succeeds if the receiver has sent all its work for this closing queue. Cluster format 5.
+    Flush(QueueId),
 }
 
 /// The result of a call.
@@ -86,7 +91,7 @@ impl PendingReturns {
                 Ok(Returned { clients: Some(Box::new(query.answer(services))), ..Returned::default() })
             }
             // `Serving` executes these.
-            Call::Transaction(_) | Call::Backup(..) => return,
+            Call::Transaction(_) | Call::Backup(..) | Call::Copy(_) | Call::Flush(_) => return,
         };
         peer.send(Record::Return(number, result));
     }

@@ -85,6 +85,14 @@ impl Serving {
                 let backup = Some(Box::new(cluster.backup.take((services, cluster), backup, step)));
                 peer.send(Record::Return(number, Ok(Returned { backup, ..Returned::default() })));
             }
+            Record::Call(number, Call::Copy(step)) if group.is_some() => {
+                let result = step.execute(services, messages, now)?;
+                peer.send(Record::Return(number, result.map(|()| Returned::default())));
+            }
+            Record::Call(number, Call::Flush(queue)) => {
+                let result = cluster.check_flushed(services, queue);
+                peer.send(Record::Return(number, result.map(|()| Returned::default())));
+            }
             Record::Call(number, call) => returns.call(services, peer, number, call),
             _ => return Err(unreadable("expected a request")),
         }

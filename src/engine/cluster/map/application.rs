@@ -57,6 +57,7 @@ impl Node {
         );
         if let Some(mut recovered) = recovered {
             let parts = RecoveredParts::take_from(&mut recovered);
+            cluster.follow_moves(services, map);
             cluster.align(services, map);
             Startup(services).register_queues(recovered);
             cluster.transactions.held().restore(services, parts);
@@ -149,9 +150,15 @@ impl Application for Node {
         if matches!(agreed, Agreed::FormatRaised(_)) && cluster.is_following() {
             cluster.declare_soon(services);
         }
+        if cluster.is_following() {
+            self.end_closings(&map);
+        }
         let mut last = None;
         for change in changes.into_iter().filter(|_| cluster.is_following()) {
             last = Some(cluster.follow(services, &map, change));
+        }
+        if cluster.is_following() {
+            cluster.follow_moves(services, &map);
         }
         cluster.proposals.applied(map.head.version, self.own_number(&map), last.as_ref());
         self.follow_adoption(&map)?;
@@ -174,7 +181,9 @@ impl Application for Node {
         self.follow_runs(&map);
         if cluster.is_following() {
             self.follow_layout(&map, BTreeMap::new());
+            self.end_closings(&map);
             cluster.align(services, &map);
+            cluster.follow_moves(services, &map);
             cluster.delete_missing_queues(services);
         }
         cluster.proposals.applied(map.head.version, self.own_number(&map), None);

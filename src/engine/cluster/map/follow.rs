@@ -4,11 +4,12 @@
 //! queues that this node owns. Such a queue is created when it appears in the metadata. It is deleted locally
 //! first, and removed from the metadata afterwards.
 
+use super::moves::is_movable;
 use super::{Change, Map, Proposal};
 use crate::administration::Applier;
 use crate::cluster::Cluster;
 use crate::model::AdministeredChange;
-use crate::model::DEFAULT_HOST;
+use crate::model::{DEFAULT_HOST, group_of};
 use crate::queue::{
     DeleteIf, Owner, QueueCell, REPLY_PREFIX, RemoteQueues, send_last_message, update_queues,
 };
@@ -46,6 +47,8 @@ impl Cluster {
             Change::ReplyAddress(token, queue) => self.follow_reply_address(services, &token, queue),
             // No node follows the metadata before an adoption.
             Change::Layout(_) | Change::Adoption(_) => {}
+            // `end_closings` and `follow_moves` take these from the map.
+            Change::Move(_) => {}
         }
         None
     }
@@ -70,7 +73,7 @@ impl Cluster {
     /// Publish the next topology, in which queues of these names may have come or gone. New queues of this node get
     /// a cell with `create`, or if they are durable and its journal has never had them. Other nodes answer
     /// declarations of such a queue while this node is unavailable, so it must not vanish.
-    fn publish(
+    pub(in crate::cluster) fn publish(
         &self,
         services: &Services,
         host: &Arc<VirtualHost>,
@@ -122,7 +125,13 @@ impl Cluster {
         change.replace(Arc::clone(&after), recorded);
         change.publish();
         drop(change);
-        gone.into_iter().for_each(|queue| self.remove_queue(services, queue));
+        for queue in gone {
+            let successor = after.queue(queue.name()).map(|it| it.id()).filter(|id| group_of(*id).is_some());
+            if let Some(successor) = successor.filter(|_| is_movable(queue)) {
+                self.hand_over(services, queue.id(), successor);
+            }
+            self.remove_queue(services, queue);
+        }
         for cell in ownerless {
             // This cannot be refused: there are no conditions.
             let _ = services.queues().delete_cell(&cell, DeleteIf::ALWAYS, None, now);

@@ -10,6 +10,7 @@
 //! - `follow`: applies metadata changes to the running broker
 //! - `layout`: proposals about the groups of replicated queues
 //! - `duties`: proposals that take nodes out of service
+//! - `moves`, `move_requests`: the queues that move into groups, and the requests for that
 //! - `declared`: proposals from the configuration and from administrators
 //! - `contents`: the metadata as a backup reads it
 //! - `adoption`: the import of a single broker's definitions
@@ -21,6 +22,8 @@ mod declared;
 pub(super) mod duties;
 mod follow;
 pub(super) mod layout;
+pub(super) mod move_requests;
+pub(super) mod moves;
 pub(crate) mod proposals;
 #[cfg(test)]
 mod tests;
@@ -36,6 +39,7 @@ use fairlead_kernel::QueueId;
 use fairlead_kernel::session::Request;
 use fairlead_kernel::settings::Destination;
 use fairlead_kernel::topology::{Topology, TopologyBounds, TopologyCommand, TopologySnapshot};
+use moves::{MoveChange, Moves};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,6 +57,8 @@ pub(crate) enum Change {
     Layout(LayoutChange),
     /// The first definitions of a cluster that a single broker has become. Cluster format 5.
     Adoption(Adoption),
+    /// Cluster format 5.
+    Move(MoveChange),
 }
 
 /// A part of the map, by a hash of its name. Parts that share a hash only make nodes decide again.
@@ -92,7 +98,7 @@ impl Proposal {
                 reads.insert(part(&[]));
                 writes.insert(part(&[]));
             }
-            Change::ReplyAddress(..) => {}
+            Change::ReplyAddress(..) | Change::Move(_) => {}
             Change::Layout(_) => {
                 reads.insert(part(&["\0layout"]));
                 writes.insert(part(&["\0layout"]));
@@ -195,6 +201,9 @@ struct Head {
     format: Option<u32>,
     #[serde(default, skip_serializing_if = "Layout::is_empty")]
     layout: Layout,
+    /// Cluster format 5.
+    #[serde(default, skip_serializing_if = "Moves::is_empty")]
+    moves: Moves,
 }
 
 impl Head {
@@ -220,10 +229,13 @@ impl Map {
             }
             Agreed::RunEnded(run) => {
                 self.head.living.remove(&run);
+                self.head.moves.end_run(run);
                 self.deletions(|id, durable| RunId::of_number(id.0) == run && !durable)
             }
             Agreed::NodeForgotten(node) => {
                 self.head.names.remove(&node);
+                // A group may have lost a part of a copy with this node.
+                self.head.moves.active.clear();
                 self.head.keep_members();
                 self.deletions(|id, _| match group_of(id) {
                     Some(group) => self.head.layout.is_lost(group),
@@ -310,6 +322,11 @@ impl Map {
             Change::Topology(host, commands) => {
                 let topology = self.host(host);
                 *topology = topology.apply_all(commands);
+                for command in commands {
+                    if let TopologyCommand::DeleteQueue { id, .. } = command {
+                        self.head.moves.cancel(*id);
+                    }
+                }
             }
             Change::Administered(records) => {
                 for record in records {
@@ -318,6 +335,7 @@ impl Map {
                         self.host(host);
                     } else if let AdministeredChange::NoVirtualHost(host, _) = record {
                         self.hosts.remove(host);
+                        self.head.moves.cancel_in_host(host);
                     }
                 }
             }
@@ -329,6 +347,7 @@ impl Map {
                 self.head.keep_members();
             }
             Change::Adoption(adoption) => adoption.apply_to(self),
+            Change::Move(change) => self.change_moves(change),
         }
     }
 

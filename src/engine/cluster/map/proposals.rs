@@ -34,6 +34,8 @@ struct State {
     unknown: Vec<(u64, Waiter, Outcome)>,
     /// The index of the last entry of which the broker may show something.
     index: u64,
+    /// The index of the last entry that the broker shows in full.
+    shown_index: u64,
     /// The version of the map that the broker shows in full.
     version: u64,
     known: u64,
@@ -43,8 +45,11 @@ impl Proposals {
     /// Begin a run with its log, or end one. Proposals of the run before will never be applied.
     pub(crate) fn set_log(&self, log: Option<Arc<dyn AgreedLog>>) {
         let mut state = self.0.lock();
-        let State { index, version, known, .. } = *state;
-        let before = std::mem::replace(&mut *state, State { log, index, version, known, ..State::default() });
+        let State { index, shown_index, version, known, .. } = *state;
+        let before = std::mem::replace(
+            &mut *state,
+            State { log, index, shown_index, version, known, ..State::default() },
+        );
         drop(state);
         let waiters =
             before.unapplied.into_values().flatten().chain(before.unknown.into_iter().map(|it| it.1));
@@ -120,6 +125,10 @@ impl Proposals {
         self.0.lock().index
     }
 
+    pub(crate) fn shown_index(&self) -> u64 {
+        self.0.lock().shown_index
+    }
+
     /// Note that the broker is about to show the entry with that index.
     pub(super) fn applying(&self, index: u64) {
         self.0.lock().index = index;
@@ -129,7 +138,7 @@ impl Proposals {
     /// were skipped, or if a snapshot hides what has become of them.
     pub(super) fn applied(&self, version: u64, number: u64, change: Option<&Option<TopologyPair>>) {
         let state = &mut *self.0.lock();
-        state.version = version;
+        (state.version, state.shown_index) = (version, state.index);
         while let Some(first) = state.pending.first_entry().filter(|first| *first.key() <= number) {
             let (number, bytes) = first.remove_entry();
             state.pending_bytes -= bytes;

@@ -11,7 +11,7 @@ use fairlead_kernel::effect::Slot;
 use fairlead_kernel::queue::Delivered;
 use fairlead_kernel::session::Unsettled;
 use fairlead_kernel::settings::ConsumerSettings;
-use fairlead_kernel::{ConsumerId, SessionId, Time};
+use fairlead_kernel::{ConsumerId, QueueId, SessionId, Time};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -114,6 +114,11 @@ impl Subscriptions {
 
     pub(super) fn of_session(&self, session: SessionId) -> impl Iterator<Item = &Consumer> {
         self.consumers.iter().filter(move |consumer| consumer.session == session)
+    }
+
+    /// The queues of the consumers that are not cancelled.
+    pub(crate) fn queues(&self) -> impl Iterator<Item = QueueId> {
+        self.consumers.iter().filter(|it| !it.cancelled).map(|consumer| consumer.cell.id())
     }
 
     /// The names of the queues that need the read permission. Direct reply-to addresses do not.

@@ -1,6 +1,6 @@
 //! A batch of publishes that is being enqueued, and the returns for messages that no queue accepted.
 
-use crate::queue::{BatchScratch, Group, QueueCell, QueueMap, recycle};
+use crate::queue::{BatchScratch, Group, Passage, QueueCell, QueueMap, recycle};
 use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
 use crate::topology::VirtualHost;
@@ -21,6 +21,8 @@ pub(crate) struct Batch<'b, 'p> {
     pub(crate) publishes: &'b [Publish<'p>],
     pub(crate) now: Time,
     pub(super) events: &'b mut Vec<Event>,
+    /// The queues whose publishes this node holds back.
+    pub(crate) closing: Passage,
     pub(super) topology: Arc<Topology>,
     pub(super) queues: Arc<QueueMap>,
     /// Steps that routing the batch has taken so far.
@@ -41,10 +43,23 @@ impl<'b, 'p> Batch<'b, 'p> {
         now: Time,
         events: &'b mut Vec<Event>,
     ) -> Option<Self> {
+        let closing = caller.services.queues().closing().enter();
         let topology = arc_swap::Guard::into_inner(caller.host()?.topology());
         let queues = arc_swap::Guard::into_inner(caller.registry().load());
         let (shares, postponed, ended) = (Vec::new(), Vec::new(), Vec::new());
-        Some(Batch { caller, publishes, now, events, topology, queues, steps: 0, shares, postponed, ended })
+        Some(Batch {
+            caller,
+            publishes,
+            now,
+            events,
+            closing,
+            topology,
+            queues,
+            steps: 0,
+            shares,
+            postponed,
+            ended,
+        })
     }
 
     pub(crate) fn refuse(&mut self, index: usize, refusal: Refusal) {

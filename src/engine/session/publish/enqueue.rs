@@ -6,12 +6,14 @@ use crate::session::publish::batch::Batch;
 use crate::session::publish::routing::route_again;
 use std::sync::Arc;
 
-/// Passes each local queue its group. Returns whether the consumers of some queue cannot keep up.
-pub(super) fn enqueue_groups(batch: &Batch<'_, '_>, scratch: &mut Scratch) -> bool {
+/// Passes each local queue its group. Returns whether the consumers of some queue cannot keep up. A closing
+/// queue gets only what another node has routed before it closed.
+pub(super) fn enqueue_groups(batch: &Batch<'_, '_>, scratch: &mut Scratch, routed_by_peer: bool) -> bool {
     scratch.batch.order();
     let (mut from, mut outpaces) = (0, false);
     for at in 0..scratch.batch.groups.len() {
-        if !scratch.batch.groups[at].cell.is_local() {
+        let cell = &scratch.batch.groups[at].cell;
+        if !cell.is_local() || (!routed_by_peer && batch.closing.contains(&cell.id())) {
             from += scratch.batch.groups[at].count as usize;
             continue;
         }
@@ -48,11 +50,12 @@ pub(super) fn route_missed(batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
     for (index, cells) in route_again(batch, scratch) {
         let mut reached = false;
         for cell in cells {
-            if !cell.is_local() {
+            if !cell.is_local() || batch.closing.contains(&cell.id()) {
                 // This case is too rare to forward. The publisher gets a nack and sends the message
                 // again.
                 scratch.batch.refused.push(index);
                 reached = true;
+                continue;
             }
             let mut entries = [batch.entry(index)];
             let taken = cell.enter(batch.caller.services.queues(), scratch, batch.now, |q| {

@@ -150,7 +150,7 @@ impl Publishing<'_> {
         let caller = self.caller;
         let ((), recorded) = with_recorded_position(|| {
             let _histories = self.place_postponed(batch, scratch);
-            self.publisher.outpaces |= enqueue_groups(batch, scratch);
+            self.publisher.outpaces |= enqueue_groups(batch, scratch, routed_by_peer);
             let BatchScratch { missed, refused, .. } = &mut scratch.batch;
             if routed_by_peer {
                 // A missing queue counts as deleted after it received its messages, unless they must arrive.

@@ -178,7 +178,7 @@ pub(crate) enum QueueCommand {
 impl QueueCommand {
     /// Returns `None` for a change of limits. Only the leader acts on limits, and it takes them from the
     /// metadata.
-    pub(super) fn of(command: &Command<'_>) -> Option<QueueCommand> {
+    pub(crate) fn of(command: &Command<'_>) -> Option<QueueCommand> {
         Some(match *command {
             Command::Enqueue { first, entries } => QueueCommand::Enqueue(first, entries.len()),
             Command::Settle { ids, .. } | Command::Drop { ids, .. } => {
@@ -200,7 +200,7 @@ impl QueueCommand {
     }
 
     /// How many messages of the entry the command takes.
-    pub(super) fn messages(&self) -> usize {
+    pub(crate) fn messages(&self) -> usize {
         if let QueueCommand::Enqueue(_, messages) | QueueCommand::Part { messages, .. } = self {
             *messages
         } else {
@@ -209,7 +209,7 @@ impl QueueCommand {
     }
 
     /// Calls `apply` with the command and its messages.
-    pub(super) fn with(&self, entries: &[NewEntry<'_>], apply: impl FnOnce(&Command<'_>)) {
+    pub(crate) fn with(&self, entries: &[NewEntry<'_>], apply: impl FnOnce(&Command<'_>)) {
         match *self {
             QueueCommand::Enqueue(first, _) => apply(&Command::Enqueue { first, entries }),
             // The reason matters only to the statistics of the leader that decided.

@@ -28,7 +28,7 @@ mod transfer;
 
 pub(crate) use capture::QueueCapture;
 pub(super) use describe::GroupDescriber;
-pub(crate) use entry::{Conversation, Header, Item, QueueHead};
+pub(crate) use entry::{Conversation, Header, Item, QueueCommand, QueueHead};
 pub(crate) use log::{GroupLog, StoredMessages};
 pub(crate) use merging::{CopyError, MergedJournal, SourceQueue};
 pub(crate) use open_entry::OpenEntry;

@@ -221,6 +221,11 @@ impl Branches {
         cells
     }
 
+    /// Whether a branch that is not prepared has accepted deliveries of a queue.
+    pub(crate) fn have_accepted_from(&self, queue: fairlead_kernel::QueueId) -> bool {
+        self.all().iter().any(|cell| cell.state.lock().work.accepted.contains_key(&queue))
+    }
+
     /// The number of branches, and of prepared ones.
     pub(crate) fn counts(&self) -> (u64, u64) {
         let cells = self.all();

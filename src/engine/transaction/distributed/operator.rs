@@ -37,6 +37,11 @@ impl Coordinator {
         self.branches.prepared(None).iter().map(|cell| cell.report()).collect()
     }
 
+    /// Whether a branch that is not prepared has accepted deliveries of a queue.
+    pub(crate) fn has_accepted_from(&self, queue: fairlead_kernel::QueueId) -> bool {
+        self.branches.have_accepted_from(queue)
+    }
+
     /// End a prepared branch in place of its transaction manager.
     pub(crate) fn end_branch_by_hand(
         &self,

@@ -57,7 +57,7 @@ SEGMENTS = {"kind": "q", "limit": "max-connections", "component": "operator_poli
 SEGMENTS |= {"object_kind": "queues"}
 # It takes a transaction manager to prepare a branch, and this broker has no cluster.
 CANNOT_SUCCEED = {"DELETE /api/branches/{vhost}/{xid}", "GET /api/cluster", "POST /api/cluster/forget", "POST /api/cluster/found"}
-CANNOT_SUCCEED |= {f"POST /api/cluster/{action}" for action in ("forget/redeclare", "drain", "remove", "resume")}
+CANNOT_SUCCEED |= {f"POST /api/cluster/{action}" for action in ("forget/redeclare", "drain", "remove", "replicate", "resume")}
 CANNOT_SUCCEED |= {"GET /api/cluster/backup", "POST /api/cluster/backup"}
 # A generated folder could be anywhere on this machine.
 NOT_GENERATED = {"POST /api/journal/snapshot", "POST /api/cluster/backup"}

@@ -27,6 +27,8 @@ pub(super) struct LedQueues {
     applied: BTreeSet<QueueId>,
     /// Deleted queues whose removal from the metadata this leader has proposed.
     removing: BTreeSet<QueueId>,
+    /// Copies of queues that have not moved yet. They stay paused.
+    incoming: BTreeSet<QueueId>,
     is_paused: bool,
 }
 
@@ -38,6 +40,7 @@ impl LedQueues {
             horizons: BTreeMap::new(),
             applied: BTreeSet::new(),
             removing: BTreeSet::new(),
+            incoming: BTreeSet::new(),
             is_paused: true,
         }
     }
@@ -67,6 +70,7 @@ impl LedQueues {
             .led()
             .change(|led| cells.iter().for_each(|(id, cell)| led.insert_mut(*id, Arc::clone(cell))));
         let mut declared = scope.member.declared();
+        self.incoming = declared.incoming.iter().copied().filter(|id| cells.contains_key(id)).collect();
         declared.changed =
             Some(declared.queues.keys().chain(cells.keys()).chain(&state.tombstones).copied().collect());
     }
@@ -87,23 +91,21 @@ impl LedQueues {
                 });
                 queues.resume_emptying(cell, now);
             }
-            let has_delay =
-                stored.head.settings.extensions.as_ref().is_some_and(|it| it.auto_delete_delay > 0);
-            queues.step(cell, now, |q| {
-                take_limits(services, cell, q.queue);
-                // These fail only if the queue was deleted meanwhile.
-                let _ = q.queue.take_over(if is_exact { Sequence(0) } else { stored.horizon }, &mut q.turn);
-                if stored.head.settings.auto_delete && has_delay {
-                    // The log does not record how long the queue was unused, so its delay restarts.
-                    let _ = q.queue.disown(&mut q.turn);
-                }
-            });
+            if !self.incoming.contains(&cell.id()) {
+                take_over_queue(
+                    scope,
+                    cell,
+                    &stored.head,
+                    if is_exact { Sequence(0) } else { stored.horizon },
+                );
+            }
         }
     }
 
     pub(super) fn resume(&mut self, scope: Scope<'_>) {
         self.is_paused = false;
-        self.cells.values().for_each(|cell| cell.with_log(|queue, _| queue.set_paused(false)));
+        let serving = self.cells.values().filter(|cell| !self.incoming.contains(&cell.id()));
+        serving.for_each(|cell| cell.with_log(|queue, _| queue.set_paused(false)));
         self.applied.extend(self.cells.keys());
         scope.member.request_tick();
     }
@@ -141,6 +143,7 @@ impl LedQueues {
         if is_tombstone {
             self.cells.remove(&id);
             self.horizons.remove(&id);
+            self.incoming.remove(&id);
         }
         let is_deleted = is_tombstone || state.queues.get(&id).is_some_and(|queue| queue.is_emptying);
         match (head, self.cells.get(&id)) {
@@ -152,6 +155,15 @@ impl LedQueues {
                 }
             }
             (Some(head), None) => self.create(scope, id, head),
+            (Some(head), Some(cell))
+                if self.incoming.contains(&id) && !scope.member.declared().incoming.contains(&id) =>
+            {
+                self.incoming.remove(&id);
+                take_over_queue(scope, cell, &head, Sequence(0));
+                cell.with_log(|queue, _| queue.set_paused(self.is_paused));
+                self.applied.insert(id);
+                scope.member.request_tick();
+            }
             (None, Some(cell)) if !scope.node.services.queues().emptying_queues().contains(id) => {
                 scope.node.services.queues().delete_outright(cell, None, scope.now);
             }
@@ -166,13 +178,15 @@ impl LedQueues {
     fn create(&mut self, scope: Scope<'_>, id: QueueId, head: QueueHead) {
         let services = &scope.node.services;
         let cell = empty_cell(services, id, &head);
+        let is_incoming = scope.member.declared().incoming.contains(&id);
+        self.incoming.extend(is_incoming.then_some(id));
         self.entry.add(&Item::Create(id, head));
         cell.with_log(|_, log| log.lead(Some(Arc::clone(&self.entry))));
         services.queues().led().insert(Arc::clone(&cell));
         services.counters().add(Counter::QueuesCreated, 1);
         services.queues().step(&cell, scope.now, |q| {
             take_limits(services, &cell, q.queue);
-            q.queue.set_paused(self.is_paused);
+            q.queue.set_paused(self.is_paused || is_incoming);
             // This starts the queue's expiry. It cannot fail, because the queue is new.
             let _ = q.queue.tick(&mut q.turn);
         });
@@ -204,6 +218,21 @@ impl LedQueues {
             cells.insert(id, replica_cell(services, &stored.head, (queue, log)));
         }
     }
+}
+
+/// Prepares a paused queue for its consumers. Earlier leaders may have delivered the messages below `horizon`.
+fn take_over_queue(scope: Scope<'_>, cell: &Arc<QueueCell>, head: &QueueHead, horizon: Sequence) {
+    let services = &scope.node.services;
+    let has_delay = head.settings.extensions.as_ref().is_some_and(|it| it.auto_delete_delay > 0);
+    services.queues().step(cell, scope.now, |q| {
+        take_limits(services, cell, q.queue);
+        // These fail only if the queue was deleted meanwhile.
+        let _ = q.queue.take_over(horizon, &mut q.turn);
+        if head.settings.auto_delete && has_delay {
+            // The log does not record how long the queue was unused, so its delay restarts.
+            let _ = q.queue.disown(&mut q.turn);
+        }
+    });
 }
 
 /// Applies the limits of the queue's policies. The queue must be locked, so that a change of the policies

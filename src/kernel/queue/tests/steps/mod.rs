@@ -1,6 +1,7 @@
 //! Tests of the steps that remove a message from a queue, or delete the queue.
 
 pub(crate) mod backlog;
+pub(crate) mod copying;
 pub(crate) mod dead_letter;
 pub(crate) mod deletion;
 pub(crate) mod expiry;

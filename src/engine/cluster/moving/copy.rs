@@ -1,0 +1,266 @@
+//! The copy of one queue: the owner node turns its entries and their changes into commands, and the leader of the
+//! group gives these commands to the copy.
+
+use crate::cluster::departures::as_publish;
+use crate::cluster::group::MAX_ENTRY_BODIES;
+use crate::cluster::link::calls::{Call, Returned};
+use crate::cluster::link::peer::Peer;
+use crate::cluster::link::wire::{Reader, unreadable};
+use crate::queue::QueueCell;
+use crate::runtime::run_blocking;
+use crate::services::Services;
+use crate::store::Store;
+use crate::store::group::QueueCommand;
+use fairlead_cluster_api::Unreadable;
+use fairlead_kernel::command::{Attempt, Command, NewEntry, RecordedEntry, push_sequence};
+use fairlead_kernel::effect::Fetch;
+use fairlead_kernel::queue::{Backlog, SavedEntry, SavedMessage, Uncopied};
+use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::session::Publish;
+use fairlead_kernel::{QueueId, Refusal, Sequence, SessionId, Time};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// A message may be removed or relocated while it is being read, so only this many failures in a row end a move.
+const READ_ATTEMPTS: u32 = 10;
+
+/// The most entries in one command. A replica writes at most one page per command, and no page is shorter.
+const ENTRIES_PER_COMMAND: usize = 16;
+
+/// Commands for the copy of a queue. Each `Enqueue` takes the next messages of the record.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct CopyStep {
+    target: QueueId,
+    /// The sequence that the copy must have reached. Otherwise its group has lost an earlier step.
+    from: Sequence,
+    commands: Vec<QueueCommand>,
+}
+
+/// A step with its messages.
+pub(super) struct Shipment {
+    step: CopyStep,
+    entries: Vec<RecordedEntry>,
+    /// Whether the copy has all entries afterwards.
+    pub(super) is_complete: bool,
+}
+
+/// The owner node's side of a copy.
+pub(super) struct QueueCopy {
+    pub(super) source: Arc<QueueCell>,
+    pub(super) target: QueueId,
+    /// The number of messages that were sent.
+    pub(super) copied: u64,
+    /// All entries with lower sequences were sent.
+    next: Sequence,
+    /// Whether all entries so far are marked as redelivered, as they are after a crash. One command marks them in the
+    /// copy, because commands that name them would load all the copy's pages.
+    are_all_flagged: bool,
+    failed_reads: u32,
+}
+
+impl Drop for QueueCopy {
+    fn drop(&mut self) {
+        self.source.with_log(|queue, _| queue.collect_changes(false));
+    }
+}
+
+impl QueueCopy {
+    pub(super) fn begin(source: Arc<QueueCell>, target: QueueId) -> QueueCopy {
+        source.with_log(|queue, _| queue.collect_changes(true));
+        QueueCopy { source, target, copied: 0, next: Sequence(1), are_all_flagged: true, failed_reads: 0 }
+    }
+
+    /// Takes the changes since the last call, and about `max_bytes` of further entries. With `is_last`, a complete
+    /// shipment also has what the copy needs to replace the queue. This may block.
+    ///
+    /// # Errors
+    /// The queue cannot be copied, for this reason.
+    pub(super) fn next_shipment(
+        &mut self,
+        store: &Store,
+        max_bytes: u64,
+        is_last: bool,
+    ) -> Result<Shipment, String> {
+        let (changes, uncopied, backlog, end, busy) = self.source.with_log(|queue, _| {
+            let busy = if is_last { queue.busy_entries() } else { Vec::new() };
+            (
+                queue.take_changes(),
+                queue.uncopied(self.next, max_bytes),
+                queue.backlog(),
+                queue.next_sequence(),
+                busy,
+            )
+        });
+        let uncopied = uncopied.map_err(|_| "the queue was deleted")?;
+        // The changes come first, because the entries already show their effects.
+        let commands = changes.iter().filter_map(|change| change.with(QueueCommand::of)).collect();
+        let step = CopyStep { target: self.target, from: self.next, commands };
+        let mut shipment = Shipment { step, entries: Vec::new(), is_complete: false };
+        let Some((entries, is_end)) = self.read(store, uncopied, max_bytes) else {
+            self.failed_reads += 1;
+            let may_retry = self.failed_reads < READ_ATTEMPTS;
+            return may_retry
+                .then_some(shipment)
+                .ok_or_else(|| "a message cannot be read from disk".to_owned());
+        };
+        self.failed_reads = 0;
+        self.add_entries(&mut shipment, entries, backlog)?;
+        shipment.is_complete = is_end;
+        if is_end && is_last {
+            self.end_flagged_entries(&mut shipment);
+            // The copy must not use the sequences of consumed messages again.
+            shipment.step.commands.push(QueueCommand::Enqueue(end, 0));
+            self.next = end;
+            shipment.add(&Command::Requeue { ids: &busy, attempt: Attempt::Open });
+        }
+        Ok(shipment)
+    }
+
+    /// The entries with their messages, and whether they are the last. `None` if something cannot be read.
+    fn read(&self, store: &Store, uncopied: Uncopied, max_bytes: u64) -> Option<(Vec<SavedEntry>, bool)> {
+        let (mut entries, is_end) = match uncopied {
+            Uncopied::Entries { entries, is_end } => (entries, is_end),
+            Uncopied::Page { position, redelivered } => {
+                let (mut entries, mut bytes) = (run_blocking(|| store.read_page(position)).ok()?.entries, 0);
+                entries.retain_mut(|entry| {
+                    let is_taken = entry.sequence >= self.next && bytes < max_bytes;
+                    bytes += fetch_of(entry).filter(|_| is_taken).map_or(0, |fetch| u64::from(fetch.length));
+                    entry.redelivered |= redelivered;
+                    is_taken
+                });
+                (entries, false)
+            }
+        };
+        let fetches: Vec<_> = entries.iter().filter_map(fetch_of).collect();
+        if !fetches.is_empty() {
+            run_blocking(|| {
+                store.read_messages((self.source.host.name(), &self.source.name), &fetches, |messages| {
+                    for (sequence, message) in messages {
+                        if let Ok(index) = entries.binary_search_by_key(sequence, |entry| entry.sequence) {
+                            entries[index].message = SavedMessage::Here(message.to_shared());
+                        }
+                    }
+                })
+            });
+        }
+        entries.iter().all(|entry| fetch_of(entry).is_none()).then_some((entries, is_end))
+    }
+
+    fn add_entries(
+        &mut self,
+        shipment: &mut Shipment,
+        entries: Vec<SavedEntry>,
+        backlog: Option<Backlog>,
+    ) -> Result<(), String> {
+        let (mut flagged, mut failed) = (Vec::new(), Vec::new());
+        for entry in entries {
+            let expires = backlog.map_or(entry.expires, |backlog| backlog.expiry_of(&entry));
+            let SavedEntry { sequence, priority, message: SavedMessage::Here(message), .. } = entry else {
+                continue;
+            };
+            let recorded = RecordedEntry { message, expires, priority };
+            if recorded.view().message.body.len() > MAX_ENTRY_BODIES {
+                return Err(format!(
+                    "a message has more than the {MAX_ENTRY_BODIES} bytes that a replicated queue takes"
+                ));
+            }
+            if !entry.redelivered {
+                self.end_flagged_entries(shipment);
+            } else if entry.delivery_count > 0 {
+                failed.push(QueueCommand::Redeliver(sequence, entry.delivery_count));
+            } else if !self.are_all_flagged {
+                push_sequence(&mut flagged, sequence);
+            }
+            match shipment.step.commands.last_mut() {
+                Some(QueueCommand::Enqueue(_, count))
+                    if sequence == self.next && *count < ENTRIES_PER_COMMAND =>
+                {
+                    *count += 1
+                }
+                _ => shipment.step.commands.push(QueueCommand::Enqueue(sequence, 1)),
+            }
+            shipment.entries.push(recorded);
+            (self.next, self.copied) = (Sequence(sequence.0 + 1), self.copied + 1);
+        }
+        shipment.step.commands.extend(failed);
+        if !flagged.is_empty() {
+            shipment.add(&Command::Requeue { ids: &flagged, attempt: Attempt::Open });
+        }
+        Ok(())
+    }
+
+    fn end_flagged_entries(&mut self, shipment: &mut Shipment) {
+        if std::mem::take(&mut self.are_all_flagged) && self.copied > 0 {
+            shipment.add(&Command::Suspect { below: self.next });
+        }
+    }
+}
+
+/// What the store has to read for an entry, unless its message is in memory.
+fn fetch_of(entry: &SavedEntry) -> Option<Fetch> {
+    let SavedMessage::Stored { length } = entry.message else { return None };
+    Some(Fetch { sequence: entry.sequence, position: entry.position, length })
+}
+
+impl Shipment {
+    fn add(&mut self, command: &Command<'_>) {
+        self.step.commands.extend(QueueCommand::of(command));
+    }
+
+    pub(super) fn has_messages(&self) -> bool {
+        !self.entries.is_empty()
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.entries
+            .iter()
+            .map(|entry| (entry.message.head.len() + entry.view().message.body.len()) as u64)
+            .sum()
+    }
+
+    /// Sends the step now, unless it is empty. The future ends when the group has committed it.
+    pub(super) fn send(
+        self,
+        group: &Peer,
+        now: Time,
+    ) -> Option<impl Future<Output = Result<Returned, Refusal>> + use<>> {
+        let publishes: Vec<_> = self.entries.iter().map(|entry| as_publish(&entry.view(), now)).collect();
+        (!self.step.commands.is_empty()).then(|| group.call_with(Call::Copy(self.step.into()), &publishes))
+    }
+}
+
+impl CopyStep {
+    /// Gives the commands to a copy that this node leads.
+    pub(in crate::cluster) fn execute(
+        &self,
+        services: &Services,
+        messages: Reader<'_>,
+        now: Time,
+    ) -> Result<Result<(), Refusal>, Unreadable> {
+        messages.publishes(SessionId(0), false, |publishes| {
+            let entries: Vec<_> = publishes.iter().map(|publish| entry_of(publish, now)).collect();
+            let mut rest = &entries[..];
+            let commands: Vec<_> = self
+                .commands
+                .iter()
+                .map(|command| Some((command, rest.split_off(..command.messages())?)))
+                .collect::<Option<_>>()
+                .ok_or_else(|| unreadable("a copied queue lacks a message"))?;
+            let is_done = services.queues().led().get(self.target).is_some_and(|cell| {
+                services.queues().step(&cell, now, |q| {
+                    let mut fits = q.queue.next_sequence() == self.from;
+                    for (command, entries) in commands {
+                        command.with(entries, |it| fits = fits && q.queue.replay(it, &mut q.turn).is_ok());
+                    }
+                    fits
+                })
+            });
+            Ok(if is_done { Ok(()) } else { Err(Unavailable::Moving.into()) })
+        })?
+    }
+}
+
+fn entry_of<'m>(publish: &Publish<'m>, now: Time) -> NewEntry<'m> {
+    let expires = publish.time_to_live.map_or(Time(0), |left| now.after_milliseconds(left));
+    NewEntry { message: publish.message, expires, priority: publish.priority }
+}

@@ -1,0 +1,146 @@
+//! Copies a queue to another one while it serves its clients.
+//!
+//! The caller reads the entries in the order of their sequences, and collects the commands that change them
+//! meanwhile. The other queue gets both as commands, so it ends with the same entries under the same sequences.
+
+use super::entries::entry::Entry;
+use super::entries::priority_level::PriorityLevel;
+use super::snapshot::{SavedEntry, SavedMessage, saved};
+use super::state::earlier;
+use super::{Queue, QueueGone, Turn};
+use crate::command::{Command, CommandLog, DropReason, RecordedCommand, SequenceRange, push_sequence};
+use crate::ids::{Sequence, Time};
+
+/// The most entries that one call reads.
+const ENTRIES_PER_STEP: usize = 4096;
+
+/// The entries of a queue from some sequence on.
+#[derive(Debug)]
+pub enum Uncopied {
+    /// These entries, in any state.
+    Entries {
+        /// The entries, in the order of their sequences.
+        entries: Vec<SavedEntry>,
+        /// Whether the queue has no later ones.
+        is_end: bool,
+    },
+    /// The next entries are in a stored page, which the caller reads. It may begin with earlier entries.
+    Page {
+        /// Where the store has the page.
+        position: u64,
+        /// Whether all its messages may have been delivered.
+        redelivered: bool,
+    },
+}
+
+impl Queue {
+    /// Begins or ends to collect commands for [`Queue::take_changes`].
+    pub fn collect_changes(&mut self, collects: bool) {
+        self.changes = collects.then(Box::default);
+    }
+
+    /// The commands that have changed or removed entries since the last call. Commands that add entries are left out.
+    pub fn take_changes(&mut self) -> Vec<RecordedCommand> {
+        self.changes.as_mut().map(|changes| std::mem::take(&mut changes.0)).unwrap_or_default()
+    }
+
+    /// Call this before the command is applied.
+    #[cold]
+    pub(super) fn note_change(&mut self, command: &Command<'_>) {
+        let change = match *command {
+            Command::Settle { .. }
+            | Command::Drop { .. }
+            | Command::Requeue { .. }
+            | Command::Redeliver { .. }
+            | Command::Suspect { .. } => RecordedCommand::from(command),
+            Command::TxCommit { transaction, .. } => match self.state.parts.get(transaction) {
+                Some(part) if !part.accepted.is_empty() => {
+                    RecordedCommand::Drop { ids: part.accepted.clone(), reason: DropReason::Moved }
+                }
+                Some(_) | None => return,
+            },
+            Command::Enqueue { .. }
+            | Command::Configure { .. }
+            | Command::Delete
+            | Command::TxPart { .. }
+            | Command::TxRollback { .. } => return,
+        };
+        if let Some(changes) = &mut self.changes {
+            changes.0.push(change);
+        }
+    }
+
+    /// The entries from a sequence on. The last one may take their size beyond `max_bytes`.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn uncopied(&self, mut from: Sequence, max_bytes: u64) -> Result<Uncopied, QueueGone> {
+        self.check_usable()?;
+        let contents = &self.state.contents;
+        let page = contents.stored_pages.get(contents.stored_pages.partition_point(|page| page.last < from));
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        loop {
+            let next = contents.first_from(from);
+            let page = page.filter(|page| next.is_none_or(|(sequence, _)| page.first < sequence));
+            let is_full = bytes >= max_bytes || entries.len() == ENTRIES_PER_STEP;
+            match (page, next) {
+                (Some(page), _) if entries.is_empty() && !is_full => {
+                    return Ok(Uncopied::Page { position: page.page, redelivered: page.redelivered });
+                }
+                (None, Some((sequence, index))) if !is_full => {
+                    let mut entry = saved(contents.at(index));
+                    if let Some(message) = contents.message(index) {
+                        entry.message = SavedMessage::Here(message.to_shared());
+                    }
+                    entries.push(entry);
+                    bytes += u64::from(contents.at(index).size);
+                    from = Sequence(sequence.0 + 1);
+                }
+                _ => return Ok(Uncopied::Entries { entries, is_end: page.is_none() && next.is_none() }),
+            }
+        }
+    }
+
+    /// The entries that consumers hold, and those that are leaving.
+    #[must_use]
+    pub fn busy_entries(&self) -> Vec<SequenceRange> {
+        let count =
+            usize::try_from(self.unsettled().messages + self.leaving().messages).unwrap_or(usize::MAX);
+        let entries = self.state.contents.levels.iter().flat_map(PriorityLevel::iter);
+        let mut ranges = Vec::new();
+        for Entry { sequence, .. } in entries.filter(|entry| !entry.is_ready()).take(count) {
+            push_sequence(&mut ranges, *sequence);
+        }
+        ranges
+    }
+
+    /// Gives a command of the copied queue to this one, which must be paused.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn replay<L: CommandLog, W>(
+        &mut self,
+        command: &Command<'_>,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(), QueueGone> {
+        self.check_usable()?;
+        if let Command::Enqueue { first, entries } = command {
+            self.proposed = Sequence(self.proposed.max(*first).0.saturating_add(entries.len() as u64));
+        }
+        self.commit(command, turn);
+        Ok(())
+    }
+}
+
+/// The commands that [`Queue::take_changes`] returns next.
+#[derive(Debug, Default)]
+pub(super) struct Changes(Vec<RecordedCommand>);
+
+impl super::Backlog {
+    /// When an entry expires, including the time to live that its queue has got after it.
+    #[must_use]
+    pub fn expiry_of(&self, entry: &SavedEntry) -> Time {
+        let end = self.since.after_milliseconds(self.time_to_live);
+        if entry.sequence < self.before { earlier(entry.expires, end) } else { entry.expires }
+    }
+}
