@@ -27,6 +27,9 @@ const HELD_BYTES: u64 = 64 << 20;
 /// The most publishes in one record of a link.
 const PUBLISHES_PER_RECORD: usize = 256;
 
+/// The names of a virtual host and of a queue in it.
+type Names = (Arc<str>, Arc<str>);
+
 #[derive(Default)]
 pub(in crate::cluster) struct Detours {
     /// Rank: above a queue and a peer.
@@ -36,8 +39,7 @@ pub(in crate::cluster) struct Detours {
 
 enum Detour {
     Closed {
-        /// The names of the virtual host and of the queue.
-        names: (Arc<str>, Arc<str>),
+        names: Names,
         held: Vec<HeldPublish>,
         reopen_at: Time,
     },
@@ -80,7 +82,7 @@ impl Detours {
         }
     }
 
-    pub(super) fn closed_queues(&self) -> Vec<(QueueId, (Arc<str>, Arc<str>))> {
+    pub(super) fn closed_queues(&self) -> Vec<(QueueId, Names)> {
         let closed = |(queue, detour): (&QueueId, &Detour)| match detour {
             Detour::Closed { names, .. } => Some((*queue, names.clone())),
             Detour::Open(_) => None,
