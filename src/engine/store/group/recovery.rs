@@ -272,17 +272,25 @@ impl RecoveredGroup {
                 let index = logged.entry.id.index;
                 if self.state.applied.last.is_some_and(|last| index <= last.index) {
                     release_entry(&logged, live);
-                } else if let Some(copy) =
-                    self.unapplied.iter_mut().rev().take_while(|it| it.entry.id.index >= index).last()
-                {
-                    release_entry(&std::mem::replace(copy, logged), live);
-                } else {
-                    self.unapplied.push_back(logged);
+                } else if let Some(original) = insert_entry(&mut self.unapplied, logged) {
+                    release_entry(&original, live);
                 }
             }
             _ => return None,
         }
         Some(())
+    }
+}
+
+/// Adds an entry in the order of the indexes, and returns the one that it is a copy of. A checkpoint copies waiting
+/// entries, and a crash can interrupt that, so the copy of an entry may follow later entries in the journal.
+fn insert_entry(entries: &mut VecDeque<LogEntry>, logged: LogEntry) -> Option<LogEntry> {
+    match entries.binary_search_by_key(&logged.entry.id.index, |it| it.entry.id.index) {
+        Ok(at) => Some(std::mem::replace(&mut entries[at], logged)),
+        Err(at) => {
+            entries.insert(at, logged);
+            None
+        }
     }
 }
 
@@ -352,4 +360,23 @@ fn put_messages(
         }
     }
     Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use fairlead_cluster_api::replication::EntryId;
+
+    #[test]
+    fn a_copy_replaces_only_the_entry_with_its_own_index() {
+        let mut entries = VecDeque::new();
+        let replaced = [(18, 1), (17, 2), (19, 3), (18, 4)].map(|(index, position)| {
+            let entry = Entry { id: EntryId { term: 2, index }, payload: Payload::Blank };
+            let logged = LogEntry { entry, stored: StoredMessages::default(), from: Position(position) };
+            insert_entry(&mut entries, logged).map(|original| original.from.0)
+        });
+        assert_eq!(replaced, [None, None, None, Some(1)]);
+        let found: Vec<_> = entries.iter().map(|it| (it.entry.id.index, it.from.0)).collect();
+        assert_eq!(found, [(17, 2), (18, 4), (19, 3)]);
+    }
 }
