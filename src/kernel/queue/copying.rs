@@ -5,11 +5,13 @@
 
 use super::entries::entry::Entry;
 use super::entries::priority_level::PriorityLevel;
+use super::features::extensions::ExtensionState;
 use super::snapshot::{SavedEntry, SavedMessage, saved};
 use super::state::earlier;
 use super::{Queue, QueueGone, Turn};
 use crate::command::{Command, CommandLog, DropReason, RecordedCommand, SequenceRange, push_sequence};
 use crate::ids::{Sequence, Time};
+use crate::settings::QueueSettings;
 
 /// The most entries that one call reads.
 const ENTRIES_PER_STEP: usize = 4096;
@@ -36,12 +38,17 @@ pub enum Uncopied {
 impl Queue {
     /// Begins or ends to collect commands for [`Queue::take_changes`].
     pub fn collect_changes(&mut self, collects: bool) {
-        self.changes = collects.then(Box::default);
+        let extended = self.extended.get_or_insert_with(|| ExtensionState::with(&QueueSettings::default()));
+        extended.changes = collects.then(Vec::new);
     }
 
     /// The commands that have changed or removed entries since the last call. Commands that add entries are left out.
     pub fn take_changes(&mut self) -> Vec<RecordedCommand> {
-        self.changes.as_mut().map(|changes| std::mem::take(&mut changes.0)).unwrap_or_default()
+        self.changes().map(std::mem::take).unwrap_or_default()
+    }
+
+    fn changes(&mut self) -> Option<&mut Vec<RecordedCommand>> {
+        self.extended.as_mut()?.changes.as_mut()
     }
 
     /// Call this before the command is applied.
@@ -65,8 +72,8 @@ impl Queue {
             | Command::TxPart { .. }
             | Command::TxRollback { .. } => return,
         };
-        if let Some(changes) = &mut self.changes {
-            changes.0.push(change);
+        if let Some(changes) = self.changes() {
+            changes.push(change);
         }
     }
 
@@ -131,10 +138,6 @@ impl Queue {
         Ok(())
     }
 }
-
-/// The commands that [`Queue::take_changes`] returns next.
-#[derive(Debug, Default)]
-pub(super) struct Changes(Vec<RecordedCommand>);
 
 impl super::Backlog {
     /// When an entry expires, including the time to live that its queue has got after it.

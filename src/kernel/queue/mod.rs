@@ -115,8 +115,6 @@ pub struct Queue {
     prepared: Option<Box<steps::transaction::PreparedSettlements>>,
     /// Dead letters that wait for a target, if there are any.
     kept_letters: Option<Box<steps::dead_letter::kept::KeptLetters>>,
-    /// Only while the queue is being copied.
-    changes: Option<Box<copying::Changes>>,
     /// See [`Queue::set_paused`].
     paused: bool,
     /// When the queue last had a consumer, a Get or a declaration.
@@ -186,7 +184,6 @@ impl Queue {
             retry_parked: false,
             prepared: None,
             kept_letters: None,
-            changes: None,
             paused: false,
             last_used: now,
             trim_at: Time(0),
@@ -360,7 +357,7 @@ impl Queue {
     }
 
     fn apply_to_state(&mut self, command: &Command<'_>, positions: &[u64]) {
-        if self.changes.is_some() {
+        if self.extended.as_ref().is_some_and(|extended| extended.changes.is_some()) {
             self.note_change(command);
         }
         let before = self.state.next;

@@ -6,7 +6,7 @@
 //! None of this state is logged: it takes effect before commands are created. The settings are part of the
 //! declaration, which the catalogue keeps.
 
-use crate::command::{CommandLog, NewEntry};
+use crate::command::{CommandLog, NewEntry, RecordedCommand};
 use crate::extensions::{Extensions, TRACE_HEADER};
 use crate::ids::{ConnectionId, Sequence, Time};
 use crate::message::{HeaderValue, Message, MessageView};
@@ -36,6 +36,8 @@ pub(crate) struct ExtensionState {
     pub(crate) fullness: Fullness,
     /// The messages that were here before the time to live.
     pub(crate) backlog: Option<Backlog>,
+    /// Only while the queue is being copied: see [`Queue::take_changes`].
+    pub(crate) changes: Option<Vec<RecordedCommand>>,
     /// The queue wants only messages that this selects.
     filter: Option<Selector>,
     /// The queue is deleted as soon as it is empty, unless it is used again.
@@ -70,6 +72,7 @@ impl ExtensionState {
             succession: Time(0),
             fullness: Fullness::default(),
             backlog: None,
+            changes: None,
         })
     }
 
