@@ -55,13 +55,13 @@ pub(crate) struct Cluster {
     /// The number of those queues that are moving into groups, or are waiting to.
     moving_queues: usize,
     /// At most 100 of them. Those that are being copied come first.
-    moves: Vec<Move>,
+    moves: Vec<QueueMove>,
     map: Option<MetadataHash>,
 }
 
 /// A durable local queue on its way into a group.
 #[derive(Serialize, JsonSchema)]
-pub(crate) struct Move {
+pub(crate) struct QueueMove {
     vhost: Arc<str>,
     name: Arc<str>,
     /// The queue's owner node.
@@ -82,14 +82,14 @@ pub(crate) enum MovePhase {
     Closing,
 }
 
-impl Move {
-    fn new(MoveReport { vhost, name, node, phase, copied, problem }: MoveReport) -> Move {
+impl QueueMove {
+    fn new(MoveReport { vhost, name, node, phase, copied, problem }: MoveReport) -> QueueMove {
         let phase = match phase {
             engine::MovePhase::Waiting => MovePhase::Waiting,
             engine::MovePhase::Copying => MovePhase::Copying,
             engine::MovePhase::Closing => MovePhase::Closing,
         };
-        Move { vhost, name, node, phase, copied, problem }
+        QueueMove { vhost, name, node, phase, copied, problem }
     }
 }
 
@@ -374,7 +374,7 @@ impl Cluster {
             groups: groups.into_iter().map(Group::new).collect(),
             local_durable_queues,
             moving_queues,
-            moves: moves.into_iter().map(Move::new).collect(),
+            moves: moves.into_iter().map(QueueMove::new).collect(),
             map: map.map(|(index, hash)| MetadataHash { index, hash: format!("{hash:016x}") }),
         }
     }
