@@ -14,6 +14,7 @@ use fairlead_kernel::Sequence;
 use fairlead_kernel::Time;
 use fairlead_kernel::command::push_sequence;
 use fairlead_kernel::effect::Fetch;
+use fairlead_kernel::effect::Slot;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -187,18 +188,35 @@ impl Pager<'_> {
         });
     }
 
-    /// Reads the messages of deliveries that a new leader is about to give back to their holder. This blocks.
-    pub(crate) fn load_deliveries(&self, cell: &Arc<QueueCell>, deliveries: &[Sequence], now: Time) {
-        let mut ids = Vec::new();
+    /// Gives deliveries of an earlier leader back to their holder, and returns those that it cannot have.
+    /// This blocks
+    /// while their messages are read.
+    pub(crate) fn reclaim(
+        &self,
+        cell: &Arc<QueueCell>,
+        holder: Option<Slot>,
+        deliveries: &[Sequence],
+        now: Time,
+    ) -> Vec<Sequence> {
+        let (mut ids, mut lost) = (Vec::new(), Vec::new());
         deliveries.iter().for_each(|sequence| push_sequence(&mut ids, *sequence));
-        let fetches = cell.with_log(|queue, log| {
+        // This is a single step, because the end of a step may page out entries that are not acquired yet.
+        let refused = self.queues.step(cell, now, |q| {
             // The queue meets an unreadable page again when it needs the page itself.
-            let _ = queue.load_touched_pages(&ids, false, |page| log.read_page(page));
-            queue.stored_among(deliveries)
+            let _ = q.queue.load_touched_pages(&ids, false, |page| q.turn.log.read_page(page));
+            let fetches = q.queue.stored_among(deliveries);
+            if !fetches.is_empty() {
+                let name = (&**cell.host.name(), &*cell.name);
+                lost = run_blocking(|| {
+                    self.store.read_messages(name, &fetches, |messages| q.queue.restore_messages(messages))
+                });
+            }
+            q.queue.reclaim(holder, deliveries)
         });
-        if !fetches.is_empty() {
-            run_blocking(|| self.fetch(cell, &fetches, now));
+        if !lost.is_empty() {
+            self.continue_without(cell, &lost, now);
         }
+        refused
     }
 
     /// Give a recovered queue its messages, if it cannot work without them. It takes no other step yet.

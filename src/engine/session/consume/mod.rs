@@ -214,8 +214,10 @@ impl Consuming<'_> {
     ) -> Vec<Sequence> {
         let (queues, slot) =
             (self.caller.services.queues(), id.and_then(|id| self.subscriptions.get(id)).map(Consumer::slot));
-        queues.pager().inspect(|pager| pager.load_deliveries(cell, deliveries, now));
-        let refused = queues.step(cell, now, |q| q.queue.reclaim(slot, deliveries));
+        let refused = match queues.pager() {
+            Some(pager) => pager.reclaim(cell, slot, deliveries, now),
+            None => queues.step(cell, now, |q| q.queue.reclaim(slot, deliveries)),
+        };
         if id.is_some() {
             let (session, held) = (self.sessions.open(session), deliveries.len() - refused.len());
             session.unsettled += held as u64;
