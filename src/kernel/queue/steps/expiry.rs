@@ -102,13 +102,17 @@ impl Queue {
     }
 
     /// Expire a ready entry. False if it has to wait for its message, or for other dead letters to leave.
-    pub(crate) fn expire<L, W>(&mut self, entry_index: EntryIndex, turn: &mut Turn<'_, L, W>) -> bool {
+    pub(crate) fn expire<L: CommandLog, W>(
+        &mut self,
+        entry_index: EntryIndex,
+        turn: &mut Turn<'_, L, W>,
+    ) -> bool {
         self.may_expire(1) && self.expire_at_once(entry_index, turn)
     }
 
     /// Expire a ready entry, however many dead letters are leaving. False if its message must be fetched
     /// first.
-    pub(crate) fn expire_at_once<L, W>(
+    pub(crate) fn expire_at_once<L: CommandLog, W>(
         &mut self,
         entry_index: EntryIndex,
         turn: &mut Turn<'_, L, W>,

@@ -33,7 +33,7 @@ impl Queue {
     }
 
     /// The entry that a Get will have, or the answer if there is none.
-    fn next_to_get<L, W>(&mut self, turn: &mut Turn<'_, L, W>) -> Result<EntryIndex, Got> {
+    fn next_to_get<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) -> Result<EntryIndex, Got> {
         let expiry = self.expiry_check(turn.now);
         let mut expired = 0;
         loop {

@@ -114,7 +114,7 @@ impl Queue {
             Outcome::Rejected => {
                 self.counters.rejected += 1;
                 if dead_letter || self.alternate_exchange().is_some() {
-                    self.dead_letter_delivered(entry_index, DeathReason::Rejected, turn);
+                    self.dead_letter(entry_index, DeathReason::Rejected, turn);
                 } else {
                     push_sequence(&mut turn.effects.scratch.rejected, sequence);
                 }
@@ -134,7 +134,7 @@ impl Queue {
                 } else {
                     self.counters.exhausted += 1;
                     if dead_letter {
-                        self.dead_letter_delivered(entry_index, DeathReason::DeliveryLimit, turn);
+                        self.dead_letter(entry_index, DeathReason::DeliveryLimit, turn);
                     } else {
                         push_sequence(&mut turn.effects.scratch.exhausted, sequence);
                         self.state.contents.mark_leaving(entry_index);
@@ -142,24 +142,6 @@ impl Queue {
                 }
             }
         }
-    }
-
-    /// The log does not record that an entry is leaving. A new leader finds the entry ready if its dead letter has not
-    /// arrived by then, so the log has to show that the entry was delivered.
-    fn dead_letter_delivered<L: CommandLog, W>(
-        &mut self,
-        entry_index: EntryIndex,
-        reason: DeathReason,
-        turn: &mut Turn<'_, L, W>,
-    ) {
-        if turn.log.is_handed_over() {
-            let entry = self.state.contents.at(entry_index);
-            self.commit(
-                &Command::Redeliver { sequence: entry.sequence, failures: entry.delivery_count },
-                turn,
-            );
-        }
-        self.dead_letter(entry_index, reason, turn);
     }
 
     /// Replaces a failed delivery by a copy at the tail, if the queue is configured so. Returns false if the entry has to

@@ -1,5 +1,6 @@
 //! Dead letters: messages that leave a queue for its dead-letter exchange or its alternate exchange.
 
+use crate::command::{Command, CommandLog};
 pub(crate) mod kept;
 pub(crate) mod waiting;
 
@@ -158,13 +159,23 @@ impl Queue {
         }
     }
 
-    /// Ask for an entry to be dead-lettered, and mark it as leaving. Its message is in memory.
-    pub(crate) fn dead_letter<L, W>(
+    /// Asks for an entry to be dead-lettered, and marks it as leaving. Its message is in memory.
+    pub(crate) fn dead_letter<L: CommandLog, W>(
         &mut self,
         entry_index: EntryIndex,
         reason: DeathReason,
         turn: &mut Turn<'_, L, W>,
     ) {
+        // The log does not record that an entry is leaving. A new leader may find the entry ready and deliver
+        // it after
+        // later messages, which only a redelivery may do.
+        if turn.log.is_handed_over() {
+            let entry = self.state.contents.at(entry_index);
+            self.commit(
+                &Command::Redeliver { sequence: entry.sequence, failures: entry.delivery_count },
+                turn,
+            );
+        }
         self.dead_letter_to(entry_index, reason, self.alternate(), turn);
     }
 
