@@ -13,6 +13,7 @@ use super::{Asked, Client, Wait};
 use crate::cluster::link::wire::{Record, ToGuest};
 use crate::cluster::owner_of;
 use crate::cluster::transaction::branches::{prepared_branches, step_prepared};
+use crate::cluster::transaction::coordinator::repeat_commits;
 use crate::model::Place;
 use crate::queue::Scratch;
 use crate::session::{Answer, Batch, Caller, Connection, Requester};
@@ -84,6 +85,7 @@ impl Client {
         let peer = self.visit(requester, node, session)?;
         // If the link ends now, a new guest must not commit the rest.
         self.handle.hold(node, session);
+        repeat_commits(&self.cluster, node);
         for publish in publishes {
             peer.write(|writer| {
                 writer.publish(publish);

@@ -206,7 +206,7 @@ impl Transaction {
 }
 
 /// Repeats the commits that a place has missed, so that a client's next transaction does not overtake them.
-fn repeat_commits(cluster: &Cluster, place: Place) {
+pub(in crate::cluster) fn repeat_commits(cluster: &Cluster, place: Place) {
     let unfinished = &cluster.transactions.unfinished;
     let missed: Vec<_> = unfinished.lock().range((place, 0)..=(place, u64::MAX)).copied().collect();
     for (_, number) in missed {
