@@ -19,6 +19,9 @@ use std::task::{Context, Poll};
 
 /// Milliseconds after which figures that have changed are sent unasked.
 const FIGURES_EVERY: u64 = 2000;
+/// Milliseconds after which all figures are sent again. The receiver may have had no proxy for them yet, or may have
+/// replaced them with a former leader's.
+const ALL_FIGURES_EVERY: u64 = 20_000;
 
 /// A request, with the virtual host and the name of its queue.
 #[derive(Debug, Serialize, Deserialize)]
@@ -117,6 +120,8 @@ pub(in crate::cluster) struct SentFigures {
     /// The version of each queue's figures.
     versions: HashMap<QueueId, u64>,
     next: Time,
+    /// When the versions are forgotten.
+    next_of_all: Time,
     /// When the queues were last examined.
     examined: Time,
 }
@@ -128,7 +133,12 @@ impl Peer {
         let mut sent = self.figures.lock();
         if sent.next <= now {
             sent.next = now.after_milliseconds(FIGURES_EVERY);
-            let may_have_changed = services.queues().may_have_changed_since(sent.examined);
+            let sends_all = sent.next_of_all <= now;
+            if sends_all {
+                sent.next_of_all = now.after_milliseconds(ALL_FIGURES_EVERY);
+                sent.versions.clear();
+            }
+            let may_have_changed = sends_all || services.queues().may_have_changed_since(sent.examined);
             drop(sent);
             self.with(|state| state.frames.rest());
             if may_have_changed {
@@ -142,7 +152,7 @@ impl Peer {
         sent.examined = services.clock().now();
         sent.next = sent.examined.after_milliseconds(FIGURES_EVERY);
         let queues = services.queues().load();
-        // A queue that this node leads again has a new cell, whose versions start from the beginning.
+        // Only present queues are kept, because a queue that this node leads again has a new cell with new versions.
         let (before, mut changed) = (std::mem::take(&mut sent.versions), Vec::new());
         let led = services.queues().led().load();
         for cell in queues.values().filter(|cell| cell.is_local()).chain(led.values()) {
