@@ -232,7 +232,9 @@ fn of_member(shared: &Shared, state: &State, node: NodeId, member: &Member) -> N
             (false, true) => NodeState::Silent,
             (false, false) => NodeState::Down,
         },
-        voter: state.view.members.is_voter(node.0),
+        // During a change of the voters, the node does not make up for the loss of another one yet.
+        voter: state.view.members.is_voter(node.0)
+            && state.view.members.voters.iter().all(|set| set.contains(&node.0)),
         run: running.then_some(member.run.0),
         applied: peer.map_or(state.applied, |peer| peer.process.heartbeat.applied),
         format: peer.map_or(Some(*shared.options.formats.end()), |peer| peer.process.format),
