@@ -138,8 +138,7 @@ pub(crate) struct Copy {
     pub sequence: Option<Sequence>,
     pub seen_unflagged: bool,
     pub holder: Option<u64>,
-    /// The client that has settled it last.
-    pub settler: Option<u64>,
+
     /// The nodes of the clients that have received it.
     pub receivers: BTreeSet<usize>,
     /// The number of commits that accept it and were not refused.
@@ -165,8 +164,7 @@ pub(crate) struct Model {
     pub requests: u64,
     /// No fault is in force, and none will come.
     pub at_peace: bool,
-    /// The clients that have left.
-    pub gone_clients: BTreeSet<u64>,
+
     /// Node, loss, and the next message at that time.
     losses: Vec<(usize, Loss, u64)>,
 }
@@ -209,7 +207,7 @@ impl Model {
         let ends = |queue: &&mut Queue| match loss {
             Loss::Run | Loss::Process => queue.homes.contains(&node) && !queue.outlives_its_run(),
             Loss::Disk => queue.homes.contains(&node),
-            Loss::Link | Loss::Reads | Loss::Leader | Loss::Outage | Loss::Claims => false,
+            Loss::Link | Loss::Reads | Loss::Leader | Loss::Claims => false,
         };
         for queue in self.queues.iter_mut().filter(ends) {
             queue.existence = match queue.existence {
@@ -234,9 +232,10 @@ impl Model {
         self.losses.iter().filter(move |(_, _, next)| message < *next).map(|(node, loss, _)| (*node, *loss))
     }
 
-    /// Whether a run has ended since a message was published.
+    /// Whether a node has learned of the end of a run since a message was published. It then closes its link
+    /// to that run.
     pub fn run_ended_since(&self, message: u64) -> bool {
-        self.all_losses_since(message).any(|(_, loss)| loss == Loss::Run)
+        self.all_losses_since(message).any(|(_, loss)| matches!(loss, Loss::Run | Loss::Link))
     }
 
     /// What the node of a local queue has lost since a message was published.
@@ -263,7 +262,6 @@ impl Model {
 
     /// Note that a client has gone at that time, while it was receiving from some queues.
     pub fn leave(&mut self, client: u64, in_use: impl Iterator<Item = usize>, time: u64) {
-        self.gone_clients.insert(client);
         in_use.for_each(|queue| self.queues[queue].abandoned_until = time + LEAVES_WITHIN);
         for queue in self.queues.iter_mut().filter(|queue| queue.owner == Some(client)) {
             queue.existence = Existence::Gone;

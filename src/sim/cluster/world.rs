@@ -169,7 +169,7 @@ impl World {
             if self.plan.is_mild() && loss == Loss::Claims {
                 continue;
             }
-            if self.plan.is_mild() && !matches!(loss, Loss::Leader | Loss::Outage) {
+            if self.plan.is_mild() && loss != Loss::Leader {
                 return Err(violated("service", format!("a short fault has cost node {node} a {loss:?}")));
             }
             self.model.lose(node, loss);

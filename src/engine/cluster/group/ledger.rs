@@ -3,10 +3,11 @@
 
 use super::message::{ConsumerClaim, GuestClaim};
 use crate::cluster::link::guest::is_browsed;
-use crate::cluster::link::wire::{Reader, Record, ToGuest};
+use crate::cluster::link::wire::{FromGuest, Reader, Record, ToGuest};
 use crate::services::Services;
 use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::effect::Run;
+use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Reply, Request, Unsettled};
 use fairlead_kernel::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,15 @@ pub(super) struct Ledger {
 impl Ledger {
     pub(super) fn claims(&self) -> BTreeMap<ConnectionId, GuestClaim> {
         self.guests.clone()
+    }
+
+    /// The connections that hold deliveries.
+    pub(super) fn holders(&self) -> BTreeSet<ConnectionId> {
+        self.guests
+            .iter()
+            .filter(|(_, guest)| !guest.held.is_empty())
+            .map(|(connection, _)| *connection)
+            .collect()
     }
 
     /// Notes a record that is about to be sent. Returns whether the claims now stand in for it, so that it is
@@ -212,5 +222,31 @@ pub(super) fn expects_answer(record: &Record) -> bool {
             Request::Settle { .. } | Request::Grant { .. } | Request::SetSessionWindow { .. }
         ),
         other => matches!(other, Record::Call(..)),
+    }
+}
+
+/// Whether a request only gives something up. It can succeed without a leader, because the next leader
+/// restores nothing that the ledger lacks.
+pub(super) fn only_gives_up(record: &Record) -> bool {
+    let Record::ToGuest(_, ToGuest::Request { request, .. }) = record else { return false };
+    matches!(
+        request,
+        Request::Unsubscribe { .. }
+            | Request::CloseSession { .. }
+            | Request::TakeCredit { .. }
+            | Request::Flush { .. }
+    )
+}
+
+/// The response to a request that has found no leader, or whose guest no leader knows.
+pub(super) fn refusal_of(record: &Record) -> Option<Record> {
+    match record {
+        Record::Call(number, _) => Some(Record::Return(*number, Err(Unavailable::Leader.into()))),
+        Record::ToGuest(connection, ToGuest::Request { session, .. }) => {
+            let answer =
+                if only_gives_up(record) { Ok(Reply::Done) } else { Err(Unavailable::Leader.into()) };
+            Some(Record::FromGuest(*connection, FromGuest::Reply(*session, answer)))
+        }
+        _ => None,
     }
 }

@@ -3,7 +3,7 @@
 //! The source numbers its records, and keeps them until the group has committed them. A new leader says which
 //! of them its log has. The source answers with its claims, and resends the others.
 
-use super::ledger::{Ledger, expects_answer};
+use super::ledger::{Ledger, expects_answer, only_gives_up, refusal_of};
 use super::message::{Claims, Route, ToLeader, ToSource};
 use crate::cluster::PATIENCE;
 use crate::cluster::clustering::Node;
@@ -17,8 +17,8 @@ use crate::store::group::Conversation;
 use bytes::Bytes;
 use fairlead_cluster_api::{LinkEnd, RunId, Unreadable};
 use fairlead_kernel::effect::DeliveryBatch;
-use fairlead_kernel::refusal::Unavailable;
-use fairlead_kernel::session::{Reply, Request};
+
+use fairlead_kernel::session::Request;
 use fairlead_kernel::{ConnectionId, SessionId, Time};
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -273,14 +273,17 @@ impl Source {
                     now.since(timeout_from.min(it.since)) >= timeout
                 }
             };
-            // Settlements wait for the next leader. The deliveries that clients hold bound them.
-            let is_settlement = |it: &Outgoing| {
-                matches!(
-                    it.record,
-                    Record::ToGuest(_, ToGuest::Request { request: Request::Settle { .. }, .. })
-                )
+            let holders = self.ledger.holders();
+            // Settlements wait for the next leader, and so does the end of their guest, without which they would be
+            // void. The deliveries that clients hold bound them.
+            let waits = |it: &Outgoing| match &it.record {
+                Record::ToGuest(_, ToGuest::Request { request, .. }) => {
+                    matches!(request, Request::Settle { .. })
+                }
+                Record::ToGuest(connection, ToGuest::End(_)) => holders.contains(connection),
+                _ => false,
             };
-            self.give_up(node, |it| is_overdue(it) && !is_settlement(it), now);
+            self.give_up(node, |it| is_overdue(it) && !waits(it), now);
         }
         self.return_credit(node, now);
         self.peer.with(|state| state.frames.rest());
@@ -477,31 +480,5 @@ impl Source {
             outgoing.is_answered = true;
             note(&mut self.ledger, &outgoing.record);
         }
-    }
-}
-
-/// Whether a request only gives something up. It can succeed without a leader, because the next leader
-/// restores nothing that the ledger lacks.
-fn only_gives_up(record: &Record) -> bool {
-    let Record::ToGuest(_, ToGuest::Request { request, .. }) = record else { return false };
-    matches!(
-        request,
-        Request::Unsubscribe { .. }
-            | Request::CloseSession { .. }
-            | Request::TakeCredit { .. }
-            | Request::Flush { .. }
-    )
-}
-
-/// The response to a request that has found no leader.
-fn refusal_of(record: &Record) -> Option<Record> {
-    match record {
-        Record::Call(number, _) => Some(Record::Return(*number, Err(Unavailable::Leader.into()))),
-        Record::ToGuest(connection, ToGuest::Request { session, .. }) => {
-            let answer =
-                if only_gives_up(record) { Ok(Reply::Done) } else { Err(Unavailable::Leader.into()) };
-            Some(Record::FromGuest(*connection, FromGuest::Reply(*session, answer)))
-        }
-        _ => None,
     }
 }

@@ -38,8 +38,7 @@ pub(crate) enum Loss {
     Reads,
     /// A leader has begun an epoch in some group.
     Leader,
-    /// That group had no leader for so long that nodes gave up the records of clients that had left.
-    Outage,
+
     /// Some group has logged that the node's clients hold no deliveries.
     Claims,
 }

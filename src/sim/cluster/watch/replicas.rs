@@ -23,18 +23,13 @@ use std::sync::{Arc, Once, Weak};
 pub(crate) struct Group {
     /// The first index that no replica has applied.
     next: u64,
-    /// When the last entry was committed, and when the last long pause between two entries ended.
-    committed_at: u64,
-    resumed_at: Option<u64>,
+
     chain: Chain,
     states: agreed::QueueStates,
     votes: elected::Votes,
     logs: quorum::SyncedLogs,
     deleted: placed::DeletedQueues,
 }
-
-/// Milliseconds without a commit, a little below the shortest `node_timeout` of a seed.
-const OUTAGE: u64 = 3_500;
 
 pub(crate) struct WatchedReplication {
     pub node: usize,
@@ -104,14 +99,7 @@ impl Watch {
     /// Takes an entry that no replica has applied before.
     fn committed(&self, entry: &Entry) {
         let (index, witness) = (entry.id.index, &self.witness);
-        let now = witness.time.now();
-        let follows_outage = self.with_group(|group| {
-            group.next = index + 1;
-            if now >= std::mem::replace(&mut group.committed_at, now) + OUTAGE {
-                group.resumed_at = Some(now);
-            }
-            group.resumed_at.is_some_and(|time| now < time + OUTAGE)
-        });
+        self.with_group(|group| group.next = index + 1);
         let data = match &entry.payload {
             Payload::Data(data) => data,
             Payload::Blank => return,
@@ -125,7 +113,7 @@ impl Watch {
         }
         if contents.epoch == 0 {
             witness.losses.lock().push((self.node, Loss::Leader));
-            witness.losses.lock().extend(follows_outage.then_some((self.node, Loss::Outage)));
+
             return self.note("epoch", format_args!("index {index}"));
         }
         self.note("entry", format_args!("index {index}, {:?}", contents.items));

@@ -21,8 +21,7 @@ pub(crate) fn delivered(model: &Model, id: CopyId, flagged: bool, (node, request
             Loss::Claims => lost == node || copy.receivers.contains(&lost),
             // A rejected message that has not reached its dead-letter queue becomes ready again.
             Loss::Leader => copy.rejected && model.queues[id.queue].dead_letters_to.is_some(),
-            // A settlement that waits for a leader is given up with its session.
-            Loss::Outage => copy.settler.is_some_and(|client| model.gone_clients.contains(&client)),
+
             Loss::Link | Loss::Run | Loss::Process | Loss::Disk | Loss::Reads => false,
         })
     } else {
@@ -33,7 +32,9 @@ pub(crate) fn delivered(model: &Model, id: CopyId, flagged: bool, (node, request
 
 /// A client gets a flagged message in a seed in which leaders change only by handovers.
 pub(crate) fn flagged_without_failover(model: &Model, id: CopyId) -> Checked {
-    let was_sent = model.copies.contains_key(&id) || model.may_be_abandoned(id);
+    // An expired message is sent as a dead letter, but the next leader's clock may be behind.
+    let may_have_expired = model.queues[id.queue].time_to_live.is_some();
+    let was_sent = model.copies.contains_key(&id) || model.may_be_abandoned(id) || may_have_expired;
     demand(
         "holders",
         was_sent || !model.queues[id.queue].replicated,

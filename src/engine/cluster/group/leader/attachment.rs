@@ -5,6 +5,7 @@ use super::deferred::DeferredRequests;
 use super::queues::LedQueues;
 use super::transactions::LedTransactions;
 use crate::cluster::format::THIRD_FORMAT;
+use crate::cluster::group::ledger::{expects_answer, refusal_of};
 use crate::cluster::group::member::Scope;
 use crate::cluster::group::message::{Claims, GroupMessage, Route, ToSource, send};
 use crate::cluster::link::calls::{Call, Returned};
@@ -159,6 +160,12 @@ impl Attachment {
             if let Record::Call(number, Call::Transaction(step)) = record {
                 let result = transactions.execute(scope, serving, step, messages)?;
                 self.responses.send(Record::Return(number, result.map(Returned::of_step)));
+            } else if matches!(record, Record::ToGuest(connection, _) if serving.guest(connection).is_none())
+            {
+                // The client is left from an earlier incarnation of its node, and cannot end before it has an answer.
+                refusal_of(&record)
+                    .filter(|_| expects_answer(&record))
+                    .map(|refusal| self.responses.send(refusal));
             } else if let Some(record) = self.deferred.defer(record, self.entry.mark(), scope.now) {
                 serving.take(record, messages, scope.now)?;
             } else if let Some(applied) = applied {
