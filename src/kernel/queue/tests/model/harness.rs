@@ -50,6 +50,7 @@ pub(crate) struct MemoryLog {
     pub(crate) commands: Vec<RecordedCommand>,
     /// If commands are applied later: the first one that the test still has to apply.
     pub(crate) later: Option<usize>,
+    pub(crate) is_handed_over: bool,
     /// Whether messages are in a store. Their positions are 1, 2, 3 and so on.
     pub(crate) stores: bool,
     pub(crate) stored: u64,
@@ -57,6 +58,10 @@ pub(crate) struct MemoryLog {
 }
 
 impl CommandLog for MemoryLog {
+    fn is_handed_over(&self) -> bool {
+        self.is_handed_over
+    }
+
     fn record(&mut self, _queue: QueueId, command: &Command<'_>) -> Apply {
         self.commands.push(command.into());
         self.positions.clear();

@@ -165,3 +165,19 @@ proptest! {
         prop_assert!(!pages.is_empty());
     }
 }
+
+#[test]
+fn a_message_whose_dead_letter_has_not_left_is_flagged_for_the_next_leader() {
+    let limits =
+        Limits { max_messages: Some(1), dead_letter_exchange: Some("dead".into()), ..Limits::default() };
+    let mut bench = Bench::late(&QueueSettings { limits, ..QueueSettings::default() });
+    bench.log.is_handed_over = true;
+    bench.publish_bodies(&["displaced", "kept"]);
+    bench.apply_all();
+    assert_eq!(bench.get(false).map(|it| (it.1, it.2)), Some(("kept".to_owned(), false)));
+    bench.apply_all();
+
+    bench.queue.resign();
+    bench.step(|queue, turn| queue.take_over(Sequence(0), turn)).expect("the queue exists");
+    assert_eq!(bench.get(false).map(|it| (it.1, it.2)), Some(("displaced".to_owned(), true)));
+}
