@@ -48,8 +48,8 @@ pub enum Error {
     Options(String),
     /// The folder cannot be used.
     #[error(
-        "cannot open the Raft log: {0}; no message was changed: if `fairlead journal verify` finds damage, replace \
-         this node as after a lost disk"
+        "cannot open the Raft log: {0}; no message was changed: if `fairlead journal verify` finds damage, copy \
+         the local queues with `fairlead journal salvage`, and replace this node as after a lost disk"
     )]
     Storage(String),
     /// No node has this name.

@@ -133,11 +133,7 @@ impl Broker {
         let adoption = store.node().is_none().then(|| Adoption::of(&administered, &hosts)).flatten();
         // From an empty state, the node would record a new seed and a new guest over those of a single broker.
         let administered = if adoption.is_some() { administered } else { AdministeredState::default() };
-        for (host, snapshot) in hosts {
-            queues.recorded.extend(
-                snapshot.queues.into_iter().map(|(id, _, settings)| (Arc::clone(&host), id, settings)),
-            );
-        }
+        queues.note_recorded(hosts);
         let broker = Broker::assemble(
             &settings,
             (readers, clock),

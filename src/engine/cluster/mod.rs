@@ -36,10 +36,14 @@ mod remote_queues;
 mod transaction;
 
 pub use addresses::NodeAddresses;
-pub use backup::{BACKUP_MANIFEST, BackupError, BackupProgress, MergeError, Merged, merge_backup};
+pub use backup::{
+    BACKUP_MANIFEST, BackupError, BackupProgress, MergeError, Merged, merge_backup, salvage_queues,
+};
 pub(crate) use clustering::Clustering;
 pub use digests::COMPARED_SECTIONS;
-pub use group::{Duty, GroupReport, Lag, ReplicaHashes, ReplicaReport, Replicate, Traits};
+pub use group::{
+    Duty, GroupReport, Lag, ReplicaHashes, ReplicaReport, Replicate, Traits, member_name,
+};
 pub(crate) use map::adoption::Adoption;
 pub use map::duties::{DutyError, MemberReport};
 pub use map::move_requests::{MoveError, MovePhase, MoveReport};

@@ -66,6 +66,17 @@ pub(crate) struct RecoveredQueues {
     pub(crate) after_crash: bool,
 }
 
+impl RecoveredQueues {
+    /// Takes the queues of a node's catalogue.
+    pub(crate) fn note_recorded(&mut self, hosts: impl IntoIterator<Item = (Arc<str>, TopologySnapshot)>) {
+        for (host, snapshot) in hosts {
+            self.recorded.extend(
+                snapshot.queues.into_iter().map(|(id, _, settings)| (Arc::clone(&host), id, settings)),
+            );
+        }
+    }
+}
+
 /// What becomes of a transaction whose end has not reached all its queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TransactionOutcome {
@@ -103,7 +114,9 @@ pub(crate) fn recover_copy(
     let mut recovery = Recovery::new(readers, now);
     recovery.groups.apply_whole_logs();
     let recovered = recover_with(Arc::new(backend), Options::default(), Box::new(|_| ()), recovery)?;
-    Ok((recovered.store, recovered.queues))
+    let mut queues = recovered.queues;
+    queues.note_recorded(recovered.hosts);
+    Ok((recovered.store, queues))
 }
 
 fn recover_with(

@@ -3,6 +3,7 @@
 use super::COPY_PREFIX;
 use super::manifest::Manifest;
 use crate::cluster::map::Map;
+use crate::store::group::CopyError;
 use crate::store::{JOURNAL_FOLDER, RecoveredQueues, SnapshotError, Store, recover_copy};
 use fairlead_cluster_api::NodeId;
 use fairlead_journal::{ReadOnlyFolder, Stopped};
@@ -31,6 +32,14 @@ pub enum MergeError {
     /// The new journal cannot be written, for this reason.
     #[error("cannot write the new journal: {0}")]
     Write(String),
+}
+
+/// Explains why a queue in the journal at `place` was not copied.
+pub(super) fn copy_fault(place: &Path, queue: &str, error: CopyError) -> MergeError {
+    match error {
+        CopyError::Read(cause) => fault(place, format!("cannot read queue {queue:?}: {cause}")),
+        CopyError::Write(cause) => MergeError::Write(cause),
+    }
 }
 
 pub(super) fn fault(place: &Path, cause: impl Display) -> MergeError {

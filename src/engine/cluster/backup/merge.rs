@@ -1,12 +1,12 @@
 //! Builds the data directory of a single broker from a backup. It decides what the cluster would have decided
 //! after a power failure: which log each group continues with, and how open transactions end.
 
-use super::copies::{self, MergeError, NodeCopy, fault};
+use super::copies::{self, MergeError, NodeCopy, copy_fault, fault};
 use crate::cluster::map::Map;
 use crate::cluster::transaction::held_parts::RecoveredParts;
 use crate::model::group_of;
 use crate::runtime::Clock;
-use crate::store::group::{CopyError, GroupLog, GroupState, MergedJournal, QueueHead, SourceQueue, Verdict};
+use crate::store::group::{GroupLog, GroupState, MergedJournal, QueueHead, SourceQueue, Verdict};
 use crate::store::{
     BranchesByNumber, CatalogueItem, Log, RecoveredQueues, SnapshotError, Store, TransactionOutcome,
     durable_items, outlives_restart, prepare_folder, write_journal,
@@ -192,12 +192,9 @@ impl<'a> Contents<'a> {
                 let (copy, source) = self.queues.remove(&id).unzip();
                 report(&format!("copying queue {:?} of virtual host {host:?}", head.name));
                 let added = journal.add_queue((&head, is_emptying), source, &self.committed);
-                merged.messages += added.map_err(|error| match (error, copy) {
-                    (CopyError::Read(cause), Some(copy)) => {
-                        fault(&copy.folder, format!("cannot read queue {:?}: {cause}", head.name))
-                    }
-                    (CopyError::Read(cause) | CopyError::Write(cause), _) => MergeError::Write(cause),
-                })?;
+                // A queue without a copy is empty, so nothing is read for it.
+                let place = copy.map_or(Path::new(""), |copy| &copy.folder);
+                merged.messages += added.map_err(|error| copy_fault(place, &head.name, error))?;
                 merged.queues += usize::from(!is_emptying);
             }
             let others =

@@ -8,12 +8,14 @@
 //! - `manifest`: the file that completes a node's copy
 //! - `copies`: finds, checks and opens the copies
 //! - `merge`: builds the data directory of a single broker from them
+//! - `salvage`: does the same with the local queues of one node that cannot start
 
 mod coordinator;
 mod copies;
 mod manifest;
 mod merge;
 mod participant;
+mod salvage;
 
 pub use coordinator::BackupError;
 pub use copies::MergeError;
@@ -22,6 +24,7 @@ pub use merge::{Merged, merge_backup};
 pub use participant::BackupProgress;
 pub(crate) use participant::BackupStep;
 pub(super) use participant::Participant;
+pub use salvage::salvage_queues;
 
 /// A node's copy is in the subdirectory whose name is this prefix followed by the node's name.
 const COPY_PREFIX: &str = "node-";

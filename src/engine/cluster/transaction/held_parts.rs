@@ -19,6 +19,11 @@ use std::sync::Arc;
 /// The owner of a part in the journal. No user has this name, so no client's branch is taken for a part.
 const NO_USER: &str = "";
 
+/// Whether a prepared branch with this owner is the part of a transaction that a group decides.
+pub(in crate::cluster) fn is_part(owner: Option<&str>) -> bool {
+    owner == Some(NO_USER)
+}
+
 #[derive(Default)]
 pub(in crate::cluster) struct HeldParts {
     /// By transaction, each with its decider. Rank: above the queues.
@@ -37,7 +42,7 @@ pub(in crate::cluster) struct RecoveredParts {
 impl RecoveredParts {
     /// Takes the parts out of the recovered branches.
     pub(in crate::cluster) fn take_from(recovered: &mut RecoveredQueues) -> RecoveredParts {
-        let records = recovered.prepared.extract_if(.., |_, (_, _, owner)| owner.as_deref() == Some(NO_USER));
+        let records = recovered.prepared.extract_if(.., |_, (_, _, owner)| is_part(owner.as_deref()));
         let mut parts: BTreeMap<_, _> =
             records.map(|(number, (_, xid, _))| (number, (GroupId(xid.format as u8), Vec::new()))).collect();
         for (queue, number, _) in &recovered.transactions {

@@ -1,13 +1,16 @@
 //! `fairlead journal`: inspects or copies a broker's journal. `verify`, `dump` and `stats` read the data
 //! directory of a stopped broker and change nothing. `snapshot` lets a running broker copy its data, and
-//! `merge` restores the backup of a cluster.
+//! `merge` and `salvage` build a single broker's directory from the data of a cluster.
 
-use super::api::{Api, CtlError, Target};
+mod copies;
+
+use super::api::{CtlError, Target};
 use super::table;
 use super::{FindDataDir, USAGE};
 use clap::{Args, Subcommand};
+use copies::{merge, salvage, snapshot};
 use fairlead_amqp_0_9_1::translate::HEAD_READER;
-use fairlead_engine::cluster::{MergeError, Merged, merge_backup};
+use fairlead_engine::cluster::MergeError;
 use fairlead_engine::{CLUSTER_FOLDER, Described, Describer, Detail, JOURNAL_FOLDER, missing};
 use fairlead_journal::{Error, Folder, Report, Stopped, Stored, StreamId};
 use fairlead_kernel::message::HeadReaders;
@@ -15,17 +18,11 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
 /// The exit code if something is damaged, or if no snapshot or merge was made.
 const DAMAGED: u8 = 1;
-/// How often to ask for the progress of a snapshot.
-const ASK_EVERY: Duration = Duration::from_millis(100);
-/// How often a merge shows what it is doing.
-const SHOW_EVERY: Duration = Duration::from_secs(2);
 const READERS: HeadReaders =
     HeadReaders { amqp_0_9_1: &HEAD_READER, amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER };
 
@@ -64,6 +61,13 @@ enum Action {
         /// Print JSON instead of a sentence
         #[arg(long)]
         json: bool,
+    },
+    /// Build the data directory of a single broker from the local queues of a cluster node that cannot start
+    Salvage {
+        /// The data directory to create; it must be new or empty
+        directory: PathBuf,
+        #[command(flatten)]
+        place: Place,
     },
 }
 
@@ -110,13 +114,16 @@ enum Failure {
     /// The backup of a cluster cannot be restored.
     #[error("cannot merge the backup: {0}")]
     Merge(#[from] MergeError),
+    /// The queues of a node cannot be copied.
+    #[error("cannot salvage the queues: {0}")]
+    Salvage(MergeError),
 }
 
 impl Failure {
     fn code(&self) -> u8 {
         match self {
             Failure::Journal { source, .. } if is_damage(source) => DAMAGED,
-            Failure::Broker(_) | Failure::Snapshot(_) | Failure::Merge(_) => DAMAGED,
+            Failure::Broker(_) | Failure::Snapshot(_) | Failure::Merge(_) | Failure::Salvage(_) => DAMAGED,
             Failure::Config(_) | Failure::NoJournal(_) | Failure::Journal { .. } | Failure::Output(_) => {
                 USAGE
             }
@@ -145,6 +152,9 @@ impl Journal {
             Action::Stats(place) => place.opened(find_data_dir).and_then(|stopped| stopped.stats(&mut out)),
             Action::Snapshot { folder, target, json } => snapshot(&folder, &target, json, &mut out),
             Action::Merge { backup, directory, json } => merge(&backup, &directory, json, &mut out),
+            Action::Salvage { directory, place } => {
+                place.opened(find_data_dir).and_then(|stopped| salvage(&stopped, &directory, &mut out))
+            }
         };
         match done.and_then(|code| Ok(out.flush().map(|()| code)?)) {
             Ok(code) => ExitCode::from(code),
@@ -417,53 +427,4 @@ fn fault_json(fault: &Error) -> Value {
         Error::Locked { .. } | Error::Options(_) | Error::Rejected { .. } => (None, None),
     };
     json!({ "file": file, "offset": offset, "fault": fault.to_string() })
-}
-
-/// Lets the broker make a snapshot, and waits until it is complete.
-fn snapshot(folder: &Path, target: &Target, json: bool, out: &mut impl Write) -> Result<u8, Failure> {
-    const PATH: &str = "journal/snapshot";
-    let api = Api::new(target)?;
-    let folder = std::path::absolute(folder)?;
-    let mut answer = api.post(PATH, &json!({ "folder": folder }))?;
-    while answer["state"] == "running" {
-        sleep(ASK_EVERY);
-        answer = api.get(PATH)?;
-    }
-    if answer["folder"].as_str().map(Path::new) != Some(&folder) {
-        return Err(api.unexpected("the response describes a different snapshot").into());
-    }
-    match (answer["state"].as_str(), answer["position"].as_u64()) {
-        (Some("done"), Some(_)) if json => writeln!(out, "{answer}")?,
-        (Some("done"), Some(position)) => {
-            writeln!(out, "copied the journal, up to position {position}, to {}", folder.display())?;
-        }
-        (Some("failed"), _) => {
-            return Err(Failure::Snapshot(answer["reason"].as_str().unwrap_or_default().to_owned()));
-        }
-        _ => return Err(api.unexpected("the response has no valid snapshot state").into()),
-    }
-    Ok(0)
-}
-
-/// Merges a backup, and shows the progress on standard error.
-fn merge(backup: &Path, directory: &Path, json: bool, out: &mut impl Write) -> Result<u8, Failure> {
-    let mut shown: Option<Instant> = None;
-    let merged = merge_backup(backup, directory, READERS, &mut |step| {
-        if shown.is_none_or(|shown| shown.elapsed() >= SHOW_EVERY) {
-            eprintln!("{step}");
-            shown = Some(Instant::now());
-        }
-    })?;
-    if json {
-        writeln!(out, "{}", json!(merged))?;
-    } else {
-        let Merged { nodes, queues, messages, prepared_branches } = merged;
-        writeln!(
-            out,
-            "merged the copies of {nodes} nodes into {}: {queues} queues, {messages} messages, \
-             {prepared_branches} prepared branches",
-            directory.display()
-        )?;
-    }
-    Ok(0)
 }

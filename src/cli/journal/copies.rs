@@ -1,0 +1,98 @@
+//! The commands that create a data directory: `snapshot`, `merge` and `salvage`.
+
+use super::{Failure, READERS, StoppedJournal};
+use crate::api::{Api, Target};
+use fairlead_engine::cluster::{Merged, merge_backup, salvage_queues};
+use serde_json::json;
+use std::io::Write;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+/// How often to ask for the progress of a snapshot.
+const ASK_EVERY: Duration = Duration::from_millis(100);
+
+/// How often a merge shows what it is doing.
+const SHOW_EVERY: Duration = Duration::from_secs(2);
+
+/// Lets the broker make a snapshot, and waits until it is complete.
+pub(super) fn snapshot(
+    folder: &Path,
+    target: &Target,
+    json: bool,
+    out: &mut impl Write,
+) -> Result<u8, Failure> {
+    const PATH: &str = "journal/snapshot";
+    let api = Api::new(target)?;
+    let folder = std::path::absolute(folder)?;
+    let mut answer = api.post(PATH, &json!({ "folder": folder }))?;
+    while answer["state"] == "running" {
+        sleep(ASK_EVERY);
+        answer = api.get(PATH)?;
+    }
+    if answer["folder"].as_str().map(Path::new) != Some(&folder) {
+        return Err(api.unexpected("the response describes a different snapshot").into());
+    }
+    match (answer["state"].as_str(), answer["position"].as_u64()) {
+        (Some("done"), Some(_)) if json => writeln!(out, "{answer}")?,
+        (Some("done"), Some(position)) => {
+            writeln!(out, "copied the journal, up to position {position}, to {}", folder.display())?;
+        }
+        (Some("failed"), _) => {
+            return Err(Failure::Snapshot(answer["reason"].as_str().unwrap_or_default().to_owned()));
+        }
+        _ => return Err(api.unexpected("the response has no valid snapshot state").into()),
+    }
+    Ok(0)
+}
+
+/// Shows the steps of a long copy on standard error.
+fn progress() -> impl FnMut(&str) {
+    let mut shown: Option<Instant> = None;
+    move |step| {
+        if shown.is_none_or(|shown| shown.elapsed() >= SHOW_EVERY) {
+            eprintln!("{step}");
+            shown = Some(Instant::now());
+        }
+    }
+}
+
+pub(super) fn merge(
+    backup: &Path,
+    directory: &Path,
+    json: bool,
+    out: &mut impl Write,
+) -> Result<u8, Failure> {
+    let merged = merge_backup(backup, directory, READERS, &mut progress())?;
+    write_merged(&format!("merged the copies of {} nodes", merged.nodes), (merged, directory), json, out)
+}
+
+/// `source` stays open, so that its node cannot start meanwhile.
+pub(super) fn salvage(
+    source: &StoppedJournal,
+    directory: &Path,
+    out: &mut impl Write,
+) -> Result<u8, Failure> {
+    let merged =
+        salvage_queues(&source.folder, directory, READERS, &mut progress()).map_err(Failure::Salvage)?;
+    write_merged("copied the local queues", (merged, directory), source.json, out)
+}
+
+fn write_merged(
+    action: &str,
+    (merged, directory): (Merged, &Path),
+    json: bool,
+    out: &mut impl Write,
+) -> Result<u8, Failure> {
+    let Merged { queues, messages, prepared_branches, .. } = merged;
+    if json {
+        writeln!(out, "{}", json!(merged))?;
+    } else {
+        writeln!(
+            out,
+            "{action} into {}: {queues} queues, {messages} messages, {prepared_branches} prepared branches",
+            directory.display()
+        )?;
+    }
+    Ok(0)
+}

@@ -1,0 +1,45 @@
+"""`fairlead journal salvage` rescues the local queues of a node whose Raft log is damaged."""
+
+import json
+import subprocess
+
+from cluster.members import PERSISTENT
+from support.node import Node, binary
+from support.steps import get_bodies
+from support.waiting import TIMEOUT
+
+
+def salvage(node, target, code=0):
+    command = [binary(), "journal", "salvage", "--json", "--data-dir", node.folder / "data", target]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
+    assert ended.returncode == code, ended.stderr
+    return ended.stderr if code else json.loads(ended.stdout)
+
+
+def test_the_local_queues_of_a_node_with_a_damaged_log_open_in_a_single_broker(members):
+    c1, c2 = members.started(2)
+    c1.channel().queue_declare("elsewhere", durable=True)
+    c2.api.put("vhosts/shop")
+    c2.api.put("queues/shop/empty", durable=True)
+    channel, bodies = c2.channel(), [str(number).encode() for number in range(50)]
+    channel.queue_declare("own", durable=True, arguments={"x-max-length": 70})
+    for body in bodies:
+        channel.basic_publish("", "own", body, PERSISTENT)
+    single = members.make(kind=Node)
+    assert "in use" in salvage(c2, single.folder / "data", code=2)
+
+    c2.kill()
+    segment = min((c2.folder / "data/cluster").glob("*.segment"))
+    segment.write_bytes(segment.read_bytes().replace(b"elsewhere", b"Elsewhere"))
+    c2.spawn()
+    c2.logs("cannot open the Raft log", "fairlead journal salvage")
+    c2.ended()
+
+    assert salvage(c2, single.folder / "data") == {"nodes": 1, "queues": 2, "messages": 50, "prepared_branches": 0}
+    assert "not empty" in salvage(c2, single.folder / "data", code=1)
+    single.start()
+    assert sorted((queue["vhost"], queue["name"]) for queue in single.ask("/api/queues")) == [("/", "own"), ("shop", "empty")]
+    assert single.queue("own")["arguments"]["x-max-length"] == 70
+    assert get_bodies(single.channel(), "own", 50) == bodies
+    single.terminate()
+    assert "expected that of a cluster node" in salvage(single, members.folder / "again", code=1)
