@@ -21,7 +21,7 @@ pub async fn tick(shared: Arc<Shared>) {
     let mut was_cut_off = false;
     loop {
         shared.runtime.sleep(TICK).await;
-        let (waiting, cut_off) = shared.change(|state| {
+        let (due, waiting, cut_off) = shared.change(|state| {
             state.peers.values_mut().for_each(|peer| peer.process.told = None);
             let due = state.now >= report_at;
             if due {
@@ -29,10 +29,14 @@ pub async fn tick(shared: Arc<Shared>) {
                 state.warnings.clear();
             }
             let cut_off = state.run.map(|_| lease::end(state) <= micros(state.now));
-            (due.then(|| status::waiting_for(&shared, state)).flatten(), cut_off.unwrap_or(was_cut_off))
+            (due, due.then(|| status::waiting_for(&shared, state)).flatten(), cut_off.unwrap_or(was_cut_off))
         });
         if let Some(waiting) = waiting {
             tracing::warn!("this node is waiting for {waiting}");
+        } else if due && shared.store.is_disk_full() {
+            tracing::warn!(
+                "the disk has no space for the Raft log, so this node cannot follow its cluster; free some space"
+            );
         }
         match (std::mem::replace(&mut was_cut_off, cut_off), cut_off) {
             (false, true) => tracing::warn!("this node is partitioned from the cluster"),

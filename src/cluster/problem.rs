@@ -6,7 +6,7 @@ use crate::net::Failure;
 use crate::net::handshake::{OTHER_SECRET, other_disk, same_name};
 use crate::rollback::old_copy;
 
-/// The kind of a problem with another node.
+/// The kind of a problem with a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemCode {
@@ -30,6 +30,8 @@ pub enum ProblemCode {
     DuplicateName,
     /// One of the nodes rejects the other for another reason.
     Rejected,
+    /// It is this node, and its disk has no space for the Raft log.
+    DiskFull,
 }
 
 #[derive(Clone, Debug)]
@@ -55,6 +57,10 @@ impl Problem {
             Failure::Silent | Failure::Broken(_) => ProblemCode::Unreachable,
         };
         Problem { code, text }
+    }
+
+    pub fn disk_full() -> Problem {
+        Problem { code: ProblemCode::DiskFull, text: "its disk has no space for the Raft log".to_owned() }
     }
 
     pub fn one_way(own_address: &str) -> Problem {

@@ -221,7 +221,8 @@ fn of_member(shared: &Shared, state: &State, node: NodeId, member: &Member) -> N
     // A node sends its heartbeats only on the connection that it has dialled.
     let is_one_way = state.connection(node).is_some() && peer.is_some_and(|peer| peer.process.calls == 0);
     let one_way = || (is_one_way && !state.sees(node)).then(|| Problem::one_way(&shared.contact().address));
-    let problem = peer.and_then(|peer| peer.problem.clone()).or_else(one_way);
+    let disk_full = || (node == state.id && shared.store.is_disk_full()).then(Problem::disk_full);
+    let problem = peer.and_then(|peer| peer.problem.clone()).or_else(one_way).or_else(disk_full);
     NodeStatus {
         name: member.contact.name.clone(),
         id: Some(hex(node.0)),

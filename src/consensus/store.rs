@@ -275,6 +275,11 @@ impl Store {
         }
     }
 
+    /// Whether the disk has no space for the log to grow. Writes then wait.
+    pub fn is_disk_full(&self) -> bool {
+        self.journal.space() == fairlead_journal::Space::Full
+    }
+
     /// Take no more writes. The writer and the keeper end.
     pub fn close(&self) {
         self.journal.close();

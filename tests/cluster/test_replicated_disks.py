@@ -1,5 +1,6 @@
 """One replica has a bad disk or falls behind. Nothing is lost, the other replicas continue, and the log names the cause."""
 
+import itertools
 import re
 import shutil
 import signal
@@ -289,3 +290,24 @@ def test_one_unacknowledged_message_pins_neither_disk_nor_memory(nodes):
     assert max(map(peak_memory, nodes)) < 300 * MIB
     holder.close()
     check_replica(busy, [leader, holding], [0])
+
+
+def test_a_node_names_the_full_disk_that_stops_its_raft_log(nodes):
+    victim, other, _ = nodes
+    data = victim.folder / "data"
+    data.mkdir()
+    victim.wrapper = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=256m none "$0" && exec "$@"', str(data)]
+    with_queue(nodes, leader=1)
+    ballast = Path(f"/proc/{victim.process.pid}/root{data}/ballast")
+    fill(ballast)
+    channel, numbers = other.channel(), itertools.count()
+
+    def is_reported():
+        channel.exchange_declare(f"large-{next(numbers)}", arguments={"padding": "x" * 50_000})
+        return victim.status()["nodes"][0]["problem_code"] == "disk_full"
+
+    until(is_reported, "the status names the disk")
+    victim.logs("no space for the Raft log")
+    ballast.unlink()
+    until(lambda: victim.status()["nodes"][0]["problem"] is None, "the problem is gone")
+    together(*nodes)

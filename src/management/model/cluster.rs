@@ -219,6 +219,8 @@ pub(crate) enum ProblemCode {
     DifferentSecret,
     DuplicateName,
     Rejected,
+    /// It is the node that was asked, and its disk has no space for the Raft log.
+    DiskFull,
 }
 
 impl From<source::ProblemCode> for ProblemCode {
@@ -234,6 +236,7 @@ impl From<source::ProblemCode> for ProblemCode {
             source::ProblemCode::DifferentSecret => ProblemCode::DifferentSecret,
             source::ProblemCode::DuplicateName => ProblemCode::DuplicateName,
             source::ProblemCode::Rejected => ProblemCode::Rejected,
+            source::ProblemCode::DiskFull => ProblemCode::DiskFull,
         }
     }
 }
