@@ -103,7 +103,9 @@ pub(crate) fn of_refusal(refusal: &Refusal) -> Fault {
             }
         },
         Refusal::Locked(_) | Refusal::InExclusiveUse(_) => Code::RESOURCE_LOCKED,
-        Refusal::InUse(..) | Refusal::NotEmpty(_) | Refusal::NoReplyConsumer => Code::PRECONDITION_FAILED,
+        Refusal::InUse(..) | Refusal::NotEmpty(_) | Refusal::NoReplyConsumer | Refusal::UnknownNode(_) => {
+            Code::PRECONDITION_FAILED
+        }
         Refusal::QueueFull(_) | Refusal::TooMany { .. } => Code::RESOURCE_LIMIT_EXCEEDED,
         Refusal::SystemExchange(_) | Refusal::Internal(_) => Code::NOT_ALLOWED,
         Refusal::DefaultExchange | Refusal::BadBinding(BadBinding::Weight(_) | BadBinding::Selector(_)) => {

@@ -164,7 +164,7 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
         Refusal::Unavailable(
             Unavailable::Majority | Unavailable::NotJoined | Unavailable::Leader | Unavailable::Requeued,
         ) => (Code::ResourceError, refusal.to_string()),
-        Refusal::SeveralNodes => (Code::PreconditionFailed, refusal.to_string()),
+        Refusal::SeveralNodes | Refusal::UnknownNode(_) => (Code::PreconditionFailed, refusal.to_string()),
         Refusal::Unavailable(Unavailable::Drained) => (Code::ConnectionForced, forced_closure("drained")),
         Refusal::Unavailable(Unavailable::Moving) => (Code::ConnectionForced, forced_closure("queue moved")),
         Refusal::ShuttingDown => (Code::ConnectionForced, forced_closure("shutdown")),

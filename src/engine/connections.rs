@@ -371,6 +371,11 @@ impl Connections {
     /// Close all connections, ahead of anything else that waits for them, and let no more in.
     pub(crate) fn close_all(&self, reason: &CloseReason) {
         self.open.lock().closing = true;
+        self.close_open(reason);
+    }
+
+    /// Closes the connections that are open now, ahead of anything else that waits for them.
+    pub(crate) fn close_open(&self, reason: &CloseReason) {
         for entry in self.all() {
             entry.outbox.send_urgently(Event::Close { reason: reason.clone() });
         }

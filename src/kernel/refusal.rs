@@ -175,6 +175,9 @@ pub enum Refusal {
     /// A transaction has messages of queues on more than one node.
     #[error("a transaction cannot use queues of several nodes")]
     SeveralNodes,
+    /// A declaration names a node that the cluster does not have. The text has the value and the members.
+    #[error("{0}")]
+    UnknownNode(String),
 }
 
 impl Refusal {

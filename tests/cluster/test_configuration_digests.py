@@ -36,3 +36,11 @@ def test_differences_are_reported_until_a_reload_removes_them(members):
     reload(c2, policies=POLICIES[::-1])
     until(lambda: differences(c1) == differences(c2) == ({}, [0, 0]), "the same policies")
     c1.logs("node c2 has the same configured users and policies")
+
+
+def test_a_node_warns_if_another_one_stores_a_user_of_its_configuration(members):
+    c1, c2 = members.planned(2)
+    c1.settings["users"] = [{"name": "bob", "password": "from-the-file"}]
+    together(*start(c1, c2))
+    c2.api.put("users/bob", password="over-http", tags="")
+    c1.logs("bob", "has stored a user that this node's configuration defines")

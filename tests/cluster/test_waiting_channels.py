@@ -2,6 +2,7 @@
 
 import signal
 import socket
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
@@ -76,3 +77,22 @@ def test_a_partitioned_node_answers_declarations_of_its_own_queues(members):
     assert depth(channel, "near") == 1
     assert channel.queue_declare("near", durable=True).method.message_count == 1
     assert get_bodies(channel, "near", 1) == [b"before"]
+
+
+@pytest.mark.extended
+def test_a_commit_on_a_partitioned_node_waits_for_the_majority(members):
+    c1, *others = members.started(3)
+    channel = c1.channel(confirms=False)
+    channel.queue_declare("own")
+    channel.tx_select()
+    channel.basic_publish("", "own", b"waited")
+    for node in others:
+        node.pause()
+    until(lambda: c1.status()["cut_off"], "the node is partitioned")
+    with ThreadPoolExecutor(1) as pool:
+        commit = pool.submit(channel.tx_commit)
+        assert not wait([commit], timeout=1).done
+        for node in others:
+            node.process.send_signal(signal.SIGCONT)
+        commit.result()
+    assert channel.basic_get("own")[2] == b"waited"

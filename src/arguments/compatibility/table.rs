@@ -5,7 +5,8 @@ use super::{Place, Treatment};
 
 const REPLICATION: &str =
     "`cluster.replicate` decides which queues are replicated, and each of them has three replicas.";
-const PLACEMENT: &str = "The node that declares a queue, or `cluster.place`, owns it or usually leads it.";
+const PLACEMENT: &str =
+    "The node that declares a queue, or the one in `x-queue-node`, owns it or usually leads it.";
 const BACKLOG_ON_DISK: &str = "Every durable queue keeps a long backlog on disk.";
 const FOR_STREAMS: &str = "It applies to streams, which are refused.";
 
@@ -32,6 +33,7 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
         (Works, "x-expires", "Deletes the queue when it is unused."),
         (Works, "x-consumer-timeout", "The acknowledgement timeout."),
         (Works, "x-quorum-initial-group-size", "1 keeps a queue of either type on one node. With any other value, a replicated queue has three replicas."),
+        (Works, "x-queue-node", "The node that owns a local queue, or usually leads a replicated one. A single broker and exclusive queues ignore it. Fairlead only."),
         (Harmless, "x-queue-mode x-max-in-memory-length x-max-in-memory-bytes", BACKLOG_ON_DISK),
         (Harmless, "x-queue-version", "There is one storage format."),
         (Harmless, "x-max-age x-stream-max-segment-size-bytes x-stream-filter-size-bytes x-initial-cluster-size", FOR_STREAMS),

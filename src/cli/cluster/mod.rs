@@ -4,6 +4,7 @@
 //! - `operations`: the commands that wait for the cluster to finish.
 //! - `backup`: the command that has all nodes copy their data.
 
+use fairlead_engine::cluster::member_name;
 mod backup;
 mod operations;
 mod status;
@@ -25,6 +26,7 @@ pub enum Cluster {
     /// Take a node out of service: close its connections, refuse new ones, and move its leaderships away
     Drain {
         /// The node's name
+        #[arg(value_parser = node_name)]
         node: String,
         #[command(flatten)]
         wait: Wait,
@@ -32,11 +34,13 @@ pub enum Cluster {
     /// Put a drained node back into service, or cancel its removal
     Resume {
         /// The node's name
+        #[arg(value_parser = node_name)]
         node: String,
     },
     /// Remove a node without loss: drain it, move its queues and replicas, wait until it is stopped, and forget it
     Remove {
         /// The node's name
+        #[arg(value_parser = node_name)]
         node: String,
         /// Continue even if replicated queues are left with two replicas
         #[arg(long)]
@@ -63,6 +67,7 @@ pub enum Cluster {
     /// Remove a stopped node permanently; its local queues and their messages are lost
     Forget {
         /// The node's name
+        #[arg(value_parser = node_name)]
         node: String,
         /// Remove the node even without a majority. Use only if the node will never start from its data
         /// directory again
@@ -114,7 +119,13 @@ impl Cluster {
             }
             Cluster::Replicate { queues, vhost, wait } => {
                 let answer = operations::replicate(api, vhost.as_deref(), queues, *wait)?;
-                let text = format!("replicated {} queues\n", answer["queues"]);
+                let mut text = format!("replicated {} queues\n", answer["queues"]);
+                if queues.is_empty()
+                    && vhost.is_none()
+                    && let Some(left @ 1..) = api.get("cluster")?["local_durable_queues"].as_u64()
+                {
+                    text.push_str(&format!("{left} queues stay local; those with x-quorum-initial-group-size 1 move only if you name them\n"));
+                }
                 (answer, text)
             }
             Cluster::Rebalance { wait } => {
@@ -135,6 +146,14 @@ impl Cluster {
         };
         Ok(if as_json { format!("{answer:#}\n") } else { text })
     }
+}
+
+/// Also accepts a name as the lists of queues show it.
+fn node_name(name: &str) -> Result<String, String> {
+    Some(member_name(name))
+        .filter(|name| !name.is_empty())
+        .map(str::to_owned)
+        .ok_or_else(|| "expected the name of a node".to_owned())
 }
 
 fn forget(

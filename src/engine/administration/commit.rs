@@ -10,6 +10,7 @@ use crate::runtime::BoxFuture;
 use crate::runtime::events::Actor;
 use crate::services::Services;
 use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::settings::QueueSettings;
 use std::sync::Arc;
 /// Decides on a command with the newest state.
 pub(crate) type Decide<'a> = &'a (dyn Fn(&Command) -> Decided + Sync);
@@ -29,6 +30,11 @@ pub(crate) trait MetadataLog: Send + Sync {
     /// Checks that this broker can serve requests.
     fn check_available(&self) -> Result<(), Unavailable> {
         Ok(())
+    }
+
+    /// Whether a new queue names a node that does not exist.
+    fn names_unknown_node(&self, _settings: &QueueSettings) -> bool {
+        false
     }
 
     /// Whether the exchanges, queues and bindings of the configuration are applied directly. Otherwise the

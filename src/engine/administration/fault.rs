@@ -119,7 +119,7 @@ pub enum Fault {
     },
     /// The cluster cannot do that now.
     #[error(transparent)]
-    Unavailable(fairlead_kernel::refusal::Unavailable),
+    Unavailable(#[from] fairlead_kernel::refusal::Unavailable),
     /// The virtual host is protected from deletion.
     #[error("virtual host '{0}' is protected from deletion")]
     Protected(String),

@@ -161,6 +161,12 @@ impl Administration {
         Trial::of(self.services())
     }
 
+    /// Whether a command declares a queue on a node that the cluster does not have.
+    #[must_use]
+    pub fn names_unknown_node(&self, command: &Command) -> bool {
+        matches!(command, Command::DeclareQueue { settings, .. } if self.log.names_unknown_node(settings))
+    }
+
     /// Whether a permission entry or a token's scope names this virtual host for the user.
     pub fn has_explicit_permission(&self, principal: &Principal, vhost: &Arc<str>) -> bool {
         self.services().access().has_explicit_rights(principal, vhost)

@@ -42,7 +42,7 @@ pub use backup::{
 pub(crate) use clustering::Clustering;
 pub use digests::COMPARED_SECTIONS;
 pub use group::{
-    Duty, GroupReport, Lag, ReplicaHashes, ReplicaReport, Replicate, Traits, member_name,
+    Duty, GroupReport, Lag, NODE_ARGUMENT, ReplicaHashes, ReplicaReport, Replicate, Traits, member_name,
 };
 pub(crate) use map::adoption::Adoption;
 pub use map::duties::{DutyError, MemberReport};

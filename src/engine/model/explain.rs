@@ -31,6 +31,7 @@ pub fn explain(refusal: &Refusal) -> String {
         | Refusal::Branch(_)
         | Refusal::Unavailable(_)
         | Refusal::SeveralNodes
+        | Refusal::UnknownNode(_)
         | Refusal::ShuttingDown => refusal.to_string(),
     }
 }

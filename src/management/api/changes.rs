@@ -127,8 +127,8 @@ fn condition(name: &str, given: Option<&str>) -> Result<bool, Fault> {
     }
 }
 
-/// Has the engine carry out a command, and logs it if a client wanted it. This is for a thread that may block.
-pub(crate) fn administer(
+/// Has the engine carry out a command, and logs it if a client wanted it.
+pub(crate) async fn administer_logged(
     administration: &Administration,
     command: Command,
     by: Option<&Actor>,
@@ -140,11 +140,20 @@ pub(crate) fn administer(
         subject.password =
             Some(if *secret == Secret::Hash(PasswordHash::OF_NOTHING) { "removed" } else { "changed" });
     }
-    let done = block_on(administration.administer(command, by.cloned()))?;
+    let done = administration.administer(command, by.cloned()).await?;
     if let Some(by) = by {
         subject.log(done.outcome(), by);
     }
     Ok(done)
+}
+
+/// Like [`administer_logged`], for a thread that may block.
+pub(crate) fn administer(
+    administration: &Administration,
+    command: Command,
+    by: Option<&Actor>,
+) -> Result<Done, administration::Fault> {
+    block_on(administer_logged(administration, command, by))
 }
 
 /// What a command is about, in words.

@@ -20,7 +20,7 @@ pub(crate) mod restrictions;
 pub(crate) mod users;
 pub(crate) mod vhosts;
 
-pub(crate) use changes::{administer, subject};
+pub(crate) use changes::{administer_logged, subject};
 pub(crate) use fields::{BODY_BYTES, Fields, kind_of};
 
 use crate::AppState;

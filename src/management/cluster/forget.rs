@@ -10,6 +10,7 @@ use axum::Json;
 use axum::extract::State;
 use fairlead_cluster::Node;
 use fairlead_engine::administration::Command;
+use fairlead_engine::cluster::NODE_ARGUMENT;
 use fairlead_engine::events::Actor;
 use fairlead_engine::report::{BindingReport, ExchangeReport, QueueReport};
 use fairlead_kernel::settings::{Binding, Destination};
@@ -108,7 +109,9 @@ impl Definitions {
     /// The commands that declare a queue again.
     fn commands_for(&self, queue: &QueueReport) -> Vec<Command> {
         let vhost = || queue.vhost.to_string();
-        let settings = Box::new((*queue.settings).clone());
+        let mut settings = Box::new((*queue.settings).clone());
+        // The argument names the node that is gone.
+        settings.arguments.retain(|it| it.name != NODE_ARGUMENT);
         let mut commands =
             vec![Command::DeclareQueue { vhost: vhost(), name: queue.name.to_string(), settings }];
         for binding in self.bindings_of(queue) {

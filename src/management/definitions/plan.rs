@@ -1,16 +1,22 @@
 //! Imports a file in two passes. The first validates every command on a copy of the broker, and the second executes the
-//! commands that change something. Only one object of the file is in memory at a time.
+//! commands that change something. Only a few objects of the file are in memory at a time.
 
 use super::Imported;
 use super::existing::{Difference, Existing};
 use super::read::{Definitions, Entry, Place};
 use crate::answers::Fault;
-use crate::api::{Fields, administer, subject};
+use crate::api::{Fields, administer_logged, subject};
 use fairlead_engine::administration::{Administration, Command, Done, Trial};
+use fairlead_engine::cluster::NODE_ARGUMENT;
 use fairlead_engine::events::Actor;
+use futures::future::try_join_all;
+use futures_lite::future::block_on;
+use std::cell::Cell;
 
 /// The memory of one queue, exchange or binding in the copy, with its line in the report and without its arguments.
 const OBJECT_BYTES: usize = 800;
+/// The most commands that run at once. A cluster commits them together, instead of needing a round trip for each.
+const BATCH: usize = 64;
 
 /// What the second pass does with a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +27,8 @@ pub(super) enum Step {
     OnlySecret,
     /// Set a user's tags, and leave the password.
     OnlyTags,
+    /// Declare a queue without the node that it names, which may be that of another cluster.
+    WithoutNode,
 }
 
 impl Step {
@@ -32,6 +40,10 @@ impl Step {
             }
             (Step::OnlyTags, Command::PutUser { name, tags, .. }) => {
                 Some(Command::PutUser { name, secret: None, tags })
+            }
+            (Step::WithoutNode, Command::DeclareQueue { vhost, name, mut settings }) => {
+                settings.arguments.retain(|it| it.name != NODE_ARGUMENT);
+                Some(Command::DeclareQueue { vhost, name, settings })
             }
             (_, command) => Some(command),
         }
@@ -75,7 +87,16 @@ impl Plan {
                     bytes += OBJECT_BYTES + 2 * size.bytes + 48 * size.values;
                 }
                 let overwrite = rules.overwrite(&command, fields);
-                plan.add(command, difference, overwrite, &mut trial)
+                let create = if difference == Difference::New && administration.names_unknown_node(&command) {
+                    plan.report.left_out.push(format!(
+                        "{NODE_ARGUMENT} of {}: the cluster has no such node",
+                        subject(&command)
+                    ));
+                    Step::WithoutNode
+                } else {
+                    Step::Apply
+                };
+                plan.add(command, difference, (create, overwrite), &mut trial)
                     .or_else(|fault| rules.failed(place, fault))?;
             }
             rules.reserve(bytes)
@@ -88,13 +109,13 @@ impl Plan {
         &mut self,
         command: Command,
         difference: Difference,
-        overwrite: Step,
+        (create, overwrite): (Step, Step),
         trial: &mut Trial,
     ) -> Result<(), String> {
         let Imported { made, changed, differing, unchanged, .. } = &mut self.report;
         let (list, step) = match difference {
             Difference::None => (None, Step::Skip),
-            Difference::New => (Some(made), Step::Apply),
+            Difference::New => (Some(made), create),
             Difference::Changed if overwrite != Step::Skip => (Some(changed), overwrite),
             Difference::Changed | Difference::Fixed | Difference::OfConfiguration => {
                 (Some(differing), Step::Skip)
@@ -118,18 +139,37 @@ impl Plan {
         definitions: &Definitions<'_>,
         by: Option<&Actor>,
     ) -> Result<Option<Done>, Fault> {
-        let (mut steps, mut last) = (self.steps.iter(), None);
+        let (mut steps, mut batch, last) = (self.steps.iter(), Vec::<Command>::new(), Cell::new(None));
+        let execute = |batch: &mut Vec<Command>| {
+            let one = |command| async {
+                administer_logged(administration, command, by).await.map(|done| last.set(Some(done)))
+            };
+            block_on(try_join_all(batch.drain(..).map(one))).map_err(|fault| {
+                Fault::Body(format!(
+                    "the import is incomplete because of a concurrent change by a client: {fault}"
+                ))
+            })
+        };
         definitions.for_each(|entry| {
             for command in entry.commands.into_iter().filter_map(|command| steps.next()?.of(command)) {
-                let partial = |fault| {
-                    Fault::Body(format!(
-                        "the import is incomplete because of a concurrent change by a client: {fault}"
-                    ))
-                };
-                last = Some(administer(administration, command, by).map_err(partial)?);
+                if batch.len() == BATCH || batch.last().is_some_and(|last| !are_independent(last, &command)) {
+                    execute(&mut batch)?;
+                }
+                batch.push(command);
             }
             Ok(())
         })?;
-        Ok(last)
+        execute(&mut batch)?;
+        Ok(last.take())
     }
+}
+
+/// Whether two commands of a file have the same effect in either order.
+fn are_independent(first: &Command, second: &Command) -> bool {
+    matches!(
+        (first, second),
+        (Command::DeclareQueue { .. }, Command::DeclareQueue { .. })
+            | (Command::DeclareExchange { .. }, Command::DeclareExchange { .. })
+            | (Command::Bind { .. }, Command::Bind { .. })
+    )
 }

@@ -245,7 +245,11 @@ impl Client {
             (Wait::Proposal | Wait::Map, Outcome::Agreed(_) | Outcome::Again) if now < asked.until => {
                 self.dispatch(connection, asked, now)
             }
-            (Wait::Proposal | Wait::Map | Wait::Task | Wait::Commit(_) | Wait::Groups(_), _) => {
+            (Wait::Map, _) => {
+                let refusal = self.cause_of_timeout(connection, &asked.request);
+                self.refuse(connection, &asked, refusal, now)
+            }
+            (Wait::Proposal | Wait::Task | Wait::Commit(_) | Wait::Groups(_), _) => {
                 asked.reply(Err(Unavailable::Majority.into()))
             }
         }

@@ -15,8 +15,8 @@ use crate::store::outlives_restart;
 use fairlead_kernel::effect::Slot;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Reply, Request, Unsettled};
-use fairlead_kernel::settings::Destination;
-use fairlead_kernel::{SessionId, Time, session};
+use fairlead_kernel::settings::{Destination, QueueSettings};
+use fairlead_kernel::{Refusal, SessionId, Time, session};
 use std::collections::BTreeMap;
 
 /// The name of the queue that a request is about.
@@ -54,14 +54,19 @@ pub(super) fn follows_publishes(request: &Request) -> bool {
         )
 }
 
-/// Whether a declaration is of an exclusive queue; `None` for requests that create no queue.
-pub(super) fn declares_exclusive(request: &Request) -> Option<bool> {
+/// The settings of a request that may create a queue.
+fn declared_settings(request: &Request) -> Option<&QueueSettings> {
     match request {
         Request::DeclareQueue { settings: Some(settings), .. } | Request::EnsureQueue { settings, .. } => {
-            Some(settings.exclusive.is_some())
+            Some(settings)
         }
         _ => None,
     }
+}
+
+/// Whether a declaration is of an exclusive queue; `None` for requests that create no queue.
+pub(super) fn declares_exclusive(request: &Request) -> Option<bool> {
+    declared_settings(request).map(|settings| settings.exclusive.is_some())
 }
 
 impl Client {
@@ -153,8 +158,8 @@ impl Client {
             self.state.lock().moved_away = true;
             return None;
         }
-        match (queue, home.filter(|_| !role.is_forwarded()), &self.cluster.settings.place) {
-            (Some(queue), Some(node), _) => {
+        match (queue, home.filter(|_| !role.is_forwarded())) {
+            (Some(queue), Some(node)) => {
                 if !nodes.peers.contains_key(&node)
                     && !outlives_restart(queue.settings())
                     && nodes.has_majority()
@@ -180,24 +185,39 @@ impl Client {
                 }
                 return self.forward_request(connection, asked, node, false);
             }
-            (Some(queue), None, _) if self.cluster.deleted.lock().contains(&queue.id()) => {
+            (Some(queue), None) if self.cluster.deleted.lock().contains(&queue.id()) => {
                 return self.wait_for_map(asked);
             }
-            (None, _, Some(place))
-                if declares_exclusive(&asked.request) == Some(false)
-                    && !connection.caller().role().is_forwarded() =>
-            {
-                match nodes.names.iter().find(|(_, name)| ***name == **place) {
-                    Some((node, _)) if Some(*node) == nodes.own => {}
-                    Some((node, _)) => {
-                        return self.forward_request(connection, asked, Place::Node(*node), true);
-                    }
-                    None => return asked.reply(Err(Unavailable::Node(place.clone()).into())),
-                }
-            }
+            (None, _) if !role.is_forwarded() => match self.chosen_owner(&asked.request) {
+                Ok(Some(node)) => return self.forward_request(connection, asked, node, true),
+                Ok(None) => {}
+                Err(refusal) => return asked.reply(Err(refusal)),
+            },
             _ => {}
         }
         self.execute_here(connection, asked, now)
+    }
+
+    /// The other node that has to create the queue of a declaration, if there is one.
+    fn chosen_owner(&self, request: &Request) -> Result<Option<Place>, Refusal> {
+        let Some(settings) = declared_settings(request).filter(|it| it.exclusive.is_none()) else {
+            return Ok(None);
+        };
+        let nodes = self.cluster.nodes.load();
+        Ok(self
+            .cluster
+            .chosen_node(&nodes, settings)?
+            .filter(|node| Some(*node) != nodes.own)
+            .map(Place::Node))
+    }
+
+    /// Why a request has waited in vain for the cluster metadata.
+    pub(super) fn cause_of_timeout(&self, connection: &Connection, request: &Request) -> Refusal {
+        let (nodes, named) = (self.cluster.nodes.load(), connection.caller().host().zip(queue_of(request)));
+        let owner = named.and_then(|(host, name)| nodes.home_of(host.topology().queue(name)?.id()));
+        // The other nodes keep the queues of a node that only this one cannot reach.
+        let unlinked = owner.filter(|owner| nodes.has_majority() && !nodes.peers.contains_key(owner));
+        unlinked.map_or(Unavailable::Majority.into(), |owner| nodes.away(owner))
     }
 
     /// Have another node carry a request out, and answer the client.
@@ -246,7 +266,7 @@ impl Client {
                 .and_then(|(host, name)| Some(outlives_restart(host.topology().queue(name)?.settings())))
             {
                 Some(true) => is_repeatable(&asked.request),
-                None if self.cluster.settings.place.is_some() => false,
+                None if self.chosen_owner(&asked.request) != Ok(None) => false,
                 // The queue is deleted with its node's incarnation, so its name is free soon.
                 Some(false) | None => declares_exclusive(&asked.request).is_some() && nodes.has_majority(),
             }

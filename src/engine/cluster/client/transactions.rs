@@ -123,6 +123,12 @@ impl Client {
 
     pub(super) fn commit(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
         let (session, Request::Commit { settlements }) = (asked.session, &asked.request) else { return None };
+        // A partitioned node must not route, so the commit waits as other publishes do.
+        if self.cluster.nodes.load().is_cut_off()
+            && !connection.requester().sessions.open(session).transaction().publishes().is_empty()
+        {
+            return self.wait_for_map(asked);
+        }
         let deliveries: Vec<Unsettled> = settlements.iter().flat_map(|(_, some)| some).copied().collect();
         let services = connection.caller().shared_services();
         let buffered = std::mem::take(connection.requester().sessions.open(session).transaction());
@@ -145,12 +151,26 @@ impl Client {
             Ok(Site::Here) => self.execute_here(connection, asked, now),
             Ok(Site::Node(node)) => self.forward_request(connection, asked, node, false),
             Ok(Site::Coordinated) => self.coordinate_commit(connection, asked, publishes, now),
-            Err(refusal) => {
-                // The refusal ends the session, and its adapter does not have these deliveries any more.
-                self.settle(connection, session, Outcome::Returned, &deliveries, now);
-                asked.reply(Err(refusal))
-            }
+            Err(refusal) => self.refuse(connection, &asked, refusal, now),
         }
+    }
+
+    /// Refuses a request. The transaction of a commit is rolled back.
+    pub(super) fn refuse(
+        &self,
+        connection: &mut Connection,
+        asked: &Asked,
+        refusal: Refusal,
+        now: Time,
+    ) -> Option<Event> {
+        if let Request::Commit { settlements } = &asked.request {
+            let services = connection.caller().shared_services();
+            connection.requester().sessions.open(asked.session).transaction().take(services.runtime());
+            // The refusal ends the session, and its adapter does not have these deliveries any more.
+            let deliveries: Vec<Unsettled> = settlements.iter().flat_map(|(_, some)| some).copied().collect();
+            self.settle(connection, asked.session, Outcome::Returned, &deliveries, now);
+        }
+        asked.reply(Err(refusal))
     }
 
     /// Have a session's branch, if it has one, on the node that its next work touches. Returns that node if

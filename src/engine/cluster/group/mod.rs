@@ -28,7 +28,7 @@ mod source;
 mod steering;
 
 pub(crate) use message::GroupMessage;
-pub use placement::Replicate;
+pub use placement::{NODE_ARGUMENT, Replicate, member_name};
 pub use plan::{Duty, Traits};
 pub(crate) use plan::{GROUPS_PER_NODE, Layout, LayoutChange, REPLICAS};
 pub use progress::Lag;
@@ -78,6 +78,9 @@ pub(super) struct Groups {
     metadata_version: AtomicU64,
     /// How many replicated queues this process has declared.
     declared_queues: AtomicU64,
+    /// The queues that were placed in each group since no proposal was pending. Without them, concurrent declarations
+    /// would all choose the same group. Rank: above a group's `Declared`.
+    proposed_queues: Mutex<BTreeMap<GroupId, usize>>,
     /// The memory of the applied entries that all replicas keep for others.
     retained_bytes: AtomicUsize,
     commit_times: progress::CommitTimes,

@@ -1,20 +1,30 @@
-//! Decides whether a new queue is replicated, and in which group.
+//! Decides whether a new queue is replicated, and on which node or in which group it is placed.
 
 use super::Groups;
 use crate::cluster::{Cluster, Nodes};
-use crate::model::replicated_id;
+use crate::model::{group_of, replicated_id};
 use crate::store::outlives_restart;
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_cluster_api::{NodeId, RunId};
-use fairlead_kernel::QueueId;
-use fairlead_kernel::settings::{QueueKind, QueueSettings};
+use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::settings::{Argument, Destination, QueueKind, QueueSettings};
 use fairlead_kernel::topology::TopologyCommand;
 use fairlead_kernel::value::Value;
-use std::collections::BTreeMap;
+use fairlead_kernel::{QueueId, Refusal};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
 /// A group counts as crowded only above this many queues.
 const FEW_QUEUES: usize = 16;
+
+/// The argument by which a declaration names the node that owns a local queue, or usually leads a replicated one.
+pub const NODE_ARGUMENT: &str = "x-queue-node";
+
+/// A member's name, without the prefix that the HTTP API shows.
+#[must_use]
+pub fn member_name(name: &str) -> &str {
+    name.strip_prefix("fairlead@").unwrap_or(name)
+}
 
 /// Which new queues are replicated in a cluster of three or more nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,9 +57,56 @@ impl Replicate {
 }
 
 impl Cluster {
+    /// The node that a declaration or the configuration chooses for a new queue, if any.
+    ///
+    /// # Errors
+    /// The cluster has no such node.
+    pub(in crate::cluster) fn chosen_node(
+        &self,
+        nodes: &Nodes,
+        settings: &QueueSettings,
+    ) -> Result<Option<NodeId>, Refusal> {
+        let find =
+            |name: &str| nodes.names.iter().find(|(_, known)| ***known == *name).map(|(node, _)| Some(*node));
+        match (settings.arguments.iter().find(|it| it.name == NODE_ARGUMENT), &self.settings.place) {
+            (Some(Argument { value, .. }), _) => {
+                value.as_text().map(member_name).and_then(find).ok_or_else(|| {
+                    let given = value.as_text().map_or("not a string".to_owned(), |name| format!("{name:?}"));
+                    let names: BTreeSet<_> = nodes.names.values().collect();
+                    Refusal::UnknownNode(format!("{NODE_ARGUMENT} is {given}, expected one of {names:?}"))
+                })
+            }
+            (None, Some(place)) => find(place).ok_or_else(|| Unavailable::Node(place.clone()).into()),
+            (None, None) => Ok(None),
+        }
+    }
+
+    /// Removes the configured local queues that name another node, with their bindings. That node declares them.
+    pub(in crate::cluster) fn retain_own_declarations(&self, commands: &mut Vec<TopologyCommand>) {
+        let (nodes, mut others) = (self.nodes.load(), BTreeSet::new());
+        commands.retain(|command| match command {
+            TopologyCommand::DeclareQueue { id, name, settings, .. }
+                if group_of(*id).is_none()
+                    && settings.arguments.iter().any(|it| it.name == NODE_ARGUMENT) =>
+            {
+                let chosen = self.chosen_node(&nodes, settings);
+                if let Err(refusal) = &chosen {
+                    tracing::warn!(queue = &**name, "a configured queue is not declared: {refusal}");
+                }
+                let is_own = chosen == Ok(nodes.own);
+                others.extend((!is_own).then(|| name.to_string()));
+                is_own
+            }
+            TopologyCommand::Bind(binding) => {
+                !matches!(&binding.destination, Destination::Queue(name) if others.contains(name))
+            }
+            _ => true,
+        });
+    }
+
     /// This node's incarnation, and ids in groups for the copies of some of its queues.
     pub(in crate::cluster) fn ids_for_copies(&self, count: usize) -> Option<(RunId, Vec<QueueId>)> {
-        let (nodes, mut counts) = (self.nodes.load(), self.groups.queue_counts());
+        let (nodes, mut counts) = (self.nodes.load(), self.groups.queue_counts(&BTreeMap::new()));
         let run = nodes.run.as_ref()?.0;
         let next_id = |_| {
             let group = choose(&mut counts, nodes.own, true)?;
@@ -61,21 +118,22 @@ impl Cluster {
     /// Gives the new queues that are to be replicated their ids in a group.
     pub(in crate::cluster) fn place_queues(&self, nodes: &Nodes, commands: &mut [TopologyCommand]) {
         let Some((run, _)) = nodes.run else { return };
-        let chosen = self
-            .settings
-            .place
-            .as_ref()
-            .and_then(|place| nodes.names.iter().find(|(_, name)| ***name == **place));
-        let mut counts = None;
+        let (is_idle, mut counts) = (!self.proposals.is_pending(self.proposals.last()), None);
+        let mut proposed = self.groups.proposed_queues.lock();
+        if is_idle {
+            proposed.clear();
+        }
         for command in commands {
             if let TopologyCommand::DeclareQueue { id, settings, .. } = command
                 && self.settings.replicate.applies_to(settings)
+                && let Ok(chosen) = self.chosen_node(nodes, settings)
                 && let Some(group) = choose(
-                    counts.get_or_insert_with(|| self.groups.queue_counts()),
-                    chosen.map(|it| *it.0).or(nodes.own),
+                    counts.get_or_insert_with(|| self.groups.queue_counts(&proposed)),
+                    chosen.or(nodes.own),
                     chosen.is_none(),
                 )
             {
+                *proposed.entry(group).or_default() += 1;
                 *id = replicated_id(run, group, self.groups.declared_queues.fetch_add(1, Ordering::Relaxed))
                     .unwrap_or(*id);
             }
@@ -87,12 +145,11 @@ impl Cluster {
 type Counts = BTreeMap<GroupId, (usize, NodeId)>;
 
 impl Groups {
-    fn queue_counts(&self) -> Counts {
+    fn queue_counts(&self, proposed: &BTreeMap<GroupId, usize>) -> Counts {
         let known = self.known.load();
+        let count = |id| Some(known.groups.get(id)?.queue_count() + proposed.get(id).unwrap_or(&0));
         let usable = known.layout.groups.iter().filter(|(_, plan)| !plan.nodes.is_empty());
-        usable
-            .filter_map(|(id, plan)| Some((*id, (known.groups.get(id)?.queue_count(), plan.preferred))))
-            .collect()
+        usable.filter_map(|(id, plan)| Some((*id, (count(id)?, plan.preferred)))).collect()
     }
 }
 

@@ -172,7 +172,11 @@ pub(in crate::cluster) enum ReplyForm {
 #[serde(remote = "Refusal", rename = "Refusal")]
 pub(in crate::cluster) enum RefusalForm {
     NotFound(Resource, String),
-    Inequivalent { resource: Resource, name: String, difference: Difference },
+    Inequivalent {
+        resource: Resource,
+        name: String,
+        difference: Difference,
+    },
     Locked(String),
     InExclusiveUse(String),
     InUse(Resource, String),
@@ -184,16 +188,24 @@ pub(in crate::cluster) enum RefusalForm {
     BadBinding(BadBinding),
     NoVirtualHost(String),
     LoginRefused,
-    UserId { claimed: String, user: String },
+    UserId {
+        claimed: String,
+        user: String,
+    },
     NoReplyConsumer,
     SessionWindow(String),
-    TooMany { bound: Bound, limit: u64 },
+    TooMany {
+        bound: Bound,
+        limit: u64,
+    },
     Branch(BranchFault),
     ShuttingDown,
     Forbidden(String),
     ForbiddenHost(String),
     Unavailable(Unavailable),
     SeveralNodes,
+    /// Only the node of a client refuses this, so it never crosses a link.
+    UnknownNode(String),
 }
 
 #[derive(Serialize, Deserialize)]

@@ -9,7 +9,7 @@ use crate::cluster::transaction::held_parts::RecoveredParts;
 use crate::lifecycle::Startup;
 use fairlead_cluster_api::replication::Replication;
 use fairlead_cluster_api::{Agreed, AgreedLog, Application, Link, NodeId, RunId, Unreadable};
-use fairlead_kernel::session::{CloseReason, Event};
+use fairlead_kernel::session::CloseReason;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -37,9 +37,7 @@ impl Node {
             self.cluster.proposals.set_log(None);
             let reason =
                 CloseReason::Operator("this node was disconnected from its cluster for too long".to_owned());
-            for entry in self.services.connections().all() {
-                entry.outbox.send_urgently(Event::Close { reason: reason.clone() });
-            }
+            self.services.connections().close_open(&reason);
         }
     }
 

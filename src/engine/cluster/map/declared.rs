@@ -2,15 +2,15 @@
 
 use super::{Change, Proposal};
 use crate::administration::{Command, Configuration, Decide, Fault, MetadataLog, Outcome};
-use crate::cluster::client::mailbox;
-use crate::cluster::client::mailbox::Mailbox;
+use fairlead_kernel::Refusal;
+use fairlead_kernel::settings::QueueSettings;
+
+use crate::cluster::Cluster;
 use crate::cluster::clustering::Node;
-use crate::cluster::{Cluster, PATIENCE};
 use crate::runtime::BoxFuture;
 use crate::runtime::events::Actor;
 use crate::services::Services;
 use fairlead_kernel::refusal::Unavailable;
-use std::sync::Arc;
 
 /// Most commands of a virtual host in one proposal.
 const COMMANDS: usize = 1000;
@@ -40,8 +40,9 @@ impl Cluster {
         }
         for (host, mut commands) in Configuration(services).missing_declarations() {
             self.fit_declarations(&mut commands);
-            commands.truncate(COMMANDS);
             self.place_queues(&self.nodes.load(), &mut commands);
+            self.retain_own_declarations(&mut commands);
+            commands.truncate(COMMANDS);
             if !commands.is_empty() || !map.hosts.contains_key(&host) {
                 changes.push(Change::Topology(host, commands));
             }
@@ -64,32 +65,20 @@ impl MetadataLog for Node {
         decide: Decide<'a>,
         _by: Option<&'a Actor>,
     ) -> BoxFuture<'a, Result<Outcome, Fault>> {
-        let (clock, cluster, proposals) = (self.services.clock(), &self.cluster, &self.cluster.proposals);
-        Box::pin(async move {
-            let (until, mailbox) = (clock.now().after(PATIENCE), Arc::new(Mailbox::default()));
-            while clock.now() < until && proposals.check_room().is_ok() {
-                let (basis, waiter) = (proposals.basis(), (Arc::clone(&mailbox), until));
-                let (outcome, changes) = decide(&cluster.fit_command(command.clone()))?;
-                cluster.check_changes(&changes).map_err(Fault::Unavailable)?;
-                if !changes.is_empty() {
-                    proposals.propose(&Proposal::new(basis, Change::Administered(changes)), Some(waiter));
-                } else if !proposals.wait_until_known(false, waiter) {
-                    return Ok(outcome);
-                }
-                match mailbox.next().await {
-                    mailbox::Outcome::Agreed(_) => return Ok(outcome),
-                    mailbox::Outcome::Again => {}
-                    mailbox::Outcome::NoMajority | mailbox::Outcome::Answered(_) | mailbox::Outcome::Lost => {
-                        break;
-                    }
-                }
-            }
-            Err(Fault::Unavailable(Unavailable::Majority))
-        })
+        Box::pin(self.agree(move || {
+            let basis = self.cluster.proposals.basis();
+            let (outcome, changes) = decide(&self.cluster.fit_command(command.clone()))?;
+            self.cluster.check_changes(&changes)?;
+            Ok((outcome, (!changes.is_empty()).then(|| Proposal::new(basis, Change::Administered(changes)))))
+        }))
     }
 
     fn check_available(&self) -> Result<(), Unavailable> {
         if self.cluster.has_joined() { Ok(()) } else { Err(Unavailable::NotJoined) }
+    }
+
+    fn names_unknown_node(&self, settings: &QueueSettings) -> bool {
+        matches!(self.cluster.chosen_node(&self.cluster.nodes.load(), settings), Err(Refusal::UnknownNode(_)))
     }
 
     fn declares_directly(&self) -> bool {

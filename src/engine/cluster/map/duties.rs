@@ -1,14 +1,14 @@
 //! Operators' requests about nodes: draining them, moving their replicas away, and balancing the leaders.
 
 use super::{Change, Map, Proposal};
-use crate::cluster::client::mailbox::{Mailbox, Outcome};
+
+use crate::cluster::Cluster;
 use crate::cluster::clustering::Node;
 use crate::cluster::format::FOURTH_FORMAT;
 use crate::cluster::group::{Duty, Layout, LayoutChange, REPLICAS, Traits};
-use crate::cluster::{Cluster, PATIENCE};
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::refusal::Unavailable;
-use fairlead_kernel::session::{CloseReason, Event};
+use fairlead_kernel::session::CloseReason;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -62,7 +62,7 @@ fn change_of_duty(map: &Map, name: &str, duty: Duty) -> Result<LayoutChange, Dut
     let others = |condition: &dyn Fn(NodeId) -> bool| {
         names.keys().filter(|other| **other != node && condition(**other)).count()
     };
-    let is_living = |node| map.head.living.keys().any(|run| map.head.runs.get(run) == Some(&node));
+    let is_living = |node| map.living_nodes().any(|it| it == node);
     let (serving, staying) = (
         others(&|it| layout.duty(it) == Duty::Serving && is_living(it)),
         others(&|it| !layout.is_leaving(it)),
@@ -91,29 +91,19 @@ impl Node {
     /// Returns when every node has applied the change.
     async fn change_layout(
         &self,
-        decide: impl Fn(&Map) -> Result<LayoutChange, DutyError>,
+        decide: impl Fn(&Map) -> Result<LayoutChange, DutyError> + Sync,
     ) -> Result<(), DutyError> {
-        let (clock, cluster) = (self.services.clock(), &self.cluster);
-        if !cluster.has_joined() {
+        if !self.cluster.has_joined() {
             return Err(Unavailable::NotJoined.into());
         }
-        let (until, mailbox) = (clock.now().after(PATIENCE), Arc::new(Mailbox::default()));
-        while clock.now() < until && cluster.proposals.check_room().is_ok() {
-            let proposal = {
-                let map = cluster.map.lock();
-                if map.head.format() < FOURTH_FORMAT {
-                    return Err(DutyError::Format);
-                }
-                Proposal::new(map.head.version, Change::Layout(decide(&map)?))
-            };
-            cluster.proposals.propose(&proposal, Some((Arc::clone(&mailbox), until)));
-            match mailbox.next().await {
-                Outcome::Agreed(_) => return Ok(()),
-                Outcome::Again => {}
-                Outcome::NoMajority | Outcome::Answered(_) | Outcome::Lost => break,
+        self.agree(|| {
+            let map = self.cluster.map.lock();
+            if map.head.format() < FOURTH_FORMAT {
+                return Err(DutyError::Format);
             }
-        }
-        Err(Unavailable::Majority.into())
+            Ok(((), Some(Proposal::new(map.head.version, Change::Layout(decide(&map)?)))))
+        })
+        .await
     }
 
     /// Closes this node's connections when it is drained.
@@ -126,9 +116,7 @@ impl Node {
                 );
                 // This kind of close makes the client libraries of both protocols reconnect.
                 let reason = CloseReason::NodeLost(Unavailable::Drained.to_string());
-                for entry in self.services.connections().all() {
-                    entry.outbox.send_urgently(Event::Close { reason: reason.clone() });
-                }
+                self.services.connections().close_open(&reason);
             }
             (true, false) => tracing::info!("this node is no longer drained"),
             (false, false) | (true, true) => {}

@@ -38,8 +38,17 @@ impl Cluster {
                 let applier = Applier::lock(services);
                 services.metadata().set_administered(map.administered.clone());
                 for record in &records {
-                    if let AdministeredChange::NoVirtualHost(name, _) = record {
-                        self.undeclare_host(services, name);
+                    match record {
+                        AdministeredChange::NoVirtualHost(name, _) => self.undeclare_host(services, name),
+                        AdministeredChange::User(name, _)
+                            if services.settings().authentication.users.contains_key(&**name) =>
+                        {
+                            tracing::warn!(
+                                user = &**name,
+                                "another node has stored a user that this node's configuration defines; this node keeps its own definition"
+                            )
+                        }
+                        _ => {}
                     }
                     applier.apply(record, None);
                 }

@@ -3,11 +3,11 @@
 use super::adoption::ADOPTED_RUN;
 use super::moves::{MoveChange, RequestedMove, is_movable};
 use super::{Change, Map, Proposal};
-use crate::cluster::client::mailbox::{Mailbox, Outcome};
+
+use crate::cluster::Cluster;
 use crate::cluster::clustering::Node;
 use crate::cluster::format::FIFTH_FORMAT;
 use crate::cluster::group::{REPLICAS, Replicate};
-use crate::cluster::{Cluster, PATIENCE};
 use crate::model::group_of;
 use crate::queue::RemoteQueues;
 use fairlead_cluster_api::{NodeId, RunId};
@@ -120,14 +120,6 @@ impl Map {
 }
 
 impl Node {
-    /// Proposes a step. Returns whether all nodes have applied it in time.
-    async fn commit_move(&self, change: MoveChange) -> bool {
-        let (until, mailbox) = (self.services.clock().now().after(PATIENCE), Arc::new(Mailbox::default()));
-        let proposal = Proposal::of_fact(Change::Move(change));
-        self.cluster.proposals.propose(&proposal, Some((Arc::clone(&mailbox), until)));
-        matches!(mailbox.next().await, Outcome::Agreed(_))
-    }
-
     /// See [`Broker::replicate_queues`](crate::Broker::replicate_queues).
     pub(in crate::cluster) async fn request_moves(
         &self,
@@ -151,9 +143,8 @@ impl Node {
             }
         };
         for some in requests.chunks(QUEUES_PER_PROPOSAL) {
-            if !self.commit_move(MoveChange::Request(some.to_vec())).await {
-                return Err(Unavailable::Majority.into());
-            }
+            let proposal = || Proposal::of_fact(Change::Move(MoveChange::Request(some.to_vec())));
+            self.agree(|| Ok::<_, MoveError>(((), Some(proposal())))).await?;
         }
         Ok(requests.len())
     }
