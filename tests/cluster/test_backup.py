@@ -272,3 +272,26 @@ def test_backups_under_load_restore_whole(members, tmp_path):
         load.check(single, confirmed)
         single.close()
     load.check(as_cluster(members, backup)[1], confirmed)
+
+
+@pytest.mark.long
+def test_backups_restore_whole_while_queues_move(members, tmp_path):
+    nodes = members.started(3)
+    channel, bodies = nodes[0].channel(), [str(number).encode().ljust(20_000) for number in range(100)]
+    queues = [f"moving.{number}" for number in range(4)]
+    for queue in queues:
+        channel.queue_declare(queue, durable=True, arguments=LOCAL)
+        for body in bodies:
+            channel.basic_publish("", queue, body, PERSISTENT)
+    with ThreadPoolExecutor(1) as pool:
+        moves, backups = pool.submit(lambda: [nodes[1].ctl("replicate", queue) for queue in queues]), []
+        while not moves.done() and len(backups) < 20:
+            backups.append(tmp_path / f"backup.{len(backups)}")
+            nodes[2].ctl("backup", backups[-1])
+        moves.result()
+    assert len(backups) > 1
+    for backup in backups:
+        single = as_single_broker(members, backup)
+        assert sorted(queue["name"] for queue in single.ask("/api/queues")) == queues
+        assert all(contents(single, queue) == bodies for queue in queues)
+        single.close()
