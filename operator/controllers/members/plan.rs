@@ -68,8 +68,19 @@ pub fn plan(state: &State) -> Plan {
         await_pods,
         restarts::roll,
         scaling::refuse_single,
+        await_moves,
     ];
     rules.iter().find_map(|rule| rule(state)).unwrap_or_else(|| Plan { step: None, health: ready(state) })
+}
+
+/// A single broker's queues survive the loss of its volume only when they have moved. No other step waits for that,
+/// because a move can be postponed indefinitely.
+fn await_moves(state: &State) -> Option<Plan> {
+    let count = Some(state.view()?.moving_queues).filter(|count| *count > 0)?;
+    let message = format!(
+        "queues that are becoming replicated: {count}; `fairlead ctl cluster status` shows their progress"
+    );
+    Some(Plan::wait("MovingQueues", message))
 }
 
 fn ready(state: &State) -> Health {

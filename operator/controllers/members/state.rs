@@ -70,6 +70,9 @@ pub struct View {
     pub applied: u64,
     pub nodes: Vec<Member>,
     pub groups: Vec<Group>,
+    /// The number of local queues that are about to become replicated.
+    #[serde(default)]
+    pub moving_queues: usize,
 }
 
 /// A node in a [`View`].

@@ -363,3 +363,12 @@ fn the_quorum_names_a_shared_node_and_groups_without_a_majority() {
     assert_eq!(reason(&world), "GroupsWithoutMajority");
     assert_eq!(cluster_quorum(&world.state).holds, None, "no pod has responded");
 }
+
+#[test]
+fn moving_queues_delay_the_end_of_an_operation_but_no_update() {
+    let mut world = World::new(3);
+    world.view.moving_queues = 2;
+    world.outdate();
+    assert_eq!(world.settle().len(), 3);
+    world.rests("MovingQueues", "becoming replicated: 2");
+}
