@@ -11,8 +11,10 @@ import urllib.request
 
 import pytest
 
-from kubernetes.kube import run
+from kubernetes.kube import Namespace, run
+from kubernetes.ledger import Ledger
 from kubernetes.publisher import Publisher
+from kubernetes.replicas import Cluster
 from support.waiting import TIMEOUT, until
 
 ADDRESS = "127.0.0.1:9090"
@@ -112,7 +114,10 @@ def test_every_panel_of_the_dashboard_has_data_under_load(prometheus, installati
     publisher = Publisher(broker, "stocks", "load")
     publisher.start()
     try:
-        without = until_all_have_data(queries)
+        # A single broker has no data for the panels about clusters.
+        with Cluster(Namespace("monitored")).example() as cluster, Ledger(cluster):
+            tell_pods(prometheus)
+            without = until_all_have_data(queries)
     finally:
         publisher.stop()
     assert not without
