@@ -17,7 +17,6 @@ use crate::store::group::Conversation;
 use bytes::Bytes;
 use fairlead_cluster_api::{LinkEnd, RunId, Unreadable};
 use fairlead_kernel::effect::DeliveryBatch;
-
 use fairlead_kernel::session::Request;
 use fairlead_kernel::{ConnectionId, SessionId, Time};
 use std::collections::VecDeque;

@@ -204,7 +204,8 @@ pub(in crate::cluster) enum RefusalForm {
     ForbiddenHost(String),
     Unavailable(Unavailable),
     SeveralNodes,
-    /// Only the node of a client refuses this, so it never crosses a link.
+    /// Only the node of a client refuses this, so it is not part of the cluster format.
+    #[serde(skip)]
     UnknownNode(String),
 }
 
