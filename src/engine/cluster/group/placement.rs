@@ -2,7 +2,7 @@
 
 use super::Groups;
 use crate::cluster::{Cluster, Nodes};
-use crate::model::{group_of, replicated_id};
+use crate::model::replicated_id;
 use crate::store::outlives_restart;
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_cluster_api::{NodeId, RunId};
@@ -85,15 +85,15 @@ impl Cluster {
     pub(in crate::cluster) fn retain_own_declarations(&self, commands: &mut Vec<TopologyCommand>) {
         let (nodes, mut others) = (self.nodes.load(), BTreeSet::new());
         commands.retain(|command| match command {
-            TopologyCommand::DeclareQueue { id, name, settings, .. }
-                if group_of(*id).is_none()
-                    && settings.arguments.iter().any(|it| it.name == NODE_ARGUMENT) =>
+            TopologyCommand::DeclareQueue { name, settings, .. }
+                if settings.arguments.iter().any(|it| it.name == NODE_ARGUMENT) =>
             {
                 let chosen = self.chosen_node(&nodes, settings);
                 if let Err(refusal) = &chosen {
                     tracing::warn!(queue = &**name, "a configured queue is not declared: {refusal}");
                 }
-                let is_own = chosen == Ok(nodes.own);
+                let is_replicated = self.groups.exist() && self.settings.replicate.applies_to(settings);
+                let is_own = chosen.is_ok_and(|node| is_replicated || node == nodes.own);
                 others.extend((!is_own).then(|| name.to_string()));
                 is_own
             }

@@ -40,9 +40,9 @@ impl Cluster {
         }
         for (host, mut commands) in Configuration(services).missing_declarations() {
             self.fit_declarations(&mut commands);
-            self.place_queues(&self.nodes.load(), &mut commands);
             self.retain_own_declarations(&mut commands);
             commands.truncate(COMMANDS);
+            self.place_queues(&self.nodes.load(), &mut commands);
             if !commands.is_empty() || !map.hosts.contains_key(&host) {
                 changes.push(Change::Topology(host, commands));
             }
