@@ -197,6 +197,23 @@ impl Api {
         if response.status() == StatusCode::NO_CONTENT { Ok(Value::Null) } else { read(&url, response) }
     }
 
+    /// Starts a long operation, and returns its last state. `watch` sees each state while the operation runs.
+    pub(crate) fn run_to_end(
+        &self,
+        path: &str,
+        request: &Value,
+        mut watch: impl FnMut(&Value),
+    ) -> Result<Value, CtlError> {
+        const POLL_EVERY: std::time::Duration = std::time::Duration::from_millis(100);
+        let mut state = self.post(path, request)?;
+        while state["state"] == "running" {
+            watch(&state);
+            std::thread::sleep(POLL_EVERY);
+            state = self.get(path)?;
+        }
+        Ok(state)
+    }
+
     /// Creates or changes something. Returns whether it is new.
     ///
     /// # Errors

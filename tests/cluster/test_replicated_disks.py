@@ -118,12 +118,18 @@ def nodes(members):
     return planned
 
 
+def give_small_disk(node):
+    """Makes the data directory a file system of 256 MiB that only the node sees, and returns its path."""
+    data = node.folder / "data"
+    data.mkdir()
+    node.wrapper = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=256m none "$0" && exec "$@"', str(data)]
+    return data
+
+
 @ROLES
 def test_a_full_disk_blocks_publishers_and_lets_consumers_continue(nodes, role):
     victim, *others = nodes
-    data = victim.folder / "data"
-    data.mkdir()
-    victim.wrapper = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=256m none "$0" && exec "$@"', str(data)]
+    data = give_small_disk(victim)
     with_queue(nodes, leader=role == "follower")
     publisher, consumer, notices = others[0].channel(), others[1].channel(), []
     publisher.connection.add_on_connection_blocked_callback(lambda _, frame: notices.append(frame.method.reason))
@@ -294,9 +300,7 @@ def test_one_unacknowledged_message_pins_neither_disk_nor_memory(nodes):
 
 def test_a_node_names_the_full_disk_that_stops_its_raft_log(nodes):
     victim, other, _ = nodes
-    data = victim.folder / "data"
-    data.mkdir()
-    victim.wrapper = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=256m none "$0" && exec "$@"', str(data)]
+    data = give_small_disk(victim)
     with_queue(nodes, leader=1)
     ballast = Path(f"/proc/{victim.process.pid}/root{data}/ballast")
     fill(ballast)

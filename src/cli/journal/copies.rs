@@ -6,13 +6,9 @@ use fairlead_engine::cluster::{Merged, merge_backup, salvage_queues};
 use serde_json::json;
 use std::io::Write;
 use std::path::Path;
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// How often to ask for the progress of a snapshot.
-const ASK_EVERY: Duration = Duration::from_millis(100);
-
-/// How often a merge shows what it is doing.
+/// How often a long copy shows what it is doing.
 const SHOW_EVERY: Duration = Duration::from_secs(2);
 
 /// Lets the broker make a snapshot, and waits until it is complete.
@@ -22,14 +18,9 @@ pub(super) fn snapshot(
     json: bool,
     out: &mut impl Write,
 ) -> Result<u8, Failure> {
-    const PATH: &str = "journal/snapshot";
     let api = Api::new(target)?;
     let folder = std::path::absolute(folder)?;
-    let mut answer = api.post(PATH, &json!({ "folder": folder }))?;
-    while answer["state"] == "running" {
-        sleep(ASK_EVERY);
-        answer = api.get(PATH)?;
-    }
+    let answer = api.run_to_end("journal/snapshot", &json!({ "folder": folder }), |_| ())?;
     if answer["folder"].as_str().map(Path::new) != Some(&folder) {
         return Err(api.unexpected("the response describes a different snapshot").into());
     }

@@ -75,6 +75,14 @@ impl RecoveredQueues {
             );
         }
     }
+
+    /// The transactions whose commit is recorded, but has not reached all their queues.
+    pub(crate) fn committed_transactions(&self) -> impl Iterator<Item = u64> {
+        self.transactions
+            .iter()
+            .filter(|(.., end)| *end == TransactionOutcome::Committed)
+            .map(|(_, number, _)| *number)
+    }
 }
 
 /// What becomes of a transaction whose end has not reached all its queues.

@@ -8,8 +8,8 @@ use crate::model::group_of;
 use crate::runtime::Clock;
 use crate::store::group::{GroupLog, GroupState, MergedJournal, QueueHead, SourceQueue, Verdict};
 use crate::store::{
-    BranchesByNumber, CatalogueItem, Log, RecoveredQueues, SnapshotError, Store, TransactionOutcome,
-    durable_items, outlives_restart, prepare_folder, write_journal,
+    BranchesByNumber, CatalogueItem, Log, RecoveredQueues, SnapshotError, Store, durable_items,
+    outlives_restart, prepare_folder, write_journal,
 };
 use fairlead_cluster_api::NodeId;
 use fairlead_cluster_api::replication::GroupId;
@@ -119,9 +119,7 @@ impl<'a> Contents<'a> {
         // The groups have the decisions about these parts.
         RecoveredParts::take_from(&mut recovered);
         self.branches.append(&mut recovered.prepared);
-        let committed =
-            recovered.transactions.iter().filter(|(.., end)| *end == TransactionOutcome::Committed);
-        self.committed.extend(committed.map(|(_, number, _)| *number));
+        self.committed.extend(recovered.committed_transactions());
         self.unrecorded_from.insert(copy.manifest.node, recovered.unrecorded_from);
         for (host, id, settings) in recovered.emptying_queues {
             let name = recovered.queues.get(&id).map(|it| Arc::clone(it.queue.name()));

@@ -10,7 +10,7 @@ use crate::cluster::transaction::held_parts::is_part;
 use crate::model::{AdministeredChange, AdministeredState, HostMetadata};
 use crate::runtime::Clock;
 use crate::store::group::{MergedJournal, QueueHead, SourceQueue};
-use crate::store::{SnapshotError, TransactionOutcome, recover_copy, write_journal};
+use crate::store::{SnapshotError, recover_copy, write_journal};
 use fairlead_journal::ReadOnlyFolder;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::message::HeadReaders;
@@ -43,8 +43,7 @@ pub fn salvage_queues(
     for host in recovered.recorded.iter().map(|it| &it.0).chain(recovered.prepared.values().map(|it| &it.0)) {
         administered.apply(&AdministeredChange::VirtualHost(Arc::clone(host), HostMetadata::default()));
     }
-    let committed = recovered.transactions.iter().filter(|(.., end)| *end == TransactionOutcome::Committed);
-    let committed: BTreeSet<u64> = committed.map(|(_, number, _)| *number).collect();
+    let committed: BTreeSet<u64> = recovered.committed_transactions().collect();
     write_journal(target, |folder| {
         let mut output =
             MergedJournal::create(folder, administered, (readers, now)).map_err(SnapshotError::Journal)?;
