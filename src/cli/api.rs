@@ -204,7 +204,7 @@ impl Api {
         request: &Value,
         mut watch: impl FnMut(&Value),
     ) -> Result<Value, CtlError> {
-        const POLL_EVERY: std::time::Duration = std::time::Duration::from_millis(100);
+        const POLL_EVERY: Duration = Duration::from_millis(100);
         let mut state = self.post(path, request)?;
         while state["state"] == "running" {
             watch(&state);

@@ -267,9 +267,11 @@ impl Service {
         let endpoints = Endpoints { peer: client.map_or(peer, canonical), local, loopback };
         if !self.broker.has_joined() {
             // The rest of the handshake needs time, too: it tells the client why it is refused.
-            let _ =
-                tokio::time::timeout(fairlead_engine::cluster::PATIENCE / 2, Box::pin(self.broker.joined()))
-                    .await;
+            let _ = tokio::time::timeout(
+                fairlead_engine::cluster::REQUEST_TIMEOUT / 2,
+                Box::pin(self.broker.joined()),
+            )
+            .await;
         }
         let now = self.broker.clock().now();
         let engine: Connection = match self.broker.connect_over(endpoints, transport.clone(), now) {

@@ -4,7 +4,6 @@
 //! - `operations`: the commands that wait for the cluster to finish.
 //! - `backup`: the command that has all nodes copy their data.
 
-use fairlead_engine::cluster::member_name;
 mod backup;
 mod operations;
 mod status;
@@ -12,6 +11,7 @@ mod status;
 use super::api::{Api, CtlError};
 use super::table;
 use clap::Subcommand;
+use fairlead_engine::cluster::member_name;
 use operations::Wait;
 use serde_json::{Value, json};
 use std::path::PathBuf;

@@ -81,7 +81,7 @@ pub const CUT_OFF: &str = "cut off from the cluster";
 /// The reason given to publishers while too much waits for another node.
 const PEER_BEHIND: &str = "waiting for another node to accept messages";
 /// How long a client waits for the cluster before it is refused.
-pub const PATIENCE: Duration = Duration::from_secs(10);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Milliseconds between two looks at deadlines, leases and credit.
 const TICK: u64 = 100;
 

@@ -13,8 +13,7 @@ use crate::store::Store;
 use fairlead_kernel::Sequence;
 use fairlead_kernel::Time;
 use fairlead_kernel::command::push_sequence;
-use fairlead_kernel::effect::Fetch;
-use fairlead_kernel::effect::Slot;
+use fairlead_kernel::effect::{Fetch, Slot};
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -189,8 +188,7 @@ impl Pager<'_> {
     }
 
     /// Gives deliveries of an earlier leader back to their holder, and returns those that it cannot have.
-    /// This blocks
-    /// while their messages are read.
+    /// This blocks while their messages are read.
     pub(crate) fn reclaim(
         &self,
         cell: &Arc<QueueCell>,

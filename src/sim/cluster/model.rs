@@ -138,7 +138,6 @@ pub(crate) struct Copy {
     pub sequence: Option<Sequence>,
     pub seen_unflagged: bool,
     pub holder: Option<u64>,
-
     /// The nodes of the clients that have received it.
     pub receivers: BTreeSet<usize>,
     /// The number of commits that accept it and were not refused.
@@ -164,7 +163,6 @@ pub(crate) struct Model {
     pub requests: u64,
     /// No fault is in force, and none will come.
     pub at_peace: bool,
-
     /// Node, loss, and the next message at that time.
     losses: Vec<(usize, Loss, u64)>,
 }

@@ -1,7 +1,7 @@
 //! Takes all nodes through the steps of a backup.
 
 use super::participant::{BackupProgress, BackupStep, PAUSE};
-use crate::cluster::PATIENCE;
+use crate::cluster::REQUEST_TIMEOUT;
 use crate::cluster::clustering::Node;
 use crate::cluster::format::FIFTH_FORMAT;
 use crate::cluster::link::calls::Call;
@@ -101,7 +101,7 @@ impl Backup<'_> {
     async fn step(&self, step: BackupStep) -> Result<BackupProgress, BackupError> {
         let Node { services, cluster } = self.node;
         let call = |peer: &Arc<Peer>| peer.call(Call::Backup(self.number, step.clone()));
-        let (calls, until) = (Vec::from_iter(self.others.iter().map(call)), Instant::now() + PATIENCE);
+        let (calls, until) = (Vec::from_iter(self.others.iter().map(call)), Instant::now() + REQUEST_TIMEOUT);
         let own = cluster.backup.take((services, cluster), self.number, step);
         let mut sum = own.map_err(|reason| BackupError::Node(Arc::clone(&self.own_name), reason))?;
         for (peer, call) in self.others.iter().zip(calls) {

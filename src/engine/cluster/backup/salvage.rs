@@ -1,8 +1,7 @@
 //! Builds the data directory of a single broker from the local queues of one node.
 //!
 //! A node that has lost its Raft log has forgotten its votes, so it must never take part again. Its journal
-//! is still
-//! the only place that has the messages of its local queues.
+//! is still the only place that has the messages of its local queues.
 
 use super::copies::{MergeError, copy_fault, fault};
 use super::merge::Merged;
@@ -19,8 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Writes the data directory of a single broker to `target`, with the local queues in the journal of a
-/// stopped node. The
-/// journal is not changed. `report` gets a line of text before each long step.
+/// stopped node. The journal is not changed. `report` gets a line of text before each long step.
 ///
 /// # Errors
 /// See [`MergeError`]. Nothing is left in `target`.

@@ -17,7 +17,7 @@
 //! - `transactions`: decides where a transaction ends
 //! - `coordinated`: transactions in a group or over several places
 
-use super::{Cluster, PATIENCE};
+use super::{Cluster, REQUEST_TIMEOUT};
 use crate::cluster::link::peer::Peer;
 use crate::model::Place;
 use crate::runtime::outbox::Outbox;
@@ -235,7 +235,9 @@ impl Client {
             (Wait::Groups(nodes), Outcome::Answered(answer)) => {
                 self.heard_from_groups(connection, asked, nodes, answer)
             }
-            (Wait::Relayed, _) => self.begin(connection, Asked { until: now.after(PATIENCE), ..asked }, now),
+            (Wait::Relayed, _) => {
+                self.begin(connection, Asked { until: now.after(REQUEST_TIMEOUT), ..asked }, now)
+            }
             (Wait::Known(answer), outcome) => {
                 changes::reply(connection, &asked, answer, !matches!(outcome, Outcome::NoMajority))
             }
@@ -279,7 +281,7 @@ impl Client {
 
 impl Asked {
     fn new(session: SessionId, request: Request, now: Time) -> Asked {
-        Asked { session, request, until: now.after(PATIENCE), mailbox: OnceCell::new() }
+        Asked { session, request, until: now.after(REQUEST_TIMEOUT), mailbox: OnceCell::new() }
     }
 
     fn reply(&self, result: Answer) -> Option<Event> {

@@ -8,7 +8,7 @@ use super::mailbox::Outcome;
 use super::moved_queues::waits_for_move;
 use super::transactions::{Needs, Reach};
 use super::{Asked, Client, Wait};
-use crate::cluster::{PATIENCE, owner_of};
+use crate::cluster::{REQUEST_TIMEOUT, owner_of};
 use crate::model::Place;
 use crate::session::{Answer, Connection};
 use crate::store::outlives_restart;
@@ -211,7 +211,7 @@ impl Client {
             .map(Place::Node))
     }
 
-    /// Why a request has waited in vain for the cluster metadata.
+    /// Why the wait of a request for the cluster metadata has timed out.
     pub(super) fn cause_of_timeout(&self, connection: &Connection, request: &Request) -> Refusal {
         let (nodes, named) = (self.cluster.nodes.load(), connection.caller().host().zip(queue_of(request)));
         let owner = named.and_then(|(host, name)| nodes.home_of(host.topology().queue(name)?.id()));
@@ -282,7 +282,7 @@ impl Client {
                 None
             }
             Outcome::Lost if !self.handle.is_disconnected() && may_repeat() => {
-                self.dispatch(connection, Asked { until: now.after(PATIENCE), ..asked }, now)
+                self.dispatch(connection, Asked { until: now.after(REQUEST_TIMEOUT), ..asked }, now)
             }
             Outcome::Lost | Outcome::Again | Outcome::Agreed(_) | Outcome::NoMajority => {
                 asked.reply(Err(nodes.away(node)))

@@ -8,7 +8,7 @@ use super::plan::GroupPlan;
 use super::progress::{self, Progress};
 use super::replica::Replica;
 use super::source::Source;
-use crate::cluster::PATIENCE;
+use crate::cluster::REQUEST_TIMEOUT;
 use crate::cluster::clustering::Node;
 use crate::cluster::format::THIRD_FORMAT;
 use crate::cluster::link::peer::Peer;
@@ -191,7 +191,7 @@ impl Member {
 
     /// Whether the group has had no leader for longer than a request would wait.
     pub(super) fn is_down(&self, now: Time) -> bool {
-        self.source.lock().detached_since().is_some_and(|since| now.since(since) >= PATIENCE)
+        self.source.lock().detached_since().is_some_and(|since| now.since(since) >= REQUEST_TIMEOUT)
     }
 
     /// The way to the leader that serves this node's clients.

@@ -5,7 +5,7 @@
 
 use super::ledger::{Ledger, expects_answer, only_gives_up, refusal_of};
 use super::message::{Claims, Route, ToLeader, ToSource};
-use crate::cluster::PATIENCE;
+use crate::cluster::REQUEST_TIMEOUT;
 use crate::cluster::clustering::Node;
 use crate::cluster::link::Fate;
 use crate::cluster::link::calls::Call;
@@ -265,9 +265,9 @@ impl Source {
             let is_overdue = |it: &Outgoing| {
                 if only_gives_up(&it.record) {
                     // A client that is being closed for lack of a leader must not wait a second time.
-                    now.since(detached.min(it.since)) >= PATIENCE / 2
+                    now.since(detached.min(it.since)) >= REQUEST_TIMEOUT / 2
                 } else if expects_answer(&it.record) {
-                    now.since(it.since) >= PATIENCE
+                    now.since(it.since) >= REQUEST_TIMEOUT
                 } else {
                     now.since(timeout_from.min(it.since)) >= timeout
                 }

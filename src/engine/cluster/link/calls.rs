@@ -19,9 +19,9 @@ use std::task::{Context, Poll};
 
 /// Milliseconds after which figures that have changed are sent unasked.
 const FIGURES_EVERY: u64 = 2000;
-/// Milliseconds after which all figures are sent again. The receiver may have had no proxy for them yet, or may have
-/// replaced them with a former leader's.
-const ALL_FIGURES_EVERY: u64 = 20_000;
+/// Milliseconds after which all statistics are sent again. The receiver may have had no proxy for them yet, or may
+/// have replaced them with a former leader's.
+const ALL_STATISTICS_EVERY: u64 = 20_000;
 
 /// A request, with the virtual host and the name of its queue.
 #[derive(Debug, Serialize, Deserialize)]
@@ -135,7 +135,7 @@ impl Peer {
             sent.next = now.after_milliseconds(FIGURES_EVERY);
             let sends_all = sent.next_of_all <= now;
             if sends_all {
-                sent.next_of_all = now.after_milliseconds(ALL_FIGURES_EVERY);
+                sent.next_of_all = now.after_milliseconds(ALL_STATISTICS_EVERY);
                 sent.versions.clear();
             }
             let may_have_changed = sends_all || services.queues().may_have_changed_since(sent.examined);

@@ -2,15 +2,14 @@
 
 use super::{Change, Proposal};
 use crate::administration::{Command, Configuration, Decide, Fault, MetadataLog, Outcome};
-use fairlead_kernel::Refusal;
-use fairlead_kernel::settings::QueueSettings;
-
 use crate::cluster::Cluster;
 use crate::cluster::clustering::Node;
 use crate::runtime::BoxFuture;
 use crate::runtime::events::Actor;
 use crate::services::Services;
+use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::settings::QueueSettings;
 
 /// Most commands of a virtual host in one proposal.
 const COMMANDS: usize = 1000;

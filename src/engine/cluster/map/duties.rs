@@ -1,7 +1,6 @@
 //! Operators' requests about nodes: draining them, moving their replicas away, and balancing the leaders.
 
 use super::{Change, Map, Proposal};
-
 use crate::cluster::Cluster;
 use crate::cluster::clustering::Node;
 use crate::cluster::format::FOURTH_FORMAT;

@@ -3,7 +3,6 @@
 use super::adoption::ADOPTED_RUN;
 use super::moves::{MoveChange, RequestedMove, is_movable};
 use super::{Change, Map, Proposal};
-
 use crate::cluster::Cluster;
 use crate::cluster::clustering::Node;
 use crate::cluster::format::FIFTH_FORMAT;

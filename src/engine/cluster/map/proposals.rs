@@ -1,7 +1,7 @@
 //! This node's pending proposals, and the waiters that are notified when every node has applied a change.
 
 use super::Proposal;
-use crate::cluster::PATIENCE;
+use crate::cluster::REQUEST_TIMEOUT;
 use crate::cluster::client::mailbox::{Mailbox, Outcome};
 use crate::cluster::clustering::Node;
 use crate::topology::TopologyPair;
@@ -182,15 +182,14 @@ impl Proposals {
 
 impl Node {
     /// Proposes what `decide` returns, and waits until every node has applied it. `decide` is called again if
-    /// the
-    /// metadata has changed meanwhile. If it has nothing to propose, this waits until every node knows what
-    /// it has seen.
+    /// the metadata has changed meanwhile. If it has nothing to propose, this waits until every node knows
+    /// what it has seen.
     pub(super) async fn agree<T, E: From<Unavailable>>(
         &self,
         decide: impl Fn() -> Result<(T, Option<Proposal>), E>,
     ) -> Result<T, E> {
         let (clock, proposals) = (self.services.clock(), &self.cluster.proposals);
-        let (until, mailbox) = (clock.now().after(PATIENCE), Arc::new(Mailbox::default()));
+        let (until, mailbox) = (clock.now().after(REQUEST_TIMEOUT), Arc::new(Mailbox::default()));
         while clock.now() < until && proposals.check_room().is_ok() {
             let ((result, proposal), waiter) = (decide()?, (Arc::clone(&mailbox), until));
             match proposal {

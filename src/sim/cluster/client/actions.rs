@@ -280,7 +280,6 @@ impl Client {
             let copy = context.model.copies.entry(*id).or_default();
             copy.dropped |= outcome == Outcome::Rejected && !target.is_some_and(Queue::is_there);
             copy.holder.take_if(|holder| *holder == self.number);
-
             copy.rejected |= outcome == Outcome::Rejected;
         }
         self.held.drain(..count).unzip()

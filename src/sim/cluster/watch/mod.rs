@@ -38,7 +38,6 @@ pub(crate) enum Loss {
     Reads,
     /// A leader has begun an epoch in some group.
     Leader,
-
     /// Some group has logged that the node's clients hold no deliveries.
     Claims,
 }

@@ -23,7 +23,6 @@ use std::sync::{Arc, Once, Weak};
 pub(crate) struct Group {
     /// The first index that no replica has applied.
     next: u64,
-
     chain: Chain,
     states: agreed::QueueStates,
     votes: elected::Votes,
@@ -113,7 +112,6 @@ impl Watch {
         }
         if contents.epoch == 0 {
             witness.losses.lock().push((self.node, Loss::Leader));
-
             return self.note("epoch", format_args!("index {index}"));
         }
         self.note("entry", format_args!("index {index}, {:?}", contents.items));

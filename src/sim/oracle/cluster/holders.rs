@@ -21,7 +21,6 @@ pub(crate) fn delivered(model: &Model, id: CopyId, flagged: bool, (node, request
             Loss::Claims => lost == node || copy.receivers.contains(&lost),
             // A rejected message that has not reached its dead-letter queue becomes ready again.
             Loss::Leader => copy.rejected && model.queues[id.queue].dead_letters_to.is_some(),
-
             Loss::Link | Loss::Run | Loss::Process | Loss::Disk | Loss::Reads => false,
         })
     } else {

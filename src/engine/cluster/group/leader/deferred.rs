@@ -4,7 +4,7 @@
 //! connection's earlier publishes. A request for a deleted queue, and the reply to a deletion, wait until the
 //! queue has left the cluster metadata.
 
-use crate::cluster::PATIENCE;
+use crate::cluster::REQUEST_TIMEOUT;
 use crate::cluster::client::queue_of;
 use crate::cluster::clustering::Node;
 use crate::cluster::group::member::Scope;
@@ -48,7 +48,7 @@ impl DeferredRequests {
         if !waits {
             return Some(record);
         }
-        self.0.push((Deferred::Request(record.into(), mark), now.after(PATIENCE)));
+        self.0.push((Deferred::Request(record.into(), mark), now.after(REQUEST_TIMEOUT)));
         None
     }
 

@@ -1,9 +1,9 @@
 //! Dead letters: messages that leave a queue for its dead-letter exchange or its alternate exchange.
 
-use crate::command::{Command, CommandLog};
 pub(crate) mod kept;
 pub(crate) mod waiting;
 
+use crate::command::{Command, CommandLog};
 use crate::effect::DeadLetter;
 use crate::ids::Time;
 use crate::message::{Death, DeathReason, HeadReader, History, Message, MessageView, Overlay};
@@ -167,8 +167,7 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) {
         // The log does not record that an entry is leaving. A new leader may find the entry ready and deliver
-        // it after
-        // later messages, which only a redelivery may do.
+        // it after later messages, which only a redelivery may do.
         if turn.log.is_handed_over() {
             let entry = self.state.contents.at(entry_index);
             self.commit(
