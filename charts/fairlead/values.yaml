@@ -1,5 +1,13 @@
 # The values of the Fairlead operator's chart, with their defaults. See docs/operating/kubernetes.md for examples.
 
+operator:
+  # If false, the release contains only the broker in `cluster`, and uses the operator of another release.
+  enabled: true
+  # The namespaces that the operator manages. If the list is empty, it manages all namespaces.
+  namespaces: []
+  # Let the standard roles admin, edit and view use Fairlead's resources.
+  aggregatedRoles: true
+
 # The operator's image. No image is published yet; build and push one with `cargo xtask image --push ADDRESS`.
 image:
   repository: ""            # required: ADDRESS/fairlead-operator
@@ -31,13 +39,23 @@ priorityClassName: ""
 podLabels: {}
 podAnnotations: {}
 
+# If true, the chart's pods set no user or group, so that the platform can assign them, as OpenShift does. Brokers have
+# the same field in their spec.
+runAsPlatformUser: false
+
 monitoring:
-  # Add prometheus.io scrape annotations to the operator's pods.
+  # Add prometheus.io scrape annotations to the operator's pods. This is also the default for new pods of brokers.
   annotations: true
   # Create a PodMonitor for the operator, if the PodMonitor CRD is installed.
   podMonitor: true
-  podMonitorLabels: {}      # the labels that your Prometheus selects, for example {release: prometheus}
-  # Create a ConfigMap with a Grafana dashboard. Grafana's sidecar finds it by dashboardLabels.
+  # The labels that your Prometheus selects, for example {release: prometheus}. The PodMonitors of the operator and of all
+  # brokers get them, and so does the PrometheusRule.
+  podMonitorLabels: {}
+  # Create a PrometheusRule with Fairlead's alerts, if the PrometheusRule CRD is installed.
+  prometheusRule: true
+  prometheusRuleLabels: {}  # further labels for the PrometheusRule
+  runbookUrl: ""            # the URL of your copy of docs/operating/alerts.md, to which the alerts link
+  # Create the Grafana dashboards as ConfigMaps. Grafana's sidecar finds them by dashboardLabels.
   dashboard: true
   dashboardLabels: {grafana_dashboard: "1"}
 
@@ -46,6 +64,7 @@ storageClass:
   name: ""
   provisioner: ""
   parameters: {}
+  reclaimPolicy: ""         # Retain keeps a volume when its claim is deleted; Kubernetes defaults to Delete
 
 # An optional broker and its resources, created by this chart. `helm uninstall` does not delete them. Brokers are usually
 # declared in separate manifests instead, as in config/kubernetes/quickstart.yaml.
