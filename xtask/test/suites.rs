@@ -137,6 +137,8 @@ pub static ALL: &[Suite] = &[
     pytest("walkthroughs", "clients/walkthroughs", WITH_JMS),
     pytest("crossing", "protocols/crossing", WITH_JMS),
     pytest("system_calls", "storage/system_calls", &[(Extended, &[Python, Strace])]),
+    pytest("object_storage", "storage/object_storage", &[(Long, &[Python, Seaweed])]),
+    pytest("monitoring", "monitoring", &[(Long, &[Python, Prometheus])]),
     JAVASCRIPT,
     GO,
     QPID_PYTHON.clustered("qpid_python_two_nodes", TwoNodes),
@@ -166,7 +168,7 @@ pub static ALL: &[Suite] = &[
     Suite::new(
         "kubernetes",
         Runner::Kubernetes("kubernetes"),
-        &[(Long, &[Python, Images, Kubernetes, Prometheus, EarlierRelease, EarlierOperator])],
+        &[(Long, &[Python, Images, Kubernetes, Prometheus, Seaweed, EarlierRelease, EarlierOperator])],
     )
     .stage(Stage::Alone),
     Suite::new(

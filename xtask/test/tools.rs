@@ -66,7 +66,7 @@ const PHP: Need = Need {
 const ROOT: Need =
     Need { name: "root access, for the namespaces of a cluster,", packages: &[], is_there: machine::is_root };
 const MICROMAMBA: Need = Need {
-    name: "micromamba, to install RabbitMQ from conda-forge,",
+    name: "micromamba, to install programs from conda-forge,",
     packages: &[],
     is_there: || works("micromamba", &["--version"]),
 };
@@ -79,6 +79,8 @@ const JMS_CLIENTS: [&str; 2] = ["6.4.0", "0.18"];
 const RABBITMQ: [&str; 2] = ["3.13.7", "4.2.5"];
 /// The version of `rabbitmqadmin` in Rust.
 const RABBITMQADMIN: &str = "2.35.0";
+/// The version of the S3-compatible server.
+const SEAWEEDFS: &str = "4.18";
 /// The commit that the upgrade test starts from. It has cluster format 1.
 const EARLIER_RELEASE: &str = "2b5480d";
 
@@ -123,10 +125,12 @@ pub enum Tool {
     ApiTools,
     /// The programs of a Kubernetes cluster, and the image of a client.
     Kubernetes,
-    /// Debian's Prometheus.
+    /// Debian's Prometheus, with `promtool`.
     Prometheus,
     /// RabbitMQ from conda-forge.
     RabbitMq,
+    /// An S3-compatible server from conda-forge.
+    Seaweed,
 }
 
 impl Tool {
@@ -207,10 +211,8 @@ impl Tool {
                 installer.virtualenv("api-tools", "tests/operations/management/api_tools/requirements.txt")
             }
             Tool::Prometheus => machine::with_apt(|| installer.script("prometheus", "")),
-            Tool::RabbitMq => {
-                need(&MICROMAMBA, logs)?;
-                RABBITMQ.iter().try_for_each(|version| installer.script("rabbitmq", version))
-            }
+            Tool::RabbitMq => RABBITMQ.iter().try_for_each(|version| installer.conda("rabbitmq", version)),
+            Tool::Seaweed => installer.conda("seaweedfs", SEAWEEDFS),
         }
     }
 }
@@ -237,12 +239,14 @@ pub fn variables(root: &Path) -> Vec<(&'static str, PathBuf)> {
         ("FAIRLEAD_IMAGES", root.join("target/image")),
         ("LIBRARIES", at("libraries")),
         ("PROMETHEUS", at("prometheus/usr/bin/prometheus")),
+        ("PROMTOOL", at("prometheus/usr/bin/promtool")),
         ("PYTHON_2", python_2().into()),
         ("QPID_JMS", at("jms").join(JMS_CLIENTS[0])),
         ("QPID_PYTHON", at("qpid-python")),
         ("RABBIT_HOLE", at("rabbit_hole")),
         ("RABBITMQ", at("rabbitmq")),
         ("RABBITMQADMIN", at("rabbitmqadmin").join(RABBITMQADMIN).join("bin/rabbitmqadmin")),
+        ("SEAWEED", at("seaweedfs").join(SEAWEEDFS).join("environment/bin/weed")),
         ("SPRING", at("spring").join(SPRING)),
         ("WATERMILL", at("watermill")),
     ]
@@ -301,6 +305,12 @@ impl Installer<'_> {
             &format!("tests/support/install/{name}.sh"),
             |directory, script| self.run(Command::new(script).arg(version).current_dir(directory)),
         )
+    }
+
+    /// Runs a script that installs from conda-forge.
+    fn conda(&self, name: &str, version: &str) -> Result<(), MachineError> {
+        need(&MICROMAMBA, self.logs)?;
+        self.script(name, version)
     }
 
     fn virtualenv(&self, name: &str, requirements: &str) -> Result<(), MachineError> {
