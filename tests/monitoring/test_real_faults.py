@@ -1,0 +1,103 @@
+"""The alerts that wait at most a minute fire and clear with real brokers and a real Prometheus.
+
+All faults are caused at once, each on its own broker, so that the test waits only one minute.
+"""
+
+import json
+
+from cluster.members import PERSISTENT, Members, start, together
+from cluster.replicas import are_current
+from monitoring.prometheus import ALERTS, Prometheus, waiting_times
+from support.client import Client
+from support.waiting import until
+
+EXPECTED = {
+    ("FairleadMemoryAlarm", "memory"),
+    ("FairleadDiskAlarm", "disk"),
+    ("FairleadMessagesUnreadable", "damaged"),
+    ("FairleadDeadLettersLost", "dead-letters"),
+    ("FairleadBrokerDown", "c2"),
+    ("FairleadBrokerDown", "c3"),
+    ("FairleadClusterNodeAway", "c1"),
+    ("FairleadClusterNoLeader", "c1"),
+    ("FairleadGroupNoLeader", "c1"),
+    ("FairleadClusterNodeNotServing", "c1"),
+}
+CONFIGURATIONS = {
+    "healthy": {},
+    "memory": {"memory": {"stop_publishers_above": "1 MiB"}},
+    "disk": {"journal": {"stop_publishers_below": "16 TiB"}},
+    "damaged": {"memory": {"queue": "64 KiB"}},
+    "dead-letters": {},
+}
+
+
+def configuration(settings):
+    """Small segments keep the files of eight brokers small."""
+    return json.dumps(settings | {"journal": {"segment_size": "8 MiB", **settings.get("journal", {})}})
+
+
+def fill_memory(node):
+    channel = node.channel(confirms=False)
+    channel.queue_declare("backlog")
+    for _ in range(20):
+        channel.basic_publish("", "backlog", bytes(64 * 1024))
+
+
+def read_a_damaged_message(node):
+    """The last message of a long queue is only on disk, where it is overwritten."""
+    channel, marker = node.channel(), b"the message to damage"
+    channel.queue_declare("long", durable=True)
+    for body in [bytes(16 * 1024)] * 20 + [marker + bytes(16 * 1024)]:
+        channel.basic_publish("", "long", body, PERSISTENT)
+    (segment,) = (path for path in node.folder.glob("data/journal/*.segment") if marker in path.read_bytes())
+    with open(segment, "r+b") as file:
+        file.seek(file.read().index(marker))
+        file.write(marker.upper())
+    channel.basic_consume("long", lambda *_: None, auto_ack=True)
+
+
+def lose_a_dead_letter(node):
+    channel = node.channel()
+    channel.queue_declare("full", arguments={"x-max-length": 1, "x-overflow": "reject-publish"})
+    channel.basic_publish("", "full", b"")
+    channel.queue_declare("expiring", arguments={"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "full"})
+    channel.basic_publish("", "expiring", b"")
+
+
+def until_scraped(prometheus, nodes):
+    """A broker has another port after a restart, so the label `instance` is its name."""
+    prometheus.discover([(node.http.removeprefix("http://"), {"instance": name}) for name, node in nodes.items()])
+    prometheus.until_labels("fairlead_uptime_seconds and up == 1", ("instance",), {(name,) for name in nodes})
+
+
+def test_every_alert_with_a_short_wait_has_a_fault():
+    assert {alert for alert, _ in EXPECTED} == {alert for alert, seconds in waiting_times().items() if seconds <= 60}
+
+
+def test_alerts_fire_for_the_affected_brokers_and_clear(make_node, tmp_path_factory):
+    # Two alerts stay active for 15 minutes after an event. test_rules.py checks that time, which is shortened here.
+    rules = ALERTS.read_text().replace("_total[15m]", "_total[30s]")
+    nodes = {name: make_node(configuration(settings)).start() for name, settings in CONFIGURATIONS.items()}
+    with Members(tmp_path_factory.mktemp("cluster")) as members, Prometheus(members.folder / "prometheus", [{"job_name": "all"}], rules) as server:
+        c1, c2, c3 = cluster = members.started(3)
+        c1.api.put("queues/%2F/replicated", durable=True)
+        until(lambda: are_current(cluster), "three replicas", pause=0.1)
+        nodes |= {node.name: node for node in cluster}
+        until_scraped(server, nodes)
+
+        fill_memory(nodes["memory"])
+        read_a_damaged_message(nodes["damaged"])
+        lose_a_dead_letter(nodes["dead-letters"])
+        c2.kill()
+        c3.kill()
+        server.until_labels('last_over_time(ALERTS{alertstate="firing"}[10m])', ("alertname", "instance"), EXPECTED, deadline=150)
+
+        Client(nodes["memory"]).delete("queues/%2F/backlog/contents")
+        nodes["disk"].terminate()
+        nodes["disk"].configure(configuration({}))
+        start(nodes["disk"], c2, c3)
+        together(*cluster)
+        # An alert would also clear if its broker were no longer scraped.
+        until_scraped(server, nodes)
+        server.until_labels("ALERTS", ("alertname", "instance"), set())
