@@ -1,138 +1,189 @@
-"""A real Prometheus finds broker and operator by what the chart sets up, and the dashboard has something to show."""
+"""A real Prometheus scrapes the brokers and the operator through what the chart sets up, and evaluates its alerts and dashboards."""
 
+import contextlib
 import json
 import math
-import os
-import pathlib
 import re
-import subprocess
-import urllib.parse
-import urllib.request
 
 import pytest
 
-from kubernetes.kube import Namespace, run
+from kubernetes import scraping
+from kubernetes.broker import Broker, declared
+from kubernetes.installation import CHART, IMAGES
+from kubernetes.kube import Namespace
 from kubernetes.ledger import Ledger
-from kubernetes.publisher import Publisher
-from kubernetes.replicas import Cluster
-from support.waiting import TIMEOUT, until
+from kubernetes.replicas import PODS, Cluster, eventually
+from kubernetes.third_party import installed_crds
+from monitoring.prometheus import Prometheus, waiting_times
+from support.waiting import TIMEOUT
 
-ADDRESS = "127.0.0.1:9090"
-# What Grafana puts in the place of its variables.
-VARIABLES = {"$namespace": ".*", "$pod": ".*", "$__rate_interval": "15s"}
-
-
-def ask(path, **parameters):
-    """Asks Prometheus; None while it does not answer."""
-    try:
-        query = urllib.parse.urlencode(parameters)
-        with urllib.request.urlopen(f"http://{ADDRESS}/api/v1/{path}?{query}", timeout=TIMEOUT) as answer:
-            return json.load(answer)["data"]
-    except OSError:
-        return None
+# kube-prometheus-stack selects PodMonitors and rules by such a label.
+SELECTOR = "release=prometheus"
+RUNBOOK = "https://wiki.example/fairlead/alerts"
+NAMESPACE = "monitored"
+# The values that a user selects in each dashboard.
+SELECTIONS = {
+    "fairlead.json": {"namespace": NAMESPACE, "cluster": "cluster", "pod": "cluster-.*"},
+    "fairlead-queue.json": {"namespace": NAMESPACE, "cluster": "cluster", "vhost": "/", "queue": "orders"},
+    "fairlead-operator.json": {"namespace": "fairlead-system"},
+}
 
 
 @pytest.fixture(scope="module")
-def prometheus(installation, tmp_path_factory):
-    """Prometheus, which is told nothing of Fairlead."""
-    folder = tmp_path_factory.mktemp("prometheus")
-    (folder / "prometheus.yaml").write_text(pathlib.Path(__file__).with_name("prometheus.yaml").read_text())
-    tell_pods(folder)
-    with open(folder / "log", "w", encoding="utf-8") as log:
-        process = subprocess.Popen(
-            [
-                os.environ["PROMETHEUS"],
-                f"--config.file={folder}/prometheus.yaml",
-                f"--storage.tsdb.path={folder}/data",
-                f"--web.listen-address={ADDRESS}",
-            ],
-            stdout=log,
-            stderr=log,
-        )
-    try:
-        until(lambda: ask("status/buildinfo"), "Prometheus' answer")
-        yield folder
-    finally:
-        process.kill()
-        process.wait()
-        print((folder / "log").read_text()[-3000:])
+def release(installation):
+    """The operator's namespace, after an upgrade for a Prometheus that selects by label."""
+
+    def upgrade(values):
+        installation.helm("upgrade", "fairlead", CHART, *IMAGES, "--set", values, "--wait", "--timeout=90s")
+        eventually(lambda: len(installation.operator.list("pods")) == 2 and installation.leader(), "a leader among the new pods")
+
+    with installed_crds("monitoring.coreos.com/v1", "PodMonitor", "PrometheusRule"):
+        try:
+            upgrade(f"monitoring.podMonitorLabels.{SELECTOR},monitoring.runbookUrl={RUNBOOK}")
+            yield installation.operator
+        finally:
+            # Helm cannot upgrade or uninstall a release whose objects have lost their CRDs.
+            upgrade("monitoring.podMonitor=false,monitoring.prometheusRule=false")
 
 
-def tell_pods(folder):
-    """Tells Prometheus of all pods of the cluster, whosever they are, as its discovery on Kubernetes does."""
-
-    def target(pod):
-        metadata, status = pod["metadata"], pod["status"]
-        labels = {
-            "__meta_kubernetes_namespace": metadata["namespace"],
-            "__meta_kubernetes_pod_name": metadata["name"],
-            "__meta_kubernetes_pod_phase": status["phase"],
-            "__meta_kubernetes_pod_ip": status.get("podIP", ""),
-        }
-        for name, value in metadata.get("annotations", {}).items():
-            labels["__meta_kubernetes_pod_annotation_" + re.sub("[^a-zA-Z0-9_]", "_", name)] = value
-        return {"targets": [status.get("podIP", "")], "labels": labels}
-
-    pods = json.loads(run("kubectl", "get", "pods", "--all-namespaces", "-o", "json"))["items"]
-    new = folder / "pods.new"
-    new.write_text(json.dumps([target(pod) for pod in pods]))
-    new.rename(folder / "pods.json")
+@pytest.fixture(scope="module")
+def cluster(release):
+    """Three replicas under load."""
+    with Cluster(Namespace(NAMESPACE)).example() as cluster, Ledger(cluster):
+        yield cluster
 
 
-def found_pods():
-    """Namespace and name of the pods that Prometheus reads."""
-    targets = (ask("targets", state="active") or {}).get("activeTargets", [])
-    return {(each["labels"]["namespace"], each["labels"]["pod"]) for each in targets if each["health"] == "up"}
+@contextlib.contextmanager
+def started(release, folder, jobs):
+    """A Prometheus with the rules that it would select."""
+    (rule,) = release.list("prometheusrules", SELECTOR)
+    with Prometheus(folder, jobs, json.dumps(rule["spec"])) as server:
+        server.discover(scraping.targets())
+        yield server
 
 
-def test_prometheus_finds_brokers_and_operators(prometheus, installation, broker):
-    wanted = {(installation.operator.name, pod["metadata"]["name"]) for pod in installation.operator.list("pods")}
-    assert len(wanted) == 2
-    wanted.add((broker.namespace.name, broker.pod()["metadata"]["name"]))
-    tell_pods(prometheus)
-    until(lambda: wanted <= found_pods(), f"the reading of {wanted}")
+@pytest.fixture(scope="module")
+def servers(release, cluster, tmp_path_factory):
+    """One Prometheus for each way to find pods."""
+    # The quickstart's broker is older than the CRD and the label.
+    wanted = {"fairlead-system/fairlead-operator", "quickstart/broker", f"{NAMESPACE}/cluster"}
+    eventually(lambda: wanted <= {job["job_name"] for job in scraping.pod_monitor_jobs(SELECTOR)}, "labels on the PodMonitors", TIMEOUT)
+    with (
+        started(release, tmp_path_factory.mktemp("annotations"), scraping.annotation_jobs()) as by_annotations,
+        started(release, tmp_path_factory.mktemp("monitors"), scraping.pod_monitor_jobs(SELECTOR)) as by_monitors,
+    ):
+        yield {"annotations": by_annotations, "pod-monitors": by_monitors}
 
 
-def has_data(expression):
-    """Whether a query gives a number."""
-    for variable, value in VARIABLES.items():
-        expression = expression.replace(variable, value)
-    result = (ask("query", query=expression) or {}).get("result", [])
-    return any(not math.isnan(float(series["value"][1])) for series in result)
+@pytest.fixture(params=["annotations", "pod-monitors"])
+def prometheus(servers, request):
+    return servers[request.param]
 
 
-def test_every_panel_of_the_dashboard_has_data_under_load(prometheus, installation, broker):
-    broker.declare("Queue", "load", bindings=[{"source": "stocks", "routingKey": "load"}])
-    dashboard = json.loads(installation.operator.get("configmap", "fairlead-dashboard")["data"]["fairlead.json"])
-    queries = [
-        (panel["title"], target["expr"])
-        for panel in dashboard["panels"] + [inner for row in dashboard["panels"] for inner in row.get("panels", [])]
-        for target in panel.get("targets", [])
-    ]
-    assert len(queries) > 10
-    assert not [query for _title, query in queries if re.search(r"\$(?!namespace|pod|__rate_interval)", query)]
-    publisher = Publisher(broker, "stocks", "load")
-    publisher.start()
-    try:
-        # A single broker has no data for the panels about clusters.
-        with Cluster(Namespace("monitored")).example() as cluster, Ledger(cluster):
-            tell_pods(prometheus)
-            without = until_all_have_data(queries)
-    finally:
-        publisher.stop()
-    assert not without
+@pytest.fixture(scope="module")
+def dashboards(release):
+    """The dashboards that Grafana's sidecar would load, by file name."""
+    files = {name: json.loads(text) for found in release.list("configmaps", "grafana_dashboard=1") for name, text in found["data"].items()}
+    assert files.keys() == SELECTIONS.keys()
+    return files
 
 
-def until_all_have_data(queries):
-    """Waits for all queries to give a number; returns those that still do not."""
+def interpolate(query, file):
+    """Replaces the variables as Grafana does."""
+    return re.sub(r"\$(\w+)", lambda match: (SELECTIONS[file] | {"__rate_interval": "1m"})[match[1]], query)
+
+
+def panel_queries(dashboards):
+    return [interpolate(target["expr"], file) for file, it in dashboards.items() for panel in it["panels"] for target in panel.get("targets", [])]
+
+
+def until_all_return_data(prometheus, queries):
     left = list(queries)
+    assert left
 
     def none_is_left():
-        left[:] = [query for query in left if not has_data(query[1])]
+        left[:] = [query for query in left if all(map(math.isnan, prometheus.values(query)))]
         return not left
 
+    with contextlib.suppress(AssertionError):
+        eventually(none_is_left, "data for all panels", TIMEOUT)
+    assert not left, "no data for:\n" + "\n".join(left)
+
+
+def test_prometheus_scrapes_each_broker_and_operator_once(prometheus, release, cluster):
+    brokers = {(NAMESPACE, "cluster", pod) for pod in cluster.pods()}
+    prometheus.until_labels(f'fairlead_uptime_seconds{{namespace="{NAMESPACE}"}}', ("namespace", "app_kubernetes_io_instance", "pod"), brokers)
+    operators = {(release.name, pod["metadata"]["name"]) for pod in release.list("pods")}
+    prometheus.until_labels("fairlead_operator_leading", ("namespace", "pod"), operators)
+    assert set(prometheus.values("count by (namespace, pod) (up)")) == {1}
+
+
+def test_every_panel_returns_data_under_load(prometheus, dashboards):
+    until_all_return_data(prometheus, [query for query in panel_queries(dashboards) if "_backup_" not in query])
+
+
+def test_every_variable_of_the_dashboards_offers_the_selected_value(prometheus, dashboards):
+    until_all_return_data(prometheus, ["fairlead_operator_leading", f'fairlead_queue_consumers{{namespace="{NAMESPACE}"}}'])
+    for file, dashboard in dashboards.items():
+        queries = {it["name"]: it["query"]["query"] for it in dashboard["templating"]["list"] if it["type"] == "query"}
+        assert queries.keys() == SELECTIONS[file].keys()
+        for name, query in queries.items():
+            series, label = re.fullmatch(r"label_values\((.+), (\w+)\)", interpolate(query, file)).groups()
+            offered = prometheus.get(f"label/{label}/values", **{"match[]": series})
+            assert any(re.fullmatch(SELECTIONS[file][name], value) for value in offered), query
+
+
+def test_the_rule_has_every_alert_with_a_link_to_its_runbook(servers):
+    rules = [rule for group in servers["pod-monitors"].get("rules")["groups"] for rule in group["rules"]]
+    assert {rule["name"]: rule["duration"] for rule in rules} == waiting_times()
+    for rule in rules:
+        assert rule["annotations"]["runbook_url"] == f"{RUNBOOK}#{rule['name'].lower()}"
+        assert rule["health"] != "err", rule
+
+
+def test_only_a_degraded_resource_raises_an_alert(prometheus, cluster):
+    # Other tests leave objects in other namespaces, and the nodes share the disk of this machine.
+    alerts = f'ALERTS{{namespace=~"{NAMESPACE}|fairlead-system|", alertname!="FairleadDiskLow"}}'
+    prometheus.until_labels(alerts, ("alertname", "kind"), set())
+    cluster.namespace.apply(declared("Policy", "invalid", clusterRef={"name": cluster.name}, pattern="(", definition={"max-length": 1}))
     try:
-        until(none_is_left, "data for all panels", pause=0.5)
-    except AssertionError:
-        return left
-    return []
+        prometheus.until_labels(alerts, ("alertname", "kind"), {("FairleadResourcesDegraded", "Policy")})
+    finally:
+        cluster.namespace.delete("policy", "invalid")
+    prometheus.until_labels(alerts, ("alertname", "kind"), set())
+
+
+def test_a_prometheus_that_finds_only_the_operator_raises_an_alert(release, cluster, tmp_path):
+    with started(release, tmp_path, scraping.pod_monitor_jobs("app.kubernetes.io/name=fairlead-operator")) as prometheus:
+        prometheus.until_labels("ALERTS", ("alertname",), {("FairleadBrokerNotScraped",)})
+
+
+def test_the_backup_panels_return_data(servers, cluster, dashboards):
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    cluster.namespace.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"}, "spec": claim})
+    cluster.declare("Backup", "once", storage={"volume": {"claimName": "backups"}})
+    for prometheus in servers.values():
+        until_all_return_data(prometheus, [query for query in panel_queries(dashboards) if "_backup_" in query])
+
+
+def test_a_broker_can_have_its_own_labels_and_no_annotations(release, cluster):
+    Broker(cluster.namespace, "single").make(monitoring={"labels": {"team": "shop"}, "annotations": False})
+    (pod,) = cluster.namespace.list("pods", f"{PODS},app.kubernetes.io/instance=single")
+    assert "prometheus.io/scrape" not in pod["metadata"].get("annotations", {})
+    assert [it["metadata"]["name"] for it in cluster.namespace.list("podmonitors", f"{SELECTOR},team=shop")] == ["single"]
+
+
+@pytest.mark.parametrize(
+    ("values", "kinds"),
+    [
+        ("monitoring.prometheusRule=true", {"PodMonitor", "PrometheusRule", "ConfigMap"}),
+        ("monitoring.prometheusRule=false", {"PodMonitor", "ConfigMap"}),
+        ("monitoring.podMonitor=false,monitoring.dashboard=false", {"PrometheusRule"}),
+        ("operator.enabled=false,cluster.enabled=true", set()),
+    ],
+)
+def test_values_select_the_monitoring_objects(installation, values, kinds):
+    versions = [f"--api-versions=monitoring.coreos.com/v1/{kind}" for kind in ("PodMonitor", "PrometheusRule")]
+    text = installation.helm("template", "fairlead", CHART, *IMAGES, "--kube-version=1.34.0", *versions, "--set", values)
+    assert set(re.findall(r"^kind: (PodMonitor|PrometheusRule|ConfigMap)$", text, re.MULTILINE)) == kinds
+    assert ("runbook_url: docs/operating/alerts.md#fairleadbrokerdown" in text) == ("PrometheusRule" in kinds)
