@@ -7,16 +7,22 @@ use fairlead_tls::TlsError;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::ffi::OsString;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use ureq::http::{Response, StatusCode};
+use ureq::config::Config;
+use ureq::http::{Response, StatusCode, Uri};
 use ureq::tls::{Certificate, TlsConfig};
+use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
 use ureq::{Agent, Body, RequestBuilder};
 
 /// The default address of a broker on this machine.
 pub const DEFAULT_URL: &str = "http://127.0.0.1:15672";
 /// The timeout for an answer.
 const TIMEOUT: Duration = Duration::from_secs(40);
+/// The timeout for a connection, including its TLS handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The largest answer, in bytes.
 const ANSWER_BYTES: u64 = 1 << 30;
 /// The environment variable for the password, for users who do not want it on the command line.
@@ -121,6 +127,7 @@ pub fn segment(text: &str) -> String {
 }
 
 /// The HTTP API of one broker.
+#[derive(Clone)]
 pub struct Api {
     agent: Agent,
     base: String,
@@ -148,12 +155,47 @@ impl Api {
         } else {
             Vec::new()
         };
-        let tls = TlsConfig::builder()
-            .unversioned_rustls_crypto_provider(fairlead_tls::provider())
-            .root_certs(authorities.iter().map(|der| Certificate::from_der(der).to_owned()).into());
-        let config =
-            Agent::config_builder().timeout_global(Some(TIMEOUT)).http_status_as_error(false).proxy(None);
-        Ok(Api { agent: config.tls_config(tls.build()).build().new_agent(), base, login })
+        let config = Agent::config_builder()
+            .timeout_global(Some(TIMEOUT))
+            .timeout_connect(Some(CONNECT_TIMEOUT))
+            .http_status_as_error(false)
+            .proxy(None)
+            .tls_config(tls_config(&authorities));
+        Ok(Api { agent: config.build().new_agent(), base, login })
+    }
+
+    /// The host and port of the broker's URL.
+    pub(crate) fn authority(&self) -> &str {
+        self.base.split('/').nth(2).unwrap_or_default()
+    }
+
+    /// The broker's URL with another host.
+    pub(crate) fn url_on(&self, host: &str) -> String {
+        let port = self.base.parse::<Uri>().ok().and_then(|uri| uri.port_u16());
+        let authority = port.map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
+        let url = self.base.strip_suffix("/api/").unwrap_or(&self.base);
+        url.replacen(&format!("//{}", self.authority()), &format!("//{authority}"), 1)
+    }
+
+    /// A client for another broker, with the same login and CAs.
+    pub(crate) fn at(&self, url: &str) -> Api {
+        let mut base = base(url);
+        take_login(&mut base);
+        Api { base, ..self.clone() }
+    }
+
+    /// A client that connects to another host, but expects a certificate for the host of its URL.
+    pub(crate) fn through(&self, host: &str) -> Api {
+        let resolver = FixedHost(self.url_on(host));
+        let agent = Agent::with_parts(self.agent.config().clone(), DefaultConnector::new(), resolver);
+        Api { agent, ..self.clone() }
+    }
+
+    /// Reads a response of at most `most` bytes that is not JSON.
+    pub(crate) fn get_bytes(&self, path: &str, most: u64) -> Result<Vec<u8>, CtlError> {
+        let url = format!("{}{path}", self.base);
+        let mut answer = accepted(&url, self.logged_in(self.agent.get(&url)).call())?;
+        read_bytes(answer.body_mut(), most).map_err(|source| CtlError::Unreachable { url, source })
     }
 
     fn logged_in<T>(&self, request: RequestBuilder<T>) -> RequestBuilder<T> {
@@ -228,6 +270,38 @@ impl Api {
     pub fn unexpected(&self, reason: &str) -> CtlError {
         CtlError::Unexpected { url: self.base.clone(), reason: reason.to_owned() }
     }
+}
+
+/// Resolves every URL as if it were this one.
+#[derive(Debug)]
+struct FixedHost(String);
+
+impl Resolver for FixedHost {
+    fn resolve(
+        &self,
+        _: &Uri,
+        config: &Config,
+        timeout: NextTimeout,
+    ) -> Result<ResolvedSocketAddrs, ureq::Error> {
+        let uri = self.0.parse().map_err(|_| ureq::Error::BadUri(self.0.clone()))?;
+        DefaultResolver::default().resolve(&uri, config, timeout)
+    }
+}
+
+/// TLS that trusts these CA certificates.
+pub(crate) fn tls_config(authorities: &[impl AsRef<[u8]>]) -> TlsConfig {
+    TlsConfig::builder()
+        .unversioned_rustls_crypto_provider(fairlead_tls::provider())
+        .root_certs(authorities.iter().map(|der| Certificate::from_der(der.as_ref()).to_owned()).into())
+        .build()
+}
+
+/// Reads a body of at most `most` bytes, and allocates no more than its length if that is known.
+pub(crate) fn read_bytes(body: &mut Body, most: u64) -> Result<Vec<u8>, ureq::Error> {
+    let mut bytes = Vec::with_capacity(body.content_length().unwrap_or(0).min(most) as usize);
+    // The reader fails as soon as it reaches its limit, even at the end of the body.
+    body.with_config().limit(most + 1).reader().read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// The beginning of all addresses of the API.
@@ -306,6 +380,18 @@ mod tests {
             ("https://broker", "https://broker/api/"),
         ] {
             assert_eq!(super::base(url), base, "{url}");
+        }
+    }
+
+    #[test]
+    fn another_host_gets_the_scheme_port_and_path_of_the_url() {
+        for (url, expected) in [
+            ("http://ann:secret@mq:15672", "http://[::1]:15672"),
+            ("[::2]:8080", "http://[::1]:8080"),
+            ("http://mq/prefix/", "http://[::1]/prefix"),
+        ] {
+            let api = Api::new(&Target { url: url.into(), user: None, cacert: None }).unwrap();
+            assert_eq!(api.url_on("[::1]"), expected);
         }
     }
 

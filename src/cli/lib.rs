@@ -1,9 +1,10 @@
 //! The client commands of the `fairlead` binary.
 //!
-//! `ctl` uses the HTTP API of a running broker, and `journal` reads a broker's stored data. The commands in `qpid`
-//! speak AMQP 0-10 to any broker.
+//! `ctl` uses the HTTP API of a running broker, and `journal` reads a broker's stored data. `backup` copies that data
+//! to object storage or a directory, and back. The commands in `qpid` speak AMQP 0-10 to any broker.
 
 mod api;
+mod backup;
 mod cluster;
 mod ctl;
 mod definitions;
@@ -12,6 +13,8 @@ mod journal;
 mod objects;
 mod qpid;
 mod table;
+
+pub use backup::UNFINISHED_RESTORE;
 
 use api::CtlError;
 use clap::Subcommand;
@@ -36,6 +39,8 @@ pub enum Tool {
     Ctl(ctl::Ctl),
     /// Inspect the journal of a stopped broker, or take a snapshot of a running broker
     Journal(journal::Journal),
+    /// Back up a running broker or cluster to object storage or a directory, or restore a backup
+    Backup(backup::Backup),
     Config(qpid::Config),
     Stat(Box<qpid::Stat>),
     Send(Box<qpid::Send>),
@@ -50,6 +55,7 @@ impl Tool {
         match self {
             Tool::Ctl(ctl) => report(ctl.run()),
             Tool::Journal(journal) => journal.run(find_data_dir),
+            Tool::Backup(backup) => backup.run(),
             Tool::Config(config) => config.run(),
             Tool::Stat(stat) => stat.run(),
             Tool::Send(send) => send.run(),

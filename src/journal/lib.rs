@@ -40,6 +40,7 @@ pub use recovery::stopped::{Report, SegmentReport, Stopped};
 pub use recovery::{Opened, Recovered, Replay, Stored};
 pub use segments::LiveCounts;
 pub use segments::copy::KeptSegments;
+pub use segments::export::{ExportedFile, JournalExport};
 pub use segments::keeper::Keeper;
 pub use statistics::Statistics;
 pub use writer::batch::Part;

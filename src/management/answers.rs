@@ -8,7 +8,7 @@ use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use fairlead_engine::administration;
 use fairlead_engine::auth::LoginFault;
-use fairlead_engine::cluster::{DutyError, MoveError};
+use fairlead_engine::cluster::{BackupError, DutyError, MoveError};
 use fairlead_engine::report::NotOnDisk;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::branch::Xid;
@@ -161,6 +161,23 @@ pub(crate) enum Fault {
     /// Another snapshot is being written to this folder.
     #[error("a snapshot to {} is already in progress", .0.display())]
     SnapshotRunning(PathBuf),
+    /// Another client is reading an export.
+    #[error("another backup of this broker is in progress")]
+    ExportRunning,
+    /// There is no export with this number.
+    #[error("no export {id}: {reason}")]
+    NoExport {
+        /// The number that the client chose.
+        id: u64,
+        /// Why the export does not exist.
+        reason: &'static str,
+    },
+    /// The broker or its cluster cannot begin an export.
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    /// The journal cannot be read for an export, for this reason.
+    #[error("cannot read the journal: {0}")]
+    ExportUnreadable(String),
     /// The path or its parameters cannot be read, for this reason.
     #[error("{0}")]
     Address(String),
@@ -218,6 +235,7 @@ impl Fault {
             | Fault::NoPermission { .. }
             | Fault::NoConnection(_)
             | Fault::NoChannel(_)
+            | Fault::NoExport { .. }
             | Fault::NoBranch { .. } => (StatusCode::NOT_FOUND, "Object Not Found"),
             Fault::Command(fault) if fault.is_not_found() => (StatusCode::NOT_FOUND, "Object Not Found"),
             Fault::LoginNeeded(_)
@@ -249,11 +267,19 @@ impl Fault {
             Fault::NoPage { .. } => (StatusCode::BAD_REQUEST, "page_out_of_range"),
             Fault::Paging(_) => (StatusCode::BAD_REQUEST, "invalid_pagination_parameters"),
             Fault::WouldLoseQueues(_) => (StatusCode::CONFLICT, "would_lose_queues"),
-            Fault::SnapshotRunning(_) | Fault::StaleCursor | Fault::Duty(_) | Fault::Move(_) => {
-                (StatusCode::CONFLICT, "conflict")
+            Fault::Backup(BackupError::Format | BackupError::NothingKept) => {
+                (StatusCode::PRECONDITION_FAILED, "precondition_failed")
             }
+            Fault::Backup(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+            Fault::ExportRunning
+            | Fault::SnapshotRunning(_)
+            | Fault::StaleCursor
+            | Fault::Duty(_)
+            | Fault::Move(_) => (StatusCode::CONFLICT, "conflict"),
             Fault::NotOnDisk(_) | Fault::Ending => (StatusCode::SERVICE_UNAVAILABLE, "not_on_disk"),
-            Fault::Serialise(_) => (StatusCode::INTERNAL_SERVER_ERROR, "internal_error"),
+            Fault::Serialise(_) | Fault::ExportUnreadable(_) => {
+                (StatusCode::INTERNAL_SERVER_ERROR, "internal_error")
+            }
             Fault::TooMuchUnread => (StatusCode::SERVICE_UNAVAILABLE, "too_much_unread"),
             Fault::Address(_) | Fault::Body(_) | Fault::Refused(_) | Fault::Command(_) => {
                 (StatusCode::BAD_REQUEST, "bad_request")

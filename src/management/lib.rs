@@ -11,6 +11,7 @@
 //! - `api`: the handlers for each kind of object. `api::changes` passes commands to the engine.
 //! - `cluster`: the status, health and metrics of a cluster node.
 //! - `definitions`: exports and imports topology, users and settings as one file.
+//! - `exports`: offers a consistent copy of the data to a backup client.
 //! - `lists`: columns, sorting, rates and samples.
 //! - `messages`: publishes, reads and moves messages.
 //! - `parameters`: parameters, the cluster name and feature flags.
@@ -24,6 +25,7 @@ mod api;
 mod cluster;
 pub mod configuration;
 mod definitions;
+mod exports;
 mod health;
 mod life;
 mod lists;
@@ -103,6 +105,7 @@ struct AppState {
     options: Options,
     snapshots: snapshot::Snapshots,
     backups: snapshot::Snapshots,
+    exports: exports::Exports,
     samples: Arc<fairlead_engine::samples::Samples>,
     reading_slots: messages::Slots,
     large_publish_slots: messages::Slots,
@@ -135,6 +138,7 @@ fn router(broker: Arc<Broker>, options: Options) -> Router {
         options,
         snapshots: snapshot::Snapshots::default(),
         backups: snapshot::Snapshots::default(),
+        exports: exports::Exports::default(),
         reading_slots: messages::Slots::for_reading(),
         large_publish_slots: messages::Slots::for_large_publishes(),
     };

@@ -11,7 +11,7 @@ use crate::model::access::limit_names;
 use crate::openapi::schemas::one_of;
 use crate::openapi::{self, Routes};
 use crate::parameters::{self, features, global, operator_policies};
-use crate::{cluster, configuration, definitions, metrics, snapshot};
+use crate::{cluster, configuration, definitions, exports, metrics, snapshot};
 use axum::http::StatusCode;
 use schemars::JsonSchema;
 
@@ -27,6 +27,7 @@ pub(crate) struct Segments {
     unit: checks::Unit,
     within: u32,
     port: u16,
+    export: u64,
 }
 
 fn object_kinds(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
@@ -61,6 +62,7 @@ pub(crate) fn api() -> Routes {
     let mut routes = Routes::default();
     for add in [
         broker_routes,
+        export_routes,
         client_routes,
         vhost_routes,
         queue_routes,
@@ -144,6 +146,29 @@ fn broker_routes(routes: &mut Routes) {
         &["/api/federation-links", "/api/federation-links/{vhost}", "/api/shovels", "/api/shovels/{vhost}"],
         api::empty_list,
         "Return an empty list, for RabbitMQ's tools",
+    );
+}
+
+fn export_routes(routes: &mut Routes) {
+    routes.get(&["/api/journal/exports"], exports::source, "Show the brokers that a backup must read");
+    let paths = &["/api/journal/exports/{export}"];
+    routes.put(paths, exports::reserve, "Reserve an export for a backup").may_fail_with(StatusCode::CONFLICT);
+    routes.post(paths, exports::renew, "Restart the idle timeout of an export");
+    routes.delete(paths, exports::end, "End an export");
+    routes.post(
+        &["/api/journal/exports/{export}/cut"],
+        exports::cut,
+        "Choose one moment for the exports of all nodes",
+    );
+    routes.post(
+        &["/api/journal/exports/{export}/files"],
+        exports::open,
+        "Open an export, and list its files",
+    );
+    routes.get(
+        &["/api/journal/exports/{export}/data"],
+        exports::read,
+        "Read up to 8 MiB of a file of an export",
     );
 }
 

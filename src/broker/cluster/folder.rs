@@ -3,6 +3,7 @@
 
 use super::SetupError;
 use crate::config::Cluster;
+use fairlead_cli::UNFINISHED_RESTORE;
 use fairlead_engine::cluster::BACKUP_MANIFEST;
 use fairlead_engine::{JOURNAL_FOLDER, has_belonged_to_node, holds_data};
 use fairlead_journal::{Folder, Stopped};
@@ -28,6 +29,7 @@ pub fn check(data_dir: &Path, cluster: Option<&Cluster>, readers: HeadReaders) -
     let is_marked = data_dir.join(NAME).is_dir();
     let error = match (cluster, has_files(NAME), has_files(JOURNAL_FOLDER)) {
         _ if data_dir.join(BACKUP_MANIFEST).exists() => SetupError::PartOfBackup,
+        _ if data_dir.join(UNFINISHED_RESTORE).exists() => SetupError::UnfinishedRestore,
         (None, ..) if is_marked => SetupError::FolderOfNode,
         (Some(Cluster { adopt: true, .. }), false, true) if journal_is(has_belonged_to_node) => {
             SetupError::JournalOfFormerNode

@@ -50,6 +50,10 @@ pub enum SetupError {
     #[error("data_dir: {} is one node's part of a cluster backup; nothing was changed: run `fairlead journal \
          merge` on the backup, and use the directory that it creates", .0.display())]
     PartOfBackup(PathBuf),
+    /// `fairlead backup restore` is running in the directory, or has failed.
+    #[error("data_dir: a restore into {} has not finished; nothing was changed: run `fairlead backup restore` \
+         again, or empty the directory to start without the backup", .0.display())]
+    UnfinishedRestore(PathBuf),
     /// The node has its identity, and has lost its queues.
     #[error("data_dir: {} has the identity of a node, but no journal; nothing was changed: restore the \
          journal, or empty the directory to start as a new node", .0.display())]

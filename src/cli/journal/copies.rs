@@ -38,7 +38,7 @@ pub(super) fn snapshot(
 }
 
 /// Shows the steps of a long copy on standard error.
-fn progress() -> impl FnMut(&str) {
+pub(crate) fn progress() -> impl FnMut(&str) {
     let mut shown: Option<Instant> = None;
     move |step| {
         if shown.is_none_or(|shown| shown.elapsed() >= SHOW_EVERY) {

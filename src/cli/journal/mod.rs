@@ -8,6 +8,7 @@ use super::api::{CtlError, Target};
 use super::table;
 use super::{FindDataDir, USAGE};
 use clap::{Args, Subcommand};
+pub(crate) use copies::progress;
 use copies::{merge, salvage, snapshot};
 use fairlead_amqp_0_9_1::translate::HEAD_READER;
 use fairlead_engine::cluster::MergeError;
@@ -23,7 +24,7 @@ use std::process::ExitCode;
 
 /// The exit code if something is damaged, or if no snapshot or merge was made.
 const DAMAGED: u8 = 1;
-const READERS: HeadReaders =
+pub(crate) const READERS: HeadReaders =
     HeadReaders { amqp_0_9_1: &HEAD_READER, amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER };
 
 /// Inspect or copy the journal.

@@ -2,7 +2,7 @@
 
 use crate::administration::{Administration, SettingsError};
 use crate::broker::Broker;
-use crate::cluster::{BackupError, BackupProgress, Duty, DutyError, MoveError, MoveReport};
+use crate::cluster::{BackupError, BackupProgress, Duty, DutyError, Export, MoveError, MoveReport};
 use crate::connections::Endpoints;
 use crate::lifecycle::{maintenance, shutdown};
 use crate::management::Reports;
@@ -369,6 +369,37 @@ impl Broker {
     /// See [`BackupError`]. The copies that some nodes have finished stay.
     pub async fn back_up(&self, folder: &str, report: impl FnMut(BackupProgress)) -> Result<(), BackupError> {
         self.clustering.back_up(&self.services, folder, report).await
+    }
+
+    /// Begins a backup that a client reads from this broker. In a cluster, every node must be prepared with the same
+    /// number. This may wait for the disk.
+    ///
+    /// # Errors
+    /// See [`BackupError`].
+    pub fn prepare_export(&self, number: u64) -> Result<(), BackupError> {
+        self.clustering.prepare_export(&self.services, number)
+    }
+
+    /// Has all nodes of the cluster choose the same moment for their prepared exports.
+    ///
+    /// # Errors
+    /// See [`BackupError`].
+    pub async fn cut_export(&self, number: u64) -> Result<(), BackupError> {
+        self.clustering.cut_export(&self.services, number).await
+    }
+
+    /// Returns the files of a prepared export: a single broker's data now, or a node's data at the moment of the cut.
+    /// This may wait for the disk.
+    ///
+    /// # Errors
+    /// See [`BackupError`].
+    pub fn export(&self, number: u64) -> Result<Export, BackupError> {
+        self.clustering.export(&self.services, number)
+    }
+
+    /// Gives up an export that is only prepared.
+    pub fn cancel_export(&self, number: u64) {
+        self.clustering.cancel_export(number);
     }
 
     /// The times from proposing an entry to applying it, in the groups that this node has led.

@@ -9,7 +9,7 @@ use crate::cluster::client::mailbox::Mailbox;
 use crate::cluster::format::FOURTH_FORMAT;
 use crate::cluster::link::calls::copy_led_figures;
 use crate::cluster::link::calls::{Call, Returned};
-use crate::cluster::{Adoption, BackupError, BackupProgress, Cluster, NodeSettings};
+use crate::cluster::{Adoption, BackupError, BackupProgress, Cluster, Export, NodeSettings};
 use crate::cluster::{Duty, DutyError, GroupReport, MemberReport, MoveError, MoveReport, ReplicaHashes};
 use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
@@ -158,6 +158,37 @@ impl Clustering {
         report: impl FnMut(BackupProgress),
     ) -> Result<(), BackupError> {
         self.with(services).ok_or(BackupError::NotJoined)?.back_up(folder, report).await
+    }
+
+    pub(crate) fn prepare_export(&self, services: &Services, number: u64) -> Result<(), BackupError> {
+        let store = services.store().ok_or(BackupError::NothingKept)?;
+        let Some(cluster) = &self.0 else { return Ok(()) };
+        if !cluster.has_joined() {
+            return Err(BackupError::NotJoined);
+        }
+        cluster
+            .backup
+            .prepare(store, number, None, services.clock().now())
+            .map(drop)
+            .map_err(BackupError::Export)
+    }
+
+    pub(crate) async fn cut_export(&self, services: &Arc<Services>, number: u64) -> Result<(), BackupError> {
+        self.with(services).ok_or(BackupError::NotJoined)?.cut_export(number).await
+    }
+
+    pub(crate) fn export(&self, services: &Services, number: u64) -> Result<Export, BackupError> {
+        let store = services.store().ok_or(BackupError::NothingKept)?;
+        match &self.0 {
+            Some(cluster) => cluster.backup.export(store, number).map_err(BackupError::Export),
+            None => Ok(Export::of_single_broker(store.export())),
+        }
+    }
+
+    pub(crate) fn cancel_export(&self, number: u64) {
+        if let Some(cluster) = &self.0 {
+            cluster.backup.cancel(number);
+        }
     }
 
     pub(crate) async fn request_moves(

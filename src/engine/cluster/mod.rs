@@ -37,7 +37,7 @@ mod transaction;
 
 pub use addresses::NodeAddresses;
 pub use backup::{
-    BACKUP_MANIFEST, BackupError, BackupProgress, MergeError, Merged, merge_backup, salvage_queues,
+    BACKUP_MANIFEST, BackupError, BackupProgress, Export, MergeError, Merged, merge_backup, salvage_queues,
 };
 pub(crate) use clustering::Clustering;
 pub use digests::COMPARED_SECTIONS;

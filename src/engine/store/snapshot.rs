@@ -1,7 +1,7 @@
 //! Snapshots of a running broker's data directory. Another broker can start from a snapshot.
 
 use super::{JOURNAL_FOLDER, Store};
-use fairlead_journal::{Folder, KeptSegments, Pause, Position};
+use fairlead_journal::{Folder, JournalExport, KeptSegments, Pause, Position};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
@@ -117,6 +117,15 @@ impl Store {
         progress: &dyn Fn(u64, u64),
     ) -> Result<(), SnapshotError> {
         write_journal(folder, |target| Ok(self.journal.copy_until(&target, position, progress)?))
+    }
+
+    pub(crate) fn export(&self) -> JournalExport {
+        self.journal.export()
+    }
+
+    /// See [`Journal::export_until`](fairlead_journal::Journal::export_until).
+    pub(crate) fn export_until(&self, position: Position) -> JournalExport {
+        self.journal.export_until(position)
     }
 
     pub(crate) fn keep_segments(&self) -> KeptSegments {

@@ -7,9 +7,11 @@
 //! - `keeper.rs`: recycles unreferenced segments, and prepares new ones.
 //! - `compaction.rs`: finds segments with few live records.
 //! - `copy.rs`: copies a running journal for a backup.
+//! - `export.rs`: lets a backup read a running journal at its own pace.
 
 pub(crate) mod compaction;
 pub(crate) mod copy;
+pub(crate) mod export;
 pub(crate) mod keeper;
 
 use std::collections::BTreeMap;
@@ -58,6 +60,8 @@ pub struct UsageCounts {
     /// The number of checkpoint parts and roots that belong to the newest checkpoint, or to one that may
     /// become it.
     pub pinned: AtomicU64,
+    /// The number of exports that read the segment.
+    pub exports: AtomicU64,
     /// Everything before this position must be durable before the segment may be recycled.
     pub released_at: AtomicU64,
     /// The number of records that were live when they were appended.
@@ -131,6 +135,11 @@ impl Segment {
 
     /// Whether nothing needs the segment. `durable` and `replay_start` are those of the journal.
     fn is_free(&self, durable: u64, replay_start: u64) -> bool {
+        self.is_obsolete(durable, replay_start) && self.counts.exports.load(Ordering::Acquire) == 0
+    }
+
+    /// Whether the journal itself no longer needs the segment.
+    fn is_obsolete(&self, durable: u64, replay_start: u64) -> bool {
         self.state == State::Sealed
             && self.end <= replay_start
             && self.counts.pinned.load(Ordering::Acquire) == 0

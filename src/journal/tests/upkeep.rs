@@ -342,6 +342,29 @@ fn a_copy_of_a_running_journal_opens_with_what_was_durable() {
 }
 
 #[test]
+fn an_export_keeps_its_own_segments_and_no_later_ones() {
+    let mut opened = open(&Disk::new(1, 64 << 20), &mut Owner::default());
+    let items = append_items(&mut opened, 1, 200);
+    let export = opened.journal.export();
+    let read_all = || {
+        let files = 0..export.files().len();
+        Vec::from_iter(files.map(|file| export.read(file, 0, usize::MAX).expect("listed").expect("read")))
+    };
+    let before = read_all();
+    assert!(export.read(before.len(), 0, 1).is_none() && export.read(0, u64::MAX, 1).is_none());
+    let later = append_items(&mut opened, 1, 400);
+    settle(&mut opened, 1, &[items, later].concat());
+    checkpoint(&mut opened, &[]);
+    append_items(&mut opened, 1, 1);
+    let kept = opened.journal.statistics().sealed_segments;
+    assert!((before.len()..=before.len() + 1).contains(&(kept as usize)), "{kept} of {}", before.len());
+    assert!(read_all() == before && !export.withholds_scarce_space());
+    drop(export);
+    write_all(&mut opened);
+    assert!(opened.journal.statistics().sealed_segments <= 1);
+}
+
+#[test]
 fn a_pause_holds_the_durable_position_until_it_ends_or_its_time_is_over() {
     let mut opened = open(&Disk::new(1, 64 << 20), &mut Owner::default());
     let (journal, before) = (opened.journal.clone(), opened.journal.durable());

@@ -102,6 +102,10 @@ impl Cluster {
         stop_blocker(&status, &self.broker.groups(), &status.name)
     }
 
+    pub(crate) fn status(&self) -> Status {
+        self.node.status()
+    }
+
     /// The cluster's identity, once it is founded.
     pub(crate) fn identity(&self) -> Option<String> {
         self.node.status().cluster

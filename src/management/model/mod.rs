@@ -18,6 +18,7 @@ pub(crate) mod broker;
 pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod definitions;
+pub(crate) mod exports;
 pub(crate) mod health;
 pub(crate) mod policies;
 pub(crate) mod statistics;

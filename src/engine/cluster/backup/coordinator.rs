@@ -31,6 +31,12 @@ pub enum BackupError {
     /// A node could not do a step, for this reason.
     #[error("node {0}: {1}")]
     Node(Arc<str>, String),
+    /// The broker has no journal.
+    #[error("this broker has no disk storage")]
+    NothingKept,
+    /// This broker cannot export its data, for this reason.
+    #[error("this broker cannot export its data: {0}")]
+    Export(String),
     /// The nodes are too slow or too far apart.
     #[error("the nodes could not pause together within {} s in {ATTEMPTS} attempts", PAUSE.as_secs())]
     TooSlow,
@@ -54,6 +60,11 @@ impl Node {
         let counter = if result.is_ok() { Counter::SnapshotsMade } else { Counter::SnapshotsFailed };
         self.services.counters().add(counter, 1);
         result
+    }
+
+    /// See [`Broker::cut_export`](crate::Broker::cut_export).
+    pub(in crate::cluster) async fn cut_export(&self, number: u64) -> Result<(), BackupError> {
+        Backup { number, ..Backup::new(self)? }.cut().await
     }
 }
 

@@ -28,11 +28,14 @@ pub(super) struct Manifest {
 }
 
 impl Manifest {
-    pub(super) fn write(&self, folder: &Path) -> io::Result<()> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let bytes = [&encode_named(self)[..], &self.metadata].concat();
+        [&crc32c::crc32c(&bytes).to_le_bytes()[..], &bytes].concat()
+    }
+
+    pub(super) fn write(&self, folder: &Path) -> io::Result<()> {
         let mut file = File::create_new(folder.join(BACKUP_MANIFEST))?;
-        file.write_all(&crc32c::crc32c(&bytes).to_le_bytes())?;
-        file.write_all(&bytes)?;
+        file.write_all(&self.encode())?;
         file.sync_all()?;
         folder.ancestors().take(2).try_for_each(|folder| File::open(folder)?.sync_all())
     }

@@ -6,12 +6,14 @@
 //! - `coordinator`: takes all nodes through the steps
 //! - `participant`: one node's steps
 //! - `manifest`: the file that completes a node's copy
+//! - `export`: offers a copy to a client instead of writing it to the node's disk
 //! - `copies`: finds, checks and opens the copies
 //! - `merge`: builds the data directory of a single broker from them
 //! - `salvage`: does the same with the local queues of one node that cannot start
 
 mod coordinator;
 mod copies;
+mod export;
 mod manifest;
 mod merge;
 mod participant;
@@ -19,6 +21,7 @@ mod salvage;
 
 pub use coordinator::BackupError;
 pub use copies::MergeError;
+pub use export::Export;
 pub use manifest::BACKUP_MANIFEST;
 pub use merge::{Merged, merge_backup};
 pub use participant::BackupProgress;

@@ -1,6 +1,7 @@
 //! One node's part in a backup.
 
 use super::COPY_PREFIX;
+use super::export::Export;
 use super::manifest::Manifest;
 use crate::cluster::Cluster;
 use crate::cluster::map::Map;
@@ -19,6 +20,7 @@ use std::time::Duration;
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 /// A node gives a backup up if its copy has not begun after this time, because the coordinator may be gone.
 const BEGIN_WITHIN: Duration = Duration::from_secs(60);
+const REPLACED: &str = "it has restarted, or another backup has replaced this one";
 
 /// The steps of a backup. Every node finishes a step before any node gets the next. Cluster format 5.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -57,7 +59,8 @@ enum Stage {
 }
 
 struct Cut {
-    folder: PathBuf,
+    /// `None` if the copy is exported.
+    folder: Option<PathBuf>,
     segments: KeptSegments,
     until: Time,
     pause: Option<Pause>,
@@ -76,11 +79,14 @@ impl Participant {
         let store =
             services.store().filter(|_| cluster.has_joined()).ok_or("it has not joined the cluster")?;
         if let BackupStep::Prepare(folder) = step {
-            return run_blocking(|| self.prepare(store, number, folder.into(), services.clock().now()));
+            let folder = PathBuf::from(folder);
+            return run_blocking(|| {
+                prepare_folder(&folder).map_err(|error| error.to_string())?;
+                self.prepare(store, number, Some(folder), services.clock().now())
+            });
         }
         let mut current = self.0.lock();
-        let (_, stage) = (current.as_mut().filter(|(own, _)| *own == number))
-            .ok_or("it has restarted, or another backup has replaced this one")?;
+        let (_, stage) = current.as_mut().filter(|(own, _)| *own == number).ok_or(REPLACED)?;
         let cut = match stage {
             Stage::Copying(report) => return report.lock().clone(),
             Stage::Cutting(cut) => cut,
@@ -102,14 +108,14 @@ impl Participant {
         Ok(BackupProgress { is_done: cut.position.is_some(), ..BackupProgress::default() })
     }
 
-    fn prepare(
+    /// Keeps the journal's segments for a backup. Without a directory, it ends with [`Participant::export`].
+    pub(in crate::cluster) fn prepare(
         &self,
         store: &Store,
         number: u64,
-        folder: PathBuf,
+        folder: Option<PathBuf>,
         now: Time,
     ) -> Result<BackupProgress, String> {
-        prepare_folder(&folder).map_err(|error| error.to_string())?;
         let (segments, until) = (store.keep_segments(), now.after(BEGIN_WITHIN));
         let mut current = self.0.lock();
         if let Some((_, Stage::Copying(report))) = &*current
@@ -122,6 +128,25 @@ impl Participant {
         Ok(BackupProgress::default())
     }
 
+    /// Ends the steps of a backup whose journals were paused together, and returns this node's copy.
+    pub(in crate::cluster) fn export(&self, store: &Store, number: u64) -> Result<Export, String> {
+        let cut = self.end(number).ok_or(REPLACED)?;
+        let manifest = cut.manifest(store, number)?;
+        Ok(Export::of_node(store.export_until(Position(manifest.position)), &manifest))
+    }
+
+    /// Frees the segments of a backup that has not begun to copy.
+    pub(in crate::cluster) fn cancel(&self, number: u64) {
+        self.end(number);
+    }
+
+    fn end(&self, number: u64) -> Option<Box<Cut>> {
+        match self.0.lock().take_if(|(own, stage)| *own == number && matches!(stage, Stage::Cutting(_)))? {
+            (_, Stage::Cutting(cut)) => Some(cut),
+            (_, Stage::Copying(_)) => None,
+        }
+    }
+
     /// Frees the segments of a backup that its coordinator has abandoned.
     pub(in crate::cluster) fn run_due(&self, now: Time) {
         self.0.lock().take_if(|(_, stage)| matches!(stage, Stage::Cutting(cut) if cut.until <= now));
@@ -132,7 +157,8 @@ impl Cut {
     fn copy_and_report(self, store: &Store, number: u64, report: &Report) {
         let result = self.copy(store, number, report);
         drop(self.segments);
-        let (mut report, folder) = (report.lock(), self.folder.to_string_lossy());
+        let folder = self.folder.unwrap_or_default();
+        let (mut report, folder) = (report.lock(), folder.to_string_lossy());
         match result {
             Ok(()) => {
                 tracing::info!(folder = &*folder, "this node's part of a backup is complete");
@@ -145,16 +171,24 @@ impl Cut {
         }
     }
 
-    fn copy(&self, store: &Store, backup: u64, report: &Report) -> Result<(), String> {
+    fn manifest(&self, store: &Store, backup: u64) -> Result<Manifest, String> {
         let (map, position) = self.map.as_ref().zip(self.position).ok_or("the journal was not paused")?;
         let (node, name) = (store.node().and_then(|node| Some((node, map.members().get(&node)?))))
             .ok_or("it is not a member of the cluster")?;
-        let folder = self.folder.join(format!("{COPY_PREFIX}{name}"));
+        Ok(Manifest { backup, node, name: name.to_string(), position: position.0, metadata: map.snapshot() })
+    }
+
+    fn copy(&self, store: &Store, backup: u64, report: &Report) -> Result<(), String> {
+        let manifest = self.manifest(store, backup)?;
+        let folder = self.folder.as_ref().ok_or("the backup has no directory")?;
+        let folder = folder.join(format!("{COPY_PREFIX}{}", manifest.name));
         let progress = |copied_bytes, total_bytes| {
             *report.lock() = Ok(BackupProgress { copied_bytes, total_bytes, is_done: false });
         };
-        store.copy_until(&folder, position, &progress).map_err(|error| error.to_string())?;
-        Manifest { backup, node, name: name.to_string(), position: position.0, metadata: map.snapshot() }
+        store
+            .copy_until(&folder, Position(manifest.position), &progress)
+            .map_err(|error| error.to_string())?;
+        manifest
             .write(&folder)
             .map_err(|error| format!("writing the manifest in {}: {error}", folder.display()))
     }

@@ -5,6 +5,8 @@ none, and EXAMPLES that are generated, valid or not. Random names only find 404,
 """
 
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from urllib.parse import quote
 
 import requests
@@ -54,11 +56,11 @@ BODIES = {
     "Move": {"destination": "other"},
 }
 SEGMENTS = {"kind": "q", "limit": "max-connections", "component": "operator_policy", "within": 1, "unit": "days", "protocol": "amqp"}
-SEGMENTS |= {"object_kind": "queues"}
+SEGMENTS |= {"object_kind": "queues", "export": 1}
 # It takes a transaction manager to prepare a branch, and this broker has no cluster.
 CANNOT_SUCCEED = {"DELETE /api/branches/{vhost}/{xid}", "GET /api/cluster", "POST /api/cluster/forget", "POST /api/cluster/found"}
 CANNOT_SUCCEED |= {f"POST /api/cluster/{action}" for action in ("forget/redeclare", "drain", "remove", "replicate", "resume")}
-CANNOT_SUCCEED |= {"GET /api/cluster/backup", "POST /api/cluster/backup"}
+CANNOT_SUCCEED |= {"GET /api/cluster/backup", "POST /api/cluster/backup", "POST /api/journal/exports/{export}/cut"}
 # A generated folder could be anywhere on this machine.
 NOT_GENERATED = {"POST /api/journal/snapshot", "POST /api/cluster/backup"}
 
@@ -67,6 +69,16 @@ def ask(path, body=None):
     answer = SESSION.request("POST" if body else "GET", f"{URL}/api/{path}", json=body, headers=LOGIN, timeout=30)
     assert answer.ok, f"{path}: {answer.text}"
     return answer.json()
+
+
+@contextmanager
+def open_export() -> Iterator[None]:
+    """An export lasts only for seconds, so each of its operations gets a new one."""
+    url = f"{URL}/api/journal/exports/{SEGMENTS['export']}"
+    SESSION.put(url, headers=LOGIN, timeout=30).raise_for_status()
+    SESSION.post(f"{url}/files", headers=LOGIN, timeout=30).raise_for_status()
+    yield
+    SESSION.delete(url, headers=LOGIN, timeout=30)
 
 
 def forbid_other_members(schemas):
@@ -91,6 +103,7 @@ def check(case, login=LOGIN):
 
 def ask_what_must_succeed(operation, segments):
     parts = {"query": {one.name: 5 for one in operation.query if one.name.endswith(("_age", "_incr"))}}
+    parts["query"] |= {one.name: 0 for one in operation.query if one.name in ("file", "offset") and "{export}" in operation.path}
     if body := operation.definition.raw.get("requestBody"):
         kind = body["content"]["application/json"]["schema"]["$ref"].rsplit("/", 1)[1]
         parts |= {"body": BODIES.get(kind, {}), "media_type": "application/json"}
@@ -135,9 +148,10 @@ def main():
             ask("definitions", DEFINITIONS)
             ask("exchanges/it/it/publish", BODIES["Publish"])
         changed, segments = operation.method != "get", existing_segments(operation, channel)
-        ask_what_must_succeed(operation, segments)
-        if operation.label not in NOT_GENERATED:
-            ask_generated(operation, segments)
+        with open_export() if "export" in segments else nullcontext():
+            ask_what_must_succeed(operation, segments)
+            if operation.label not in NOT_GENERATED:
+                ask_generated(operation, segments)
 
 
 main()

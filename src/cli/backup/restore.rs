@@ -1,0 +1,254 @@
+//! `fairlead backup restore`: downloads a backup into a staging directory inside the data directory, checks it, and
+//! moves the journal into place.
+//!
+//! A broker refuses a data directory that has the staging directory, so it is created first and deleted last.
+
+use super::LOCATION_HELP;
+use super::manifest::{self, Manifest, damaged};
+use super::outcome::{Failure, Outcome, Reason, printable};
+use super::repository::Repository;
+use super::storage;
+use super::transfer::Transfer;
+use crate::journal::{READERS, progress};
+use clap::Args;
+use fairlead_engine::JOURNAL_FOLDER;
+use fairlead_engine::cluster::{MergeError, merge_backup};
+use fairlead_journal::{Backend, Error, Folder, ReadOnlyFolder, Stopped};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+/// The directory that marks a data directory as incomplete while a backup is restored into it.
+pub const UNFINISHED_RESTORE: &str = "restore.unfinished";
+/// The file that records which backup a data directory was restored from.
+const RECEIPT: &str = "restored.json";
+
+#[derive(Args, Debug)]
+#[group(skip)]
+pub(super) struct Restore {
+    #[arg(help = LOCATION_HELP)]
+    location: String,
+    /// The data directory to create; it must be new or empty
+    #[arg(value_name = "DATA_DIRECTORY")]
+    directory: PathBuf,
+    /// The backup to restore [default: the newest complete one]
+    #[arg(long)]
+    name: Option<String>,
+    /// Choose the newest backup of this source, as shown by `list`
+    #[arg(long, value_name = "LABEL", conflicts_with = "name")]
+    source: Option<String>,
+}
+
+fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Failure + use<> {
+    let path = path.to_owned();
+    move |error| {
+        let reason =
+            if storage::is_full(&error) { Reason::DataDirectoryFull } else { Reason::DataDirectoryError };
+        reason.because(format!("cannot {action} {}: {error}", path.display()))
+    }
+}
+
+fn sync(path: &Path) -> Result<(), Failure> {
+    File::open(path).and_then(|file| file.sync_all()).map_err(failed("sync", path))
+}
+
+fn remove_tree(path: &Path) -> Result<(), Failure> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(failed("delete", path)(error)),
+        _ => Ok(()),
+    }
+}
+
+impl Restore {
+    pub(super) fn run(&self) -> Result<Outcome, Failure> {
+        self.name.as_deref().map(manifest::check_name).transpose()?;
+        let location = storage::canonical(&self.location)?;
+        let (directory, staging) = (&self.directory, self.directory.join(UNFINISHED_RESTORE));
+        fs::create_dir_all(directory).map_err(failed("create", directory))?;
+        let lock = File::open(directory).map_err(failed("open", directory))?;
+        if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
+            let message = format!("another restore into {} is in progress", directory.display());
+            return Err(Reason::DataDirectoryError.because(message));
+        }
+        let outcome = match self.earlier_result(&location)? {
+            Some(outcome) => outcome,
+            None => {
+                let work = staging.join("work");
+                remove_tree(&work)?;
+                fs::create_dir_all(&work).map_err(failed("create", &work))?;
+                sync(directory)?;
+                // The first failure says more than a failure to free the space could.
+                self.restore(location, &work).inspect_err(|_| drop(remove_tree(&work)))?
+            }
+        };
+        remove_tree(&staging)?;
+        sync(directory)?;
+        Ok(outcome)
+    }
+
+    /// The result of an earlier run of this command, or `None` if the directory has no data.
+    fn earlier_result(&self, location: &str) -> Result<Option<Outcome>, Failure> {
+        let directory = &self.directory;
+        let refuse = |found: String| {
+            let message =
+                format!("{} {found}, expected an empty directory; nothing was changed", directory.display());
+            Err(Reason::DataDirectoryNotEmpty.because(message))
+        };
+        let receipt = fs::read(directory.join(RECEIPT)).ok();
+        let receipt = receipt.and_then(|bytes| serde_json::from_slice::<Outcome>(&bytes).ok());
+        if let Some(outcome) = receipt.filter(|_| directory.join(JOURNAL_FOLDER).exists()) {
+            let is_asked =
+                |asked: &Option<String>, found: &String| asked.as_ref().is_none_or(|it| it == found);
+            let backup = &outcome.backup;
+            if outcome.location != location
+                || !is_asked(&self.name, &backup.name)
+                || !is_asked(&self.source, &backup.source)
+            {
+                return refuse(format!(
+                    "was restored from the backup {} in {}",
+                    backup.name, outcome.location
+                ));
+            }
+            eprintln!("the backup {} is already restored; nothing was changed", printable(&backup.name));
+            return Ok(Some(outcome));
+        }
+        for entry in fs::read_dir(directory).map_err(failed("list", directory))? {
+            let name = entry.map_err(failed("list", directory))?.file_name();
+            if !["lost+found", UNFINISHED_RESTORE, RECEIPT].iter().any(|allowed| name == *allowed) {
+                return refuse(format!("contains {}", name.display()));
+            }
+        }
+        Ok(None)
+    }
+
+    fn restore(&self, location: String, work: &Path) -> Result<Outcome, Failure> {
+        let repository = Repository::open(&self.location)?;
+        let name = self.name.clone().map_or_else(|| self.newest(&repository), Ok)?;
+        let manifest = repository.manifest(&name)?.ok_or_else(|| {
+            Reason::BackupNotFound.because(format!("{location} has no complete backup with the name {name}"))
+        })?;
+        repository.check_parts(&name, &manifest)?;
+        let outcome = Outcome { backup: manifest.summary(&name), location, warning: None };
+        check_space(work, outcome.backup.bytes)?;
+        let (copy, merged) = (work.join("copy"), work.join("merged"));
+        download(&repository, (&name, &manifest), &copy)?;
+        let journal = if manifest.nodes == 0 {
+            check_journal(&name, &copy.join(JOURNAL_FOLDER), true)?;
+            copy.join(JOURNAL_FOLDER)
+        } else {
+            merge(&name, &copy, &merged)?;
+            merged.join(JOURNAL_FOLDER)
+        };
+        let receipt = self.directory.join(RECEIPT);
+        let written =
+            File::create(&receipt).and_then(|mut file| writeln!(file, "{}", serde_json::json!(outcome)));
+        written.map_err(failed("write", &receipt))?;
+        sync(&receipt)?;
+        sync(&self.directory)?;
+        fs::rename(&journal, self.directory.join(JOURNAL_FOLDER)).map_err(failed("move", &journal))?;
+        sync(&self.directory)?;
+        Ok(outcome)
+    }
+
+    fn newest(&self, repository: &Repository) -> Result<String, Failure> {
+        let inventory = repository.inventory()?;
+        let is_wanted = |source: &String| self.source.as_ref().is_none_or(|wanted| wanted == source);
+        let unusable =
+            inventory.unusable.iter().filter(|(_, it)| it.as_ref().is_none_or(|it| is_wanted(&it.source)));
+        let mut failures = unusable.map(|(failure, _)| failure);
+        // A backup that a newer version has written is probably the newest, so an older one must be chosen by name.
+        if let Some(failure) = failures.clone().find(|failure| failure.reason == Reason::BackupUnsupported) {
+            return Err(failure
+                .reason
+                .because(format!("{}; --name chooses another backup", failure.message)));
+        }
+        let Some(newest) = inventory.complete.iter().rfind(|backup| is_wanted(&backup.source)) else {
+            let of = self.source.as_ref().map(|source| format!(" of {source}")).unwrap_or_default();
+            let none = format!("{} has no complete backup{of}", repository.storage.location());
+            return Err(failures
+                .next_back()
+                .cloned()
+                .unwrap_or_else(|| Reason::BackupNotFound.because(none)));
+        };
+        inventory.warn_about_unusable();
+        Ok(newest.name.clone())
+    }
+}
+
+fn check_space(work: &Path, needed: u64) -> Result<(), Failure> {
+    match Folder::new(work).ok().and_then(|folder| folder.free_bytes().ok()) {
+        Some(free) if free < needed => Err(Reason::DataDirectoryFull.because(format!(
+            "the backup has {needed} bytes, but the data directory has only {free} free bytes"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Writes the files of a backup to `target`, and compares the checksums of their parts.
+fn download(
+    repository: &Repository,
+    (name, manifest): (&str, &Manifest),
+    target: &Path,
+) -> Result<(), Failure> {
+    let paths = Vec::from_iter(manifest.files.iter().map(|file| target.join(&file.path)));
+    let directories = BTreeSet::from_iter(paths.iter().filter_map(|path| path.parent()));
+    for directory in &directories {
+        fs::create_dir_all(directory).map_err(failed("create", directory))?;
+    }
+    for (path, file) in paths.iter().zip(&manifest.files) {
+        File::create_new(path).and_then(|new| new.set_len(file.size)).map_err(|error| {
+            match error.kind() {
+                ErrorKind::AlreadyExists => damaged(name, format!("its manifest lists {} twice", file.path)),
+                _ => failed("create", path)(error),
+            }
+        })?;
+    }
+    let parts = Vec::from_iter(manifest::parts_of(&manifest.files));
+    let checksums = Vec::from_iter(manifest.files.iter().flat_map(|file| &file.sha256));
+    Transfer::new("downloaded", manifest.summary(name).bytes).run(&parts, |number, part| {
+        let (key, path) = (manifest::part_name(number), &paths[part.file]);
+        let bytes = repository.storage.get(&format!("{name}/{}/{key}", manifest.parts))?;
+        let bytes = bytes.ok_or_else(|| damaged(name, format!("part {key} is missing")))?;
+        if bytes.len() as u64 != part.length || manifest::checksum(&bytes) != *checksums[number] {
+            return Err(damaged(name, format!("the checksum of part {key} does not match")));
+        }
+        let file = File::options().write(true).open(path);
+        // Syncing each part limits the dirty pages, which count against a container's memory.
+        let written =
+            file.and_then(|file| file.write_all_at(&bytes, part.offset).and_then(|()| file.sync_all()));
+        written.map_err(failed("write", path))
+    })?;
+    directories.into_iter().try_for_each(sync)
+}
+
+/// Checks that this version can open a journal, and optionally every checksum of its records.
+fn check_journal(name: &str, journal: &Path, every_record: bool) -> Result<(), Failure> {
+    let refuse = |error: &Error| match error {
+        Error::Version { .. } => Reason::BackupUnsupported
+            .because(format!("the backup {name} needs a newer version of Fairlead: {error}")),
+        _ => damaged(name, error),
+    };
+    let stopped = Stopped::open(&ReadOnlyFolder::new(journal)).map_err(|error| refuse(&error))?;
+    if !every_record {
+        return Ok(());
+    }
+    eprintln!("checking the journal");
+    stopped.verify().faults.first().map_or(Ok(()), |error| Err(refuse(error)))
+}
+
+fn merge(name: &str, copies: &Path, target: &Path) -> Result<(), Failure> {
+    for copy in fs::read_dir(copies).map_err(failed("list", copies))? {
+        check_journal(name, &copy.map_err(failed("list", copies))?.path().join(JOURNAL_FOLDER), false)?;
+    }
+    merge_backup(copies, target, READERS, &mut progress()).map(drop).map_err(|error| match error {
+        MergeError::Backup { cause, .. } => damaged(name, cause),
+        MergeError::Target(_) | MergeError::Write(_) => {
+            let is_full =
+                ["disk is full", "No space left"].iter().any(|words| error.to_string().contains(words));
+            let reason = if is_full { Reason::DataDirectoryFull } else { Reason::DataDirectoryError };
+            reason.because(format!("cannot merge the copies of the nodes: {error}"))
+        }
+    })
+}
