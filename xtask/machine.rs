@@ -43,6 +43,41 @@ pub fn io(what: &Path, source: std::io::Error) -> MachineError {
     MachineError::Io { what: what.display().to_string(), source }
 }
 
+/// Creates a directory and its parents.
+///
+/// # Errors
+/// The directory could not be created.
+pub fn create_directory(path: &Path) -> Result<(), MachineError> {
+    std::fs::create_dir_all(path).map_err(|source| io(path, source))
+}
+
+/// Copies a file, and creates the directories that lead to `to`.
+///
+/// # Errors
+/// The file could not be copied.
+pub fn copy(from: &Path, to: &Path) -> Result<(), MachineError> {
+    to.parent().map_or(Ok(()), create_directory)?;
+    std::fs::copy(from, to).map(drop).map_err(|source| io(from, source))
+}
+
+/// Writes a file, and creates the directories that lead to it.
+///
+/// # Errors
+/// The file could not be written.
+pub fn write(path: &Path, content: &str) -> Result<(), MachineError> {
+    path.parent().map_or(Ok(()), create_directory)?;
+    std::fs::write(path, content).map_err(|source| io(path, source))
+}
+
+/// Reads a text file. Bytes that are not UTF-8 are replaced.
+///
+/// # Errors
+/// The file could not be read.
+pub fn read(path: &Path) -> Result<String, MachineError> {
+    let bytes = std::fs::read(path).map_err(|source| io(path, source))?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
 /// The project's folder.
 pub fn root() -> PathBuf {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -175,6 +210,19 @@ pub fn works(program: &str, arguments: &[&str]) -> bool {
 pub fn says(program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program).args(arguments).output().ok()?;
     String::from_utf8(output.stdout).ok()
+}
+
+/// Runs a command that must succeed, and returns its standard output. Its error output is passed on.
+///
+/// # Errors
+/// The command could not be started, or failed.
+pub fn output(command: &mut Command) -> Result<String, MachineError> {
+    let program = PathBuf::from(command.get_program());
+    let output = command.stderr(Stdio::inherit()).output().map_err(|source| io(&program, source))?;
+    if !output.status.success() {
+        return Err(MachineError::Program(program.display().to_string()));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Whether this process runs as root.

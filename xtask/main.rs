@@ -3,6 +3,7 @@
 mod cluster;
 mod codegen;
 mod crds;
+mod dist;
 mod fuzz;
 mod image;
 mod instructions;
@@ -32,6 +33,8 @@ enum Command {
     Codegen(codegen::Arguments),
     /// Write the definitions of the operator's kinds to config/crds and the chart.
     Crds(crds::Arguments),
+    /// Build the files of a release in target/dist.
+    Dist,
     /// Run the fuzz targets, each for a time.
     Fuzz(fuzz::Arguments),
     /// Build the images of broker and operator.
@@ -53,6 +56,7 @@ fn main() -> ExitCode {
         Command::Cluster(arguments) => cluster::run(&arguments).map_err(Into::into),
         Command::Codegen(arguments) => codegen::run(&arguments).map_err(Into::into),
         Command::Crds(arguments) => crds::run(&arguments).map_err(Into::into),
+        Command::Dist => dist::run().map_err(Into::into),
         Command::Fuzz(arguments) => fuzz::run(&arguments).map_err(Into::into),
         Command::Image(arguments) => image::run(&arguments).map_err(Into::into),
         Command::Instructions(arguments) => instructions::run(&arguments).map_err(Into::into),

@@ -15,7 +15,8 @@ use crate::machine::{self, MachineError, Need, io, need, works};
 
 /// A program that has an image.
 pub struct Program {
-    package: &'static str,
+    /// The Cargo package that contains it.
+    pub package: &'static str,
     /// Of the binary and of the image.
     pub name: &'static str,
     dockerfile: &'static str,
@@ -38,17 +39,20 @@ pub static OPERATOR: Program = Program {
     release: "operator",
 };
 
-const BUILDER: Need = Need {
+/// A tool that builds images.
+pub const BUILDER: Need = Need {
     name: "buildah, or docker with an engine that answers",
     packages: &["buildah"],
     is_there: || works("buildah", &["--version"]) || works("docker", &["version"]),
 };
-const CERTIFICATES: Need = Need {
+/// The CA bundle that goes into the images.
+pub const CERTIFICATES: Need = Need {
     name: "the certificates of public authorities",
     packages: &["ca-certificates"],
     is_there: || Path::new(AUTHORITIES).exists(),
 };
-const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
+/// The path of the CA bundle, on this machine and in the images.
+pub const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// Build the images of broker and operator.
 #[derive(Args)]
@@ -75,13 +79,7 @@ pub fn run(arguments: &Arguments) -> Result<(), MachineError> {
     let root = machine::root();
     let logs = machine::logs(&root)?;
     for program in [&BROKER, &OPERATOR] {
-        let status = program
-            .cargo(&root, &arguments.profile)
-            .status()
-            .map_err(|source| io(Path::new("cargo"), source))?;
-        if !status.success() {
-            return Err(MachineError::Program(format!("building {}", program.name)));
-        }
+        program.compile(&root, &arguments.profile)?;
         let address = arguments
             .push
             .as_ref()
@@ -119,6 +117,15 @@ impl Program {
         cargo
     }
 
+    /// Runs that command, with Cargo's progress on the terminal.
+    ///
+    /// # Errors
+    /// Cargo could not be started, or failed.
+    pub fn compile(&self, root: &Path, profile: &str) -> Result<(), MachineError> {
+        let status = self.cargo(root, profile).status().map_err(|source| io(Path::new("cargo"), source))?;
+        if status.success() { Ok(()) } else { Err(MachineError::Program(format!("building {}", self.name))) }
+    }
+
     /// Where that leaves it.
     #[must_use]
     pub fn path(&self, root: &Path, profile: &str) -> PathBuf {
@@ -150,29 +157,37 @@ impl Program {
     ) -> Result<PathBuf, MachineError> {
         need(&BUILDER, logs)?;
         need(&CERTIFICATES, logs)?;
-        // What the stage "build" of the Dockerfile makes.
-        let folder = root.join("target/image").join(self.name);
-        let install = |from: &Path, to: &str| {
-            let to = folder.join("image").join(to);
-            let parent = to.parent().unwrap_or(&folder);
-            fs::create_dir_all(parent).map_err(|source| io(parent, source))?;
-            fs::copy(from, &to).map_err(|source| io(from, source)).map(|_| to)
-        };
-        let binary = install(&self.path(root, profile), &format!("usr/bin/{}", self.name))?;
-        for text in ["LICENSE", "NOTICE"] {
-            install(&root.join(text), &format!("usr/share/doc/{}/{text}", self.name))?;
-        }
-        install(Path::new(AUTHORITIES), &AUTHORITIES[1..])?;
-        for empty in ["image/var/lib", "data"] {
-            let empty = folder.join(empty);
-            fs::create_dir_all(&empty).map_err(|source| io(&empty, source))?;
-        }
-        machine::step(logs, "strip", Command::new("strip").arg(binary))?;
-
-        let archive = folder.with_extension("tar");
-        let mut build = Command::new(root.join("docker/image.sh"));
-        build.arg(root.join(self.dockerfile)).arg(&folder).arg(self.tag()).arg(&archive).args(address);
-        machine::step(logs, &format!("image-{}", self.name), &mut build)?;
+        let context = root.join("target/image").join(self.name);
+        self.stage(root, logs, profile, &context)?;
+        let archive = context.with_extension("tar");
+        let mut build = self.image_command(root, &context, &self.tag(), &archive);
+        machine::step(logs, &format!("image-{}", self.name), build.args(address))?;
         Ok(archive)
+    }
+
+    /// Fills `context` with what the Dockerfile's stage "build" would produce. The image's files are in `context/image`.
+    ///
+    /// # Errors
+    /// A file could not be copied, or the binary could not be stripped.
+    pub fn stage(&self, root: &Path, logs: &Path, profile: &str, context: &Path) -> Result<(), MachineError> {
+        let image = context.join("image");
+        let binary = image.join("usr/bin").join(self.name);
+        machine::copy(&self.path(root, profile), &binary)?;
+        for text in ["LICENSE", "NOTICE"] {
+            machine::copy(&root.join(text), &image.join("usr/share/doc").join(self.name).join(text))?;
+        }
+        machine::copy(Path::new(AUTHORITIES), &image.join(&AUTHORITIES[1..]))?;
+        for empty in ["image/var/lib", "data"] {
+            machine::create_directory(&context.join(empty))?;
+        }
+        machine::step(logs, "strip", Command::new("strip").arg(binary))
+    }
+
+    /// The command that builds the image `tag` from a staged `context`. A further argument is an address to push it to.
+    #[must_use]
+    pub fn image_command(&self, root: &Path, context: &Path, tag: &str, archive: &Path) -> Command {
+        let mut build = Command::new(root.join("docker/image.sh"));
+        build.arg(root.join(self.dockerfile)).arg(context).arg(tag).arg(archive);
+        build
     }
 }

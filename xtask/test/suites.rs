@@ -139,6 +139,7 @@ pub static ALL: &[Suite] = &[
     pytest("system_calls", "storage/system_calls", &[(Extended, &[Python, Strace])]),
     pytest("object_storage", "storage/object_storage", &[(Long, &[Python, Seaweed])]),
     pytest("monitoring", "monitoring", &[(Long, &[Python, Prometheus])]),
+    pytest("release", "release/artifacts", &[(Long, &[Python, Distribution, ReleaseTools, DebianRoot])]),
     JAVASCRIPT,
     GO,
     QPID_PYTHON.clustered("qpid_python_two_nodes", TwoNodes),
@@ -169,6 +170,12 @@ pub static ALL: &[Suite] = &[
         "kubernetes",
         Runner::Kubernetes("kubernetes"),
         &[(Long, &[Python, Images, Kubernetes, Prometheus, Seaweed, EarlierRelease, EarlierOperator])],
+    )
+    .stage(Stage::Alone),
+    Suite::new(
+        "release_charts",
+        Runner::Kubernetes("release/charts"),
+        &[(Long, &[Python, Distribution, Kubernetes, EarlierRelease, EarlierOperator])],
     )
     .stage(Stage::Alone),
     Suite::new(

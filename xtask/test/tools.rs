@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use super::runners::AMQP_0_9_1;
 use crate::image::{BROKER, OPERATOR};
 use crate::machine::{self, GO, MachineError, Need, io, need, says, step, works};
-use crate::{cluster, fuzz};
+use crate::{cluster, dist, fuzz};
 
 const PYTHON: Need = Need {
     name: "Python 3.10 or newer with venv",
@@ -63,8 +63,16 @@ const PHP: Need = Need {
     is_there: || works("php", &["-r", "require 'PhpAmqpLib/autoload.php';"]),
 };
 
-const ROOT: Need =
-    Need { name: "root access, for the namespaces of a cluster,", packages: &[], is_there: machine::is_root };
+const ROOT: Need = Need {
+    name: "root access, for the namespaces of a cluster or a container,",
+    packages: &[],
+    is_there: machine::is_root,
+};
+const CONTAINERS: Need = Need {
+    name: "mmdebstrap and runc",
+    packages: &["mmdebstrap", "runc"],
+    is_there: || works("which", &["mmdebstrap", "runc"]),
+};
 const MICROMAMBA: Need = Need {
     name: "micromamba, to install programs from conda-forge,",
     packages: &[],
@@ -81,6 +89,10 @@ const RABBITMQ: [&str; 2] = ["3.13.7", "4.2.5"];
 const RABBITMQADMIN: &str = "2.35.0";
 /// The version of the S3-compatible server.
 const SEAWEEDFS: &str = "4.18";
+/// The version of Helm 4. The test cluster has Helm 3.
+const HELM_4: &str = "4.2.0";
+/// The Debian release on which the package is tested.
+const DEBIAN: &str = "bookworm";
 /// The commit that the upgrade test starts from. It has cluster format 1.
 const EARLIER_RELEASE: &str = "2b5480d";
 
@@ -95,6 +107,8 @@ pub enum Tool {
     ReleaseSimulation,
     /// The images of broker and operator.
     Images,
+    /// The files that `cargo xtask dist` writes, and Helm 4.
+    Distribution,
     /// The broker of [`EARLIER_RELEASE`].
     EarlierRelease,
     /// The operator and the charts of [`EARLIER_RELEASE`].
@@ -131,6 +145,10 @@ pub enum Tool {
     RabbitMq,
     /// An S3-compatible server from conda-forge.
     Seaweed,
+    /// cfn-lint, moto, the AWS CLI and a validator for CycloneDX.
+    ReleaseTools,
+    /// A minimal Debian system with systemd, and runc to boot it.
+    DebianRoot,
 }
 
 impl Tool {
@@ -164,6 +182,7 @@ impl Tool {
                 installer.run(&mut program.cargo(root, "release"))?;
                 program.image(root, logs, "release", None).map(drop)
             }),
+            Tool::Distribution => installer.distribution(),
             Tool::Kubernetes => installer.kubernetes(),
             Tool::EarlierRelease => installer.script("earlier-release", EARLIER_RELEASE),
             Tool::EarlierOperator => installer.script("earlier-operator", EARLIER_RELEASE),
@@ -213,6 +232,8 @@ impl Tool {
             Tool::Prometheus => machine::with_apt(|| installer.script("prometheus", "")),
             Tool::RabbitMq => RABBITMQ.iter().try_for_each(|version| installer.conda("rabbitmq", version)),
             Tool::Seaweed => installer.conda("seaweedfs", SEAWEEDFS),
+            Tool::ReleaseTools => installer.virtualenv("release-tools", "tests/release/requirements.txt"),
+            Tool::DebianRoot => installer.debian_root(),
         }
     }
 }
@@ -227,16 +248,24 @@ pub fn python(root: &Path) -> PathBuf {
     directory(root, "python/bin/python")
 }
 
+/// The directory that contains Helm 4.
+fn helm_directory(root: &Path) -> PathBuf {
+    directory(root, "helm").join(HELM_4).join("environment/bin")
+}
+
 /// The environment variables by which tests find the tools.
 pub fn variables(root: &Path) -> Vec<(&'static str, PathBuf)> {
     let at = |name: &str| directory(root, name);
     vec![
         ("API_TOOLS", at("api-tools/bin/python")),
         ("DEBIAN_RABBITMQ", at("debian-rabbitmq")),
+        ("DEBIAN_ROOT", at("debian-root").join(DEBIAN).join("root.tar")),
         ("EARLIER_FAIRLEAD", at("earlier-release").join(EARLIER_RELEASE).join("fairlead")),
         ("EARLIER_OPERATOR", at("earlier-operator").join(EARLIER_RELEASE)),
         ("EXAMPLES", BROKER.path(root, "dev").with_file_name("examples")),
+        ("FAIRLEAD_DIST", dist::directory(root)),
         ("FAIRLEAD_IMAGES", root.join("target/image")),
+        ("HELM_4", helm_directory(root).join("helm")),
         ("LIBRARIES", at("libraries")),
         ("PROMETHEUS", at("prometheus/usr/bin/prometheus")),
         ("PROMTOOL", at("prometheus/usr/bin/promtool")),
@@ -246,6 +275,7 @@ pub fn variables(root: &Path) -> Vec<(&'static str, PathBuf)> {
         ("RABBIT_HOLE", at("rabbit_hole")),
         ("RABBITMQ", at("rabbitmq")),
         ("RABBITMQADMIN", at("rabbitmqadmin").join(RABBITMQADMIN).join("bin/rabbitmqadmin")),
+        ("RELEASE_TOOLS", at("release-tools/bin")),
         ("SEAWEED", at("seaweedfs").join(SEAWEEDFS).join("environment/bin/weed")),
         ("SPRING", at("spring").join(SPRING)),
         ("WATERMILL", at("watermill")),
@@ -357,6 +387,21 @@ impl Installer<'_> {
             go.args(["build", "-o"]).arg(directory(self.root, name)).arg(".");
             self.run(go.current_dir(self.root.join("tests/clients/libraries").join(name)))
         })
+    }
+
+    fn distribution(&self) -> Result<(), MachineError> {
+        self.conda("helm", HELM_4)?;
+        let mut path = helm_directory(self.root).into_os_string();
+        path.push(":");
+        path.push(std::env::var_os("PATH").unwrap_or_default());
+        let xtask = std::env::current_exe().map_err(|source| io(self.root, source))?;
+        self.run(Command::new(xtask).arg("dist").env("PATH", path))
+    }
+
+    fn debian_root(&self) -> Result<(), MachineError> {
+        need(&ROOT, self.logs)?;
+        need(&CONTAINERS, self.logs)?;
+        self.script("debian-root", DEBIAN)
     }
 
     fn kubernetes(&self) -> Result<(), MachineError> {
