@@ -140,6 +140,7 @@ pub static ALL: &[Suite] = &[
     pytest("object_storage", "storage/object_storage", &[(Long, &[Python, Seaweed])]),
     pytest("monitoring", "monitoring", &[(Long, &[Python, Prometheus])]),
     pytest("release", "release/artifacts", &[(Long, &[Python, Distribution, ReleaseTools, DebianRoot])]),
+    pytest("ec2", "release/ec2", &[(Long, &[Python, ReleaseTools])]),
     JAVASCRIPT,
     GO,
     QPID_PYTHON.clustered("qpid_python_two_nodes", TwoNodes),

@@ -11,6 +11,9 @@ provisioner: {{ required "storageClass.provisioner is required when storageClass
 {{- with .parameters }}
 parameters: {{- toYaml . | nindent 2 }}
 {{- end }}
+{{- with .reclaimPolicy }}
+reclaimPolicy: {{ . }}
+{{- end }}
 # The volume is created in the zone where its pod is scheduled.
 volumeBindingMode: WaitForFirstConsumer
 allowVolumeExpansion: true
