@@ -139,6 +139,8 @@ pub struct FoundVhost {
 pub struct FoundUser {
     pub name: String,
     pub tags: BTreeSet<String>,
+    /// 0 if the user has no previous password. Brokers that cannot keep one do not have this field.
+    pub previous_password_expires_at: Option<u64>,
 }
 
 /// The permissions of a user in a virtual host of the broker.
@@ -253,6 +255,17 @@ impl BrokerClient {
             Err(Error::Missing(_)) => Ok(ReadResult::Missing),
             Err(error) => Err(error),
         }
+    }
+
+    /// Reads the result of a health check, whether it has passed or not. Returns `None` if the broker lacks the check.
+    ///
+    /// # Errors
+    /// When the broker does not answer.
+    pub async fn check<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Error> {
+        let answer = self.send(Method::GET, path, None).await?;
+        let result =
+            answer.filter(|(status, _)| matches!(*status, StatusCode::OK | StatusCode::SERVICE_UNAVAILABLE));
+        Ok(result.and_then(|(_, body)| serde_json::from_slice(&body).ok()))
     }
 
     /// Creates or changes an object.

@@ -2,17 +2,26 @@
 
 use crate::brokers::Brokers;
 use crate::crd::BrokerCluster;
+use crate::error::Error;
 use crate::metrics::Metrics;
+use crate::options::Options;
+use crate::status;
 use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::jiff::Timestamp;
 use kube::core::{DeserializeGuard, PartialObjectMeta};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Client, Resource, ResourceExt};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The field manager of our changes. Fields that others have written in the same objects stay theirs.
 pub const MANAGER: &str = "fairlead-operator";
 /// The finalizer that keeps an object until its counterpart in the broker is gone.
 pub const FINALIZER: &str = "fairlead.dev/cleanup";
+
+/// How long a cluster has had no ready pod before its resources report that. A restart takes less, and should not cause
+/// two writes for each queue.
+const DOWN_AFTER: Duration = Duration::from_secs(30);
 
 /// An object, or the reason why it does not fit its kind. One that cannot be read does not stop the others.
 pub type Guarded<K> = DeserializeGuard<K>;
@@ -31,28 +40,64 @@ pub struct Context {
     pub secrets: Store<PartialObjectMeta<Secret>>,
     /// The operator's metrics.
     pub metrics: Metrics,
-    /// The image for clusters that name none.
-    pub broker_image: Option<String>,
+    /// The operator's settings.
+    pub options: Options,
 }
 
 impl Context {
-    /// Whether this cluster was seen and is not being deleted.
-    pub fn knows_cluster(&self, namespace: &str, name: &str) -> bool {
+    /// Whether the cache shows that this cluster exists and accepts resources from the namespace `from`.
+    pub fn knows_cluster(&self, namespace: &str, name: &str, from: &str) -> bool {
         let cluster = self.clusters.get(&ObjectRef::new(name).within(namespace));
-        cluster.is_some_and(|cluster| cluster.meta().deletion_timestamp.is_none())
+        cluster.is_some_and(|cluster| cluster.meta().deletion_timestamp.is_none() && accepts(&cluster, from))
     }
 
-    /// Whether this cluster exists and is not being deleted.
+    /// Whether a cluster has had no ready pod for longer than a restart takes.
+    pub fn is_down(&self, namespace: &str, name: &str) -> bool {
+        let cluster = self.clusters.get(&ObjectRef::new(name).within(namespace));
+        let status = cluster.as_ref().and_then(|cluster| cluster.0.as_ref().ok()?.status.as_ref());
+        status.is_some_and(|status| {
+            status.ready_replicas == 0
+                && status::not_ready_for(&status.conditions, Timestamp::now()) >= DOWN_AFTER
+        })
+    }
+
+    /// Returns why a resource in the namespace `from` cannot use this cluster, or `None` if it can.
     ///
     /// # Errors
     /// The API server does not answer. It is asked before anybody assumes that a cluster is gone.
-    pub async fn has_cluster(&self, namespace: &str, name: &str) -> Result<bool, kube::Error> {
-        if self.knows_cluster(namespace, name) {
-            return Ok(true);
+    pub async fn refusal(
+        &self,
+        namespace: &str,
+        name: &str,
+        from: &str,
+    ) -> Result<Option<Error>, kube::Error> {
+        if self.knows_cluster(namespace, name, from) {
+            return Ok(None);
         }
-        let clusters: kube::Api<BrokerCluster> = kube::Api::namespaced(self.client.clone(), namespace);
-        let found = clusters.get_metadata_opt(name).await?;
-        Ok(found.is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_none()))
+        if !self.options.scope.contains(namespace) {
+            return Ok(Some(Error::NotAllowed(format!(
+                "the operator does not manage the namespace '{namespace}'"
+            ))));
+        }
+        let clusters: kube::Api<Guarded<BrokerCluster>> =
+            kube::Api::namespaced(self.client.clone(), namespace);
+        let found =
+            clusters.get_opt(name).await?.filter(|cluster| cluster.meta().deletion_timestamp.is_none());
+        Ok(match found {
+            Some(cluster) if accepts(&cluster, from) => None,
+            Some(_) => Some(Error::NotAllowed(format!(
+                "BrokerCluster '{name}' in namespace '{namespace}' does not list '{from}' in spec.allowedNamespaces"
+            ))),
+            None => {
+                self.brokers.forget(namespace, name).await;
+                let place = if namespace == from {
+                    "this namespace".into()
+                } else {
+                    format!("namespace '{namespace}'")
+                };
+                Some(Error::Missing(format!("BrokerCluster '{name}' does not exist in {place}")))
+            }
+        })
     }
 
     /// The version of a Secret that has the label of a cluster.
@@ -60,4 +105,9 @@ impl Context {
         let secret: Option<Arc<_>> = self.secrets.get(&ObjectRef::new(name).within(namespace));
         secret.and_then(|secret| secret.resource_version())
     }
+}
+
+fn accepts(cluster: &Guarded<BrokerCluster>, from: &str) -> bool {
+    cluster.meta().namespace.as_deref() == Some(from)
+        || cluster.0.as_ref().is_ok_and(|cluster| cluster.spec.allows_namespace(from))
 }

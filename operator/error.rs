@@ -1,5 +1,6 @@
 //! The operator's errors, with their reasons for conditions and events, and their retry intervals.
 
+use crate::status;
 use kube::core::Status;
 use std::time::Duration;
 
@@ -32,6 +33,20 @@ pub enum Error {
     /// The broker refused a request.
     #[error("{0}")]
     Refused(String),
+    /// A resource refers to a cluster in another namespace that it may not use.
+    #[error("{0}")]
+    NotAllowed(String),
+    /// The cluster of a resource has had no ready pod for some time.
+    #[error("BrokerCluster '{0}' has no ready pod; its conditions give the cause")]
+    BrokerDown(String),
+    /// Independent steps have failed. The first error decides how the others are treated.
+    #[error("{first}; {others}")]
+    Several {
+        /// The first error.
+        first: Box<Error>,
+        /// The messages of the other errors.
+        others: String,
+    },
     /// The schema allows the value, but it is not valid.
     #[error("{field} is {value}: expected {expected}")]
     Invalid {
@@ -108,6 +123,9 @@ impl Error {
             Error::Login(_) => "LoginRefused",
             Error::Missing(_) => "Missing",
             Error::Refused(_) => "RefusedByBroker",
+            Error::NotAllowed(_) => "NotAllowed",
+            Error::BrokerDown(_) => "BrokerDown",
+            Error::Several { first, .. } => first.reason(),
             Error::Invalid { .. } | Error::Unreadable(_) => "InvalidSpec",
             Error::AlreadyExists(_) => "AlreadyExists",
             Error::Differs(_) => "Differs",
@@ -129,10 +147,13 @@ impl Error {
             | Error::Unreachable { .. }
             | Error::Login(_)
             | Error::Unavailable(_)
+            | Error::BrokerDown(_)
             | Error::Missing(_) => true,
+            Error::Several { first, .. } => first.is_temporary(),
             // A conflict can disappear; an invalid value or an exceeded quota cannot.
             Error::Denied(status) => !matches!(status.code, 400 | 403 | 422),
             Error::Refused(_)
+            | Error::NotAllowed(_)
             | Error::Invalid { .. }
             | Error::Unreadable(_)
             | Error::AlreadyExists(_)
@@ -149,6 +170,24 @@ impl Error {
     /// Whether the broker cannot be used at all, whatever the request was.
     pub fn is_broker_unavailable(&self) -> bool {
         matches!(self, Error::Unreachable { .. } | Error::Waiting(_) | Error::Login(_))
+    }
+
+    /// Combines the errors of two independent steps. An error that needs the user's help comes first. If the broker
+    /// is unavailable, that alone is reported.
+    pub fn and(self, other: Error) -> Error {
+        if self.is_broker_unavailable() {
+            return self;
+        } else if other.is_broker_unavailable() {
+            return other;
+        }
+        let (first, second) =
+            if self.is_temporary() && !other.is_temporary() { (other, self) } else { (self, other) };
+        match first {
+            Error::Several { first, others } => {
+                Error::Several { first, others: status::truncated(format!("{others}; {second}")) }
+            }
+            first => Error::Several { first: Box::new(first), others: second.to_string() },
+        }
     }
 
     /// When to try again after the error has lasted for `so_since`: soon at first, then less and less often.

@@ -3,13 +3,19 @@
 //! Each process uses only its own clock: a lease has expired when the process has seen no change to it for
 //! the lease's duration. Clock skew between nodes therefore does not matter, and a leader that cannot renew
 //! the lease knows when it must stop.
+//!
+//! Installations in different namespaces have different Leases. `rivals` keeps them from leading at the same time.
+
+mod rivals;
 
 use crate::error::Error;
+use crate::scope::Scope;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, OwnerReference};
 use k8s_openapi::jiff::Timestamp;
-use kube::Client;
 use kube::api::{Api, ObjectMeta, PostParams};
+use kube::{Client, ResourceExt};
+use rivals::Rivals;
 use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -27,10 +33,17 @@ const RETRY_PERIOD: Duration = Duration::from_secs(2);
 /// How long nobody leads after `fairlead-operator release`.
 const RELEASE_DURATION: Duration = Duration::from_secs(60);
 
+/// The annotation of a Lease with the namespaces that its holder manages.
+const SCOPE: &str = "fairlead.dev/namespaces";
+/// The holder of the lease during and after `fairlead-operator release`.
+pub const RELEASE_IDENTITY: &str = "release";
+
 /// A replica that wants to lead.
 pub struct Candidate {
+    client: Client,
     leases: Api<Lease>,
     identity: String,
+    scope: Scope,
 }
 
 /// The holder of the lease.
@@ -41,27 +54,41 @@ enum Holder {
     Other(String),
 }
 
-/// The version of the lease that was seen last, and when it was first seen.
+/// The version of a lease that was seen last, and when it was first seen.
 struct ObservedLease {
     version: Option<String>,
     at: Instant,
 }
 
+impl ObservedLease {
+    fn new() -> Self {
+        Self { version: None, at: Instant::now() }
+    }
+
+    /// Records the current version, and returns how long it has been the same.
+    fn unchanged_for(&mut self, lease: &Lease) -> Duration {
+        if self.version != lease.metadata.resource_version {
+            *self = Self { version: lease.metadata.resource_version.clone(), at: Instant::now() };
+        }
+        self.at.elapsed()
+    }
+}
+
 impl Candidate {
     /// Creates a candidate in the namespace that this process runs in.
-    pub fn new(client: Client, identity: String) -> Self {
-        let namespace = client.default_namespace().to_owned();
-        Self { leases: Api::namespaced(client, &namespace), identity }
+    pub fn new(client: Client, identity: String, scope: Scope) -> Self {
+        Self { leases: Api::default_namespaced(client.clone()), client, identity, scope }
     }
 
     /// Waits until this replica leads, also while the API server does not answer. Returns the earliest time
     /// at which it may have begun to lead.
     pub async fn wait_until_leading(&self) -> Instant {
-        let mut observed = ObservedLease { version: None, at: Instant::now() };
+        let mut observed = ObservedLease::new();
+        let mut rivals = Rivals::new(self.client.clone(), self.scope.clone());
         info!(identity = self.identity, "waiting for the leader lease");
         loop {
             let begun = Instant::now();
-            match tokio::time::timeout(REQUEST_TIMEOUT, self.try_acquire(&mut observed)).await {
+            match tokio::time::timeout(REQUEST_TIMEOUT, self.try_lead(&mut observed, &mut rivals)).await {
                 Ok(Ok(true)) => return begun,
                 Ok(Ok(false)) => {}
                 Ok(Err(error)) => warn!(%error, "cannot acquire the leader lease"),
@@ -71,17 +98,26 @@ impl Candidate {
         }
     }
 
+    /// Each candidate writes its own Lease before it reads the others for the last time. Of two that try at the same
+    /// time, at least one therefore sees the other and gives up.
+    async fn try_lead(&self, observed: &mut ObservedLease, rivals: &mut Rivals) -> Result<bool, kube::Error> {
+        if rivals.lead().await? || !self.try_acquire(observed).await? {
+            return Ok(false);
+        }
+        if rivals.lead().await? {
+            self.release().await?;
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
     async fn try_acquire(&self, observed: &mut ObservedLease) -> Result<bool, kube::Error> {
         let Some(lease) = self.leases.get_opt(NAME).await? else {
             return self.acquired(
                 self.leases.create(&PostParams::default(), &self.renewed(None, LEASE_DURATION)).await,
             );
         };
-        if observed.version != lease.metadata.resource_version {
-            *observed =
-                ObservedLease { version: lease.metadata.resource_version.clone(), at: Instant::now() };
-        }
-        match holder(&lease, &self.identity, observed.at.elapsed()) {
+        match holder(&lease, &self.identity, observed.unchanged_for(&lease)) {
             Holder::Other(_) => Ok(false),
             Holder::Nobody | Holder::Us => {
                 self.acquired(self.replace(&self.renewed(Some(lease), LEASE_DURATION)).await)
@@ -138,12 +174,14 @@ impl Candidate {
         self.replace(&lease).await.map(drop)
     }
 
-    /// Takes the lease from its holder, and waits until that one has noticed. Then nobody leads for a minute.
-    pub async fn take_by_force(&self) -> Result<(), kube::Error> {
+    /// Takes the lease from its holder, and waits until that one has noticed. Then nobody leads for a minute, or
+    /// until Kubernetes deletes the Lease together with `owner`.
+    pub async fn take_by_force(&self, owner: Option<OwnerReference>) -> Result<(), kube::Error> {
         loop {
             let lease = self.leases.get_opt(NAME).await?;
             let led = lease.as_ref().is_some_and(|lease| holder(lease, "", Duration::ZERO) != Holder::Nobody);
-            let ours = self.renewed(lease, RELEASE_DURATION);
+            let mut ours = self.renewed(lease, RELEASE_DURATION);
+            ours.metadata.owner_references = owner.clone().map(|owner| vec![owner]);
             let outcome = match &ours.metadata.resource_version {
                 Some(_) => self.replace(&ours).await,
                 None => self.leases.create(&PostParams::default(), &ours).await,
@@ -164,10 +202,11 @@ impl Candidate {
     /// The renewed lease. It contains the old version, so that two replicas cannot both get it.
     fn renewed(&self, before: Option<Lease>, holds: Duration) -> Lease {
         let now = Some(MicroTime(Timestamp::now()));
-        let before = before.unwrap_or_else(|| Lease {
+        let mut before = before.unwrap_or_else(|| Lease {
             metadata: ObjectMeta { name: Some(NAME.into()), ..ObjectMeta::default() },
             spec: None,
         });
+        before.annotations_mut().insert(SCOPE.into(), self.scope.to_string());
         let spec = before.spec.unwrap_or_default();
         let ours = spec.holder_identity.as_ref() == Some(&self.identity);
         let changes = spec.lease_transitions.unwrap_or_default();
@@ -205,121 +244,4 @@ fn holder(lease: &Lease, us: &str, unchanged_for: Duration) -> Holder {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use axum::Router;
-    use axum::extract::State;
-    use axum::http::{Method, StatusCode};
-    use futures::future::{join, pending};
-    use serde_json::{Value, json};
-    use std::sync::atomic::{AtomicBool, Ordering};
-    use std::sync::{Arc, Mutex};
-
-    /// An API server with one lease.
-    type Server = Arc<Mutex<Option<Lease>>>;
-
-    /// A candidate, and whether its connection is cut.
-    fn candidate(server: &Server, identity: &str) -> (Candidate, Arc<AtomicBool>) {
-        let cut = Arc::new(AtomicBool::new(false));
-        let state = (Arc::clone(server), Arc::clone(&cut));
-        let client = Client::new(Router::new().fallback(answer).with_state(state), "fairlead");
-        (Candidate::new(client, identity.into()), cut)
-    }
-
-    async fn answer(
-        State((server, cut)): State<(Server, Arc<AtomicBool>)>,
-        method: Method,
-        body: String,
-    ) -> (StatusCode, String) {
-        if cut.load(Ordering::Relaxed) {
-            pending().await
-        }
-        let mut there = server.lock().unwrap();
-        let version = there.as_ref().and_then(|lease| lease.metadata.resource_version.clone());
-        if method != Method::GET {
-            let mut lease: Lease = serde_json::from_str(&body).unwrap();
-            if lease.metadata.resource_version != version {
-                let conflict =
-                    json!({ "kind": "Status", "status": "Failure", "reason": "Conflict", "code": 409 });
-                return (StatusCode::CONFLICT, conflict.to_string());
-            }
-            let next = version.map_or(1, |version| version.parse::<u64>().unwrap() + 1);
-            lease.metadata.resource_version = Some(next.to_string());
-            *there = Some(lease);
-        }
-        match &*there {
-            Some(lease) => (StatusCode::OK, serde_json::to_string(lease).unwrap()),
-            None => {
-                let nothing: Value =
-                    json!({ "kind": "Status", "status": "Failure", "reason": "NotFound", "code": 404 });
-                (StatusCode::NOT_FOUND, nothing.to_string())
-            }
-        }
-    }
-
-    /// The time when a future is ready.
-    async fn at<T>(what: impl Future<Output = T>) -> Instant {
-        what.await;
-        Instant::now()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_leader_without_its_api_server_stops_before_another_leads() {
-        let server = Server::default();
-        let ((one, cut), (other, _)) = (candidate(&server, "one"), candidate(&server, "other"));
-        let won_at = one.wait_until_leading().await;
-        let is_cut_at = Instant::now();
-        cut.store(true, Ordering::Relaxed);
-        let (stops, leads) = join(at(one.keep_renewing(won_at)), at(other.wait_until_leading())).await;
-        assert!(stops < leads, "{:?} before", stops - leads);
-        assert!(leads - is_cut_at < Duration::from_secs(20), "{:?}", leads - is_cut_at);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn one_of_two_candidates_holds_the_lease_until_it_releases_it() {
-        let server = Server::default();
-        let ((one, _), (other, _)) = (candidate(&server, "one"), candidate(&server, "other"));
-        let won_at = one.wait_until_leading().await;
-        let minute = tokio::time::timeout(
-            Duration::from_secs(60),
-            join(one.keep_renewing(won_at), other.wait_until_leading()),
-        );
-        assert!(minute.await.is_err());
-        one.release().await.unwrap();
-        let given_back_at = Instant::now();
-        assert!(at(other.wait_until_leading()).await - given_back_at <= RETRY_PERIOD);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_release_begins_when_the_leader_has_stopped() {
-        let server = Server::default();
-        let ((leader, _), (release, _)) = (candidate(&server, "leader"), candidate(&server, "release"));
-        let won_at = leader.wait_until_leading().await;
-        let (stops, begins) = join(at(leader.keep_renewing(won_at)), at(release.take_by_force())).await;
-        assert!(stops < begins);
-    }
-
-    fn lease(identity: Option<&str>, seconds: i32) -> Lease {
-        let spec = LeaseSpec {
-            holder_identity: identity.map(Into::into),
-            lease_duration_seconds: Some(seconds),
-            ..LeaseSpec::default()
-        };
-        Lease { spec: Some(spec), ..Lease::default() }
-    }
-
-    #[test]
-    fn a_lease_is_free_when_it_is_released_or_not_renewed() {
-        let after = |identity, seconds| holder(&lease(identity, 12), "a", Duration::from_secs(seconds));
-        assert_eq!(after(None, 0), Holder::Nobody);
-        assert_eq!(after(Some(""), 0), Holder::Nobody);
-        assert_eq!(after(Some("a"), 99), Holder::Us);
-        assert_eq!(after(Some("b"), 12), Holder::Other("b".into()));
-        assert_eq!(after(Some("b"), 13), Holder::Nobody);
-    }
-
-    #[test]
-    fn a_leader_gives_up_before_another_may_lead() {
-        assert!(RENEW_DEADLINE + RETRY_PERIOD <= LEASE_DURATION);
-    }
-}
+mod tests;

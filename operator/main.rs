@@ -5,6 +5,7 @@
 //! - `controllers`: one controller per custom resource type.
 //! - `resources`: the Kubernetes objects that a BrokerCluster needs.
 //! - `broker_client`, `brokers`, `silence`, `tls`: access to the brokers.
+//! - `options`, `scope`: the settings, and the namespaces to manage.
 //! - `lease`: leader election.
 //! - `release`, `prune`: commands for the chart's hooks.
 //! - `status`, `events`, `metrics`, `error`: reporting.
@@ -20,9 +21,11 @@ mod events;
 mod kubernetes;
 mod lease;
 mod metrics;
+mod options;
 mod prune;
 mod release;
 mod resources;
+mod scope;
 mod secrets;
 mod server;
 mod silence;
@@ -34,6 +37,7 @@ use error::Error;
 use futures::FutureExt;
 use kube::Client;
 use metrics::Metrics;
+use options::Options;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -50,9 +54,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
-    /// The default broker image, for BrokerClusters that do not set spec.image.
-    #[arg(long, env = "FAIRLEAD_BROKER_IMAGE", global = true)]
-    broker_image: Option<String>,
+    #[command(flatten)]
+    options: Options,
     /// The address on which to serve health checks and metrics.
     #[arg(long, env = "FAIRLEAD_LISTEN", default_value = "0.0.0.0:8080", global = true)]
     listen: SocketAddr,
@@ -68,7 +71,7 @@ enum Command {
     /// Print the CRDs as YAML.
     Crds,
     /// Remove Fairlead's finalizers from all resources, so that they can be deleted without the operator.
-    Release,
+    Release(release::Release),
     /// Delete the resources that were removed from a Helm release's values.
     Prune(prune::Prune),
     /// Print the specs of the CRDs as JSON Schema for the chart's values.
@@ -82,7 +85,7 @@ async fn main() -> ExitCode {
     let outcome = match &arguments.command {
         None | Some(Command::Run) => run(arguments).await,
         Some(Command::Crds) => print_kinds(),
-        Some(Command::Release) => release::run().await,
+        Some(Command::Release(release)) => release.run(&arguments.options.scope).await,
         Some(Command::Prune(prune)) => prune.run().await,
         Some(Command::ValuesSchema) => {
             println!("{}", serde_json::Value::from(crd::values_schema::schemas()));
@@ -119,7 +122,7 @@ async fn run(arguments: Arguments) -> Result<(), Error> {
             client,
             watches,
             metrics,
-            arguments.broker_image,
+            arguments.options,
             async move { terminated.recv().await; },
         ) => outcome,
     }
@@ -130,11 +133,11 @@ async fn lead(
     client: Client,
     watches: Client,
     metrics: Metrics,
-    broker_image: Option<String>,
+    options: Options,
     end: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), Error> {
     let end = end.boxed().shared();
-    let candidate = lease::Candidate::new(client.clone(), identity()?);
+    let candidate = lease::Candidate::new(client.clone(), identity()?, options.scope.clone());
     let won_at = tokio::select! {
         won_at = candidate.wait_until_leading() => won_at,
         () = end.clone() => return Ok(()),
@@ -143,7 +146,7 @@ async fn lead(
     info!("acquired the leader lease");
     let outcome = tokio::select! {
         lost = candidate.keep_renewing(won_at) => return Err(lost),
-        () = controllers::run(client, watches, metrics, broker_image, end.clone()) => Ok(()),
+        () = controllers::run(client, watches, metrics, options, end.clone()) => Ok(()),
         () = async { end.await; tokio::time::sleep(SHUTDOWN_TIMEOUT).await } => Ok(()),
     };
     candidate.release().await?;

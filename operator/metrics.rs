@@ -1,14 +1,27 @@
 //! The operator's metrics.
 
-use prometheus::{Encoder, IntCounterVec, IntGauge, Opts, Registry, TextEncoder};
+use prometheus::core::Collector;
+use prometheus::{
+    Encoder, HistogramOpts, HistogramTimer, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts,
+    Registry, TextEncoder,
+};
 
-/// The operator's metrics, with counters for each kind.
+/// The operator's metrics.
 #[derive(Clone)]
 pub struct Metrics {
     registry: Registry,
     reconciles: IntCounterVec,
     errors: IntCounterVec,
+    durations: HistogramVec,
     leading: IntGauge,
+    /// The resources by kind and state.
+    pub resources: IntGaugeVec,
+    /// When the last complete backup began, by namespace and name of the Backup.
+    pub backup_time: IntGaugeVec,
+    /// The size of that backup.
+    pub backup_bytes: IntGaugeVec,
+    /// Whether the last attempt has failed.
+    pub backup_failed: IntGaugeVec,
 }
 
 impl Metrics {
@@ -17,28 +30,42 @@ impl Metrics {
     /// # Errors
     /// Two metrics have the same name.
     pub fn new() -> Result<Self, prometheus::Error> {
-        let by_kind = |name: &str, help: &str| IntCounterVec::new(Opts::new(name, help), &["kind"]);
-        let metrics = Self {
-            registry: Registry::new(),
-            reconciles: by_kind("fairlead_operator_reconciles_total", "Reconciliations, by resource kind")?,
-            errors: by_kind(
-                "fairlead_operator_errors_total",
-                "Reconciliations that failed, by resource kind",
+        let registry = Registry::new();
+        let options = |name: &str, help: &str| Opts::new(format!("fairlead_operator_{name}"), help);
+        let by_kind = |name, help| register(&registry, IntCounterVec::new(options(name, help), &["kind"])?);
+        let gauge =
+            |name, help, labels: &[&str]| register(&registry, IntGaugeVec::new(options(name, help), labels)?);
+        let by_backup = |name, help| gauge(name, help, &["backup_namespace", "backup"]);
+        let durations = HistogramOpts::from(options(
+            "reconcile_duration_seconds",
+            "The duration of reconciliations, by resource kind",
+        ));
+        let leading = options("leading", "1 if this replica is the leader, otherwise 0");
+        Ok(Self {
+            reconciles: by_kind("reconciles_total", "Reconciliations, by resource kind")?,
+            errors: by_kind("errors_total", "Reconciliations that failed, by resource kind")?,
+            durations: register(&registry, HistogramVec::new(durations, &["kind"])?)?,
+            leading: register(&registry, IntGauge::with_opts(leading)?)?,
+            resources: gauge("resources", "Resources, by kind and state", &["kind", "state"])?,
+            backup_time: by_backup(
+                "backup_last_success_timestamp_seconds",
+                "When the last complete backup began, in seconds since 1970",
             )?,
-            leading: IntGauge::new(
-                "fairlead_operator_leading",
-                "1 if this replica is the leader, otherwise 0",
+            backup_bytes: by_backup("backup_size_bytes", "The size of the last complete backup")?,
+            backup_failed: by_backup(
+                "backup_failed",
+                "1 if the last attempt to take a backup failed, otherwise 0",
             )?,
-        };
-        metrics.registry.register(Box::new(metrics.reconciles.clone()))?;
-        metrics.registry.register(Box::new(metrics.errors.clone()))?;
-        metrics.registry.register(Box::new(metrics.leading.clone()))?;
-        Ok(metrics)
+            registry,
+        })
     }
 
-    /// Counts a check of an object.
-    pub fn reconciled(&self, kind: &str) {
+    /// Counts a check of an object. Its duration is recorded when the result is dropped.
+    pub fn reconciled(&self, kind: &str) -> HistogramTimer {
         self.reconciles.with_label_values(&[kind]).inc();
+        // A counter that first appears with the value 1 shows no increase.
+        self.errors.with_label_values(&[kind]);
+        self.durations.with_label_values(&[kind]).start_timer()
     }
 
     /// Counts a check that ended with an error.
@@ -62,6 +89,11 @@ impl Metrics {
     }
 }
 
+fn register<M: Collector + Clone + 'static>(registry: &Registry, metric: M) -> Result<M, prometheus::Error> {
+    registry.register(Box::new(metric.clone()))?;
+    Ok(metric)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -69,8 +101,8 @@ mod tests {
     #[test]
     fn checks_and_errors_are_counted_by_kind() {
         let metrics = Metrics::new().unwrap();
-        metrics.reconciled("Queue");
-        metrics.reconciled("Queue");
+        metrics.reconciled("Queue").observe_duration();
+        metrics.reconciled("Queue").observe_duration();
         metrics.failed("User");
         let text = metrics.text().unwrap();
         for line in [

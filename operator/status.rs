@@ -59,6 +59,20 @@ impl Health {
         }
     }
 
+    /// Adds an independent finding, which does not change whether the object is ready. The reason is that of the most
+    /// urgent finding.
+    pub fn and(self, other: Health) -> Self {
+        let urgency = |health: &Health| (health.degraded, health.progressing);
+        let (ready, progressing) = (self.ready, self.progressing || other.progressing);
+        let is_other_first = !self.degraded && urgency(&other) > urgency(&self);
+        let (first, second) = if is_other_first { (other, self) } else { (self, other) };
+        let message = match &*second.reason {
+            "Ready" => first.message,
+            _ => truncated(format!("{}; {}", first.message, second.message)),
+        };
+        Self { ready, progressing, message, ..first }
+    }
+
     fn idle(reason: &str, message: String) -> Self {
         Self { ready: false, reason: reason.into(), ..Self::ready(message) }
     }
@@ -157,11 +171,34 @@ pub fn matches(conditions: &[Condition], health: &Health) -> bool {
 
 /// How long the object has been in progress.
 pub fn progressing_for(conditions: &[Condition], now: Timestamp) -> Duration {
-    let since =
-        conditions.iter().find(|condition| condition.type_ == "Progressing" && condition.status == "True");
-    since.map_or(Duration::ZERO, |since| {
-        Duration::try_from(now.duration_since(since.last_transition_time.0)).unwrap_or_default()
+    lasted(conditions, "Progressing", "True", now)
+}
+
+/// How long the object has not been ready.
+pub fn not_ready_for(conditions: &[Condition], now: Timestamp) -> Duration {
+    lasted(conditions, "Ready", "False", now)
+}
+
+fn lasted(conditions: &[Condition], type_: &str, status: &str, now: Timestamp) -> Duration {
+    let found = conditions.iter().find(|condition| condition.type_ == type_ && condition.status == status);
+    found.map_or(Duration::ZERO, |found| {
+        Duration::try_from(now.duration_since(found.last_transition_time.0)).unwrap_or_default()
     })
+}
+
+/// Whether the object needs the user's help.
+pub fn is_degraded(conditions: &[Condition]) -> bool {
+    conditions.iter().any(|condition| condition.type_ == "Degraded" && condition.status == "True")
+}
+
+/// Lets `Ready` keep describing the earlier generation while a change is applied to an object that stays usable.
+/// `kubectl wait` then returns only when the change is complete.
+pub fn hold_ready_generation(conditions: &mut [Condition], before: &[Condition]) {
+    let old = ready(before).filter(|old| old.status == "True");
+    let new = conditions.iter_mut().find(|new| new.type_ == "Ready" && new.status == "True");
+    if let (Some(old), Some(new)) = (old, new) {
+        new.observed_generation = old.observed_generation;
+    }
 }
 
 fn ready(conditions: &[Condition]) -> Option<&Condition> {
@@ -215,6 +252,15 @@ mod tests {
         assert!(matches(&conditions, &refused));
         assert!(!matches(&conditions, &Health::from(&Error::Refused("another".into()))));
         assert!(!matches(&[], &refused));
+    }
+
+    #[test]
+    fn findings_are_reported_together_with_the_most_urgent_first() {
+        let full = Health::degraded("DiskAlarm", "full".into());
+        let growing = Health::progressing("GrowingVolume", "growing".into());
+        let all = Health::ready("fine").and(growing).and(full);
+        assert_eq!((all.ready, all.progressing, all.degraded), (true, true, true));
+        assert_eq!((&*all.reason, &*all.message), ("DiskAlarm", "full; growing"));
     }
 
     #[test]

@@ -11,6 +11,8 @@ spec:
     - fairlead
     kind: Exchange
     plural: exchanges
+    shortNames:
+    - flx
     singular: exchange
   scope: Namespaced
   versions:
@@ -86,12 +88,21 @@ spec:
                 maxItems: 1000
                 type: array
               clusterRef:
-                description: The BrokerCluster, in the same namespace, that hosts the exchange. Immutable.
+                description: The BrokerCluster that hosts the exchange. Immutable.
                 properties:
                   name:
                     description: The name of the BrokerCluster.
                     maxLength: 63
                     minLength: 1
+                    type: string
+                  namespace:
+                    description: |-
+                      The namespace of the BrokerCluster. Defaults to the namespace of this resource. A BrokerCluster in another
+                      namespace must list this resource's namespace in `spec.allowedNamespaces`.
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                 required:
                 - name
@@ -157,7 +168,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: clusterRef cannot be changed
-              rule: self.clusterRef.name == oldSelf.clusterRef.name
+              rule: self.clusterRef == oldSelf.clusterRef
             - message: "name cannot be changed: create a new resource and delete this one"
               rule: "(has(self.name) ? self.name : '') == (has(oldSelf.name) ? oldSelf.name : '')"
             - message: vhost cannot be changed

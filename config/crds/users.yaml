@@ -11,6 +11,8 @@ spec:
     - fairlead
     kind: User
     plural: users
+    shortNames:
+    - flu
     singular: user
   scope: Namespaced
   versions:
@@ -64,12 +66,21 @@ spec:
                 - Fail
                 type: string
               clusterRef:
-                description: The BrokerCluster, in the same namespace, that hosts the user. Immutable.
+                description: The BrokerCluster that hosts the user. Immutable.
                 properties:
                   name:
                     description: The name of the BrokerCluster.
                     maxLength: 63
                     minLength: 1
+                    type: string
+                  namespace:
+                    description: |-
+                      The namespace of the BrokerCluster. Defaults to the namespace of this resource. A BrokerCluster in another
+                      namespace must list this resource's namespace in `spec.allowedNamespaces`.
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                 required:
                 - name
@@ -91,6 +102,15 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
+              passwordOverlapSeconds:
+                default: 0
+                description: |-
+                  How many seconds the previous password remains valid after the password in the Secret has changed. This
+                  gives applications time to load the new password. With 0, the previous password ends immediately.
+                format: int32
+                maximum: 2592000.0
+                minimum: 0.0
+                type: integer
               permissions:
                 default: []
                 description: |-
@@ -147,7 +167,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: clusterRef cannot be changed
-              rule: self.clusterRef.name == oldSelf.clusterRef.name
+              rule: self.clusterRef == oldSelf.clusterRef
             - message: "name cannot be changed: create a new resource and delete this one"
               rule: "(has(self.name) ? self.name : '') == (has(oldSelf.name) ? oldSelf.name : '')"
             - message: "access and permissions are mutually exclusive: set only one of them"

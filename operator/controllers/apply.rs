@@ -1,7 +1,7 @@
-//! Writes a BrokerCluster's Kubernetes objects with server-side apply. Unchanged objects are not written.
+//! Writes the Kubernetes objects of a BrokerCluster or a Backup with server-side apply.
+//! Unchanged objects are not written.
 
 use crate::context::MANAGER;
-use crate::crd::BrokerCluster;
 use crate::error::Error;
 use crate::resources::covers::covers;
 use crate::resources::{config_map, labels};
@@ -13,27 +13,39 @@ use serde_json::{Value, json};
 /// The annotation with the hash of what was last applied. It shows when a field is not wanted any more.
 const APPLIED: &str = "fairlead.dev/applied";
 
-/// Returns the existing object, if it belongs to the cluster.
+/// A resource that owns Kubernetes objects.
+pub trait Parent: Resource<DynamicType = ()> {
+    /// The name of its kind.
+    fn kind_name(&self) -> String {
+        Self::kind(&()).into_owned()
+    }
+}
+
+impl<K: Resource<DynamicType = ()>> Parent for K {}
+
+/// Returns the existing object, if it belongs to the parent.
 ///
 /// # Errors
-/// An object with this name belongs to somebody else, or still to an earlier cluster.
+/// An object with this name belongs to somebody else, or still to an earlier parent.
 pub async fn find(
     client: &Client,
-    cluster: &BrokerCluster,
+    parent: &impl Parent,
     kind: &ApiResource,
     name: &str,
 ) -> Result<Option<DynamicObject>, Error> {
-    let there = objects(client, cluster, kind).get_opt(name).await?;
-    match there.as_ref().map(|there| owner(there, cluster)) {
+    let there = objects(client, parent, kind).get_opt(name).await?;
+    match there.as_ref().map(|there| owner(there, parent)) {
         None | Some(Owner::Us) => Ok(there),
         Some(Owner::Predecessor) => Err(Error::Waiting(format!(
-            "{} '{name}' of an earlier BrokerCluster '{}' is being deleted",
+            "{} '{name}' of an earlier {} '{}' is being deleted",
             kind.kind,
-            cluster.name_any()
+            parent.kind_name(),
+            parent.name_any()
         ))),
         Some(Owner::Another) => Err(Error::AlreadyExists(format!(
-            "{} '{name}' already exists and does not belong to this BrokerCluster: delete it, or use a different BrokerCluster name",
-            kind.kind
+            "{0} '{name}' already exists and does not belong to this {1}: delete it, or use a different {1} name",
+            kind.kind,
+            parent.kind_name()
         ))),
     }
 }
@@ -44,11 +56,11 @@ pub async fn find(
 /// An object with this name belongs to somebody else, or the API server refuses.
 pub async fn apply(
     client: &Client,
-    cluster: &BrokerCluster,
+    parent: &impl Parent,
     kind: &ApiResource,
     wanted: Value,
 ) -> Result<(), Error> {
-    apply_over(client, cluster, kind, wanted, |_, _| ()).await
+    apply_over(client, parent, kind, wanted, |_, _| ()).await
 }
 
 /// Creates or updates an object. `keep` may copy values from the existing one first.
@@ -57,14 +69,14 @@ pub async fn apply(
 /// An object with this name belongs to somebody else, or the API server refuses.
 pub async fn apply_over(
     client: &Client,
-    cluster: &BrokerCluster,
+    parent: &impl Parent,
     kind: &ApiResource,
     mut wanted: Value,
     keep: impl Fn(&mut Value, &Value),
 ) -> Result<(), Error> {
     let name = wanted["metadata"]["name"].as_str().unwrap_or_default().to_owned();
     wanted["metadata"]["annotations"][APPLIED] = json!(config_map::sha256(&wanted.to_string()));
-    if let Some(there) = find(client, cluster, kind, &name).await? {
+    if let Some(there) = find(client, parent, kind, &name).await? {
         let there = serde_json::to_value(there).map_err(|error| Error::Unreadable(error.to_string()))?;
         keep(&mut wanted, &there);
         if covers(&there, &wanted) {
@@ -72,21 +84,34 @@ pub async fn apply_over(
         }
     }
     let params = PatchParams::apply(MANAGER).force();
-    objects(client, cluster, kind).patch(&name, &params, &Patch::Apply(wanted)).await?;
+    objects(client, parent, kind).patch(&name, &params, &Patch::Apply(wanted)).await?;
     Ok(())
 }
 
-/// Merges a change into the object that has the cluster's name.
+/// Merges a change into the object that has the parent's name.
 ///
 /// # Errors
 /// When the API server refuses.
 pub async fn patch<K: Resource<DynamicType = ()>>(
     client: &Client,
-    cluster: &BrokerCluster,
+    parent: &impl Parent,
+    change: Value,
+) -> Result<(), Error> {
+    patch_named::<K>(client, parent, &parent.name_any(), change).await
+}
+
+/// Merges a change into an object in the parent's namespace.
+///
+/// # Errors
+/// When the API server refuses.
+pub async fn patch_named<K: Resource<DynamicType = ()>>(
+    client: &Client,
+    parent: &impl Parent,
+    name: &str,
     change: Value,
 ) -> Result<(), Error> {
     let params = PatchParams { field_manager: Some(MANAGER.into()), ..PatchParams::default() };
-    objects(client, cluster, &kind::<K>()).patch(&cluster.name_any(), &params, &Patch::Merge(change)).await?;
+    objects(client, parent, &kind::<K>()).patch(name, &params, &Patch::Merge(change)).await?;
     Ok(())
 }
 
@@ -95,49 +120,57 @@ pub fn kind<K: Resource<DynamicType = ()>>() -> ApiResource {
     ApiResource::erase::<K>(&())
 }
 
-/// Deletes an object that the cluster does not need any more.
+/// Deletes an object that the parent does not need any more. An object with that name that belongs to somebody
+/// else stays.
 ///
 /// # Errors
-/// An object with this name belongs to somebody else, or the API server refuses.
+/// When the API server refuses.
 pub async fn remove(
     client: &Client,
-    cluster: &BrokerCluster,
+    parent: &impl Parent,
     kind: &ApiResource,
     name: &str,
 ) -> Result<(), Error> {
-    if find(client, cluster, kind, name).await?.is_some() {
-        objects(client, cluster, kind).delete(name, &DeleteParams::default()).await?;
+    let objects = objects(client, parent, kind);
+    let is_due = |there: &DynamicObject| {
+        owner(there, parent) == Owner::Us && there.metadata.deletion_timestamp.is_none()
+    };
+    if objects.get_opt(name).await?.as_ref().is_some_and(is_due) {
+        match objects.delete(name, &DeleteParams::background()).await {
+            Err(kube::Error::Api(status)) if status.is_not_found() => {}
+            deleted => drop(deleted?),
+        }
     }
     Ok(())
 }
 
-fn objects(client: &Client, cluster: &BrokerCluster, kind: &ApiResource) -> Api<DynamicObject> {
-    Api::namespaced_with(client.clone(), &cluster.namespace().unwrap_or_default(), kind)
+fn objects(client: &Client, parent: &impl Parent, kind: &ApiResource) -> Api<DynamicObject> {
+    Api::namespaced_with(client.clone(), &parent.namespace().unwrap_or_default(), kind)
 }
 
 /// The owner of an object.
 #[derive(Debug, PartialEq, Eq)]
 enum Owner {
-    /// The cluster: it is the owner, or there is no owner and the object has our labels.
+    /// The parent: it is the owner, or there is no owner and the object has our labels.
     Us,
-    /// A deleted cluster with the same name. Kubernetes is about to delete the object.
+    /// A deleted parent with the same name. Kubernetes is about to delete the object.
     Predecessor,
     /// Somebody else.
     Another,
 }
 
-fn owner(object: &DynamicObject, cluster: &BrokerCluster) -> Owner {
+fn owner(object: &DynamicObject, parent: &impl Parent) -> Owner {
     let owner = object.owner_references().iter().find(|owner| owner.controller == Some(true));
     let is_ours = match owner {
-        Some(owner) => Some(&owner.uid) == cluster.metadata.uid.as_ref(),
+        Some(owner) => Some(&owner.uid) == parent.meta().uid.as_ref(),
         None => {
             let labels = object.labels();
-            labels::of(&cluster.name_any()).iter().all(|(name, value)| labels.get(*name) == Some(value))
+            labels::of(&parent.name_any()).iter().all(|(name, value)| labels.get(*name) == Some(value))
         }
     };
     match owner {
         _ if is_ours => Owner::Us,
-        Some(owner) if owner.kind == BrokerCluster::kind(&()) && owner.name == cluster.name_any() => {
+        Some(owner) if owner.kind == parent.kind_name() && owner.name == parent.name_any() => {
             Owner::Predecessor
         }
         _ => Owner::Another,

@@ -67,12 +67,34 @@ impl Destination<'_> {
         Ok(wanted.iter().all(|binding| there.iter().any(|found| is(found, binding))))
     }
 
+    /// Changes the bindings after the destination itself was declared with this outcome. A destination that differs
+    /// from its spec is still in use, so it gets its bindings too.
+    ///
+    /// # Errors
+    /// The error of the declaration, the errors of the bindings, or both.
+    pub async fn bind_after(
+        &self,
+        declared: Result<bool, Error>,
+        client: &BrokerClient,
+        wanted: &[Binding],
+        status: &mut DeclaredStatus,
+    ) -> Result<bool, Error> {
+        match declared {
+            Ok(changed) => Ok(self.bind(client, wanted, status).await? || changed),
+            Err(differs @ Error::Differs(_)) => Err(match self.bind(client, wanted, status).await {
+                Ok(_) => differs,
+                Err(error) => differs.and(error),
+            }),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Creates missing bindings, and deletes those that this object has created and that are not wanted any
     /// more. Returns whether anything changed.
     ///
     /// # Errors
-    /// The broker refuses a binding, for example because its source does not exist. The status contains what
-    /// was done before.
+    /// The broker refuses a binding, for example because its source does not exist. The other bindings are
+    /// still changed, and the status lists them.
     pub async fn bind(
         &self,
         client: &BrokerClient,
@@ -82,7 +104,7 @@ impl Destination<'_> {
         if wanted.is_empty() && status.bindings.is_empty() {
             return Ok(false);
         }
-        let mut changed = false;
+        let (mut changed, mut failure) = (false, None::<Error>);
         let there: Vec<FoundBinding> = match client.get(&self.listed()).await? {
             ReadResult::Found(there) => there,
             ReadResult::Missing => Vec::new(),
@@ -99,7 +121,14 @@ impl Destination<'_> {
                 continue;
             }
             let body = json!({ "routing_key": binding.routing_key, "arguments": binding.arguments });
-            let written = client.post(&self.from(&binding.source), &body).await?;
+            let written = match client.post(&self.from(&binding.source), &body).await {
+                Ok(written) => written,
+                Err(error @ (Error::Missing(_) | Error::Refused(_))) => {
+                    failure = failure.into_iter().chain([error]).reduce(Error::and);
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
             changed = true;
             if written == WriteResult::Created && !status.bindings.contains(binding) {
                 status.bindings.push(binding.clone());
@@ -115,7 +144,7 @@ impl Destination<'_> {
             }
             status.bindings.retain(|made| *made != binding);
         }
-        Ok(changed)
+        failure.map_or(Ok(changed), Err)
     }
 }
 

@@ -1,18 +1,16 @@
-//! Writes the Kubernetes objects that every BrokerCluster has, whatever its number of replicas.
+//! Writes the StatefulSet of a BrokerCluster and the files that its pods read, whatever its number of replicas.
 
-use super::apply::{apply, apply_over, find, kind, patch, remove};
+use super::apply::{apply_over, find, kind, patch};
 use super::configuration::WantedFile;
 use super::{pods, preflight, refused_configuration, service_accounts};
 use crate::context::Context;
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
 use crate::error::Error;
-use crate::resources::{
-    admin_secret, client_service, config_map, member_pod, pod_monitor, pods_service, quantity, stateful_set,
-};
+use crate::resources::{admin_secret, config_map, member_pod, pod_overlay, quantity, stateful_set};
 use crate::secrets;
 use crate::tls::Certificates;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service};
+use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
 use kube::api::{Api, DynamicObject};
 use kube::{Client, ResourceExt};
 use serde_json::{Value, json};
@@ -44,10 +42,11 @@ async fn certificates(
 pub async fn write(
     context: &Context,
     cluster: &BrokerCluster,
-    set: Value,
-    status: &BrokerClusterStatus,
+    mut set: Value,
+    status: &mut BrokerClusterStatus,
     (existing, pods): (Value, &[Pod]),
 ) -> Result<Files, Error> {
+    stateful_set::customize(&mut set, cluster, !context.options.no_scrape_annotations);
     let image = stateful_set::image(&set).unwrap_or_default();
     let (client, name) = (&context.client, cluster.name_any());
     // First of all, so that a broker that runs is not replaced by one that waits for its Secret.
@@ -61,9 +60,8 @@ pub async fn write(
     };
     let there = find(client, cluster, &kind::<ConfigMap>(), &config_map::name(&name)).await?;
     let (broker_yaml, fault) = broker_yaml(client, cluster, image, there.as_ref()).await?;
-    apply(client, cluster, &kind::<Service>(), pods_service::pods_service(cluster)).await?;
-    apply(client, cluster, &kind::<Service>(), client_service::client_service(cluster)).await?;
     quantity::check(cluster)?;
+    pod_overlay::check(cluster, &set["spec"]["template"])?;
     if let Some(pod) = pods.iter().find(|pod| pods::is_running(pod))
         && cluster.spec.replicas > 0
         && stateful_set::replaces_pod(&set, &existing)
@@ -72,7 +70,7 @@ pub async fn write(
         let checked = if cluster.spec.upgrade_paused {
             Err(Error::Paused)
         } else {
-            preflight::check(client, cluster, (&set, image), &broker_yaml, certificate).await
+            preflight::check(client, cluster, &set, &broker_yaml, certificate).await
         };
         match checked {
             Ok(()) => {}
@@ -101,10 +99,19 @@ pub async fn write(
         )
         .await?;
     }
-    write_stateful_set(client, cluster, set, &existing).await?;
+    write_stateful_set(client, cluster, set.clone(), &existing).await?;
+    record_versions(set, &existing, status);
     preflight::clean_up(client, cluster).await?;
-    monitor(context, cluster).await?;
+
     Ok(Files { files: files(&broker_yaml), fault, is_held: false, tls })
+}
+
+/// Writes into the status which pod template the StatefulSet has, and which one a restart would bring.
+fn record_versions(mut set: Value, existing: &Value, status: &mut BrokerClusterStatus) {
+    let available = stateful_set::template_version(&set).map(ToOwned::to_owned);
+    stateful_set::keep(&mut set, existing);
+    status.template_version = stateful_set::template_version(&set).map(ToOwned::to_owned);
+    status.available_template_version = available.filter(|it| Some(it) != status.template_version.as_ref());
 }
 
 /// Writes the StatefulSet. While it has the template of a cluster, Kubernetes must not restart its pods.
@@ -157,21 +164,5 @@ async fn broker_yaml(
         }
         // A new pod would have no file that it can start with.
         (Err(fault), _) => Err(fault),
-    }
-}
-
-/// Writes the PodMonitor, if the Prometheus operator is installed.
-async fn monitor(context: &Context, cluster: &BrokerCluster) -> Result<(), Error> {
-    let (client, kind) = (&context.client, pod_monitor::kind());
-    match client.list_api_group_resources(&kind.api_version).await {
-        Ok(known) if known.resources.iter().any(|resource| resource.kind == kind.kind) => {}
-        Ok(_) => return Ok(()),
-        Err(kube::Error::Api(status)) if status.is_not_found() => return Ok(()),
-        Err(error) => return Err(error.into()),
-    }
-    if cluster.spec.monitoring.pod_monitor {
-        apply(client, cluster, &kind, pod_monitor::pod_monitor(cluster)).await
-    } else {
-        remove(client, cluster, &kind, &cluster.name_any()).await
     }
 }

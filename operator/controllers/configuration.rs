@@ -104,11 +104,13 @@ pub fn record(
     });
 }
 
-/// The state of ready brokers. It adds the keys that wait for a restart to the message.
+/// The state of ready brokers. It adds to the message what a restart would apply.
 pub fn ready(message: &str, status: &BrokerClusterStatus) -> Health {
-    let waiting = status.configuration.as_ref().map(|known| known.waiting_for_restart.join(", "));
+    let mut waiting =
+        status.configuration.as_ref().map(|known| known.waiting_for_restart.clone()).unwrap_or_default();
+    waiting.extend(status.available_template_version.iter().map(|version| format!("pod template {version}")));
     let brokers = if status.replicas > 1 { "them" } else { "it" };
-    Health::ready(match waiting.filter(|keys| !keys.is_empty()) {
+    Health::ready(match Some(waiting.join(", ")).filter(|keys| !keys.is_empty()) {
         Some(keys) => format!("{message}; restart {brokers} to apply {keys}"),
         None => message.to_owned(),
     })

@@ -2,47 +2,48 @@
 //! exists, compares the broker's object with the spec, and corrects any difference.
 
 use super::ownership::Mark;
+use super::turns::Turns;
+use super::watched::Watched;
 use super::{Stop, finalizers, live, reports, resync, watched};
 use crate::brokers::Broker;
 use crate::context::{Context, Guarded};
-use crate::crd::{BrokerCluster, DataDeletionPolicy, DeclaredStatus};
+use crate::crd::{BrokerCluster, ClusterRef, DataDeletionPolicy, DeclaredStatus};
 use crate::error::Error;
 use crate::events::{self, EventType};
 use crate::status::{self, Health};
 use futures::StreamExt;
-use k8s_openapi::NamespaceResourceScope;
+
 use k8s_openapi::jiff::Timestamp;
-use kube::api::Api;
+
+use kube::ResourceExt;
 use kube::core::{ObjectMeta, PartialObjectMeta};
-use kube::runtime::controller::{self, Action};
+use kube::runtime::controller::Action;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::{Controller, watcher};
-use kube::{Resource, ResourceExt};
-use serde::de::DeserializeOwned;
-use std::fmt::Debug;
+
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{debug, warn};
 
-/// How many objects of a kind are handled at the same time.
-const CONCURRENCY: u16 = 8;
-
 /// The most warnings about one object that become events at a time.
 const MAX_WARNING_EVENTS: usize = 10;
 
 /// A kind whose objects exist in a broker.
-pub trait Declared:
-    Resource<DynamicType = (), Scope = NamespaceResourceScope>
-    + Clone
-    + Debug
-    + DeserializeOwned
-    + Send
-    + Sync
-    + 'static
-{
-    /// The name of the cluster whose broker has the object.
-    fn cluster(&self) -> &str;
+pub trait Declared: Watched {
+    /// The reference to the cluster whose broker has the object.
+    fn cluster_ref(&self) -> &ClusterRef;
+
+    /// The namespace and the name of that cluster.
+    fn cluster(&self) -> (&str, &str) {
+        let ClusterRef { name, namespace } = self.cluster_ref();
+        (namespace.as_deref().unwrap_or(self.own_namespace()), name)
+    }
+
+    /// The namespace of the resource.
+    fn own_namespace(&self) -> &str {
+        self.meta().namespace.as_deref().unwrap_or_default()
+    }
 
     /// The object's virtual host, if it has one, and its name in the broker.
     fn name_in_broker(&self) -> (&str, &str);
@@ -90,8 +91,7 @@ pub trait Declared:
 pub struct BrokerAccess<'a> {
     /// What all controllers share.
     pub context: &'a Context,
-    /// The object's namespace.
-    pub namespace: &'a str,
+
     /// The cluster's broker.
     pub broker: &'a Broker,
 }
@@ -102,16 +102,17 @@ pub struct ControllerContext<K: Declared> {
     pub context: Arc<Context>,
     /// All objects of the kind.
     pub objects: Store<Guarded<K>>,
+    /// Limits the objects that are handled at the same time.
+    pub turns: Turns,
 }
 
 /// Creates a controller that also reacts to changes of clusters.
 pub fn controller<K: Declared>(context: &Arc<Context>, stop: &Stop) -> Controller<Guarded<K>> {
-    let (objects, changes) = watched::objects::<K>(&context.watches);
+    let (objects, changes) = watched::objects::<K>(&context.watches, &context.options.scope);
     let of_clusters = objects.clone();
-    let clusters: Api<PartialObjectMeta<BrokerCluster>> = Api::all(context.watches.clone());
+    let clusters = watched::metadata::<BrokerCluster>(context, &watcher::Config::default());
     Controller::for_stream(changes, objects)
-        .with_config(controller::Config::default().concurrency(CONCURRENCY))
-        .watches(clusters, watcher::Config::default(), move |cluster| of_cluster(&of_clusters, &cluster))
+        .watches_stream(clusters, move |cluster| of_cluster(&of_clusters, &cluster))
         .graceful_shutdown_on(stop.clone())
 }
 
@@ -120,10 +121,9 @@ fn of_cluster<K: Declared>(
     objects: &Store<Guarded<K>>,
     cluster: &PartialObjectMeta<BrokerCluster>,
 ) -> Vec<ObjectRef<Guarded<K>>> {
-    let belongs = |object: &Guarded<K>| {
-        object.namespace() == cluster.namespace()
-            && object.0.as_ref().is_ok_and(|object| object.cluster() == cluster.name_any())
-    };
+    let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+    let belongs =
+        |object: &Guarded<K>| object.0.as_ref().is_ok_and(|object| object.cluster() == (&*namespace, &*name));
     objects
         .state()
         .iter()
@@ -134,10 +134,13 @@ fn of_cluster<K: Declared>(
 
 /// Runs a controller until it is stopped.
 pub async fn run<K: Declared>(controller: Controller<Guarded<K>>, context: &Arc<Context>) {
-    let controller_context =
-        Arc::new(ControllerContext { context: Arc::clone(context), objects: controller.store() });
+    let controller_context = Arc::new(ControllerContext {
+        context: Arc::clone(context),
+        objects: controller.store(),
+        turns: Turns::default(),
+    });
     controller
-        .run(reconcile::<K>, error_policy::<K>, controller_context)
+        .run(reconcile_in_turn::<K>, error_policy::<K>, controller_context)
         .for_each(async |outcome| watched::log_error(&K::kind(&()), outcome))
         .await;
 }
@@ -157,12 +160,21 @@ fn error_policy<K: Declared>(
     Action::requeue(error.retry(so_since).max(Duration::from_secs(2)) + spread)
 }
 
+async fn reconcile_in_turn<K: Declared>(
+    object: Arc<Guarded<K>>,
+    controller_context: Arc<ControllerContext<K>>,
+) -> Result<Action, Error> {
+    let _turn = controller_context.turns.wait(object.0.as_ref().map_or(("", ""), K::cluster)).await;
+    // Thousands of objects can wait for their turn, so the large future is allocated only now.
+    Box::pin(reconcile(object, controller_context)).await
+}
+
 async fn reconcile<K: Declared>(
     object: Arc<Guarded<K>>,
     controller_context: Arc<ControllerContext<K>>,
 ) -> Result<Action, Error> {
     let context = &*controller_context.context;
-    context.metrics.reconciled(&K::kind(&()));
+    let _timer = context.metrics.reconciled(&K::kind(&()));
     if let Ok(object) = &object.0
         && let Some(action) = check_cached(context, object).await
     {
@@ -174,53 +186,66 @@ async fn reconcile<K: Declared>(
         Ok(object) => object,
         Err(error) => return unreadable(context, &*object, found.metadata, &before, error).await,
     };
-    let namespace = object.namespace().unwrap_or_default();
-    if !context.has_cluster(&namespace, object.cluster()).await? {
-        return handle_missing_cluster(context, &object, &namespace, before).await;
+    let (namespace, cluster) = object.cluster();
+    if let Some(refusal) = context.refusal(namespace, cluster, object.own_namespace()).await? {
+        return handle_unusable_cluster(context, &object, before, refusal).await;
     }
     if object.meta().deletion_timestamp.is_some() {
-        return finalizers::clean_up(&controller_context, &object, &namespace).await;
+        return finalizers::clean_up(&controller_context, &object).await;
     }
     finalizers::add_finalizer(context, &object).await?;
     let mut status = before.clone();
-    let outcome = apply_spec(&controller_context, &object, &namespace, &mut status).await;
+    let outcome = apply_spec(&controller_context, &object, &mut status).await;
     report(context, &object, &before, status, outcome).await
 }
 
-/// Checks an object by cached data only. Most checks find no change, and this way they need no request to the
-/// API server.
+/// Checks an object by cached data only. Most checks find no change, and this way they need no request to the API
+/// server.
 async fn check_cached<K: Declared>(context: &Context, object: &K) -> Option<Action> {
-    let (meta, namespace) = (object.meta(), object.namespace().unwrap_or_default());
-    let conditions = object.declared_status().map(|status| &*status.conditions).unwrap_or_default();
-    if !status::is_ready(conditions, meta.generation.unwrap_or_default())
-        || meta.deletion_timestamp.is_some()
+    let (meta, (namespace, cluster)) = (object.meta(), object.cluster());
+    let status = object.declared_status()?;
+    let generation = meta.generation.unwrap_or_default();
+    if meta.deletion_timestamp.is_some()
         || !finalizers::has_finalizer(object)
-        || !context.knows_cluster(&namespace, object.cluster())
+        || !context.knows_cluster(namespace, cluster, object.own_namespace())
     {
         return None;
     }
-    match is_up_to_date(context, object, &namespace).await {
+    if context.is_down(namespace, cluster) {
+        let error = Error::BrokerDown(cluster.into());
+        let is_reported = status.observed_generation == generation
+            && status::matches(&status.conditions, &Health::from(&error));
+        return is_reported.then(|| wait_for_broker(object, &error));
+    }
+    if !status::is_ready(&status.conditions, generation) {
+        return None;
+    }
+    match is_up_to_date(context, object, status).await {
         Ok(true) => Some(Action::requeue(resync::next())),
         Err(error) if error.is_broker_unavailable() => Some(wait_for_broker(object, &error)),
         Ok(false) | Err(_) => None,
     }
 }
 
-async fn is_up_to_date<K: Declared>(context: &Context, object: &K, namespace: &str) -> Result<bool, Error> {
-    let broker = context.brokers.get(namespace, object.cluster()).await?;
-    let status = object.declared_status().cloned().unwrap_or_default();
+async fn is_up_to_date<K: Declared>(
+    context: &Context,
+    object: &K,
+    status: &DeclaredStatus,
+) -> Result<bool, Error> {
+    let (namespace, cluster) = object.cluster();
+    let broker = context.brokers.get(namespace, cluster).await?;
     let outcome = async {
-        Ok(object.is_up_to_date(&BrokerAccess { context, namespace, broker: &broker }).await?
+        Ok(object.is_up_to_date(&BrokerAccess { context, broker: &broker }).await?
             && object.mark().cached(&broker).await?.is_none_or(|is_marked| is_marked == status.created)
-            && object.warnings(&broker, &status).await? == status.warnings)
+            && object.warnings(&broker, status).await? == status.warnings)
     }
     .await;
-    context.brokers.forget_after(namespace, object.cluster(), &outcome).await;
+    context.brokers.forget_after(namespace, cluster, &outcome).await;
     outcome
 }
 
-/// Waits for a broker that is away. The cluster's status reports this, so its objects do not have to. When
-/// the broker is back, the cluster's status changes, which wakes them.
+/// Waits for a broker that is away. The cluster's status reports this, and its objects do so only if it lasts.
+/// When the broker is back, the cluster's status changes, which wakes them.
 fn wait_for_broker<K: Declared>(object: &K, error: &Error) -> Action {
     debug!(%error, name = object.name_any(), "the broker is unavailable");
     Action::requeue(Duration::from_secs(5))
@@ -230,14 +255,17 @@ fn wait_for_broker<K: Declared>(object: &K, error: &Error) -> Action {
 async fn apply_spec<K: Declared>(
     controller_context: &ControllerContext<K>,
     object: &K,
-    namespace: &str,
     status: &mut DeclaredStatus,
 ) -> Result<bool, Error> {
     let context = &*controller_context.context;
-    refuse_duplicate(&controller_context.objects, object)?;
-    let broker = context.brokers.get(namespace, object.cluster()).await?;
+    let (namespace, cluster) = object.cluster();
+    if context.is_down(namespace, cluster) {
+        return Err(Error::BrokerDown(cluster.into()));
+    }
+    refuse_duplicate(controller_context, object)?;
+    let broker = context.brokers.get(namespace, cluster).await?;
     let outcome = async {
-        let changed = object.apply(&BrokerAccess { context, namespace, broker: &broker }, status).await?;
+        let changed = object.apply(&BrokerAccess { context, broker: &broker }, status).await?;
         let warnings = object.warnings(&broker, status).await?;
         for warning in
             warnings.iter().filter(|warning| !status.warnings.contains(warning)).take(MAX_WARNING_EVENTS)
@@ -248,12 +276,14 @@ async fn apply_spec<K: Declared>(
         Ok(changed)
     }
     .await;
-    context.brokers.forget_after(namespace, object.cluster(), &outcome).await;
+    context.brokers.forget_after(namespace, cluster, &outcome).await;
     outcome
 }
 
 /// The oldest of the other objects that declare the same thing in the broker, and whether it is older than `object`.
-pub(super) fn rival<K: Declared>(objects: &Store<Guarded<K>>, object: &K) -> Option<(K, bool)> {
+pub(super) fn rival<K: Declared>(controller_context: &ControllerContext<K>, object: &K) -> Option<(K, bool)> {
+    let (ControllerContext { context, objects, .. }, (namespace, cluster)) =
+        (controller_context, object.cluster());
     let age = |object: &K| {
         let meta = object.meta();
         (meta.creation_timestamp.as_ref().map(|time| time.0), meta.uid.clone())
@@ -261,22 +291,24 @@ pub(super) fn rival<K: Declared>(objects: &Store<Guarded<K>>, object: &K) -> Opt
     let all = objects.state();
     let rivals = all.iter().filter_map(|other| other.0.as_ref().ok()).filter(|other| {
         other.name_in_broker() == object.name_in_broker()
-            && other.namespace() == object.namespace()
             && other.cluster() == object.cluster()
             && other.meta().deletion_timestamp.is_none()
-            && other.name_any() != object.name_any()
+            && (other.own_namespace(), &other.meta().name) != (object.own_namespace(), &object.meta().name)
+            // A namespace that may not use the cluster must not block an object, nor inherit it.
+            && (other.own_namespace() == object.own_namespace() || context.knows_cluster(namespace, cluster, other.own_namespace()))
     });
     rivals.min_by_key(|other| age(other)).map(|oldest| (oldest.clone(), age(oldest) < age(object)))
 }
 
 /// Refuses an object if an older one declares the same thing in the broker. They would undo each other's changes for ever.
-fn refuse_duplicate<K: Declared>(objects: &Store<Guarded<K>>, object: &K) -> Result<(), Error> {
-    let Some((older, true)) = rival(objects, object) else { return Ok(()) };
+fn refuse_duplicate<K: Declared>(controller_context: &ControllerContext<K>, object: &K) -> Result<(), Error> {
+    let Some((older, true)) = rival(controller_context, object) else { return Ok(()) };
     let (_, name) = object.name_in_broker();
     Err(Error::AlreadyExists(format!(
-        "'{name}' is already declared by {} '{}'",
+        "'{name}' is already declared by {} '{}' in namespace '{}'",
         K::kind(&()),
-        older.name_any()
+        older.name_any(),
+        older.own_namespace()
     )))
 }
 
@@ -319,20 +351,17 @@ async fn report<K: Declared>(
     })
 }
 
-/// Handles an object whose cluster does not exist. Nothing keeps the object any more, and it waits. A new
-/// cluster wakes it.
-async fn handle_missing_cluster<K: Declared>(
+/// Handles an object whose cluster does not exist or does not accept it. Nothing keeps the object any more, and it
+/// waits. A change of the cluster wakes it.
+async fn handle_unusable_cluster<K: Declared>(
     context: &Context,
     object: &K,
-    namespace: &str,
     before: DeclaredStatus,
+    refusal: Error,
 ) -> Result<Action, Error> {
     finalizers::remove_finalizer(context, object).await?;
-    context.brokers.forget(namespace, object.cluster()).await;
     if object.meta().deletion_timestamp.is_none() {
-        let missing =
-            Error::Missing(format!("BrokerCluster '{}' does not exist in this namespace", object.cluster()));
-        report(context, object, &before, before.clone(), Err(missing)).await?;
+        report(context, object, &before, before.clone(), Err(refusal)).await?;
     }
     Ok(Action::await_change())
 }

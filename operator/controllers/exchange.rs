@@ -6,15 +6,15 @@ use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
 use crate::broker_client::{FoundExchange, path};
 use crate::brokers::Broker;
-use crate::crd::{Arguments, DataDeletionPolicy, DeclaredStatus, Exchange};
+use crate::crd::{Arguments, ClusterRef, DataDeletionPolicy, DeclaredStatus, Exchange};
 use crate::error::Error;
 use fairlead_arguments::compatibility::Place;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
 impl Declared for Exchange {
-    fn cluster(&self) -> &str {
-        &self.spec.cluster_ref.name
+    fn cluster_ref(&self) -> &ClusterRef {
+        &self.spec.cluster_ref
     }
 
     fn name_in_broker(&self) -> (&str, &str) {
@@ -42,8 +42,8 @@ impl Declared for Exchange {
 
     async fn apply(&self, access: &BrokerAccess<'_>, status: &mut DeclaredStatus) -> Result<bool, Error> {
         let client = &access.broker.client;
-        let changed = declared_object(self).apply(client, status, |there| compare(self, there)).await?;
-        Ok(destination(self).bind(client, &self.spec.bindings, status).await? || changed)
+        let declared = declared_object(self).apply(client, status, |there| compare(self, there)).await;
+        destination(self).bind_after(declared, client, &self.spec.bindings, status).await
     }
 
     async fn warnings(&self, broker: &Broker, _: &DeclaredStatus) -> Result<Vec<String>, Error> {

@@ -5,6 +5,7 @@ use crate::broker_client::BrokerClient;
 use crate::brokers::{Broker, Brokers};
 use crate::context::Context;
 use crate::metrics::Metrics;
+use crate::options::Options;
 use axum::Router;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
@@ -30,7 +31,7 @@ pub struct Server {
 pub type SharedServer = Arc<Mutex<Server>>;
 
 /// Lists that may be empty.
-const LISTS: [&str; 3] = ["/secrets", "/pods", "/persistentvolumeclaims"];
+const LISTS: [&str; 5] = ["/events", "/jobs", "/secrets", "/pods", "/persistentvolumeclaims"];
 
 /// Creates a client of this server.
 pub fn client(server: &SharedServer) -> Client {
@@ -53,7 +54,7 @@ pub async fn context(server: &SharedServer, router: Router) -> (Context, JoinHan
         clusters: reflector::store().0,
         secrets: reflector::store().0,
         metrics: Metrics::new().unwrap(),
-        broker_image: None,
+        options: Options::default(),
     };
     (context, serving)
 }

@@ -85,21 +85,17 @@ async fn write(
 ///
 /// # Errors
 /// When the API server refuses.
-pub async fn clean_up<K: Declared>(
-    controller: &ControllerContext<K>,
-    object: &K,
-    namespace: &str,
-) -> Result<Action, Error> {
+pub async fn clean_up<K: Declared>(controller: &ControllerContext<K>, object: &K) -> Result<Action, Error> {
     let context = &*controller.context;
     if !has_finalizer(object) {
         return Ok(Action::await_change());
     }
     let before = object.declared_status().cloned().unwrap_or_default();
     let mut status = before.clone();
-    let outcome = match rival(&controller.objects, object) {
+    let outcome = match rival(controller, object) {
         Some((_, true)) => Ok(()),
         Some((successor, false)) => hand_over(context, &before, &successor).await,
-        None => remove(context, object, namespace, &mut status).await,
+        None => remove(context, object, &mut status).await,
     };
     let Err(error) = outcome else {
         remove_finalizer(context, object).await?;
@@ -135,7 +131,6 @@ async fn hand_over<K: Declared>(
 async fn remove<K: Declared>(
     context: &Context,
     object: &K,
-    namespace: &str,
     status: &mut DeclaredStatus,
 ) -> Result<(), Error> {
     let policy = object.deletion();
@@ -144,8 +139,9 @@ async fn remove<K: Declared>(
     if policy == DataDeletionPolicy::Retain || (is_duplicate && !has_applied) {
         return Ok(());
     }
+    let (namespace, cluster) = object.cluster();
     let outcome = async {
-        let broker = context.brokers.get(namespace, object.cluster()).await?;
+        let broker = context.brokers.get(namespace, cluster).await?;
         let has_marks = object.mark().merge(&broker.client, &mut status.created).await?;
         if status.created || has_applied {
             object.remove(&broker, status, policy == DataDeletionPolicy::DeleteIfEmpty).await?;
@@ -156,7 +152,7 @@ async fn remove<K: Declared>(
         Ok(())
     }
     .await;
-    context.brokers.forget_after(namespace, object.cluster(), &outcome).await;
+    context.brokers.forget_after(namespace, cluster, &outcome).await;
     // An object that has never reached its broker does not wait for it.
     outcome.or_else(|error| {
         if error.is_broker_unavailable() && !has_applied && !status.created { Ok(()) } else { Err(error) }

@@ -1,17 +1,94 @@
-//! Finds causes that a pending pod's status does not show: a missing StorageClass or image pull Secret.
+//! Finds causes that a pending pod's status does not show: a missing StorageClass or image pull Secret, a
+//! node that is down, and errors that Kubernetes reports only in events.
 
 use super::pods;
 use crate::crd::BrokerCluster;
 use crate::error::Error;
-use crate::resources::labels;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
+use crate::resources::{labels, stateful_set};
+use crate::status::Health;
+use k8s_openapi::api::core::v1::{Event, Node, PersistentVolumeClaim, Pod, Secret};
 use k8s_openapi::api::storage::v1::StorageClass;
-use kube::api::{Api, ListParams};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::api::{Api, DynamicObject, ListParams};
 use kube::{Client, ResourceExt};
 
 /// How to get another StorageClass: a claim keeps its class, and a new cluster with the same name uses the
 /// old claim.
 const ANEW: &str = "delete this BrokerCluster and the claim, then recreate the BrokerCluster with a different spec.storage.className";
+
+/// The reasons of events that keep a pod from being created or started.
+const BLOCKING: [&str; 4] = ["FailedCreate", "FailedCreatePodSandBox", "FailedMount", "FailedAttachVolume"];
+/// Such an event can occur once or twice during a normal start.
+const MIN_OCCURRENCES: i32 = 3;
+/// Kubernetes retries the creation of a pod at least this often.
+const RECENT: SignedDuration = SignedDuration::from_mins(20);
+
+/// Why a pod does not run, according to its status or its events.
+///
+/// # Errors
+/// When the API server does not answer.
+pub async fn problem(client: &Client, pod: &Pod) -> Result<Option<Error>, kube::Error> {
+    let is_pending = pod.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Pending");
+    match pods::problem(pod) {
+        None if is_pending => {
+            blocking_event(client, pod, &format!("pod '{}' cannot start", pod.name_any())).await
+        }
+        problem => Ok(problem),
+    }
+}
+
+/// The error in the events of a pod, or of an object that creates pods. Its message begins with `what`.
+///
+/// # Errors
+/// When the API server does not answer.
+pub async fn blocking_event(
+    client: &Client,
+    object: &impl ResourceExt,
+    what: &str,
+) -> Result<Option<Error>, kube::Error> {
+    let events: Api<Event> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
+    let selector = format!("type=Warning,involvedObject.uid={}", object.uid().unwrap_or_default());
+    let mut events = events.list(&ListParams::default().fields(&selector)).await?.items;
+    events.retain(|event| {
+        event.last_timestamp.as_ref().is_some_and(|at| Timestamp::now().duration_since(at.0) < RECENT)
+    });
+    // The messages of later events differ in ids, and the status should not change with each of them.
+    events.sort_by_key(|event| event.first_timestamp.as_ref().map(|at| at.0));
+    Ok(BLOCKING.into_iter().find_map(|reason| {
+        let same = || events.iter().filter(move |event| event.reason.as_deref() == Some(reason));
+        let occurrences = same().map(|event| event.count.unwrap_or(1)).fold(0, i32::saturating_add);
+        let message = same().next().filter(|_| occurrences >= MIN_OCCURRENCES)?.message.as_deref()?;
+        Some(Error::Pod { reason: reason.into(), message: format!("{what}: {message}") })
+    }))
+}
+
+/// Finds out why a cluster that seems to be starting makes no progress. `set` is its StatefulSet.
+///
+/// # Errors
+/// When the API server does not answer.
+pub async fn find_stall(
+    client: &Client,
+    set: &DynamicObject,
+    pods: &[Pod],
+) -> Result<Option<Health>, kube::Error> {
+    for pod in pods.iter().filter(|pod| !pods::serves(pod)) {
+        if let Some(host) = pods::host_name(pod)
+            && Api::<Node>::all(client.clone()).get_opt(host).await?.as_ref().is_some_and(pods::is_node_down)
+        {
+            return Ok(Some(pods::node_down(&pod.name_any(), host)));
+        }
+        if pod.metadata.deletion_timestamp.is_none()
+            && pods::problem(pod).is_none()
+            && let Some(error) = problem(client, pod).await?
+        {
+            return Ok(Some(Health::from(&error)));
+        }
+    }
+    if pods.len() >= stateful_set::size(&set.data) {
+        return Ok(None);
+    }
+    Ok(blocking_event(client, set, "Kubernetes refuses a pod").await?.as_ref().map(Health::from))
+}
 
 /// Returns the cause of a pod's error, or the error itself.
 ///

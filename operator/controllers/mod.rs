@@ -11,30 +11,40 @@
 //! - `finalizers`: deletes an object in the broker before its resource is deleted.
 //!
 //! `broker_cluster` manages a broker's Kubernetes objects. It uses these modules:
-//!
-//! - `broker_objects`, `apply`: write the objects.
+//! - `broker_objects`, `services`, `apply`: write the objects.
+//! - `single_broker`: checks the pod and the configuration of one broker.
 //! - `members`: grows, shrinks, restarts and repairs a cluster of several brokers.
 //! - `pods`, `missing`: explain why a pod is not running.
 //! - `configuration`, `refused_configuration`: track and roll back the broker's configuration.
 //! - `service_accounts`: fetches the keys that verify service account tokens.
-//! - `preflight`: tests a changed pod before the running pod is replaced.
+//! - `preflight`, `restore`, `task_pod`: test a changed pod before it replaces a running one, and restore a backup.
+//! - `volumes`: expands the volumes.
+//! - `diagnosis`, `findings`: find and collect problems that do not stop a broker.
 //!
-//! `live`, `watched` and `resync` read resources, and `reports` writes their status.
+//! `backup` runs the Jobs of a Backup.
+//!
+//! `live`, `watched`, `merged_watches` and `resync` read resources, and `turns` limits the work for each broker. `reports`
+//! writes the status of resources, and `census` derives metrics from it.
 
 mod apply;
+mod backup;
 mod bindings;
 mod broker_cluster;
 mod broker_objects;
+mod census;
 mod configuration;
 mod declared;
 mod declared_object;
+mod diagnosis;
 mod differences;
 mod exchange;
 #[cfg(test)]
 pub mod fake_kubernetes;
 mod finalizers;
+mod findings;
 mod live;
 mod members;
+mod merged_watches;
 mod missing;
 mod ownership;
 mod permissions;
@@ -44,17 +54,24 @@ mod preflight;
 mod queue;
 mod refused_configuration;
 mod reports;
+mod restore;
 mod resync;
 mod saved_bindings;
 mod service_accounts;
+mod services;
+mod single_broker;
+mod task_pod;
+mod turns;
 mod user;
 mod vhost;
+mod volumes;
 mod watched;
 
 use crate::brokers::Brokers;
 use crate::context::Context;
-use crate::crd::{Exchange, Policy, Queue, User, Vhost};
+use crate::crd::{Backup, BrokerCluster, Exchange, Policy, Queue, User, Vhost};
 use crate::metrics::Metrics;
+use crate::options::Options;
 pub use finalizers::remove_finalizer_from;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -65,15 +82,9 @@ use std::sync::Arc;
 pub type Stop = Shared<BoxFuture<'static, ()>>;
 
 /// Runs all controllers until they are stopped.
-pub async fn run(
-    client: Client,
-    watches: Client,
-    metrics: Metrics,
-    broker_image: Option<String>,
-    stop: Stop,
-) {
-    let (clusters, cluster_stream) = watched::clusters(&watches);
-    let (secrets, secret_stream) = watched::secrets(&watches);
+pub async fn run(client: Client, watches: Client, metrics: Metrics, options: Options, stop: Stop) {
+    let (clusters, cluster_stream) = watched::objects::<BrokerCluster>(&watches, &options.scope);
+    let (secrets, secret_stream) = watched::secrets(&watches, &options.scope);
     let context = Arc::new(Context {
         brokers: Brokers::new(client.clone()),
         client,
@@ -81,18 +92,31 @@ pub async fn run(
         clusters: clusters.clone(),
         secrets,
         metrics,
-        broker_image,
+        options,
     });
-    // These lists are read first, so that nobody takes a cluster or a Secret for deleted that was only not
-    // listed yet.
+    let vhosts = declared::controller::<Vhost>(&context, &stop);
+    let exchanges = declared::controller::<Exchange>(&context, &stop);
+    let queues = declared::controller::<Queue>(&context, &stop);
+    let policies = declared::controller::<Policy>(&context, &stop);
     let users = declared::controller::<User>(&context, &stop).watches_stream(secret_stream, user::of_secret);
+    let (backups, backup_stream) = watched::objects::<Backup>(&context.watches, &context.options.scope);
+    let counts = vec![
+        census::clusters(clusters.clone()),
+        census::backups(backups.clone()),
+        census::declared(vhosts.store()),
+        census::declared(exchanges.store()),
+        census::declared(queues.store()),
+        census::declared(policies.store()),
+        census::declared(users.store()),
+    ];
     futures::join!(
         broker_cluster::run(clusters, cluster_stream, Arc::clone(&context), stop.clone()),
-        declared::run::<Vhost>(declared::controller(&context, &stop), &context),
-        declared::run::<Exchange>(declared::controller(&context, &stop), &context),
-        declared::run::<Queue>(declared::controller(&context, &stop), &context),
-        declared::run::<Policy>(declared::controller(&context, &stop), &context),
-        declared::run::<User>(users, &context),
-        stop.map(drop),
+        backup::run(backups, backup_stream, Arc::clone(&context), stop.clone()),
+        declared::run(vhosts, &context),
+        declared::run(exchanges, &context),
+        declared::run(queues, &context),
+        declared::run(policies, &context),
+        declared::run(users, &context),
+        futures::future::select(Box::pin(census::run(&context.metrics, counts)), stop.clone()).map(drop),
     );
 }

@@ -1,8 +1,12 @@
 //! Explains why a broker's pod is not running, based on the status of pods and PersistentVolumeClaims.
 
 use crate::error::Error;
-use crate::resources::stateful_set;
-use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
+use crate::resources::{backup_pod, stateful_set};
+use crate::status::Health;
+use k8s_openapi::api::core::v1::{
+    ContainerStateTerminated, ContainerStatus, Node, PersistentVolumeClaim, Pod,
+};
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use serde_json::Value;
 
@@ -28,7 +32,7 @@ pub fn find_state<'a>(pods: &'a [Pod], set: &Value, image: &str) -> PodState<'a>
             pod.name_any()
         )));
     }
-    match problem(pod, image) {
+    match problem(pod) {
         Some(problem) => PodState::Not(problem),
         None if is_ready(pod) => PodState::Ready(pod),
         None => PodState::Not(Error::Waiting(format!("pod '{}' is starting", pod.name_any()))),
@@ -58,23 +62,14 @@ pub fn is_running(pod: &Pod) -> bool {
         && container(pod).and_then(|it| it.state.as_ref()).is_some_and(|state| state.running.is_some())
 }
 
-/// The image of a pod's broker.
-pub fn image(pod: &Pod) -> &str {
-    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    containers
-        .find(|it| it.name == stateful_set::CONTAINER)
-        .and_then(|it| it.image.as_deref())
-        .unwrap_or_default()
-}
-
-/// The status of the broker's container. Admission may have added others.
+/// The status of the container that runs Fairlead. Admission or an overlay may have added others.
 pub fn container(pod: &Pod) -> Option<&ContainerStatus> {
     pod.status
         .as_ref()?
         .container_statuses
         .as_ref()?
         .iter()
-        .find(|status| status.name == stateful_set::CONTAINER)
+        .find(|status| [stateful_set::CONTAINER, backup_pod::CONTAINER].contains(&&*status.name))
 }
 
 /// The last words of a container that has failed, and its exit code.
@@ -86,24 +81,62 @@ pub fn last_failure(status: &ContainerStatus) -> Option<(i32, &str)> {
         .then(|| (ended.exit_code, ended.message.as_deref().unwrap_or("no termination message").trim()))
 }
 
-/// Why a pod does not run this image, if that does not pass by itself.
-pub fn problem(pod: &Pod, image: &str) -> Option<Error> {
-    container(pod).and_then(|status| fault(pod, status, image)).or_else(|| {
-        match condition(pod, "PodScheduled") {
-            Some((false, Some(message))) => Some(Error::Pod {
-                reason: "Unschedulable".into(),
-                message: format!("pod '{}' cannot be scheduled: {message}", pod.name_any()),
-            }),
-            _ => None,
-        }
+/// The termination message of a pod whose main container has succeeded.
+pub fn result(pod: &Pod) -> Option<&str> {
+    let ended = container(pod)?.state.as_ref()?.terminated.as_ref()?;
+    (ended.exit_code == 0).then(|| ended.message.as_deref().unwrap_or_default())
+}
+
+/// The status of all containers, including init containers and those that an overlay has added.
+fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    let lists =
+        pod.status.iter().flat_map(|status| [&status.init_container_statuses, &status.container_statuses]);
+    lists.flatten().flatten()
+}
+
+/// Whether no container still waits for its first start.
+pub fn have_others_started(pod: &Pod) -> bool {
+    containers(pod).all(|status| {
+        status.restart_count > 0 || status.state.as_ref().is_some_and(|state| state.waiting.is_none())
+    })
+}
+
+/// When the broker was last killed for exceeding its memory limit, if that has ended its previous container.
+pub fn killed_for_memory(pod: &Pod) -> Option<Timestamp> {
+    let ended =
+        container(pod)?.last_state.as_ref()?.terminated.as_ref().filter(|ended| is_out_of_memory(ended))?;
+    Some(ended.finished_at.as_ref()?.0)
+}
+
+fn is_out_of_memory(ended: &ContainerStateTerminated) -> bool {
+    ended.reason.as_deref() == Some("OOMKilled")
+}
+
+/// Why a pod does not run, if that does not pass by itself.
+pub fn problem(pod: &Pod) -> Option<Error> {
+    containers(pod).find_map(|status| fault(pod, status)).or_else(|| match condition(pod, "PodScheduled") {
+        Some((false, Some(message))) => Some(Error::Pod {
+            reason: "Unschedulable".into(),
+            message: format!("pod '{}' cannot be scheduled: {message}", pod.name_any()),
+        }),
+        _ => None,
     })
 }
 
 /// The problem that keeps a container from running, if it does not disappear by itself.
-fn fault(pod: &Pod, status: &ContainerStatus, image: &str) -> Option<Error> {
+fn fault(pod: &Pod, status: &ContainerStatus) -> Option<Error> {
     let waiting = status.state.as_ref()?.waiting.as_ref()?;
     let reason = waiting.reason.clone().unwrap_or_default();
     let message = waiting.message.clone().unwrap_or_default();
+    let all =
+        pod.spec.iter().flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
+    let image =
+        all.filter(|it| it.name == status.name).find_map(|it| it.image.as_deref()).unwrap_or_default();
+    let what = match &*status.name {
+        stateful_set::CONTAINER => format!("the broker in pod '{}'", pod.name_any()),
+        other => format!("container '{other}' in pod '{}'", pod.name_any()),
+    };
+    let ended = status.last_state.as_ref().and_then(|state| state.terminated.as_ref());
     let pod = pod.name_any();
     let message = match &*reason {
         "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => {
@@ -112,9 +145,14 @@ fn fault(pod: &Pod, status: &ContainerStatus, image: &str) -> Option<Error> {
         "CreateContainerConfigError" | "CreateContainerError" | "RunContainerError" => {
             format!("pod '{pod}' cannot start: {message}")
         }
+        "CrashLoopBackOff" if ended.is_some_and(is_out_of_memory) => {
+            let message =
+                format!("{what} is repeatedly killed for exceeding its memory limit: increase the limit");
+            return Some(Error::Pod { reason: "OOMKilled".into(), message });
+        }
         "CrashLoopBackOff" => {
             let (code, words) = last_failure(status).unwrap_or((0, "no termination message"));
-            format!("the broker in pod '{pod}' exited with code {code}: {words}")
+            format!("{what} exited with code {code}: {words}")
         }
         _ => return None,
     };
@@ -125,6 +163,25 @@ fn condition<'a>(pod: &'a Pod, type_: &str) -> Option<(bool, Option<&'a str>)> {
     let conditions = pod.status.as_ref()?.conditions.as_ref()?;
     let found = conditions.iter().find(|condition| condition.type_ == type_)?;
     Some((found.status == "True", found.message.as_deref()))
+}
+
+/// The name of the Kubernetes node that a pod is scheduled on.
+pub fn host_name(pod: &Pod) -> Option<&String> {
+    pod.spec.as_ref()?.node_name.as_ref()
+}
+
+/// Whether a Kubernetes node has stopped reporting that it is ready.
+pub fn is_node_down(node: &Node) -> bool {
+    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|it| it.type_ == "Ready" && it.status != "True")
+}
+
+/// The state of a cluster whose pod is on a node that is down.
+pub fn node_down(pod: &str, host: &str) -> Health {
+    let message = format!(
+        "pod '{pod}' is on Kubernetes node '{host}', which is not ready: start that node, or delete the Node object if the machine is gone for good"
+    );
+    Health::degraded("NodeDown", message)
 }
 
 /// A claim without a volume, and the StorageClass that it asks for.
@@ -174,6 +231,11 @@ mod tests {
         assert_eq!(
             problem_of(waiting("CrashLoopBackOff", "back-off")),
             "CrashLoopBackOff: the broker in pod 'broker-0' exited with code 2: line 3: unknown key 'queue'"
+        );
+        let mut killed = waiting("CrashLoopBackOff", "back-off");
+        killed["containerStatuses"][0]["lastState"]["terminated"]["reason"] = json!("OOMKilled");
+        assert!(
+            problem_of(killed).starts_with("OOMKilled: the broker in pod 'broker-0' is repeatedly killed")
         );
         let condition =
             json!({ "type": "PodScheduled", "status": "False", "message": "0/3 nodes are available" });

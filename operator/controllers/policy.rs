@@ -6,14 +6,14 @@ use super::differences::Differences;
 use super::exchange::missing_exchange;
 use crate::broker_client::{FoundPolicy, path};
 use crate::brokers::Broker;
-use crate::crd::{DataDeletionPolicy, DeclaredStatus, Policy};
+use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, Policy};
 use crate::error::Error;
 use fairlead_arguments::compatibility::Place;
 use serde_json::json;
 
 impl Declared for Policy {
-    fn cluster(&self) -> &str {
-        &self.spec.cluster_ref.name
+    fn cluster_ref(&self) -> &ClusterRef {
+        &self.spec.cluster_ref
     }
 
     fn name_in_broker(&self) -> (&str, &str) {

@@ -7,7 +7,7 @@ use super::differences::Differences;
 use super::exchange::missing_exchange;
 use crate::broker_client::{FoundQueue, path};
 use crate::brokers::Broker;
-use crate::crd::{DataDeletionPolicy, DeclaredStatus, Queue, QueueStatistics};
+use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, Queue, QueueStatistics};
 use crate::error::Error;
 use fairlead_arguments::compatibility::Place;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -18,8 +18,8 @@ use serde_json::json;
 const IF_EMPTY: &str = "?if-empty=true&if-drained=true";
 
 impl Declared for Queue {
-    fn cluster(&self) -> &str {
-        &self.spec.cluster_ref.name
+    fn cluster_ref(&self) -> &ClusterRef {
+        &self.spec.cluster_ref
     }
 
     fn name_in_broker(&self) -> (&str, &str) {
@@ -51,8 +51,8 @@ impl Declared for Queue {
         let client = &access.broker.client;
         let mut found = None;
         let compare = |there: &FoundQueue| compare(self, found.insert(there.clone()));
-        let changed = declared_object(self).apply(client, status, compare).await?;
-        if let Some(found) = found.filter(|_| !changed) {
+        let declared = declared_object(self).apply(client, status, compare).await;
+        if let Some(found) = found.filter(|_| matches!(declared, Ok(false))) {
             status.statistics =
                 new_statistics(&found, status.statistics.as_ref()).or(status.statistics.take());
             if is_down(&found) {
@@ -63,7 +63,7 @@ impl Declared for Queue {
                 return Err(Error::Unavailable(format!("the queue is down: {cause}")));
             }
         }
-        Ok(destination(self).bind(client, &self.spec.bindings, status).await? || changed)
+        destination(self).bind_after(declared, client, &self.spec.bindings, status).await
     }
 
     async fn warnings(&self, broker: &Broker, _: &DeclaredStatus) -> Result<Vec<String>, Error> {

@@ -16,8 +16,11 @@ use kube::core::ApiResource;
 use kube::{Client, ResourceExt};
 use serde_json::{Value, json};
 
-/// The annotation with the file that was in force before the current one was written.
-const BEFORE: &str = "fairlead.dev/configuration-before";
+/// The key with the file that was in force before the current one was written. The broker ignores it, because it does
+/// not end with `.yaml`.
+const BEFORE: &str = "broker.yaml.before";
+/// The annotation in which earlier versions have kept that file.
+const BEFORE_ANNOTATION: &str = "fairlead.dev/configuration-before";
 /// The annotation with the hash of the refused file, followed by the reason.
 const REFUSED: &str = "fairlead.dev/configuration-refused";
 
@@ -32,15 +35,19 @@ fn attempt(file: &str, image: &str) -> String {
     sha256(&format!("{image}\n{file}"))
 }
 
-/// Keeps the file in force, which has the hash `in_force`, in an annotation of the new ConfigMap.
+/// Keeps the file in force, which has the hash `in_force`, in the new ConfigMap.
 pub fn keep_before(wanted: &mut Value, there: &Value, in_force: Option<&str>) {
     let file = &there["data"][FILE];
     let is_in_force = file.as_str().is_some_and(|file| Some(&*sha256(file)) == in_force);
     let is_replaced = *file != wanted["data"][FILE];
-    let before = if is_replaced && is_in_force { file } else { &there["metadata"]["annotations"][BEFORE] };
+    let before = if is_replaced && is_in_force { file } else { file_before(there) };
     if !before.is_null() {
-        wanted["metadata"]["annotations"][BEFORE] = before.clone();
+        wanted["data"][BEFORE] = before.clone();
     }
+}
+
+fn file_before(config_map: &Value) -> &Value {
+    config_map["data"].get(BEFORE).unwrap_or(&config_map["metadata"]["annotations"][BEFORE_ANNOTATION])
 }
 
 /// Puts the file in force back, if it is known.
@@ -55,9 +62,9 @@ pub async fn put_back(
 ) -> Result<(), Error> {
     let kind = ApiResource::erase::<ConfigMap>(&());
     let there = find(client, cluster, &kind, &config_map::name(&cluster.name_any())).await?;
-    let Some(there) = there else { return Ok(()) };
-    let file = there.data["data"][FILE].as_str().unwrap_or_default();
-    match there.annotations().get(BEFORE) {
+    let there = json!(there);
+    let file = there["data"][FILE].as_str().unwrap_or_default();
+    match file_before(&there).as_str() {
         Some(before) => {
             let config_map = without(cluster, before, file, image.unwrap_or_default(), reason);
             apply(client, cluster, &kind, config_map).await
@@ -83,9 +90,10 @@ pub async fn put_back_after_crash(
     let there =
         find(client, cluster, &ApiResource::erase::<ConfigMap>(&()), &config_map::name(&cluster.name_any()))
             .await?;
-    let before = there.as_ref().and_then(|there| there.annotations().get(BEFORE));
+    let there = json!(there);
+    let before = file_before(&there).as_str();
     let was_in_force =
-        |file: &&String| status.configuration.as_ref().is_some_and(|known| known.sha256 == sha256(file));
+        |file: &&str| status.configuration.as_ref().is_some_and(|known| known.sha256 == sha256(file));
     // Errors name their file. A pod with another certificate setting could not start with the previous file either.
     if words.contains(FILE)
         && before
@@ -118,7 +126,7 @@ mod tests {
             keep_before(&mut wanted, there, Some(&sha256("good")));
             wanted
         };
-        let before = |config_map: &Value| config_map["metadata"]["annotations"][BEFORE].clone();
+        let before = |config_map: &Value| file_before(config_map).clone();
         let good = next("good", &Value::Null);
         assert_eq!(before(&good), Value::Null);
         let wrong = next("wrong", &good);

@@ -8,7 +8,7 @@ use super::permissions;
 use crate::broker_client::{FoundUser, path};
 use crate::brokers::Broker;
 use crate::context::Guarded;
-use crate::crd::{DataDeletionPolicy, DeclaredStatus, EffectiveAccess, SecretName, User};
+use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, EffectiveAccess, SecretName, User};
 use crate::error::Error;
 use crate::events::{self, EventType};
 use crate::resources::{binding_secret, config_map};
@@ -33,8 +33,8 @@ pub fn of_secret(secret: PartialObjectMeta<Secret>) -> Option<ObjectRef<Guarded<
 }
 
 impl Declared for User {
-    fn cluster(&self) -> &str {
-        &self.spec.cluster_ref.name
+    fn cluster_ref(&self) -> &ClusterRef {
+        &self.spec.cluster_ref
     }
 
     fn name_in_broker(&self) -> (&str, &str) {
@@ -51,7 +51,7 @@ impl Declared for User {
 
     async fn is_up_to_date(&self, access: &BrokerAccess<'_>) -> Result<bool, Error> {
         let secret = binding_secret::name(&self.name_any());
-        let version = access.context.secret_version(access.namespace, &secret);
+        let version = access.context.secret_version(self.own_namespace(), &secret);
         if version.is_none() || version.as_deref() != known_version(self.status.as_ref()) {
             return Ok(false);
         }
@@ -65,7 +65,7 @@ impl Declared for User {
         let (client, lists) = (&access.broker.client, &access.broker.lists);
         let place = path(&["api", "users", name(self)]);
         let there = lists.users.find(client, &place, |there| there.name == name(self)).await?;
-        if there.is_none_or(|there| there.tags != wanted_tags(self)) {
+        if there.is_none_or(|there| there.tags != wanted_tags(self) || has_unwanted_password(self, &there)) {
             return Ok(false);
         }
         permissions::are_up_to_date(access.broker, self, status).await
@@ -75,9 +75,10 @@ impl Declared for User {
         status.restricted |= !self.spec.permissions.is_empty();
         let (client, tls) = (&access.broker.client, access.broker.tls.as_ref());
         let name_of_secret = binding_secret::name(&self.name_any());
-        let of_namespace: Api<Secret> = Api::namespaced(access.context.client.clone(), access.namespace);
+        let of_namespace: Api<Secret> = Api::namespaced(access.context.client.clone(), self.own_namespace());
         let wanted = |password: &str| Ok(binding_secret::binding_secret(self, password, tls));
-        let password = secrets::ensure(&of_namespace, &name_of_secret, self.cluster(), wanted).await?;
+        let password =
+            secrets::ensure(&of_namespace, &name_of_secret, &self.spec.cluster_ref.name, wanted).await?;
         if password.is_new && status.binding.is_some() {
             let note = format!(
                 "Secret '{name_of_secret}' had no password, so a new one was generated; clients can no longer log in with the old password"
@@ -87,11 +88,10 @@ impl Declared for User {
         }
         let known = known_version(Some(status)).map(ToOwned::to_owned);
         let compare = |there: &FoundUser| {
-            Differences::default().property("tags", json!(there.tags), json!(wanted_tags(self))).property(
-                "the Secret's version",
-                json!(known),
-                json!(password.version),
-            )
+            Differences::default()
+                .property("tags", json!(there.tags), json!(wanted_tags(self)))
+                .property("the previous password", has_unwanted_password(self, there), false)
+                .property("the Secret's version", json!(known), json!(password.version))
         };
         let changed = declared_object(self, &password.text).apply(client, status, compare).await?;
         status.binding = Some(SecretName {
@@ -102,7 +102,7 @@ impl Declared for User {
         Ok(permissions::apply(client, self, status).await? || changed)
     }
 
-    async fn warnings(&self, _: &Broker, status: &DeclaredStatus) -> Result<Vec<String>, Error> {
+    async fn warnings(&self, broker: &Broker, status: &DeclaredStatus) -> Result<Vec<String>, Error> {
         let access = match (self.spec.access, permissions::access(self, status)) {
             (None, EffectiveAccess::All) => Some(
                 "this User lists no permissions, so it has full access to every virtual host: set spec.access to All or None",
@@ -122,6 +122,7 @@ impl Declared for User {
             .iter()
             .filter_map(|tag| Place::UserTag.warning(tag))
             .chain(access.map(str::to_owned))
+            .chain(unsupported_overlap(self, broker).await?)
             .collect())
     }
 
@@ -151,7 +152,7 @@ fn declared_object(user: &User, password: &str) -> DeclaredObject {
     DeclaredObject {
         what: format!("user '{name}'"),
         path: path(&["api", "users", name]),
-        body: json!({ "password": password, "tags": user.spec.tags }),
+        body: json!({ "password": password, "tags": user.spec.tags, "previous_password_seconds": user.spec.password_overlap_seconds }),
         mark: Declared::mark(user),
         adoption: user.spec.adoption_policy,
         update: Update::InPlace,
@@ -160,4 +161,19 @@ fn declared_object(user: &User, password: &str) -> DeclaredObject {
 
 fn wanted_tags(user: &User) -> BTreeSet<String> {
     user.spec.tags.iter().cloned().collect()
+}
+
+/// Whether the previous password is still valid although the overlap has been set to 0.
+fn has_unwanted_password(user: &User, there: &FoundUser) -> bool {
+    user.spec.password_overlap_seconds == 0 && there.previous_password_expires_at.is_some_and(|time| time > 0)
+}
+
+async fn unsupported_overlap(user: &User, broker: &Broker) -> Result<Option<String>, Error> {
+    if user.spec.password_overlap_seconds == 0 {
+        return Ok(None);
+    }
+    let place = path(&["api", "users", name(user)]);
+    let there = broker.lists.users.find(&broker.client, &place, |there| there.name == name(user)).await?;
+    let warning = "the broker's image is too old for spec.passwordOverlapSeconds, so a new password ends the previous one immediately";
+    Ok(there.filter(|there| there.previous_password_expires_at.is_none()).map(|_| warning.into()))
 }

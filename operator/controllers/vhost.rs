@@ -5,13 +5,13 @@ use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
 use crate::broker_client::{FoundQueue, FoundVhost, ReadResult, path};
 use crate::brokers::Broker;
-use crate::crd::{DataDeletionPolicy, DeclaredStatus, Vhost};
+use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, Vhost};
 use crate::error::Error;
 use serde_json::json;
 
 impl Declared for Vhost {
-    fn cluster(&self) -> &str {
-        &self.spec.cluster_ref.name
+    fn cluster_ref(&self) -> &ClusterRef {
+        &self.spec.cluster_ref
     }
 
     fn name_in_broker(&self) -> (&str, &str) {

@@ -1,21 +1,46 @@
 //! Watches Kubernetes objects with a minimal cache. Managed fields are dropped. For Secrets, only the
 //! metadata is cached, and only if the Secret has Fairlead's label.
 
-use crate::context::Guarded;
-use crate::crd::BrokerCluster;
+use crate::context::{Context, Guarded};
 use crate::resources::labels;
-use futures::Stream;
+use crate::scope::Scope;
+use futures::StreamExt;
+use futures::stream::select_all;
+use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::Api;
 use kube::core::PartialObjectMeta;
 use kube::runtime::WatchStreamExt;
 use kube::runtime::controller;
 use kube::runtime::reflector::{self, Store};
-use kube::runtime::watcher::{self, watcher};
+use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 use tracing::warn;
+
+/// A namespaced kind that can be watched and cached.
+pub trait Watched:
+    Resource<DynamicType = (), Scope = NamespaceResourceScope>
+    + Clone
+    + Debug
+    + DeserializeOwned
+    + Send
+    + Sync
+    + 'static
+{
+}
+
+impl<K> Watched for K where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
+        + Clone
+        + Debug
+        + DeserializeOwned
+        + Send
+        + Sync
+        + 'static
+{
+}
 
 /// A stream of objects that were created or changed.
 pub type Changes<K> = futures::stream::BoxStream<'static, Result<K, watcher::Error>>;
@@ -34,37 +59,42 @@ pub fn log_error<T, E>(kind: &str, outcome: Result<T, controller::Error<E, watch
     }
 }
 
-/// Watches all clusters.
-pub fn clusters(client: &Client) -> (Store<Guarded<BrokerCluster>>, Changes<Guarded<BrokerCluster>>) {
-    objects(client)
-}
-
 /// Watches all objects of a kind.
-pub fn objects<K>(client: &Client) -> (Store<Guarded<K>>, Changes<Guarded<K>>)
+pub fn objects<K>(client: &Client, scope: &Scope) -> (Store<Guarded<K>>, Changes<Guarded<K>>)
 where
-    K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
+    K: Watched,
 {
-    let (store, writer) = reflector::store();
-    let changes = watcher(Api::<Guarded<K>>::all(client.clone()), watcher::Config::default())
-        .default_backoff()
-        .modify(|object| object.managed_fields_mut().clear())
-        .reflect(writer)
-        .applied_objects();
-    (store, Box::pin(changes))
+    let (store, events) = cache(scope.apis::<Guarded<K>>(client), &watcher::Config::default());
+    (store, Box::pin(events.applied_objects()))
 }
 
 /// Watches the Secrets with the label of a cluster, including their deletions.
 pub fn secrets(
     client: &Client,
-) -> (
-    Store<PartialObjectMeta<Secret>>,
-    impl Stream<Item = Result<PartialObjectMeta<Secret>, watcher::Error>> + Send + 'static,
-) {
+    scope: &Scope,
+) -> (Store<PartialObjectMeta<Secret>>, Changes<PartialObjectMeta<Secret>>) {
+    let (store, events) = cache(scope.apis(client), &watcher::Config::default().labels(labels::CLUSTER));
+    (store, Box::pin(events.touched_objects()))
+}
+
+/// Watches the metadata of objects, including their deletions, without a cache.
+pub fn metadata<K: Watched>(context: &Context, config: &watcher::Config) -> Changes<PartialObjectMeta<K>> {
+    let watch = |api| watcher(api, config.clone()).default_backoff().touched_objects().boxed();
+    select_all(context.options.scope.apis(&context.watches).into_iter().map(watch)).boxed()
+}
+
+/// Keeps the objects of one or several watches in one store.
+fn cache<K: Watched>(apis: Vec<Api<K>>, config: &watcher::Config) -> (Store<K>, Changes<Event<K>>) {
     let (store, writer) = reflector::store();
-    let changes = watcher(Api::all(client.clone()), watcher::Config::default().labels(labels::CLUSTER))
-        .default_backoff()
-        .modify(|secret: &mut PartialObjectMeta<Secret>| secret.managed_fields_mut().clear())
-        .reflect(writer)
-        .touched_objects();
-    (store, changes)
+    let watch = |api: Api<K>| {
+        let namespace = api.namespace().unwrap_or_default().to_owned();
+        let events = watcher(api, config.clone()).default_backoff();
+        (namespace, events.modify(|object| object.managed_fields_mut().clear()).boxed())
+    };
+    let mut watches: Vec<_> = apis.into_iter().map(watch).collect();
+    let events = match watches.len() {
+        1 => watches.remove(0).1.reflect(writer).boxed(),
+        _ => super::merged_watches::merge(watches, writer),
+    };
+    (store, events)
 }

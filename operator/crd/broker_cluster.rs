@@ -1,13 +1,16 @@
 //! The BrokerCluster custom resource: a broker with its volume, Services and configuration.
 
-use super::common::{conditions, free_form, yes};
+use super::backup::Restore;
+use super::broker_cluster_status::BrokerClusterStatus;
+use super::common::{free_form, yes};
+use super::service::{ExternalService, Service};
 use k8s_openapi::api::core::v1::{
     Affinity, LocalObjectReference, ResourceRequirements, Toleration, TopologySpreadConstraint,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+
 use kube::{CustomResource, KubeSchema};
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -20,6 +23,7 @@ use std::collections::BTreeMap;
     kind = "BrokerCluster",
     namespaced,
     category = "fairlead",
+    shortname = "flc",
     doc = "A Fairlead broker or a cluster of brokers, with its volumes, Services and configuration",
     status = "BrokerClusterStatus",
     scale(
@@ -33,6 +37,10 @@ use std::collections::BTreeMap;
     ),
 )]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = (
+    "!has(self.restore) || has(oldSelf.restore)",
+    "restore cannot be added to an existing BrokerCluster: create a new BrokerCluster from the backup",
+))]
 pub struct BrokerClusterSpec {
     /// The number of brokers: 1 for a single broker, and 3 or 5 for a cluster with replicated queues. 0 stops all
     /// brokers and keeps their volumes. A single broker can become a cluster, but a cluster cannot become a single
@@ -46,9 +54,9 @@ pub struct BrokerClusterSpec {
     /// If true, the operator restarts no pod and postpones changes that need a restart. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub upgrade_paused: bool,
-    /// The members with lost volumes that the operator may replace even though confirmed messages can be lost. Each
-    /// entry has the form `POD/ID`, and the condition `Degraded` names the required entries. An entry applies to
-    /// one volume only, so it has no effect on a later loss.
+    /// The lost volumes whose messages you give up. The operator then replaces the member of a cluster, or stops
+    /// reporting the loss of a single broker's volume. Each entry has the form `POD/ID`, and the condition `Degraded`
+    /// names the required entries. An entry applies to one volume only, so it has no effect on a later loss.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(max = 80), pattern(r"^[-a-z0-9]+/[0-9a-f]{16}$")))]
     pub accept_data_loss: Vec<String>,
@@ -56,6 +64,15 @@ pub struct BrokerClusterSpec {
     /// from everywhere. Set it to false if your own policies restrict the clients.
     #[serde(default = "yes")]
     pub network_policy: bool,
+    /// The other namespaces whose resources may refer to this BrokerCluster, or `*` for all. Such resources can
+    /// create administrators and use every queue, so list only namespaces that you trust with the whole broker.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), inner(length(max = 63), pattern(r"^(\*|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$")))]
+    pub allowed_namespaces: Vec<String>,
+    /// If true, a PodDisruptionBudget forbids all evictions, so `kubectl drain` waits until you delete the pod
+    /// yourself. By default, a single broker can be evicted at any time, and a cluster one pod at a time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub block_evictions: bool,
     /// The broker's container image. If it is not set, the broker keeps the image that was the operator's
     /// default when the BrokerCluster was created, so upgrading the operator does not restart the broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -68,13 +85,19 @@ pub struct BrokerClusterSpec {
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub image_pull_secrets: Vec<LocalObjectReference>,
-    /// The resource requests and limits of the broker's container.
+    /// The resource requests and limits of the broker's container. A value replaces the whole default. The broker
+    /// derives its own limits from `limits.memory`.
     #[serde(default = "default_resources")]
+    #[schemars(schema_with = "resources")]
     pub resources: ResourceRequirements,
     /// The persistent volume of each broker. It is kept when the BrokerCluster is deleted, and a new
     /// BrokerCluster with the same name reuses it.
     #[serde(default)]
     pub storage: Storage,
+    /// Starts a new BrokerCluster with the content of a backup. It has no effect once the broker has a volume with
+    /// data, so it can stay in the spec.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<Restore>,
     /// The broker's configuration, with the keys of broker.yaml. Most changes take effect within seconds.
     /// `status.configuration.waitingForRestart` lists the changes that need a restart.
     #[serde(default)]
@@ -92,10 +115,23 @@ pub struct BrokerClusterSpec {
     /// The Service that clients connect to.
     #[serde(default)]
     pub service: Service,
+    /// A second Service, `NAME-external`, with only the AMQP ports. Use it for clients outside Kubernetes, so that
+    /// the HTTP ports stay inside.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_service: Option<ExternalService>,
     /// Scheduling constraints for the brokers' pods. Without `affinity.podAntiAffinity`, the pods of a cluster
     /// prefer different nodes and zones.
     #[serde(default)]
     pub placement: Placement,
+    /// A part of a pod template, with `metadata` and `spec`, that is merged into the brokers' pods. The broker's
+    /// container is named `broker`. Entries of lists are merged by name. Changing this field restarts the brokers.
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    #[schemars(schema_with = "free_form")]
+    pub pod_overlay: Map<String, Value>,
+    /// If true, the pods set no user or group, so that the platform can assign them, as OpenShift does. Changing
+    /// this field restarts the brokers. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub run_as_platform_user: bool,
     /// How Prometheus discovers the broker's metrics.
     #[serde(default)]
     pub monitoring: Monitoring,
@@ -105,6 +141,11 @@ impl BrokerClusterSpec {
     /// The name of the Secret with the certificate, if the cluster has TLS.
     pub fn tls_secret(&self) -> Option<&str> {
         self.tls.as_ref().map(|tls| &*tls.secret_name)
+    }
+
+    /// Whether the resources of another namespace may refer to this cluster.
+    pub fn allows_namespace(&self, namespace: &str) -> bool {
+        self.allowed_namespaces.iter().any(|allowed| allowed == "*" || allowed == namespace)
     }
 }
 
@@ -139,10 +180,14 @@ pub enum PullPolicy {
     "storage.className cannot be changed",
 ))]
 pub struct Storage {
-    /// The size of the volume, such as `10Gi`. Immutable.
+    /// The size of each volume, such as `10Gi`; at least `64Mi`. If you increase it, the operator expands the
+    /// volumes, provided that their StorageClass allows that. Volumes never shrink.
     #[serde(default = "default_size")]
     #[x_kube(
-        validation = ("self == oldSelf", "storage.size cannot be changed in this version"),
+        validation = (
+            "type(self) == int ? self >= 67108864 : !isQuantity(self) || !quantity(self).isLessThan(quantity('64Mi'))",
+            "storage.size is too small for a journal: expected at least 64Mi",
+        ),
         validation = Rule::new("type(self) == int || isQuantity(self)").message(Message::Expression(
             "'\"' + string(self) + '\" is not a valid size: expected a quantity such as 10Gi or 10G'".into(),
         )),
@@ -158,38 +203,6 @@ impl Default for Storage {
     fn default() -> Self {
         Self { size: default_size(), class_name: None }
     }
-}
-
-/// The type of a Service.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
-pub enum ServiceType {
-    /// Reachable only inside the Kubernetes cluster.
-    #[default]
-    ClusterIP,
-    /// Reachable on a port of every node.
-    NodePort,
-    /// Reachable through a cloud load balancer.
-    LoadBalancer,
-}
-
-/// The Service for clients.
-#[derive(Clone, Debug, Default, Deserialize, Serialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-#[x_kube(validation = (
-    "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'",
-    "service.loadBalancerClass requires service.type LoadBalancer",
-))]
-pub struct Service {
-    /// The type of the Service.
-    #[serde(default, rename = "type")]
-    pub type_: ServiceType,
-    /// Annotations for the Service, for example to configure a cloud load balancer.
-    #[serde(default)]
-    pub annotations: BTreeMap<String, String>,
-    /// The load balancer implementation to use, if there are several. Requires the type `LoadBalancer`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 253))]
-    pub load_balancer_class: Option<String>,
 }
 
 /// Scheduling constraints. Each field has the same meaning as in a pod spec.
@@ -217,82 +230,19 @@ pub struct Monitoring {
     /// If true, the operator creates a PodMonitor, provided that the PodMonitor CRD is installed.
     #[serde(default = "yes")]
     pub pod_monitor: bool,
+    /// Labels for the PodMonitor, in addition to the chart value `monitoring.podMonitorLabels`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// Whether the pods have `prometheus.io` scrape annotations. Defaults to the chart value
+    /// `monitoring.annotations`. Changing this field restarts the brokers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub annotations: Option<bool>,
 }
 
 impl Default for Monitoring {
     fn default() -> Self {
-        Self { pod_monitor: true }
+        Self { pod_monitor: true, labels: BTreeMap::new(), annotations: None }
     }
-}
-
-/// The observed state of the broker.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct BrokerClusterStatus {
-    /// The generation of the spec that this status describes.
-    #[serde(default)]
-    pub observed_generation: i64,
-    /// The conditions Ready, Progressing, Degraded, AllReplicasReady, QuorumHealthy and UpgradePaused.
-    #[serde(default)]
-    #[schemars(schema_with = "conditions")]
-    pub conditions: Vec<Condition>,
-    /// The number of pods.
-    #[serde(default)]
-    pub replicas: i32,
-    /// The number of pods that serve clients.
-    #[serde(default)]
-    pub ready_replicas: i32,
-    /// The label selector of the pods, for the `scale` subresource.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub selector: Option<String>,
-    /// The pods that are members of the cluster. A single broker has none.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub members: Vec<String>,
-    /// The pod that leads the cluster metadata.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub leader: Option<String>,
-    /// The image that the broker runs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub image: Option<String>,
-    /// The version that the broker reports.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub version: Option<String>,
-    /// The addresses that clients connect to, as HOST:PORT.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub endpoints: Option<Endpoints>,
-    /// The configuration that is in effect.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub configuration: Option<Configuration>,
-}
-
-/// Addresses, as HOST:PORT.
-#[derive(Clone, Debug, PartialEq, Deserialize, Serialize, JsonSchema)]
-pub struct Endpoints {
-    /// The address for AMQP.
-    pub amqp: String,
-    /// The address for metrics, health checks and management.
-    pub http: String,
-    /// The address for AMQP over TLS.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub amqps: Option<String>,
-    /// The address for management over TLS.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub https: Option<String>,
-}
-
-/// The configuration of a running broker.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Configuration {
-    /// The SHA-256 hash of the broker.yaml that is in effect.
-    pub sha256: String,
-    /// The generation of the spec that the configuration was generated from. It is set when that
-    /// configuration takes effect.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub generation: Option<i64>,
-    /// The changed keys that take effect only after the broker restarts.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub waiting_for_restart: Vec<String>,
 }
 
 fn one() -> i32 {
@@ -310,4 +260,15 @@ fn default_resources() -> ResourceRequirements {
         limits: Some([quantity("memory", "512Mi")].into()),
         claims: None,
     }
+}
+
+/// The schema of `resources`. Unlike that of Kubernetes' own type, it accepts decimal numbers, as a pod does.
+fn resources(generator: &mut SchemaGenerator) -> Schema {
+    let mut schema = ResourceRequirements::json_schema(generator);
+    for list in ["requests", "limits"] {
+        if let Some(amount) = schema.pointer_mut(&format!("/properties/{list}/additionalProperties")) {
+            *amount = json_schema!({ "x-kubernetes-preserve-unknown-fields": true }).into();
+        }
+    }
+    schema
 }

@@ -12,7 +12,7 @@ pub type Arguments = BTreeMap<String, Value>;
 /// A validation rule and its message. An object in a broker cannot be renamed or moved, so these fields
 /// cannot be changed either.
 pub const SAME_CLUSTER: (&str, &str) =
-    ("self.clusterRef.name == oldSelf.clusterRef.name", "clusterRef cannot be changed");
+    ("self.clusterRef == oldSelf.clusterRef", "clusterRef cannot be changed");
 /// The rule that the name in the broker cannot be changed, like `SAME_CLUSTER`.
 pub const SAME_NAME: (&str, &str) = (
     "(has(self.name) ? self.name : '') == (has(oldSelf.name) ? oldSelf.name : '')",
@@ -21,12 +21,17 @@ pub const SAME_NAME: (&str, &str) = (
 /// The rule that the virtual host cannot be changed, like `SAME_CLUSTER`.
 pub const SAME_VHOST: (&str, &str) = ("self.vhost == oldSelf.vhost", "vhost cannot be changed");
 
-/// A reference to a BrokerCluster in the same namespace.
+/// A reference to a BrokerCluster.
 #[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
 pub struct ClusterRef {
     /// The name of the BrokerCluster.
     #[schemars(length(min = 1, max = 63))]
     pub name: String,
+    /// The namespace of the BrokerCluster. Defaults to the namespace of this resource. A BrokerCluster in another
+    /// namespace must list this resource's namespace in `spec.allowedNamespaces`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63), pattern(r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
+    pub namespace: Option<String>,
 }
 
 /// What happens to the broker object when its resource is deleted.

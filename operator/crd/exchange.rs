@@ -46,13 +46,14 @@ pub enum ExchangeType {
     kind = "Exchange",
     namespaced,
     category = "fairlead",
+    shortname = "flx",
     doc = "An exchange of a Fairlead broker",
     status = "DeclaredStatus"
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = SAME_CLUSTER, validation = SAME_NAME, validation = SAME_VHOST)]
 pub struct ExchangeSpec {
-    /// The BrokerCluster, in the same namespace, that hosts the exchange. Immutable.
+    /// The BrokerCluster that hosts the exchange. Immutable.
     pub cluster_ref: ClusterRef,
     /// The virtual host of the exchange. Immutable.
     #[serde(default = "default_vhost")]

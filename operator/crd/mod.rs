@@ -5,24 +5,30 @@
 //! Comments on enum variants do not, so a field's comment explains its values. After a change, run `cargo
 //! xtask crds` and `cargo xtask reference`.
 
+mod backup;
 mod broker_cluster;
+mod broker_cluster_status;
 mod columns;
 mod common;
 mod exchange;
 mod policy;
 mod queue;
 mod queue_statistics;
+mod service;
 mod user;
 pub mod values_schema;
 mod vhost;
 
-pub use broker_cluster::{BrokerCluster, BrokerClusterSpec, BrokerClusterStatus, Configuration, Endpoints};
-pub use common::{AdoptionPolicy, Arguments, Binding, DataDeletionPolicy, DeclaredStatus};
+pub use backup::{Backup, BackupStatus, BackupStorage, CompleteBackup, Restore};
+pub use broker_cluster::{BrokerCluster, BrokerClusterSpec};
+pub use broker_cluster_status::{BrokerClusterStatus, Configuration, Endpoints};
+pub use common::{AdoptionPolicy, Arguments, Binding, ClusterRef, DataDeletionPolicy, DeclaredStatus};
 pub use common::{EffectiveAccess, SavedBinding, SecretName, UpdatePolicy};
 pub use exchange::Exchange;
 pub use policy::Policy;
 pub use queue::Queue;
 pub use queue_statistics::QueueStatistics;
+pub use service::Service;
 pub use user::{Access, Permission, User};
 pub use vhost::Vhost;
 
@@ -30,7 +36,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::CustomResourceExt;
 
 /// The definitions of all kinds.
-pub fn definitions() -> [CustomResourceDefinition; 6] {
+pub fn definitions() -> [CustomResourceDefinition; 7] {
     let cluster = ("Cluster", ".spec.clusterRef.name");
     [
         columns::with(
@@ -58,6 +64,10 @@ pub fn definitions() -> [CustomResourceDefinition; 6] {
         columns::with(
             User::crd(),
             &[cluster, ("Secret", ".status.binding.name"), ("Access", ".status.access")],
+        ),
+        columns::with(
+            Backup::crd(),
+            &[cluster, ("Schedule", ".spec.schedule"), ("Last-Backup", ".status.lastBackup.name")],
         ),
     ]
     .map(labelled)

@@ -35,13 +35,14 @@ pub enum AppliesTo {
     plural = "policies",
     namespaced,
     category = "fairlead",
+    shortname = "flp",
     doc = "Settings for the queues or exchanges of a Fairlead broker whose names match a pattern",
     status = "DeclaredStatus"
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = SAME_CLUSTER, validation = SAME_NAME, validation = SAME_VHOST)]
 pub struct PolicySpec {
-    /// The BrokerCluster, in the same namespace, that hosts the policy. Immutable.
+    /// The BrokerCluster that hosts the policy. Immutable.
     pub cluster_ref: ClusterRef,
     /// The virtual host of the policy. Immutable.
     #[serde(default = "default_vhost")]

@@ -15,13 +15,14 @@ use serde::{Deserialize, Serialize};
     kind = "Queue",
     namespaced,
     category = "fairlead",
+    shortname = "flq",
     doc = "A queue of a Fairlead broker, with its bindings",
     status = "DeclaredStatus"
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = SAME_CLUSTER, validation = SAME_NAME, validation = SAME_VHOST)]
 pub struct QueueSpec {
-    /// The BrokerCluster, in the same namespace, that hosts the queue. Immutable.
+    /// The BrokerCluster that hosts the queue. Immutable.
     pub cluster_ref: ClusterRef,
     /// The virtual host of the queue. Immutable.
     #[serde(default = "default_vhost")]

@@ -46,6 +46,7 @@ pub enum Access {
     kind = "User",
     namespaced,
     category = "fairlead",
+    shortname = "flu",
     doc = "A user of a Fairlead broker, with a Secret that holds its credentials",
     status = "DeclaredStatus"
 )]
@@ -53,7 +54,7 @@ pub enum Access {
 #[x_kube(validation = SAME_CLUSTER, validation = SAME_NAME)]
 #[x_kube(validation = ("!has(self.access) || !has(self.permissions) || size(self.permissions) == 0", "access and permissions are mutually exclusive: set only one of them"))]
 pub struct UserSpec {
-    /// The BrokerCluster, in the same namespace, that hosts the user. Immutable.
+    /// The BrokerCluster that hosts the user. Immutable.
     pub cluster_ref: ClusterRef,
     /// The name of the user in the broker. Defaults to `metadata.name`. For a service account, use
     /// `system:serviceaccount:NAMESPACE:NAME`. Immutable.
@@ -75,6 +76,11 @@ pub struct UserSpec {
     /// access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
+    /// How many seconds the previous password remains valid after the password in the Secret has changed. This
+    /// gives applications time to load the new password. With 0, the previous password ends immediately.
+    #[serde(default)]
+    #[schemars(range(min = 0, max = 2_592_000))]
+    pub password_overlap_seconds: i32,
     /// What happens to the user when this resource is deleted. `Delete` deletes it from the broker, if the
     /// operator created it. `Retain` keeps it.
     #[serde(default)]

@@ -14,13 +14,14 @@ use serde::{Deserialize, Serialize};
     kind = "Vhost",
     namespaced,
     category = "fairlead",
+    shortname = "flv",
     doc = "A virtual host of a Fairlead broker",
     status = "DeclaredStatus"
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = SAME_CLUSTER, validation = SAME_NAME)]
 pub struct VhostSpec {
-    /// The BrokerCluster, in the same namespace, that hosts the virtual host. Immutable.
+    /// The BrokerCluster that hosts the virtual host. Immutable.
     pub cluster_ref: ClusterRef,
     /// The name of the virtual host in the broker. Defaults to `metadata.name`. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]

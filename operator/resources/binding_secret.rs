@@ -20,7 +20,9 @@ pub fn name(user: &str) -> String {
 /// The content of the Secret for this password.
 pub fn content(user: &User, password: &str, tls: Option<&Certificates>) -> BTreeMap<&'static str, String> {
     let name = user.spec.name.clone().unwrap_or_else(|| user.name_any());
-    let host = client_service::host(&user.namespace().unwrap_or_default(), &user.spec.cluster_ref.name);
+    let cluster = &user.spec.cluster_ref;
+    let namespace = cluster.namespace.clone().or_else(|| user.namespace()).unwrap_or_default();
+    let host = client_service::host(&namespace, &cluster.name);
     let vhost = user.spec.permissions.first().map_or("/", |permission| &*permission.vhost).to_owned();
     let escaped = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
     let (scheme, port) = if tls.is_some() { ("amqps", AMQPS_PORT) } else { ("amqp", AMQP_PORT) };

@@ -5,28 +5,35 @@ use crate::crd::BrokerCluster;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
-/// The annotation with the configuration. The ConfigMap must keep the one in force.
-const CONFIGURATION: &str = "fairlead.dev/configuration";
-
-/// The name of the pod.
+/// The name of the pod and of its ConfigMap.
 pub fn name(cluster: &str) -> String {
     format!("{cluster}-check")
 }
 
-/// Creates the pod from the template of a StatefulSet. It has no data volume and no ports, and fits beside the broker.
-pub fn check_pod(cluster: &BrokerCluster, set: &Value, broker_yaml: &str) -> Value {
+/// Creates the ConfigMap with the configuration to check. The broker's own must keep the one in effect.
+pub fn check_config_map(cluster: &BrokerCluster, broker_yaml: &str) -> Value {
+    let mut config_map = config_map::config_map(cluster, broker_yaml);
+    config_map["metadata"]["name"] = json!(name(&cluster.name_any()));
+    config_map
+}
+
+/// Creates the pod from the template of a StatefulSet. It has an empty data volume and no ports, and fits beside the
+/// broker.
+pub fn check_pod(cluster: &BrokerCluster, set: &Value) -> Value {
     let mut metadata = metadata(cluster, &name(&cluster.name_any()));
     // The Services must not select it.
     metadata["labels"]["app.kubernetes.io/component"] = json!("check");
-    metadata["annotations"][CONFIGURATION] = json!(broker_yaml);
+
     let mut spec = set["spec"]["template"]["spec"].clone();
     // The check is repeated, because a Secret may be corrected.
     spec["restartPolicy"] = json!("OnFailure");
     spec["terminationGracePeriodSeconds"] = json!(1);
     spec["topologySpreadConstraints"] = Value::Null;
     spec["affinity"] = json!({ "nodeAffinity": spec["affinity"]["nodeAffinity"] });
-    let file = json!({ "path": config_map::FILE, "fieldRef": { "fieldPath": format!("metadata.annotations['{CONFIGURATION}']") } });
-    spec["volumes"][0] = json!({ "name": "config", "downwardAPI": { "items": [file] } });
+    spec["volumes"][0]["configMap"]["name"] = json!(name(&cluster.name_any()));
+    if let Value::Array(volumes) = &mut spec["volumes"] {
+        volumes.push(json!({ "name": stateful_set::DATA, "emptyDir": {} }));
+    }
     let container = &mut spec["containers"][0];
     for field in ["ports", "startupProbe", "livenessProbe", "readinessProbe"] {
         container[field] = Value::Null;
@@ -37,8 +44,6 @@ pub fn check_pod(cluster: &BrokerCluster, set: &Value, broker_yaml: &str) -> Val
     arguments.extend(["/etc/fairlead/config", "/etc/fairlead/secrets"]);
     container["args"] = json!(arguments);
     container["resources"]["requests"] = json!({ "cpu": "1m", "memory": "8Mi" });
-    if let Value::Array(mounts) = &mut container["volumeMounts"] {
-        mounts.retain(|mount| mount["readOnly"] == true);
-    }
+
     json!({ "apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec })
 }

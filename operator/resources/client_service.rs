@@ -1,27 +1,67 @@
-//! The Service `NAME`, through which clients connect as soon as the broker is ready.
+//! The Services `NAME` and `NAME-external`, through which clients connect as soon as the broker is ready.
 
-use super::{labels, metadata, service_ports};
-use crate::crd::BrokerCluster;
+use super::{labels, metadata, overlay, ports, service_ports};
+use crate::crd::{BrokerCluster, Service};
+use crate::error::Error;
+use k8s_openapi::api::core::v1 as core;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
-/// Creates the Service.
-pub fn client_service(cluster: &BrokerCluster) -> Value {
-    let name = cluster.name_any();
-    let wanted = &cluster.spec.service;
-    let mut metadata = metadata(cluster, &name);
+/// Creates the Service with all ports.
+///
+/// # Errors
+/// Its overlay is not valid.
+pub fn client_service(cluster: &BrokerCluster) -> Result<Value, Error> {
+    let ports = service_ports(ports(cluster));
+    service(cluster, &cluster.name_any(), ports, ("spec.service.overlay", &cluster.spec.service))
+}
+
+/// The name of the Service with only the AMQP ports.
+pub fn external_name(cluster: &str) -> String {
+    format!("{cluster}-external")
+}
+
+/// Creates the Service with only the AMQP ports, if the spec has one.
+///
+/// # Errors
+/// Its overlay is not valid.
+pub fn external_service(cluster: &BrokerCluster) -> Result<Option<Value>, Error> {
+    let Some(wanted) = cluster.spec.external_service.clone() else { return Ok(None) };
+    let ports = service_ports(ports(cluster).filter(|(name, _)| name.starts_with("amqp")));
+    let name = external_name(&cluster.name_any());
+    service(cluster, &name, ports, ("spec.externalService.overlay", &wanted.into())).map(Some)
+}
+
+fn service(
+    cluster: &BrokerCluster,
+    name: &str,
+    ports: Value,
+    (field, wanted): (&str, &Service),
+) -> Result<Value, Error> {
+    let mut metadata = metadata(cluster, name);
     if !wanted.annotations.is_empty() {
         metadata["annotations"] = json!(wanted.annotations);
     }
-    let mut spec = json!({
-        "type": wanted.type_,
-        "selector": labels::selecting(&name),
-        "ports": service_ports(cluster),
-    });
+    let mut spec =
+        json!({ "type": wanted.type_, "selector": labels::selecting(&cluster.name_any()), "ports": ports });
     if let Some(class) = &wanted.load_balancer_class {
         spec["loadBalancerClass"] = json!(class);
     }
-    json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec })
+    let mut service = json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec });
+    overlay::check_metadata(field, &wanted.overlay)?;
+    overlay::merge(&mut service, &wanted.overlay);
+    overlay::check::<core::Service>(field, &service)?;
+    // Clients would otherwise reach no broker, or one that is not ready.
+    let given = |key: &&str| wanted.overlay.get("spec").is_some_and(|spec| !spec[key].is_null());
+    if let Some(key) =
+        ["selector", "type", "loadBalancerClass", "publishNotReadyAddresses"].into_iter().find(given)
+    {
+        return Err(overlay::refuse(
+            &format!("{field}.spec.{key}"),
+            "no value, because the operator sets it",
+        ));
+    }
+    Ok(service)
 }
 
 /// The host name of the Service within the Kubernetes cluster.
@@ -36,13 +76,27 @@ mod tests {
 
     #[test]
     fn it_is_as_before() {
-        snapshot::check("client_service", &client_service(&snapshot::cluster(json!({}))));
+        snapshot::check("client_service", &client_service(&snapshot::cluster(json!({}))).unwrap());
         let service = json!({
             "type": "LoadBalancer",
             "annotations": { "service.beta.kubernetes.io/aws-load-balancer-scheme": "internal" },
             "loadBalancerClass": "service.k8s.aws/nlb",
         });
         let cluster = snapshot::cluster(json!({ "service": service }));
-        snapshot::check("client_service_of_a_load_balancer", &client_service(&cluster));
+        snapshot::check("client_service_of_a_load_balancer", &client_service(&cluster).unwrap());
+    }
+
+    #[test]
+    fn the_external_service_has_only_amqp_and_its_overlay() {
+        let with = |spec| {
+            let spec =
+                json!({ "tls": { "secretName": "a" }, "externalService": { "overlay": { "spec": spec } } });
+            external_service(&snapshot::cluster(spec))
+        };
+        let spec =
+            json!({ "externalTrafficPolicy": "Local", "ports": [{ "name": "amqps", "nodePort": 30671 }] });
+        snapshot::check("external_service", &with(spec).unwrap().unwrap());
+        let error = with(json!({ "selector": { "a": "b" } })).unwrap_err().to_string();
+        assert!(error.starts_with("spec.externalService.overlay.spec.selector is set"), "{error}");
     }
 }

@@ -1,6 +1,6 @@
 //! The ConfigMap `NAME-config` with broker.yaml, which merges `spec.config` with the operator's own settings.
 
-use super::{TLS_FOLDER, metadata};
+use super::{DATA_DIRECTORY, TLS_FOLDER, metadata};
 use crate::crd::{BrokerCluster, BrokerClusterSpec};
 use crate::error::Error;
 use kube::ResourceExt;
@@ -57,7 +57,7 @@ fn own() -> Map<String, Value> {
     let Value::Object(own) = json!({
         // For clusters without TLS: clients run in other pods.
         "authentication": { "plain_without_tls": true },
-        "data_dir": "/var/lib/fairlead",
+        "data_dir": DATA_DIRECTORY,
         "logging": { "format": "json" },
         // Another container in the same pod gets no special rights.
         "management": { "trust_loopback": false },

@@ -3,20 +3,26 @@
 
 use serde_json::Value;
 
-/// Whether everything that is wanted is there. Additions by others and by the API server's defaults do not
-/// matter.
+/// Whether everything that is wanted is there. Additions by others and by the API server's defaults do not matter.
 pub fn covers(there: &Value, wanted: &Value) -> bool {
+    first_difference(there, wanted).is_none()
+}
+
+/// The path of the first wanted value that is not there, such as `.spec.containers[0].image`.
+pub fn first_difference(there: &Value, wanted: &Value) -> Option<String> {
     match (there, wanted) {
-        (Value::Object(there), Value::Object(wanted)) => {
-            wanted.iter().all(|(key, wanted)| covers(there.get(key).unwrap_or(&Value::Null), wanted))
-        }
-        (Value::Array(there), Value::Array(wanted)) => {
-            there.len() == wanted.len()
-                && there.iter().zip(wanted).all(|(there, wanted)| covers(there, wanted))
+        (Value::Object(_), Value::Object(wanted)) => wanted
+            .iter()
+            .find_map(|(key, wanted)| Some(format!(".{key}{}", first_difference(&there[key], wanted)?))),
+        (Value::Array(there), Value::Array(wanted)) if there.len() == wanted.len() => {
+            let mut pairs = there.iter().zip(wanted).enumerate();
+            pairs.find_map(|(index, (there, wanted))| {
+                Some(format!("[{index}]{}", first_difference(there, wanted)?))
+            })
         }
         // The API server leaves out what is empty.
-        (Value::Null, wanted) => is_empty(wanted),
-        (there, wanted) => there == wanted,
+        (Value::Null, wanted) => (!is_empty(wanted)).then(String::new),
+        (there, wanted) => (there != wanted).then(String::new),
     }
 }
 

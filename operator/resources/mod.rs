@@ -2,9 +2,12 @@
 //! spec to one object.
 //!
 //! - `covers`: compares an existing object with the desired one.
-//! - `labels`, `password`, `quantity`: shared helpers.
+//! - `overlay`, `pod_overlay`: merge and check the user's overlays.
+//! - `labels`, `password`, `pod_security`, `quantity`: shared helpers.
 
 pub mod admin_secret;
+pub mod backup_job;
+pub mod backup_pod;
 pub mod binding_secret;
 pub mod check_pod;
 pub mod client_service;
@@ -16,8 +19,11 @@ pub mod link_secret;
 pub mod member_pod;
 pub mod members_config_map;
 pub mod network_policy;
+pub mod overlay;
 pub mod password;
 pub mod pod_monitor;
+pub mod pod_overlay;
+pub mod pod_security;
 pub mod pods_service;
 pub mod quantity;
 pub mod stateful_set;
@@ -39,6 +45,8 @@ pub const AMQPS_PORT: u16 = 5671;
 pub const HTTPS_PORT: u16 = 15671;
 /// The port for the connections between the nodes of a cluster.
 pub const CLUSTER_PORT: u16 = 5680;
+/// Where a pod has its volume.
+const DATA_DIRECTORY: &str = "/var/lib/fairlead";
 /// Where a pod has the Secret of `spec.tls`.
 const TLS_FOLDER: &str = "/etc/fairlead/tls";
 
@@ -48,10 +56,10 @@ fn ports(cluster: &BrokerCluster) -> impl Iterator<Item = (&'static str, u16)> {
     [("amqp", AMQP_PORT), ("http", HTTP_PORT)].into_iter().chain(tls)
 }
 
-/// The ports of a cluster's Services.
-fn service_ports(cluster: &BrokerCluster) -> Value {
+/// These ports of the pods as the ports of a Service.
+fn service_ports(ports: impl Iterator<Item = (&'static str, u16)>) -> Value {
     let port = |(name, port)| json!({ "name": name, "port": port, "protocol": "TCP", "targetPort": name });
-    ports(cluster).map(port).collect()
+    ports.map(port).collect()
 }
 
 /// The metadata of a cluster's object: name, labels, and the owner with which it is deleted.

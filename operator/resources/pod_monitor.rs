@@ -5,21 +5,28 @@ use crate::crd::BrokerCluster;
 use kube::ResourceExt;
 use kube::core::{ApiResource, GroupVersionKind};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// The kind PodMonitor. It may not be installed.
 pub fn kind() -> ApiResource {
     ApiResource::from_gvk(&GroupVersionKind::gvk("monitoring.coreos.com", "v1", "PodMonitor"))
 }
 
-/// Creates the PodMonitor.
-pub fn pod_monitor(cluster: &BrokerCluster) -> Value {
+/// Creates the PodMonitor. The labels of the spec override `default_labels`.
+pub fn pod_monitor(cluster: &BrokerCluster, default_labels: &BTreeMap<String, String>) -> Value {
     let name = cluster.name_any();
+    let mut metadata = metadata(cluster, &name);
+    for (label, value) in default_labels.iter().chain(&cluster.spec.monitoring.labels) {
+        metadata["labels"][label] = json!(value);
+    }
     json!({
         "apiVersion": "monitoring.coreos.com/v1",
         "kind": "PodMonitor",
-        "metadata": metadata(cluster, &name),
+        "metadata": metadata,
         "spec": {
             "selector": { "matchLabels": labels::selecting(&name) },
+            // The dashboards and alerts tell BrokerClusters apart by this label.
+            "podTargetLabels": ["app.kubernetes.io/instance"],
             "podMetricsEndpoints": [{ "port": "http", "path": "/metrics" }],
         },
     })
@@ -32,6 +39,9 @@ mod tests {
 
     #[test]
     fn it_is_as_before() {
-        snapshot::check("pod_monitor", &pod_monitor(&snapshot::cluster(json!({}))));
+        let cluster = snapshot::cluster(json!({ "monitoring": { "labels": { "team": "shop" } } }));
+        let defaults =
+            [("release", "prometheus"), ("team", "all")].map(|(label, value)| (label.into(), value.into()));
+        snapshot::check("pod_monitor", &pod_monitor(&cluster, &defaults.into()));
     }
 }

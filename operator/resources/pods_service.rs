@@ -1,6 +1,6 @@
 //! The Service `NAME-pods`, which gives each pod a host name, even while it is not ready.
 
-use super::{labels, metadata, service_ports};
+use super::{labels, metadata, ports, service_ports};
 use crate::crd::BrokerCluster;
 use kube::ResourceExt;
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ pub fn pods_service(cluster: &BrokerCluster) -> Value {
             "clusterIP": "None",
             "publishNotReadyAddresses": true,
             "selector": labels::selecting(&cluster_name),
-            "ports": service_ports(cluster),
+            "ports": service_ports(ports(cluster)),
         },
     })
 }

@@ -1,12 +1,14 @@
-//! Validates Kubernetes quantities before they are sent. The API server reports an invalid quantity as an
+//! Parses Kubernetes quantities, and validates them before they are sent. The API server reports an invalid quantity as an
 //! internal error, which does not help the user.
 
 use crate::crd::BrokerCluster;
 use crate::error::Error;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
-const SUFFIXES: [&str; 16] =
-    ["", "n", "u", "m", "k", "M", "G", "T", "P", "E", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
+/// The suffixes for the powers of 1000, from the power -3.
+const DECIMAL: [&str; 10] = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
+/// The suffixes for the powers of 1024, from the power 1.
+const BINARY: [&str; 6] = ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
 
 /// Checks all quantities of a cluster.
 ///
@@ -19,24 +21,37 @@ pub fn check(cluster: &BrokerCluster) -> Result<(), Error> {
     let resources = resources.into_iter().flat_map(|(list, amounts)| {
         amounts.iter().flatten().map(move |(name, amount)| (format!("spec.resources.{list}.{name}"), amount))
     });
-    match size.into_iter().chain(resources).find(|(_, Quantity(amount))| !is_quantity(amount)) {
-        None => Ok(()),
-        Some((field, Quantity(amount))) => Err(Error::Invalid {
-            field,
-            value: format!("\"{amount}\""),
-            expected: "a Kubernetes quantity, such as 10Gi, 512Mi, 1G or 100m".into(),
-        }),
-    }
+    size.into_iter().chain(resources).try_for_each(|(field, Quantity(amount))| check_one(field, amount))
 }
 
-fn is_quantity(text: &str) -> bool {
-    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
-    let end = unsigned.find(|letter: char| !letter.is_ascii_digit() && letter != '.');
-    let (number, suffix) = unsigned.split_at(end.unwrap_or(unsigned.len()));
-    let is_number =
-        number.contains(|letter: char| letter.is_ascii_digit()) && number.matches('.').count() < 2;
-    let exponent = suffix.strip_prefix(['e', 'E']).map(str::parse::<i32>);
-    is_number && (SUFFIXES.contains(&suffix) || matches!(exponent, Some(Ok(_))))
+/// Checks one quantity.
+///
+/// # Errors
+/// It is invalid.
+pub fn check_one(field: String, amount: &str) -> Result<(), Error> {
+    if value(amount).is_some() {
+        return Ok(());
+    }
+    Err(Error::Invalid {
+        field,
+        value: format!("\"{amount}\""),
+        expected: "a Kubernetes quantity, such as 10Gi, 512Mi, 1G or 100m".into(),
+    })
+}
+
+/// The value of a quantity. It is exact enough to compare the sizes of volumes.
+pub fn value(text: &str) -> Option<f64> {
+    let end = text.find(|letter: char| !letter.is_ascii_digit() && !".+-".contains(letter));
+    let (number, suffix) = text.split_at(end.unwrap_or(text.len()));
+    let power = |suffixes: &[&str], first: i32| {
+        (first..).zip(suffixes).find_map(|(power, it)| (*it == suffix).then_some(power))
+    };
+    let factor = match (power(&DECIMAL, -3), power(&BINARY, 1)) {
+        (Some(power), _) => 1000_f64.powi(power),
+        (_, Some(power)) => 1024_f64.powi(power),
+        _ => 10_f64.powi(suffix.strip_prefix(['e', 'E'])?.parse().ok()?),
+    };
+    Some(number.parse::<f64>().ok()? * factor)
 }
 
 #[cfg(test)]
@@ -49,12 +64,13 @@ mod tests {
     fn an_amount_is_what_kubernetes_reads() {
         for amount in ["0", "10Gi", "1G", "100m", "0.5", ".5", "5.", "+1k", "-1", "1e3", "1E-3", "1E", "1Ei"]
         {
-            assert!(is_quantity(amount), "{amount}");
+            assert!(value(amount).is_some(), "{amount}");
         }
         for none in ["", "Gi", ".", "1GB", "1 GB", "1 Gi", "512mb", "1g", "1K", "1.2.3", "1e", "--1", "1Gi "]
         {
-            assert!(!is_quantity(none), "{none}");
+            assert!(value(none).is_none(), "{none}");
         }
+        assert_eq!([value("1Gi"), value("1.5k")], [value("1024Mi"), value("15e2")]);
     }
 
     #[test]

@@ -26,7 +26,8 @@ pub fn user(spec: Value) -> User {
     object("User", "orders", spec)
 }
 
-fn object<K: serde::de::DeserializeOwned>(kind: &str, name: &str, spec: Value) -> K {
+/// A resource of any of our kinds, as the API server would return it.
+pub fn object<K: serde::de::DeserializeOwned>(kind: &str, name: &str, spec: Value) -> K {
     serde_json::from_value(json!({
         "apiVersion": "fairlead.dev/v1alpha1",
         "kind": kind,

@@ -4,9 +4,10 @@
 //! setting that affects the pod. An operator upgrade leaves the existing template unchanged.
 
 use super::config_map::sha256;
-use super::covers::without_empty;
+use super::covers::{covers, without_empty};
 use super::{
-    HTTP_PORT, TLS_FOLDER, admin_secret, config_map, labels, member_pod, metadata, pods_service, ports,
+    DATA_DIRECTORY, HTTP_PORT, TLS_FOLDER, admin_secret, config_map, labels, member_pod, metadata, overlay,
+    pod_security, pods_service, ports,
 };
 use crate::crd::BrokerCluster;
 use k8s_openapi::api::core::v1::Pod;
@@ -15,12 +16,16 @@ use serde_json::{Value, json};
 
 /// The annotation with the hash of what the user has requested for the pod.
 const REQUESTED: &str = "fairlead.dev/asked-of-pod";
+/// The annotation with the version of the pod template, which is a hash of the template.
+const VERSION: &str = "fairlead.dev/template-version";
+/// The annotation of a BrokerCluster whose every change restarts the brokers with the current pod template.
+pub const RESTART: &str = "fairlead.dev/restart";
 /// The fields that a StatefulSet cannot change.
 const FIXED: [&str; 4] = ["serviceName", "podManagementPolicy", "selector", "volumeClaimTemplates"];
 /// The name of the broker's container.
 pub const CONTAINER: &str = "broker";
 /// The name of the volume, with which its claim's name begins.
-const DATA: &str = "data";
+pub const DATA: &str = "data";
 /// The name of the volume with the Secret of `spec.tls`.
 const TLS: &str = "tls";
 
@@ -56,6 +61,35 @@ pub fn clustered(cluster: &BrokerCluster, image: &str, size: usize) -> Value {
     set["spec"]["updateStrategy"] = json!({ "type": "OnDelete" });
     member_pod::extend(&mut set["spec"]["template"]["spec"], cluster);
     set
+}
+
+/// Adds the annotations and the user's overlay to the pod template, and gives it its version. `scrapes_by_default`
+/// applies if `spec.monitoring.annotations` is not set.
+pub fn customize(set: &mut Value, cluster: &BrokerCluster, scrapes_by_default: bool) {
+    let template = &mut set["spec"]["template"];
+    if cluster.spec.monitoring.annotations.unwrap_or(scrapes_by_default) {
+        template["metadata"]["annotations"] = json!({
+            "prometheus.io/scrape": "true",
+            "prometheus.io/port": HTTP_PORT.to_string(),
+            "prometheus.io/path": "/metrics",
+        });
+    }
+    if let Some(restart) = cluster.annotations().get(RESTART) {
+        template["metadata"]["annotations"][RESTART] = json!(restart);
+    }
+    overlay::merge(template, &cluster.spec.pod_overlay);
+    let version = sha256(&without_empty(template.clone()).to_string());
+    set["metadata"]["annotations"][VERSION] = json!(version[..10]);
+}
+
+/// The version of a StatefulSet's pod template.
+pub fn template_version(set: &Value) -> Option<&str> {
+    set["metadata"]["annotations"][VERSION].as_str()
+}
+
+/// Identifies what the user had requested when the operator last replaced the pod template.
+pub fn request(set: &Value) -> &Value {
+    &set["metadata"]["annotations"][REQUESTED]
 }
 
 /// The number of pods that a StatefulSet should have, or 0 for null.
@@ -94,6 +128,10 @@ fn requested(cluster: &BrokerCluster, image: &str) -> Value {
         "resources": spec.resources,
         "placement": spec.placement,
         "tls": spec.tls,
+        "podOverlay": spec.pod_overlay,
+        "runAsPlatformUser": spec.run_as_platform_user.then_some(true),
+        "scrapeAnnotations": spec.monitoring.annotations,
+        "restart": cluster.annotations().get(RESTART),
     }))
 }
 
@@ -103,17 +141,20 @@ pub fn keep(wanted: &mut Value, there: &Value) {
         wanted["spec"][field] = there["spec"][field].clone();
     }
     if !replaces_pod(wanted, there) {
+        let is_current = || covers(&there["spec"]["template"], &wanted["spec"]["template"]);
+        let version = template_version(there).or_else(|| template_version(wanted).filter(|_| is_current()));
+        wanted["metadata"]["annotations"][VERSION] = json!(version.unwrap_or("unversioned"));
         wanted["spec"]["template"] = there["spec"]["template"].clone();
     }
 }
 
 /// Whether the user has asked for another pod than the existing StatefulSet has.
 pub fn replaces_pod(wanted: &Value, there: &Value) -> bool {
-    let hash = |set: &Value| set["metadata"]["annotations"][REQUESTED].clone();
-    hash(wanted) != hash(there) || image(wanted) != image(there)
+    request(wanted) != request(there) || image(wanted) != image(there)
 }
 
-fn claim(cluster: &BrokerCluster) -> Value {
+/// The template of the volume claims.
+pub fn claim(cluster: &BrokerCluster) -> Value {
     let storage = &cluster.spec.storage;
     let mut spec = json!({
         "accessModes": ["ReadWriteOnce"],
@@ -122,34 +163,27 @@ fn claim(cluster: &BrokerCluster) -> Value {
     if let Some(class) = &storage.class_name {
         spec["storageClassName"] = json!(class);
     }
-    json!({ "metadata": { "name": DATA, "labels": labels::of(&cluster.name_any()) }, "spec": spec })
+    // Argo CD can mistake an object with the label `instance` for one of its own that has left the repository.
+    let annotations = json!({
+        "argocd.argoproj.io/compare-options": "IgnoreExtraneous",
+        "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
+    });
+    let metadata =
+        json!({ "name": DATA, "labels": labels::of(&cluster.name_any()), "annotations": annotations });
+    json!({ "metadata": metadata, "spec": spec })
 }
 
 fn template(cluster: &BrokerCluster, image: &str) -> Value {
     let placement = &cluster.spec.placement;
     let name = cluster.name_any();
     json!({
-        "metadata": {
-            "labels": labels::of(&name),
-            "annotations": {
-                "prometheus.io/scrape": "true",
-                "prometheus.io/port": HTTP_PORT.to_string(),
-                "prometheus.io/path": "/metrics",
-            },
-        },
+        "metadata": { "labels": labels::of(&name) },
         "spec": {
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
             // This has to be longer than timeouts.drain.
             "terminationGracePeriodSeconds": 60,
-            "securityContext": {
-                "runAsNonRoot": true,
-                "runAsUser": 10001,
-                "runAsGroup": 10001,
-                "fsGroup": 10001,
-                "fsGroupChangePolicy": "OnRootMismatch",
-                "seccompProfile": { "type": "RuntimeDefault" },
-            },
+            "securityContext": pod_security::of_pod(cluster),
             "imagePullSecrets": cluster.spec.image_pull_secrets,
             "nodeSelector": placement.node_selector,
             "tolerations": placement.tolerations,
@@ -207,85 +241,15 @@ fn container(cluster: &BrokerCluster, image: &str) -> Value {
         },
         // The broker's last messages then appear in the pod's status, from which ours takes them.
         "terminationMessagePolicy": "FallbackToLogsOnError",
-        "securityContext": {
-            "allowPrivilegeEscalation": false,
-            "readOnlyRootFilesystem": true,
-            "capabilities": { "drop": ["ALL"] },
-        },
+        "securityContext": pod_security::of_container(),
         // Whole folders are mounted, because kubelet does not update a file that is mounted alone.
         "volumeMounts": [
             { "name": "config", "mountPath": "/etc/fairlead/config", "readOnly": true },
             { "name": "secrets", "mountPath": "/etc/fairlead/secrets", "readOnly": true },
-            { "name": DATA, "mountPath": "/var/lib/fairlead" },
+            { "name": DATA, "mountPath": DATA_DIRECTORY },
         ],
     })
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::snapshot;
-    use super::*;
-
-    /// The annotation must never change for the same spec. If another version of the operator computed
-    /// another one, its upgrade would restart every broker.
-    #[test]
-    fn it_is_as_before() {
-        snapshot::check(
-            "stateful_set",
-            &stateful_set(&snapshot::cluster(json!({})), "example.org/fairlead:1"),
-        );
-        let cluster = snapshot::cluster(json!({
-            "imagePullPolicy": "Always",
-            "imagePullSecrets": [{ "name": "registry" }],
-            "resources": { "limits": { "memory": "2Gi" } },
-            "storage": { "size": "100Gi", "className": "gp3" },
-            "placement": {
-                "nodeSelector": { "disk": "fast" },
-                "tolerations": [{ "key": "broker", "operator": "Exists" }],
-                "topologySpreadConstraints": [
-                    { "maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule" },
-                ],
-            },
-        }));
-        snapshot::check("stateful_set_with_all", &stateful_set(&cluster, "example.org/fairlead:1"));
-    }
-
-    #[test]
-    fn the_pods_of_a_cluster_do_not_depend_on_its_size() {
-        let set =
-            |replicas: usize| clustered(&snapshot::cluster(json!({ "replicas": replicas })), "a:1", replicas);
-        snapshot::check("stateful_set_of_a_cluster", &set(3));
-        assert!(!replaces_pod(&set(5), &set(3)));
-        assert!(replaces_pod(&set(3), &stateful_set(&snapshot::cluster(json!({})), "a:1")));
-    }
-
-    #[test]
-    fn the_template_of_another_version_stays_until_the_user_asks_for_another_pod() {
-        let made = |spec, image| stateful_set(&snapshot::cluster(spec), image);
-        let mut there = made(json!({}), "a:1");
-        there["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = json!(90);
-        there["spec"]["serviceName"] = json!("another");
-        let kept = |mut wanted: Value| {
-            keep(&mut wanted, &there);
-            assert_eq!(wanted["spec"]["serviceName"], "another");
-            wanted["spec"]["template"] == there["spec"]["template"]
-        };
-        assert!(kept(made(json!({}), "a:1")));
-        assert!(kept(made(json!({ "config": { "limits": { "queues": 1 } } }), "a:1")));
-        assert!(!kept(made(json!({}), "a:2")));
-        assert!(!kept(made(json!({ "placement": { "nodeSelector": { "disk": "fast" } } }), "a:1")));
-    }
-
-    #[test]
-    fn settings_unrelated_to_the_pod_do_not_change_its_template() {
-        let template = |spec| stateful_set(&snapshot::cluster(spec), "a")["spec"]["template"].clone();
-        let before = template(json!({}));
-        let after = template(json!({
-            "config": { "limits": { "queues": 1 } },
-            "service": { "type": "LoadBalancer" },
-            "monitoring": { "podMonitor": false },
-            "serviceAccountLogins": true,
-        }));
-        assert_eq!(before, after);
-    }
-}
+mod tests;

@@ -6,6 +6,8 @@ metadata:
     app.kubernetes.io/instance: broker
     app.kubernetes.io/managed-by: fairlead-operator
     app.kubernetes.io/name: fairlead
+    release: prometheus
+    team: shop
   name: broker
   namespace: shop
   ownerReferences:
@@ -18,6 +20,8 @@ spec:
   podMetricsEndpoints:
   - path: /metrics
     port: http
+  podTargetLabels:
+  - app.kubernetes.io/instance
   selector:
     matchLabels:
       app.kubernetes.io/component: broker

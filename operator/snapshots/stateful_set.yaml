@@ -3,6 +3,7 @@ kind: StatefulSet
 metadata:
   annotations:
     fairlead.dev/asked-of-pod: 1bb74f59223196853a9afc35d3076afdd7046ceb8868a3648406f164385eeaa8
+    fairlead.dev/template-version: 010863d558
   labels:
     app.kubernetes.io/component: broker
     app.kubernetes.io/instance: broker
@@ -120,6 +121,9 @@ spec:
           secretName: broker-admin
   volumeClaimTemplates:
   - metadata:
+      annotations:
+        argocd.argoproj.io/compare-options: IgnoreExtraneous
+        argocd.argoproj.io/sync-options: Prune=false,Delete=false
       labels:
         app.kubernetes.io/component: broker
         app.kubernetes.io/instance: broker

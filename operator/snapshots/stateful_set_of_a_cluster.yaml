@@ -3,6 +3,7 @@ kind: StatefulSet
 metadata:
   annotations:
     fairlead.dev/asked-of-pod: 032b27da21996ba2eed313f155e8c3b250ef695a1e4d3487c98d0137386c1398
+    fairlead.dev/template-version: 3561758bb3
   labels:
     app.kubernetes.io/component: broker
     app.kubernetes.io/instance: broker
@@ -163,6 +164,9 @@ spec:
     type: OnDelete
   volumeClaimTemplates:
   - metadata:
+      annotations:
+        argocd.argoproj.io/compare-options: IgnoreExtraneous
+        argocd.argoproj.io/sync-options: Prune=false,Delete=false
       labels:
         app.kubernetes.io/component: broker
         app.kubernetes.io/instance: broker

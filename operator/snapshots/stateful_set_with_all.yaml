@@ -3,6 +3,7 @@ kind: StatefulSet
 metadata:
   annotations:
     fairlead.dev/asked-of-pod: 6a14a1a8e2dc22bf927bece80d8e30463bef275f71b3595fedd5cfbfeb873a6c
+    fairlead.dev/template-version: 0161bb462d
   labels:
     app.kubernetes.io/component: broker
     app.kubernetes.io/instance: broker
@@ -124,6 +125,9 @@ spec:
           secretName: broker-admin
   volumeClaimTemplates:
   - metadata:
+      annotations:
+        argocd.argoproj.io/compare-options: IgnoreExtraneous
+        argocd.argoproj.io/sync-options: Prune=false,Delete=false
       labels:
         app.kubernetes.io/component: broker
         app.kubernetes.io/instance: broker

@@ -14,7 +14,8 @@ const CONFIGURATION_PAGE: &str = "docs/reference/configuration.md";
 const CRDS_PAGE: &str = "docs/reference/crds.md";
 
 /// The files in config/crds, in the order of the page.
-const CRD_FILES: [&str; 6] = ["brokerclusters", "vhosts", "exchanges", "queues", "policies", "users"];
+const CRD_FILES: [&str; 7] =
+    ["brokerclusters", "vhosts", "exchanges", "queues", "policies", "users", "backups"];
 
 /// Why the pages could not be generated.
 #[derive(Debug, thiserror::Error)]

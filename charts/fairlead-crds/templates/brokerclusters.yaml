@@ -13,6 +13,8 @@ spec:
     - fairlead
     kind: BrokerCluster
     plural: brokerclusters
+    shortNames:
+    - flc
     singular: brokercluster
   scope: Namespaced
   versions:
@@ -57,15 +59,30 @@ spec:
             properties:
               acceptDataLoss:
                 description: |-
-                  The members with lost volumes that the operator may replace even though confirmed messages can be lost. Each
-                  entry has the form `POD/ID`, and the condition `Degraded` names the required entries. An entry applies to
-                  one volume only, so it has no effect on a later loss.
+                  The lost volumes whose messages you give up. The operator then replaces the member of a cluster, or stops
+                  reporting the loss of a single broker's volume. Each entry has the form `POD/ID`, and the condition `Degraded`
+                  names the required entries. An entry applies to one volume only, so it has no effect on a later loss.
                 items:
                   maxLength: 80
                   pattern: ^[-a-z0-9]+/[0-9a-f]{16}$
                   type: string
                 maxItems: 16
                 type: array
+              allowedNamespaces:
+                description: |-
+                  The other namespaces whose resources may refer to this BrokerCluster, or `*` for all. Such resources can
+                  create administrators and use every queue, so list only namespaces that you trust with the whole broker.
+                items:
+                  maxLength: 63
+                  pattern: ^(\*|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$
+                  type: string
+                maxItems: 256
+                type: array
+              blockEvictions:
+                description: |-
+                  If true, a PodDisruptionBudget forbids all evictions, so `kubectl drain` waits until you delete the pod
+                  yourself. By default, a single broker can be evicted at any time, and a cluster one pod at a time.
+                type: boolean
               config:
                 default: {}
                 description: |-
@@ -73,6 +90,45 @@ spec:
                   `status.configuration.waitingForRestart` lists the changes that need a restart.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              externalService:
+                description: |-
+                  A second Service, `NAME-external`, with only the AMQP ports. Use it for clients outside Kubernetes, so that
+                  the HTTP ports stay inside.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    default: {}
+                    description: Annotations for the Service, for example to configure a cloud load balancer.
+                    type: object
+                  loadBalancerClass:
+                    description: >-
+                      The load balancer implementation to use, if there are several. Requires the
+                      type `LoadBalancer`.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                  overlay:
+                    description: >-
+                      A part of a Service, with `metadata` and `spec`, that is merged into the
+                      Service. Ports are merged by name.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  type:
+                    default: LoadBalancer
+                    description: The type of the Service.
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: loadBalancerClass requires the type LoadBalancer
+                  rule: "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'"
+                - message: "loadBalancerClass cannot be changed while the type is LoadBalancer: set the type to ClusterIP first"
+                  rule: "self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || (has(self.loadBalancerClass) ? self.loadBalancerClass : '') == (has(oldSelf.loadBalancerClass) ? oldSelf.loadBalancerClass : '')"
               image:
                 description: |-
                   The broker's container image. If it is not set, the broker keeps the image that was the operator's
@@ -109,6 +165,19 @@ spec:
                   podMonitor: true
                 description: How Prometheus discovers the broker's metrics.
                 properties:
+                  annotations:
+                    description: |-
+                      Whether the pods have `prometheus.io` scrape annotations. Defaults to the chart value
+                      `monitoring.annotations`. Changing this field restarts the brokers.
+                    nullable: true
+                    type: boolean
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: >-
+                      Labels for the PodMonitor, in addition to the chart value
+                      `monitoring.podMonitorLabels`.
+                    type: object
                   podMonitor:
                     default: true
                     description: >-
@@ -1125,6 +1194,12 @@ spec:
                       type: object
                     type: array
                 type: object
+              podOverlay:
+                description: |-
+                  A part of a pod template, with `metadata` and `spec`, that is merged into the brokers' pods. The broker's
+                  container is named `broker`. Entries of lists are merged by name. Changing this field restarts the brokers.
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               replicas:
                 default: 1
                 description: |-
@@ -1143,7 +1218,9 @@ spec:
                   requests:
                     cpu: 100m
                     memory: 128Mi
-                description: The resource requests and limits of the broker's container.
+                description: |-
+                  The resource requests and limits of the broker's container. A value replaces the whole default. The broker
+                  derives its own limits from `limits.memory`.
                 properties:
                   claims:
                     description: |-
@@ -1172,91 +1249,122 @@ spec:
                     type: array
                   limits:
                     additionalProperties:
-                      description: |-
-                        Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.
-
-                        The serialization format is:
-
-                        ``` <quantity>        ::= <signedNumber><suffix>
-
-                        	(Note that <suffix> may be empty, from the "" case in <decimalSI>.)
-
-                        <digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= "+" | "-" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei
-
-                        	(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)
-
-                        <decimalSI>       ::= m | "" | k | M | G | T | P | E
-
-                        	(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)
-
-                        <decimalExponent> ::= "e" <signedNumber> | "E" <signedNumber> ```
-
-                        No matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.
-
-                        When a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.
-
-                        Before serializing, Quantity will be put in "canonical form". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:
-
-                        - No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.
-
-                        The sign will be omitted unless the number is negative.
-
-                        Examples:
-
-                        - 1.5 will be serialized as "1500m" - 1.5Gi will be serialized as "1536Mi"
-
-                        Note that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.
-
-                        Non-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)
-
-                        This format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation.
-                      x-kubernetes-int-or-string: true
+                      x-kubernetes-preserve-unknown-fields: true
                     description: "Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
                     type: object
                   requests:
                     additionalProperties:
-                      description: |-
-                        Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.
-
-                        The serialization format is:
-
-                        ``` <quantity>        ::= <signedNumber><suffix>
-
-                        	(Note that <suffix> may be empty, from the "" case in <decimalSI>.)
-
-                        <digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= "+" | "-" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei
-
-                        	(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)
-
-                        <decimalSI>       ::= m | "" | k | M | G | T | P | E
-
-                        	(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)
-
-                        <decimalExponent> ::= "e" <signedNumber> | "E" <signedNumber> ```
-
-                        No matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.
-
-                        When a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.
-
-                        Before serializing, Quantity will be put in "canonical form". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:
-
-                        - No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.
-
-                        The sign will be omitted unless the number is negative.
-
-                        Examples:
-
-                        - 1.5 will be serialized as "1500m" - 1.5Gi will be serialized as "1536Mi"
-
-                        Note that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.
-
-                        Non-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)
-
-                        This format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation.
-                      x-kubernetes-int-or-string: true
+                      x-kubernetes-preserve-unknown-fields: true
                     description: "Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
                     type: object
                 type: object
+              restore:
+                description: |-
+                  Starts a new BrokerCluster with the content of a backup. It has no effect once the broker has a volume with
+                  data, so it can stay in the spec.
+                nullable: true
+                properties:
+                  backup:
+                    description: >-
+                      The name of the backup, as in `status.lastBackup.name` of a Backup. Defaults to
+                      the newest complete backup.
+                    maxLength: 253
+                    nullable: true
+                    pattern: ^[A-Za-z0-9][-._A-Za-z0-9]*$
+                    type: string
+                  serviceAccountName:
+                    description: >-
+                      The service account of the pod that reads the backup, for IRSA or EKS Pod
+                      Identity.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  storage:
+                    description: Where the backup is stored, as in the Backup resource that has taken it.
+                    properties:
+                      s3:
+                        description: A bucket of Amazon S3 or of a compatible server.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: The name of the bucket, which must exist.
+                            maxLength: 255
+                            pattern: ^[A-Za-z0-9][-._A-Za-z0-9]*$
+                            type: string
+                          caSecretName:
+                            description: >-
+                              The name of a Secret with the key `ca.crt`, if the server's certificate is from
+                              a private CA.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: >-
+                              The URL of the server, if it is not Amazon S3. With `http://`, the backup is
+                              sent unencrypted.
+                            maxLength: 1024
+                            nullable: true
+                            pattern: ^https?://
+                            type: string
+                          prefix:
+                            default: ""
+                            description: >-
+                              The path within the bucket, such as `shop/broker`. Use another one for each
+                              BrokerCluster.
+                            maxLength: 512
+                            pattern: ^[-._/A-Za-z0-9]*$
+                            type: string
+                          region:
+                            description: The region of the bucket, such as `eu-west-1`.
+                            maxLength: 64
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          secretName:
+                            description: |-
+                              The name of a Secret with the keys `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Without it, the pod
+                              needs a service account with IRSA or EKS Pod Identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      volume:
+                        description: A persistent volume.
+                        nullable: true
+                        properties:
+                          claimName:
+                            description: The name of a PersistentVolumeClaim in the same namespace.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          path:
+                            default: ""
+                            description: >-
+                              The directory within the volume, such as `broker`. Use another one for each
+                              BrokerCluster.
+                            maxLength: 512
+                            pattern: ^([A-Za-z0-9][-._A-Za-z0-9]*/?)*$
+                            type: string
+                        required:
+                        - claimName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: storage needs exactly one of s3 and volume
+                      rule: has(self.s3) != has(self.volume)
+                required:
+                - storage
+                type: object
+              runAsPlatformUser:
+                description: |-
+                  If true, the pods set no user or group, so that the platform can assign them, as OpenShift does. Changing
+                  this field restarts the brokers. Defaults to false.
+                type: boolean
               service:
                 default:
                   annotations: {}
@@ -1276,6 +1384,12 @@ spec:
                     maxLength: 253
                     nullable: true
                     type: string
+                  overlay:
+                    description: >-
+                      A part of a Service, with `metadata` and `spec`, that is merged into the
+                      Service. Ports are merged by name.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   type:
                     default: ClusterIP
                     description: The type of the Service.
@@ -1286,8 +1400,10 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: service.loadBalancerClass requires service.type LoadBalancer
+                - message: loadBalancerClass requires the type LoadBalancer
                   rule: "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'"
+                - message: "loadBalancerClass cannot be changed while the type is LoadBalancer: set the type to ClusterIP first"
+                  rule: "self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || (has(self.loadBalancerClass) ? self.loadBalancerClass : '') == (has(oldSelf.loadBalancerClass) ? oldSelf.loadBalancerClass : '')"
               serviceAccountLogins:
                 description: |-
                   If true, clients can log in with a service account token for the audience `fairlead`. The token logs
@@ -1310,12 +1426,14 @@ spec:
                     type: string
                   size:
                     default: 10Gi
-                    description: The size of the volume, such as `10Gi`. Immutable.
+                    description: |-
+                      The size of each volume, such as `10Gi`; at least `64Mi`. If you increase it, the operator expands the
+                      volumes, provided that their StorageClass allows that. Volumes never shrink.
                     nullable: true
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - message: storage.size cannot be changed in this version
-                      rule: self == oldSelf
+                    - message: "storage.size is too small for a journal: expected at least 64Mi"
+                      rule: "type(self) == int ? self >= 67108864 : !isQuantity(self) || !quantity(self).isLessThan(quantity('64Mi'))"
                     - messageExpression: "'\"' + string(self) + '\" is not a valid size: expected a quantity such as 10Gi or 10G'"
                       rule: type(self) == int || isQuantity(self)
                 type: object
@@ -1347,10 +1465,19 @@ spec:
                   restart. Defaults to false.
                 type: boolean
             type: object
+            x-kubernetes-validations:
+            - message: "restore cannot be added to an existing BrokerCluster: create a new BrokerCluster from the backup"
+              rule: "!has(self.restore) || has(oldSelf.restore)"
           status:
             description: The observed state of the broker.
             nullable: true
             properties:
+              availableTemplateVersion:
+                description: |-
+                  The version of the pod template that a restart would bring. It is set only if that is another version, for
+                  example after an upgrade of the operator.
+                nullable: true
+                type: string
               conditions:
                 default: []
                 description: >-
@@ -1438,6 +1565,10 @@ spec:
                     description: The address for AMQP over TLS.
                     nullable: true
                     type: string
+                  external:
+                    description: The address of the load balancer for AMQP, with the TLS port if TLS is enabled.
+                    nullable: true
+                    type: string
                   http:
                     description: The address for metrics, health checks and management.
                     type: string
@@ -1477,14 +1608,33 @@ spec:
                 description: The number of pods.
                 format: int32
                 type: integer
+              restoredBackup:
+                description: The name of the backup from which the broker has started.
+                nullable: true
+                type: string
               selector:
                 description: The label selector of the pods, for the `scale` subresource.
+                nullable: true
+                type: string
+              templateVersion:
+                description: The version of the pod template that the StatefulSet has.
                 nullable: true
                 type: string
               version:
                 description: The version that the broker reports.
                 nullable: true
                 type: string
+              volumeId:
+                description: Identifies the volume of a single broker, so that the operator notices its loss.
+                nullable: true
+                type: string
+              warnings:
+                description: >-
+                  Warnings about settings that are valid but probably unintended, and about a
+                  certificate that expires soon.
+                items:
+                  type: string
+                type: array
             type: object
         required:
         - spec

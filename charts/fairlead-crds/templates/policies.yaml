@@ -13,6 +13,8 @@ spec:
     - fairlead
     kind: Policy
     plural: policies
+    shortNames:
+    - flp
     singular: policy
   scope: Namespaced
   versions:
@@ -68,12 +70,21 @@ spec:
                 - quorum_queues
                 type: string
               clusterRef:
-                description: The BrokerCluster, in the same namespace, that hosts the policy. Immutable.
+                description: The BrokerCluster that hosts the policy. Immutable.
                 properties:
                   name:
                     description: The name of the BrokerCluster.
                     maxLength: 63
                     minLength: 1
+                    type: string
+                  namespace:
+                    description: |-
+                      The namespace of the BrokerCluster. Defaults to the namespace of this resource. A BrokerCluster in another
+                      namespace must list this resource's namespace in `spec.allowedNamespaces`.
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                 required:
                 - name
@@ -123,7 +134,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: clusterRef cannot be changed
-              rule: self.clusterRef.name == oldSelf.clusterRef.name
+              rule: self.clusterRef == oldSelf.clusterRef
             - message: "name cannot be changed: create a new resource and delete this one"
               rule: "(has(self.name) ? self.name : '') == (has(oldSelf.name) ? oldSelf.name : '')"
             - message: vhost cannot be changed

@@ -2,12 +2,14 @@
 
 use super::super::fake_kubernetes::{self, SharedServer, change};
 use super::*;
+use crate::options::Options;
 use crate::resources::config_map::{self, sha256};
-use crate::resources::{admin_secret, snapshot};
+use crate::resources::{admin_secret, snapshot, stateful_set};
 use crate::secrets;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use serde_json::Value;
 use std::sync::Mutex;
 use tokio::task::JoinHandle;
 
@@ -69,7 +71,10 @@ impl Fixture {
         server.lock().unwrap().objects = [(CLUSTER.into(), cluster), (POD.into(), pod)].into();
         let router = Router::new().fallback(broker).with_state(Arc::clone(&read));
         let (context, serving) = fake_kubernetes::context(&server, router).await;
-        let context = Context { broker_image: Some("a:1".into()), ..context };
+        let context = Context {
+            options: Options { broker_image: Some("a:1".into()), ..Options::default() },
+            ..context
+        };
         let fixture = Fixture { context: Arc::new(context), kubernetes: server, broker: read, serving };
         fixture.reconcile().await;
         fixture.broker.lock().unwrap().in_force = fixture.written();
@@ -125,6 +130,12 @@ async fn another_version_of_the_operator_leaves_the_pod_alone() {
     let fixture = Fixture::new().await;
     let other = json!({ "spec": { "template": { "spec": { "terminationGracePeriodSeconds": 90 } } } });
     change(&fixture.kubernetes, SET, other);
+    change(
+        &fixture.kubernetes,
+        SET,
+        json!({ "metadata": { "annotations": { "fairlead.dev/stored-template": null } } }),
+    );
+    fixture.reconcile().await;
     let before = fixture.object(SET);
     assert_eq!(fixture.reconcile().await, [""; 0]);
     assert_eq!(fixture.object(SET), before);

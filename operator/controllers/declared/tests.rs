@@ -79,12 +79,15 @@ impl Fixture {
             "metadata": { "name": "orders", "namespace": "shop", "uid": "1", "generation": 1 },
             "spec": spec,
         });
-        let cluster = json!({ "metadata": { "name": "broker", "namespace": "shop" } });
+        let cluster = json!({ "metadata": { "name": "broker", "namespace": "shop" }, "spec": {} });
         server.lock().unwrap().objects = [(QUEUE.into(), queue), (CLUSTER.into(), cluster)].into();
         let router = Router::new().fallback(broker).with_state(Arc::clone(&in_broker));
         let (context, serving) = fake_kubernetes::context(&server, router).await;
-        let controller_context =
-            Arc::new(ControllerContext { context: Arc::new(context), objects: reflector::store().0 });
+        let controller_context = Arc::new(ControllerContext {
+            context: Arc::new(context),
+            objects: reflector::store().0,
+            turns: Turns::default(),
+        });
         Fixture { controller_context, kubernetes: server, broker: in_broker, serving }
     }
 

@@ -14,10 +14,10 @@ mod plan;
 mod state;
 
 use super::apply::{find, kind};
-use super::broker_cluster::Findings;
 use super::broker_objects::{self, Files};
 use super::configuration::{self, ConfigurationState, WantedFile};
-use super::{pods, refused_configuration};
+use super::findings::Findings;
+use super::{diagnosis, pods, refused_configuration};
 use crate::context::Context;
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
 use crate::error::Error;
@@ -28,6 +28,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Client, ResourceExt};
 pub use objects::remove_network_policy;
+pub use observe::claims;
 use observe::{Contacts, Inventory};
 use serde_json::{Value, json};
 use state::State;
@@ -75,7 +76,7 @@ pub async fn reconcile(
     let files = async {
         objects::write_protection(client, cluster).await?;
         let wanted = stateful_set::clustered(cluster, image, size);
-        broker_objects::write(context, cluster, wanted, &findings.status, (set, pods)).await
+        broker_objects::write(context, cluster, wanted, &mut findings.status, (set, pods)).await
     };
     // A wrong spec must not keep the cluster from being repaired.
     let files = match files.await {
@@ -95,6 +96,11 @@ pub async fn reconcile(
     let mut state = inventory.state(cluster, &set, &contacts);
     observe::explain_problems(client, cluster, &mut state).await?;
     describe(&state, findings);
+    for (ordinal, contact) in &contacts {
+        if let Ok(contact) = contact {
+            diagnosis::ask_broker(cluster, &contact.broker, &state.pod_name(*ordinal), findings).await;
+        }
+    }
     let tls = files.as_ref().ok().map(|files| &files.tls);
     context.brokers.forget_if_stale(cluster, pods, tls).await;
 

@@ -5,23 +5,21 @@ use super::observe::Inventory;
 use crate::crd::BrokerCluster;
 use crate::error::Error;
 use crate::resources::members_config_map::{self, Settings, members_config_map};
-use crate::resources::{disruption_budget, link_secret, network_policy};
+use crate::resources::{link_secret, network_policy};
 use crate::secrets;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+
 use kube::api::Api;
 use kube::{Client, ResourceExt};
 use serde_json::Value;
 
-/// Writes the link secret, the PodDisruptionBudget and the NetworkPolicy.
+/// Writes the link secret and the NetworkPolicy.
 pub async fn write_protection(client: &Client, cluster: &BrokerCluster) -> Result<(), Error> {
     let name = cluster.name_any();
     let secrets = Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
     let secret = |password: &str| Ok(link_secret::link_secret(cluster, password));
     secrets::ensure(&secrets, &link_secret::name(&name), &name, secret).await?;
-    apply(client, cluster, &kind::<PodDisruptionBudget>(), disruption_budget::disruption_budget(cluster))
-        .await?;
     if cluster.spec.network_policy {
         return apply(client, cluster, &kind::<NetworkPolicy>(), network_policy::network_policy(cluster))
             .await;
@@ -31,11 +29,7 @@ pub async fn write_protection(client: &Client, cluster: &BrokerCluster) -> Resul
 
 /// Deletes the NetworkPolicy, which would otherwise keep allowing clients that the user's own policies reject.
 pub async fn remove_network_policy(client: &Client, cluster: &BrokerCluster) -> Result<(), Error> {
-    match remove(client, cluster, &kind::<NetworkPolicy>(), &cluster.name_any()).await {
-        // The user's own policy may have the same name.
-        Err(Error::AlreadyExists(_)) => Ok(()),
-        removed => removed,
-    }
+    remove(client, cluster, &kind::<NetworkPolicy>(), &cluster.name_any()).await
 }
 
 /// Writes the configuration files for `size` pods, and returns them by name. `is_new` says that the StatefulSet

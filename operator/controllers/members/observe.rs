@@ -65,10 +65,6 @@ fn by_ordinal<K: ResourceExt>(objects: Vec<K>, name: impl Fn(usize) -> String) -
     objects.into_iter().filter_map(entry).collect()
 }
 
-fn host_name(pod: &Pod) -> Option<&String> {
-    pod.spec.as_ref()?.node_name.as_ref()
-}
-
 fn has_volume(claim: &PersistentVolumeClaim) -> bool {
     claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_some())
 }
@@ -82,15 +78,14 @@ impl Inventory {
         let selected = claims.iter().filter(|(_, claim)| !has_volume(claim));
         let selected =
             selected.filter_map(|(ordinal, it)| Some((*ordinal, it.annotations().get(SELECTED_NODE)?)));
-        let scheduled = pods.iter().filter_map(|(ordinal, pod)| Some((*ordinal, host_name(pod)?)));
+        let scheduled = pods.iter().filter_map(|(ordinal, pod)| Some((*ordinal, pods::host_name(pod)?)));
         let names: BTreeMap<usize, &String> = selected.chain(scheduled).collect();
         let (nodes, mut hosts) = (Api::<Node>::all(client.clone()), BTreeMap::new());
         for (ordinal, name) in names {
             let Some(node) = nodes.get_opt(name).await? else { continue };
-            let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-            let is_down = conditions.any(|it| it.type_ == "Ready" && it.status != "True");
+
             let zone = node.labels().get(member_pod::ZONE_LABEL).filter(|zone| !zone.is_empty()).cloned();
-            hosts.insert(ordinal, Host { zone, is_down });
+            hosts.insert(ordinal, Host { zone, is_down: pods::is_node_down(&node) });
         }
         Ok(Self { pods, claims, hosts })
     }
@@ -132,15 +127,14 @@ impl Inventory {
             let mut waiting =
                 contact.iter().flat_map(|it| &it.configuration).flat_map(|it| &it.waiting_for_restart);
             let state = PodState {
-                host: host_name(pod).cloned(),
+                host: pods::host_name(pod).cloned(),
                 is_host_down: self.is_host_down(*ordinal),
                 is_ready: pods::is_ready(pod),
                 is_terminating: pod.metadata.deletion_timestamp.is_some(),
                 is_single: !member_pod::is_member(pod),
                 is_outdated: pods::is_outdated(pod, set),
                 has_wrong_zone: waiting.any(|key| key == "cluster.zone"),
-                problem: pods::problem(pod, pods::image(pod))
-                    .map(|it| (it.reason().to_owned(), it.to_string())),
+                problem: pods::problem(pod).map(|it| (it.reason().to_owned(), it.to_string())),
                 view: contact.and_then(|contact| contact.view.clone()),
             };
             (*ordinal, state)

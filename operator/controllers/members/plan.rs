@@ -10,6 +10,7 @@ mod scaling;
 mod tests;
 
 use super::state::{State, View};
+use crate::controllers::pods;
 use crate::status::Health;
 
 /// One change of Kubernetes or of the cluster. Repeating it is harmless.
@@ -134,10 +135,7 @@ fn await_pod(state: &State, ordinal: usize) -> Plan {
         return Plan::wait("Waiting", message);
     };
     if let Some(host) = pod.host.as_ref().filter(|_| pod.is_host_down) {
-        let message = format!(
-            "pod '{name}' is on Kubernetes node '{host}', which is not ready: start that node, or delete the Node object if the machine is gone for good"
-        );
-        return Plan::blocked("NodeDown", message);
+        return Plan { step: None, health: pods::node_down(&name, host) };
     }
     if let Some((reason, message)) = pod.problem.as_ref().filter(|_| !pod.is_terminating) {
         let remedy = if reason == "Unschedulable" {

@@ -1,0 +1,69 @@
+//! Finds a leading operator of another installation that manages some of the same namespaces.
+
+use super::{Holder, NAME, ObservedLease, RELEASE_IDENTITY, SCOPE, holder};
+use crate::scope::Scope;
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::api::{Api, ListParams};
+use kube::{Client, ResourceExt};
+use std::collections::HashMap;
+use tracing::warn;
+
+/// A Lease that was last renewed this long ago has expired, however much the clocks of the nodes differ. This saves
+/// the wait for Leases that earlier installations have left.
+const ABANDONED_AFTER: SignedDuration = SignedDuration::from_mins(10);
+
+/// The Leases in other namespaces.
+pub struct Rivals {
+    client: Client,
+    scope: Scope,
+    observed: HashMap<String, ObservedLease>,
+    /// The namespace of the leader that was logged last.
+    reported: Option<String>,
+}
+
+impl Rivals {
+    /// Creates this for an operator with the given scope.
+    pub fn new(client: Client, scope: Scope) -> Self {
+        Self { client, scope, observed: HashMap::new(), reported: None }
+    }
+
+    /// Whether one of them leads.
+    pub async fn lead(&mut self) -> Result<bool, kube::Error> {
+        let params = ListParams::default().fields(&format!("metadata.name={NAME}"));
+        let leases = match Api::<Lease>::all(self.client.clone()).list(&params).await {
+            // An installation with the permissions of an earlier chart must keep working.
+            Err(kube::Error::Api(status)) if status.code == 403 => {
+                warn!("cannot check for other installations of the operator: upgrade the chart");
+                return Ok(false);
+            }
+            leases => leases?,
+        };
+        let mut leader = None;
+        for lease in leases {
+            let namespace = lease.namespace().unwrap_or_default();
+            if namespace == self.client.default_namespace() || !self.is_relevant(&lease) {
+                continue;
+            }
+            let observed = self.observed.entry(namespace.clone()).or_insert_with(ObservedLease::new);
+            if let Holder::Other(_) = holder(&lease, RELEASE_IDENTITY, observed.unchanged_for(&lease)) {
+                leader = Some(namespace);
+            }
+        }
+        if let Some(namespace) = leader.as_ref().filter(|_| leader != self.reported) {
+            warn!(
+                namespace,
+                "waiting, because the operator in another namespace manages the same resources: install this release with operator.enabled=false, or give both releases different operator.namespaces"
+            );
+        }
+        self.reported = leader;
+        Ok(self.reported.is_some())
+    }
+
+    fn is_relevant(&self, lease: &Lease) -> bool {
+        let Ok(scope) = lease.annotations().get(SCOPE).map_or("", String::as_str).parse();
+        let renewed = lease.spec.as_ref().and_then(|spec| spec.renew_time.as_ref());
+        self.scope.overlaps(&scope)
+            && renewed.is_some_and(|at| Timestamp::now().duration_since(at.0) < ABANDONED_AFTER)
+    }
+}
