@@ -27,7 +27,7 @@ replicas: 2
 
 resources:
   requests: {cpu: 10m, memory: 32Mi}
-  limits: {memory: 64Mi}
+  limits: {memory: 128Mi}
 
 # The operator's log level: error, warn, info, debug or trace.
 logLevel: info

@@ -1,6 +1,25 @@
-{{- /* Object names include the release name, so that two releases do not collide. */}}
+{{- /* Object names include the release name, so that two releases do not collide. They have at most 63 characters. */}}
 {{- define "fairlead.name" -}}
-{{- if contains "fairlead" .Release.Name }}{{ .Release.Name }}{{ else }}{{ .Release.Name }}-fairlead{{ end }}-operator
+{{- $base := ternary .Release.Name (printf "%s-fairlead" .Release.Name) (contains "fairlead" .Release.Name) }}
+{{- $base | trunc 54 | trimAll "-." }}-operator
+{{- end }}
+
+{{- /* The start of the names of the hooks' Jobs, which leaves room for a suffix of 8 characters. */}}
+{{- define "fairlead.hook" -}}
+{{- include "fairlead.name" . | trunc 55 | trimAll "-." }}
+{{- end }}
+
+{{- /* The name of a cluster-wide object. */}}
+{{- define "fairlead.clusterWide" -}}
+{{ .Release.Namespace }}-{{ include "fairlead.name" . }}
+{{- end }}
+
+{{- /* The operator's settings. `--reuse-values` leaves out the defaults that an earlier chart did not have. */}}
+{{- define "fairlead.hasOperator" -}}
+{{- if dig "enabled" true (.Values.operator | default dict) }}true{{ end }}
+{{- end }}
+{{- define "fairlead.namespaces" -}}
+{{- dig "namespaces" list (.Values.operator | default dict) | join "," }}
 {{- end }}
 
 {{- define "fairlead.selector" -}}
@@ -12,7 +31,8 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ include "fairlead.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+{{- /* Flux appends build metadata to the version, with a "+" that labels do not allow. */}}
+helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63 | trimAll "-._" }}
 {{- end }}
 
 {{- /* The operator's image. There is no default: none is published yet. */}}
@@ -35,8 +55,10 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- /* The pod and container settings that the Pod Security Standard `restricted` requires. */}}
 {{- define "fairlead.podSecurity" -}}
 runAsNonRoot: true
+{{- if not .Values.runAsPlatformUser }}
 runAsUser: 10001
 runAsGroup: 10001
+{{- end }}
 seccompProfile: {type: RuntimeDefault}
 {{- end }}
 {{- define "fairlead.containerSecurity" -}}

@@ -58,7 +58,8 @@ spec:
         - name: import
           image: {{ include "fairlead.brokerImage" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [ctl, definitions, import, /import/definitions.json]
+          # Argo CD runs this hook at every sync, which must not reset passwords that were changed since.
+          args: [ctl, definitions, import, --if-changed, /import/definitions.json]
           env:
             - {name: FAIRLEAD_USER, valueFrom: {secretKeyRef: {name: {{ $cluster }}-admin, key: username}}}
             - {name: FAIRLEAD_PASSWORD, valueFrom: {secretKeyRef: {name: {{ $cluster }}-admin, key: password}}}

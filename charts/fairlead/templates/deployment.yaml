@@ -1,3 +1,4 @@
+{{- if include "fairlead.hasOperator" . }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -40,6 +41,12 @@ spec:
               value: {{ include "fairlead.brokerImage" . | quote }}
             - name: FAIRLEAD_LOG
               value: {{ .Values.logLevel | quote }}
+            - name: FAIRLEAD_NAMESPACES
+              value: {{ include "fairlead.namespaces" . | quote }}
+            - name: FAIRLEAD_POD_MONITOR_LABELS
+              value: {{ .Values.monitoring.podMonitorLabels | default dict | toJson | quote }}
+            - name: FAIRLEAD_NO_SCRAPE_ANNOTATIONS
+              value: {{ not .Values.monitoring.annotations | quote }}
           ports:
             - {name: http, containerPort: 8080}
           livenessProbe:
@@ -79,3 +86,4 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: {{- include "fairlead.selector" . | nindent 6 }}
+{{- end }}

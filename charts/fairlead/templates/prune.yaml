@@ -4,7 +4,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "fairlead.name" . }}-prune
+  name: {{ include "fairlead.hook" . }}-prune
   labels: {{- include "fairlead.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: post-upgrade,post-rollback

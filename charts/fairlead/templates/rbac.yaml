@@ -1,86 +1,27 @@
+{{- $name := include "fairlead.name" . }}
+{{- $clusterWide := include "fairlead.clusterWide" . }}
+{{- $namespaces := include "fairlead.namespaces" . }}
+{{- $account := dict "kind" "ServiceAccount" "name" $name "namespace" .Release.Namespace | toJson }}
+# The account of the operator and of the chart's hooks.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ include "fairlead.name" . }}
+  name: {{ $name }}
   labels: {{- include "fairlead.labels" . | nindent 4 }}
 ---
-# The operator's permissions in all namespaces.
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata:
-  name: {{ .Release.Namespace }}-{{ include "fairlead.name" . }}
-  labels: {{- include "fairlead.labels" . | nindent 4 }}
-rules:
-  - apiGroups: [fairlead.dev]
-    resources: [brokerclusters]
-    verbs: [get, list, watch]
-  # patch: to add and remove finalizers.
-  - apiGroups: [fairlead.dev]
-    resources: [vhosts, exchanges, queues, policies, users]
-    verbs: [get, list, watch, patch]
-  - apiGroups: [fairlead.dev]
-    resources: [brokerclusters/status, vhosts/status, exchanges/status, queues/status, policies/status, users/status]
-    verbs: [patch]
-  - apiGroups: [apps]
-    resources: [statefulsets]
-    verbs: [get, list, watch, create, patch]
-  # The operator reads only Secrets that have the label fairlead.dev/cluster or are named in spec.tls. RBAC cannot
-  # express that restriction.
-  - apiGroups: [""]
-    resources: [services, configmaps, secrets]
-    verbs: [get, list, watch, create, patch]
-  # patch: the operator annotates a pod after a configuration change, so that the kubelet refreshes its volumes.
-  # create, delete: a short-lived pod checks a new image and configuration before the broker is restarted.
-  # delete: the operator restarts the pods of a cluster itself.
-  - apiGroups: [""]
-    resources: [pods]
-    verbs: [get, list, watch, patch, create, delete]
-  # delete: a cluster that shrinks deletes the claim of a pod after its data has moved to the other pods.
-  - apiGroups: [""]
-    resources: [persistentvolumeclaims]
-    verbs: [list, watch, delete]
-  # To give each pod of a cluster its zone, and to report a node that is down.
-  - apiGroups: [""]
-    resources: [nodes]
-    verbs: [get]
-  - apiGroups: [policy]
-    resources: [poddisruptionbudgets]
-    verbs: [get, create, patch]
-  - apiGroups: [networking.k8s.io]
-    resources: [networkpolicies]
-    verbs: [get, create, patch, delete]
-  - apiGroups: [storage.k8s.io]
-    resources: [storageclasses]
-    verbs: [get]
-  - apiGroups: [events.k8s.io]
-    resources: [events]
-    verbs: [get, create, patch]
-  - apiGroups: [monitoring.coreos.com]
-    resources: [podmonitors]
-    verbs: [get, create, patch, delete]
-  # The public keys that brokers use to verify service account tokens.
-  - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]
-    verbs: [get]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata:
-  name: {{ .Release.Namespace }}-{{ include "fairlead.name" . }}
-  labels: {{- include "fairlead.labels" . | nindent 4 }}
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: ClusterRole
-  name: {{ .Release.Namespace }}-{{ include "fairlead.name" . }}
-subjects:
-  - {kind: ServiceAccount, name: {{ include "fairlead.name" . }}, namespace: {{ .Release.Namespace }}}
----
-# The operator's permissions in its own namespace. The Lease is for leader election.
+# Its permissions in the release's namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ include "fairlead.name" . }}
+  name: {{ $name }}
   labels: {{- include "fairlead.labels" . | nindent 4 }}
 rules:
+  # For the prune hook, which deletes resources that were removed from the values.
+  - apiGroups: [fairlead.dev]
+    resources: [vhosts, exchanges, queues, policies, users]
+    verbs: [list, delete]
+  {{- if include "fairlead.hasOperator" . }}
+  # For leader election.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]
@@ -88,30 +29,58 @@ rules:
     resources: [leases]
     resourceNames: [fairlead-operator]
     verbs: [get, update]
-  # For the prune hook, which deletes resources that were removed from the values.
-  - apiGroups: [fairlead.dev]
-    resources: [vhosts, exchanges, queues, policies, users]
-    verbs: [delete]
+  # The release hook makes the account the owner of the Lease, so that both are deleted together.
+  - apiGroups: [""]
+    resources: [serviceaccounts]
+    resourceNames: [{{ $name }}]
+    verbs: [get]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ include "fairlead.name" . }}
+  name: {{ $name }}
   labels: {{- include "fairlead.labels" . | nindent 4 }}
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: Role
-  name: {{ include "fairlead.name" . }}
-subjects:
-  - {kind: ServiceAccount, name: {{ include "fairlead.name" . }}, namespace: {{ .Release.Namespace }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+subjects: [{{ $account }}]
+{{- if include "fairlead.hasOperator" . }}
 ---
-# Each installation gets a new Lease, so that the operator need not wait for an earlier installation's Lease to expire.
-# It is a hook so that it exists before the operator starts, which would otherwise create the Lease itself.
-apiVersion: coordination.k8s.io/v1
-kind: Lease
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
 metadata:
-  name: fairlead-operator
+  name: {{ $clusterWide }}
   labels: {{- include "fairlead.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: pre-install
-    helm.sh/hook-delete-policy: before-hook-creation
+  annotations: {fairlead.dev/namespaces: {{ $namespaces | quote }}}
+rules:
+  {{- include "fairlead.clusterRules" . | nindent 2 }}
+  {{- if not $namespaces }}
+  {{- include "fairlead.namespacedRules" . | nindent 2 }}
+  {{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $clusterWide }}
+  labels: {{- include "fairlead.labels" . | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $clusterWide }}}
+subjects: [{{ $account }}]
+{{- range $namespace := splitList "," $namespaces | compact }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $clusterWide }}
+  namespace: {{ $namespace | quote }}
+  labels: {{- include "fairlead.labels" $ | nindent 4 }}
+rules: {{- include "fairlead.namespacedRules" $ | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $clusterWide }}
+  namespace: {{ $namespace | quote }}
+  labels: {{- include "fairlead.labels" $ | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $clusterWide }}}
+subjects: [{{ $account }}]
+{{- end }}
+{{- end }}

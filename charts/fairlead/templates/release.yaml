@@ -1,9 +1,10 @@
+{{- if include "fairlead.hasOperator" . }}
 # Removes Fairlead's finalizers before the chart is uninstalled. Otherwise, a namespace with Fairlead resources could not
 # be deleted once the operator is gone. Brokers and their data are kept.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "fairlead.name" . }}-release
+  name: {{ include "fairlead.hook" . }}-release
   labels: {{- include "fairlead.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: pre-delete
@@ -25,6 +26,9 @@ spec:
           image: {{ include "fairlead.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [release]
+          env:
+            - {name: FAIRLEAD_NAMESPACES, value: {{ include "fairlead.namespaces" . | quote }}}
+            - {name: FAIRLEAD_SERVICE_ACCOUNT, value: {{ include "fairlead.name" . }}}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext: {{- include "fairlead.containerSecurity" . | nindent 12 }}
       {{- with .Values.nodeSelector }}
@@ -33,3 +37,4 @@ spec:
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
+{{- end }}
