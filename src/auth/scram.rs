@@ -95,7 +95,20 @@ impl Verifiers {
 
     /// Whether they are this password's. This takes milliseconds.
     pub fn match_password(&self, password: &[u8]) -> bool {
-        same(&Keys::derive(ScramHash::Sha256, password, &self.salt).stored, &self.sha256.stored)
+        Verifiers::find_password(&[Some(self)], password).is_some()
+    }
+
+    /// The index of the candidate that has this password. Candidates with the same salt take the time of one, so
+    /// that the time does not reveal how many there are.
+    pub fn find_password(candidates: &[Option<&Verifiers>], password: &[u8]) -> Option<usize> {
+        let mut derived: Option<(&Salt, Keys)> = None;
+        candidates.iter().position(|candidate| {
+            let Some(Verifiers { salt, sha256, .. }) = candidate else { return false };
+            derived.take_if(|(other, _)| *other != salt);
+            let (_, keys) =
+                derived.get_or_insert_with(|| (salt, Keys::derive(ScramHash::Sha256, password, salt)));
+            same(&keys.stored, &sha256.stored)
+        })
     }
 
     /// Whether there are keys for this hash.

@@ -201,7 +201,7 @@ pub enum Unavailable {
     #[error("this node has not joined its cluster yet")]
     NotJoined,
     /// The named feature needs a newer cluster format than the cluster has.
-    #[error("{0} needs cluster format 2; upgrade the nodes that `fairlead ctl cluster status` names")]
+    #[error("{0} needs a newer cluster format; upgrade the nodes that `fairlead ctl cluster status` names")]
     Format(String),
     /// The replicas of a queue have no leader.
     #[error("the queue has no leader: a majority of its replicas is down or cannot be reached")]

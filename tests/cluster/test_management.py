@@ -29,6 +29,19 @@ def test_users_permissions_and_virtual_hosts_hold_at_once(pair):
     c2.api.refused(404, "GET", "vhosts/shop")
 
 
+def test_a_replaced_password_holds_on_every_node_until_its_overlap_ends(pair):
+    c1, c2 = pair
+    c1.api.put("users/rita", password="old", tags="")
+    c1.api.put("permissions/%2F/rita", configure="", write="", read="")
+    c1.api.put("users/rita", password="new", previous_password_seconds=600)
+    for password in ("old", "new"):
+        c2.connect(credentials=pika.PlainCredentials("rita", password)).close()
+    assert c2.api.get("users/rita")["previous_password_expires_at"] > 0
+    c2.api.put("users/rita", previous_password_seconds=0)
+    with pytest.raises(pika.exceptions.ProbableAuthenticationError):
+        c1.connect(credentials=pika.PlainCredentials("rita", "old"))
+
+
 def test_a_policy_reaches_a_queue_of_the_other_node(pair, name):
     channel = pair[0].channel()
     channel.queue_declare(name)

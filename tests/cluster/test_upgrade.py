@@ -51,7 +51,7 @@ def use_across(home, other, name):
 
 def check_format(node, older):
     """What an old node cannot read is refused until the last one is upgraded."""
-    until(lambda: (node.status()["cluster_format"], sorted(node.status()["format_waits_for"])) == (1 if older else 5, older), "the format")
+    until(lambda: (node.status()["cluster_format"], sorted(node.status()["format_waits_for"])) == (1 if older else 6, older), "the format")
     assert all(name in node.ctl("status").splitlines()[-1] for name in older)
     requests = {
         "exchanges/%2F/shards": {"type": "x-modulus-hash"},
@@ -61,7 +61,10 @@ def check_format(node, older):
     }
     for path, body in requests.items():
         status, answer = node.api.request("PUT", path, body)
-        assert "needs cluster format 2" in answer["reason"] if older else status == 201, path
+        assert "needs a newer cluster format" in answer["reason"] if older else status == 201, path
+    node.api.put("users/rotated", password="old", tags="")
+    status, answer = node.api.request("PUT", "users/rotated", {"password": "new", "previous_password_seconds": 60})
+    assert "needs a newer cluster format" in answer["reason"] if older else status == 204
 
 
 def declare_with_backlog(node, name):

@@ -23,6 +23,9 @@ pub enum Users {
         /// RabbitMQ's SHA-256 hash of the password
         #[arg(long, group = "secret", value_name = "HASH")]
         password_hash: Option<String>,
+        /// Keep the replaced password valid for this long; 0 ends an earlier overlap
+        #[arg(long, value_name = "SECONDS")]
+        previous_password_seconds: Option<u64>,
         /// Comma-separated tags: administrator, monitoring, policymaker, management
         #[arg(long)]
         tags: Option<String>,
@@ -39,9 +42,9 @@ impl Users {
     pub(super) fn run(&self, call: &Call<'_>) -> Result<String, CtlError> {
         match self {
             Users::List(filter) => call.list(Kind::Users, filter),
-            Users::Set { name, password, password_stdin, password_hash, tags } => {
+            Users::Set { name, password, password_stdin, password_hash, previous_password_seconds, tags } => {
                 let password = if *password_stdin { Some(read_password()?) } else { password.clone() };
-                let body = json!({ "password": password, "password_hash": password_hash, "tags": tags });
+                let body = json!({ "password": password, "password_hash": password_hash, "tags": tags, "previous_password_seconds": previous_password_seconds });
                 call.put(&format!("users/{}", segment(name)), &body, &format!("user {name:?}"))
             }
             Users::Delete { name } => {

@@ -6,7 +6,9 @@
 //! that cost only once. A failed login takes the same time whether or not the user exists.
 
 use crate::metadata::Metadata;
-use crate::model::{ADMINISTRATOR, AdministeredChange, AdministeredState, Basis, Identity, Principal, User};
+use crate::model::{
+    ADMINISTRATOR, AdministeredChange, AdministeredState, Basis, Identity, PreviousPassword, Principal, User,
+};
 use crate::runtime::{LogLimit, Runtime, run_blocking};
 use fairlead_auth::scram::{KeyCache, Keys, Salt, Verifiers, mac};
 use fairlead_auth::token::TokenVerifier;
@@ -51,6 +53,7 @@ pub(crate) struct Logins {
     /// Keys derived from passwords, for SCRAM.
     login_keys: KeyCache,
     verified_passwords: VerifiedPasswords,
+    verified_previous_passwords: VerifiedPasswords,
     tokens: OnceLock<Arc<dyn TokenVerifier>>,
     /// Limits the log lines about refused logins.
     refusals: LogLimit,
@@ -123,8 +126,9 @@ impl Logins {
         let checked = match authentication.check_secret_over(name, password, transport) {
             Err(LoginFault::UnknownUser) => match self.administered_user(name) {
                 Some(user) => {
-                    has_taken_time = takes_time(&user);
-                    self.check_administered(name, &user, password)
+                    let previous = user.previous_password(self.runtime.clock().now());
+                    has_taken_time = slow_candidates(&user, previous).iter().any(Option::is_some);
+                    self.check_administered(name, &user, previous, password)
                 }
                 None => Err(LoginFault::UnknownUser),
             },
@@ -155,18 +159,29 @@ impl Logins {
         }
     }
 
-    fn check_administered(&self, name: &str, user: &Arc<User>, password: &[u8]) -> Result<(), LoginFault> {
-        let digest = mac::<Sha256>(&self.login_keys.seed().to_be_bytes(), password).finalize().into_bytes();
-        if self.verified_passwords.has(name, user, &digest.into()) {
+    fn check_administered(
+        &self,
+        name: &str,
+        user: &Arc<User>,
+        previous: Option<&PreviousPassword>,
+        password: &[u8],
+    ) -> Result<(), LoginFault> {
+        let digest: Digest =
+            mac::<Sha256>(&self.login_keys.seed().to_be_bytes(), password).finalize().into_bytes().into();
+        if self.verified_passwords.has(name, user, &digest)
+            || previous.is_some() && self.verified_previous_passwords.has(name, user, &digest)
+        {
             return Ok(());
         }
-        if !is_password(user, password) {
-            return Err(LoginFault::WrongSecret);
-        }
+        let found = find_password(user, previous, password).ok_or(LoginFault::WrongSecret)?;
         let name: Arc<str> = name.into();
+        if found == Password::Previous {
+            self.verified_previous_passwords.add(&name, user, digest, self.metadata.load().users.size());
+            return Ok(());
+        }
         let is_complete = user.verifiers.as_ref().is_some_and(|verifiers| verifiers.has(ScramHash::Sha512));
         let user = if !is_complete { self.verify(&name, user, password) } else { Arc::clone(user) };
-        self.verified_passwords.add(&name, &user, digest.into(), self.metadata.load().users.size());
+        self.verified_passwords.add(&name, &user, digest, self.metadata.load().users.size());
         Ok(())
     }
 
@@ -205,6 +220,14 @@ impl Logins {
         }
     }
 
+    /// The SCRAM keys of a user's previous password, while that is valid.
+    pub(crate) fn previous_keys_for(&self, hash: ScramHash, name: &str) -> Option<Keys> {
+        let of_file = self.runtime.settings().authentication.users.contains_key(name);
+        let user = self.administered_user(name).filter(|_| !of_file)?;
+        let verifiers = user.previous_password(self.runtime.clock().now())?.verifiers.as_ref()?;
+        verifiers.has(hash).then(|| verifiers.keys(hash).clone())
+    }
+
     /// The salt of a name. An unknown name has one as well.
     pub(crate) fn salt_for(&self, name: &str) -> Salt {
         let of_file = self.runtime.settings().authentication.users.contains_key(name);
@@ -233,6 +256,7 @@ impl Logins {
             metadata: Arc::clone(metadata),
             login_keys: KeyCache::new(seed),
             verified_passwords: VerifiedPasswords::default(),
+            verified_previous_passwords: VerifiedPasswords::default(),
             tokens: OnceLock::new(),
             refusals: LogLimit::default(),
         }
@@ -274,7 +298,7 @@ impl Logins {
         if is_due(&self.metadata.load()) {
             let (tags, verifiers) =
                 ([ADMINISTRATOR.to_owned()].into(), Some(self.derive_verifiers(GUEST, GUEST.as_bytes())));
-            let guest = User { tags, hash: None, verifiers, built_in: true, restricted: false };
+            let guest = User { tags, verifiers, built_in: true, ..User::default() };
             self.metadata.record_if(is_due, &[AdministeredChange::User(GUEST.into(), Arc::new(guest))]);
         }
     }
@@ -286,16 +310,35 @@ impl Logins {
     }
 }
 
-/// Whether checking a password of this user takes milliseconds.
-fn takes_time(user: &User) -> bool {
-    user.hash.is_none() && user.verifiers.is_some()
+/// One of a user's passwords.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Password {
+    Current,
+    Previous,
 }
 
-/// Whether this is the user's password. The check takes milliseconds for most users.
+/// The current and the previous password, if they have no hash, so that checking them takes milliseconds.
+fn slow_candidates<'a>(user: &'a User, previous: Option<&'a PreviousPassword>) -> [Option<&'a Verifiers>; 2] {
+    [
+        user.verifiers.as_deref().filter(|_| user.hash.is_none()),
+        previous
+            .filter(|previous| previous.hash.is_none())
+            .and_then(|previous| previous.verifiers.as_deref()),
+    ]
+}
+
+fn find_password(user: &User, previous: Option<&PreviousPassword>, password: &[u8]) -> Option<Password> {
+    let hashes = [user.hash, previous.and_then(|previous| previous.hash)];
+    let index =
+        hashes.iter().position(|hash| hash.is_some_and(|hash| hash.is_of(password))).or_else(|| {
+            let candidates =
+                Some(slow_candidates(user, previous)).filter(|all| all.iter().any(Option::is_some))?;
+            run_blocking(|| Verifiers::find_password(&candidates, password))
+        })?;
+    Some([Password::Current, Password::Previous][index])
+}
+
+/// Whether this is the user's current password. The check takes milliseconds for most users.
 pub(crate) fn is_password(user: &User, password: &[u8]) -> bool {
-    match (&user.hash, &user.verifiers) {
-        (Some(hash), _) => hash.is_of(password),
-        (None, Some(verifiers)) => run_blocking(|| verifiers.match_password(password)),
-        (None, None) => false,
-    }
+    find_password(user, None, password).is_some()
 }

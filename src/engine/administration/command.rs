@@ -35,6 +35,8 @@ pub enum Command {
         secret: Option<Secret>,
         /// The tags, which say what the user may do; `None` leaves them unchanged.
         tags: Option<Vec<String>>,
+        /// How long the replaced password remains valid, if the password changes. Zero also ends an earlier overlap.
+        overlap_seconds: Option<u64>,
     },
     /// Delete a user with their permissions, and close their connections.
     DeleteUser {

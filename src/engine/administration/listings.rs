@@ -36,6 +36,8 @@ pub struct UserReport {
     /// the user has no
     /// password.
     pub password_hash: Option<PasswordHash>,
+    /// When the previous password stops being valid, in seconds since 1970, if there is one.
+    pub previous_password_expires_at: Option<u64>,
     /// Whether a configuration file names the user, who can be changed only there.
     pub of_configuration: bool,
 }
@@ -72,7 +74,7 @@ pub(super) fn users(services: &Services) -> Vec<UserReport> {
             Secret::Password(_) => None,
         };
         let (name, tags) = (name.as_str().into(), user.tags.clone().into());
-        UserReport { name, tags, password_hash, of_configuration: true }
+        UserReport { name, tags, password_hash, previous_password_expires_at: None, of_configuration: true }
     });
     let administered = services.metadata().load();
     let made = administered
@@ -83,6 +85,7 @@ pub(super) fn users(services: &Services) -> Vec<UserReport> {
         name: Arc::clone(name),
         tags: Arc::clone(&user.tags),
         password_hash: password_hash(user),
+        previous_password_expires_at: user.previous_password(services.clock().now()).map(|it| it.expires_at),
         of_configuration: false,
     });
     let mut reports: Vec<UserReport> = declared.chain(made).collect();

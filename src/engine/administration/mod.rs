@@ -96,8 +96,10 @@ impl Administration {
 
     async fn change_metadata(&self, command: Command, by: Option<&Actor>) -> Result<Outcome, Fault> {
         let services = self.services();
-        let (warnings, credentials) =
-            (warnings_of(&command), Credentials::for_command(&command, services.logins()));
+        let (warnings, credentials) = (
+            warnings_of(&command),
+            Credentials::for_command(&command, services.logins(), services.clock().now()),
+        );
         let decide = |command: &Command| {
             let (settings, state, hosts) =
                 (services.settings(), services.metadata().load(), services.hosts().load());

@@ -1,4 +1,4 @@
-//! Features that need cluster format 2. A node with format 1 stops on an unknown variant and drops an unknown
+//! Features that need a newer cluster format. An older node stops on an unknown variant and drops an unknown
 //! field, so these changes are refused until every member is upgraded.
 
 use super::Cluster;
@@ -20,6 +20,8 @@ pub(crate) const THIRD_FORMAT: u32 = 3;
 pub(crate) const FOURTH_FORMAT: u32 = 4;
 /// The format that adds adoption, backups and the moving of queues.
 pub(crate) const FIFTH_FORMAT: u32 = 5;
+/// The format that adds the previous passwords of users.
+const SIXTH_FORMAT: u32 = 6;
 
 fn is_new_exchange(command: &TopologyCommand) -> bool {
     matches!(command, TopologyCommand::DeclareExchange { settings, .. }
@@ -75,6 +77,10 @@ impl Cluster {
     }
 
     pub(crate) fn check_changes(&self, changes: &[AdministeredChange]) -> Result<(), Unavailable> {
+        let has_previous = |change: &AdministeredChange| matches!(change, AdministeredChange::User(_, user) if user.previous.is_some());
+        if self.nodes.load().format < SIXTH_FORMAT && changes.iter().any(has_previous) {
+            return Err(Unavailable::Format("previous_password_seconds".to_owned()));
+        }
         self.check_feature(changes.iter().find_map(new_feature_of))
     }
 

@@ -10,6 +10,7 @@ use crate::model::settings::Settings;
 use fairlead_auth::scram::Verifiers;
 use fairlead_auth::{GUEST, PasswordHash};
 use fairlead_kernel::QueueId;
+use fairlead_kernel::Time;
 use fairlead_kernel::topology::{PolicyDefinition, PolicyKind};
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
@@ -85,6 +86,25 @@ pub(crate) struct User {
     /// releases that did not enforce permissions, as long as they never had any.
     #[serde(default)]
     pub(crate) restricted: bool,
+    /// The password before the last change, if it was to remain valid for a while. Cluster format 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) previous: Option<PreviousPassword>,
+}
+
+impl User {
+    /// The previous password, if it is still valid.
+    pub(crate) fn previous_password(&self, now: Time) -> Option<&PreviousPassword> {
+        self.previous.as_ref().filter(|previous| now.0 / 1_000_000_000 < previous.expires_at)
+    }
+}
+
+/// A replaced password, in the same forms as a user's current one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PreviousPassword {
+    pub(crate) hash: Option<PasswordHash>,
+    pub(crate) verifiers: Option<Arc<Verifiers>>,
+    /// In seconds since 1970.
+    pub(crate) expires_at: u64,
 }
 
 /// A user's permissions in a virtual host, as patterns of names.

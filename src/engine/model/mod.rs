@@ -10,7 +10,9 @@ mod settings;
 pub(crate) use access::{ADMINISTRATOR, NO_LIMIT};
 pub use access::{DeclaredAccess, Holder, Identity, Limit, Permission, Principal, TopicPermission};
 pub use administered::AnnotationKey;
-pub(crate) use administered::{AdministeredChange, AdministeredState, Basis, Grants, HostMetadata, User};
+pub(crate) use administered::{
+    AdministeredChange, AdministeredState, Basis, Grants, HostMetadata, PreviousPassword, User,
+};
 pub(crate) use encoding::{FieldKeys, encode_compact, encode_into, encode_named};
 pub use explain::explain;
 pub(crate) use settings::DEFAULT_HOST;

@@ -191,8 +191,12 @@ impl Authenticator<'_> {
     /// Check the client's proof, and return the server's.
     fn prove(&self, exchange: &Exchange, response: &[u8]) -> Result<Vec<u8>, LoginFault> {
         let loopback = self.caller.entry.transport.loopback;
-        let keys = self.caller.services.logins().keys_for(exchange.hash, &exchange.user, loopback)?;
-        Ok(exchange.finish(response, &keys)?)
+        let logins = self.caller.services.logins();
+        let keys = logins.keys_for(exchange.hash, &exchange.user, loopback)?;
+        exchange.finish(response, &keys).or_else(|fault| {
+            let previous = logins.previous_keys_for(exchange.hash, &exchange.user).ok_or(fault)?;
+            Ok(exchange.finish(response, &previous)?)
+        })
     }
 
     fn log_in(&mut self, principal: Principal, mechanism: &'static str) -> Answer {

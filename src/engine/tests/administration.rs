@@ -13,6 +13,7 @@ const HASH: &str = "kI3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2POR";
 pub(super) fn put_user(name: &str, password: &str, tags: &[&str]) -> Command {
     let secret = Some(Secret::Password(password.into()));
     Command::PutUser {
+        overlap_seconds: None,
         name: name.to_owned(),
         secret,
         tags: Some(tags.iter().map(|it| (*it).into()).collect()),
@@ -104,11 +105,42 @@ fn a_user_is_made_changed_and_deleted() {
 }
 
 #[test]
+fn a_replaced_password_stays_valid_for_the_requested_time() {
+    let hand = crate::ClockHand::at(Time(1));
+    let broker = super::events::broker_by(&hand);
+    let set = |secret, overlap_seconds| {
+        let command =
+            Command::PutUser { name: "ann".into(), secret: Some(secret), tags: None, overlap_seconds };
+        administer(&broker, command).unwrap()
+    };
+    let password = |text: &str| Secret::Password(text.into());
+    let valid = || {
+        Vec::from_iter(["test12", "2", "3", "4"].into_iter().filter(|it| log_in(&broker, "ann", it).is_ok()))
+    };
+    set(Secret::Hash(HASH.parse().unwrap()), Some(60));
+    set(password("2"), Some(60));
+    assert_eq!(valid(), ["test12", "2"]);
+    hand.advance(59_000);
+    assert_eq!(set(password("2"), Some(60)), Outcome::Unchanged, "a repetition does not extend the overlap");
+    assert_eq!(valid(), ["test12", "2"]);
+    hand.advance(2_000);
+    assert_eq!(valid(), ["2"]);
+    set(password("3"), Some(60));
+    set(password("4"), Some(60));
+    assert_eq!(valid(), ["3", "4"]);
+    set(password("4"), Some(0));
+    assert_eq!(valid(), ["4"]);
+    set(password("3"), Some(60));
+    set(password("2"), None);
+    assert_eq!(valid(), ["2"]);
+}
+
+#[test]
 fn a_user_with_only_a_hash_logs_in_by_password_first_and_then_by_scram() {
     let hash: PasswordHash = HASH.parse().unwrap();
     let broker = broker_with(Settings::default());
     let secret = Some(Secret::Hash(hash));
-    let put = Command::PutUser { name: "ann".to_owned(), secret, tags: None };
+    let put = Command::PutUser { name: "ann".to_owned(), secret, tags: None, overlap_seconds: None };
     assert_eq!(administer(&broker, put.clone()), Ok(Outcome::Made));
     let by_proof = || {
         broker

@@ -62,7 +62,7 @@ fn crossed(messages: u64) -> BrokerEvent {
 }
 
 /// A broker whose clock stands still until its hand is moved.
-fn broker_by(hand: &ClockHand) -> Arc<Broker> {
+pub(super) fn broker_by(hand: &ClockHand) -> Arc<Broker> {
     let authentication = Authentication { disabled: true, ..Authentication::default() };
     let settings = Settings { authentication, ..Settings::default() };
     let readers = HeadReaders { amqp_0_9_1: &Pairs, amqp_0_10: &Pairs };

@@ -259,7 +259,13 @@ impl Subject {
 /// The rights or settings that a command gives, for the log. This never has a secret.
 fn new_rights(command: &Command) -> Option<String> {
     Some(match command {
-        Command::PutUser { tags: Some(tags), .. } => format!("tags [{}]", tags.join(", ")),
+        Command::PutUser { tags, overlap_seconds, .. } => {
+            let tags = tags.as_ref().map(|tags| format!("tags [{}]", tags.join(", ")));
+            let overlap = overlap_seconds
+                .filter(|it| *it > 0)
+                .map(|it| format!("a replaced password stays valid for {it} s"));
+            tags.into_iter().chain(overlap).reduce(|tags, overlap| format!("{tags}, {overlap}"))?
+        }
         Command::PutPermission(it) => {
             format!("configure '{}', write '{}', read '{}'", it.configure, it.write, it.read)
         }

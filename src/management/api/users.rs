@@ -28,11 +28,22 @@ pub(crate) struct NewUser {
     #[serde(default)]
     #[schemars(schema_with = "super::fields::words_schema")]
     tags: Option<Vec<String>>,
+    /// How many seconds the replaced password remains valid, if the password changes. 0 also ends an earlier overlap.
+    #[schemars(range(min = 0, max = MAX_OVERLAP_SECONDS))]
+    previous_password_seconds: Option<u64>,
 }
+
+/// The longest time for which a replaced password remains valid: 30 days.
+const MAX_OVERLAP_SECONDS: i64 = 30 * 86_400;
 
 impl FromFields for NewUser {
     fn read(fields: &Fields) -> Result<Self, Fault> {
-        Ok(NewUser { credentials: Credentials::read(fields)?, tags: fields.words("tags")? })
+        let seconds = fields.integer("previous_password_seconds", 0, MAX_OVERLAP_SECONDS)?;
+        Ok(NewUser {
+            credentials: Credentials::read(fields)?,
+            tags: fields.words("tags")?,
+            previous_password_seconds: seconds.map(i64::unsigned_abs),
+        })
     }
 }
 
@@ -106,7 +117,14 @@ impl NewPermission {
 pub(crate) async fn whoami(caller: Caller) -> Answer<Json<User>> {
     let identity = caller.identity()?;
     let (name, tags) = (Arc::clone(&identity.name), Arc::clone(&identity.tags));
-    Ok(Json(User { name, tags, password_hash: None, hashing_algorithm: None, limits: None }))
+    Ok(Json(User {
+        name,
+        tags,
+        password_hash: None,
+        hashing_algorithm: None,
+        limits: None,
+        previous_password_expires_at: None,
+    }))
 }
 
 /// Lists all users.
@@ -140,9 +158,9 @@ pub(crate) async fn put(
     Path(name): Path<String>,
     body: Body<NewUser>,
 ) -> Answer<Stored> {
-    let NewUser { credentials, tags } = body.parse()?;
+    let NewUser { credentials, tags, previous_password_seconds: overlap_seconds } = body.parse()?;
     let secret = secret(credentials)?;
-    changes::put(&state, Command::PutUser { name, secret, tags }, by).await
+    changes::put(&state, Command::PutUser { name, secret, tags, overlap_seconds }, by).await
 }
 
 /// Converts a password or its hash. An empty one removes the password, and `None` keeps it.

@@ -133,7 +133,7 @@ impl Existing {
                 };
                 compared(self.hosts.get(name.as_str()), same, Difference::Changed)
             }
-            Command::PutUser { name, secret, tags } => {
+            Command::PutUser { name, secret, tags, .. } => {
                 let same = |user: &UserReport| {
                     tags.as_ref().is_none_or(|it| **it == *user.tags)
                         && secret.as_ref().is_none_or(|secret| administration.has_secret(name, secret))

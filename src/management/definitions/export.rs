@@ -184,7 +184,7 @@ fn add_administered(export: &mut Definitions, administration: &Administration) -
         if existing.is_unrestricted(&one.name, administration) {
             export.incomplete.push(format!("the unrestricted access of user '{}'", one.name));
         }
-        let User { name, tags, password_hash, hashing_algorithm, limits } = User::new(&one, &limits);
+        let User { name, tags, password_hash, hashing_algorithm, limits, .. } = User::new(&one, &limits);
         let (limits, fairlead_limits) =
             split_limits(limits.unwrap_or_default(), ["max-connections", "max-channels"]);
         // An unknown hash is omitted, because an empty one would remove the password when the file is imported.

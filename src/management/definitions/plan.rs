@@ -36,10 +36,10 @@ impl Step {
         match (self, command) {
             (Step::Skip, _) => None,
             (Step::OnlySecret, Command::PutUser { name, secret, .. }) => {
-                Some(Command::PutUser { name, secret, tags: None })
+                Some(Command::PutUser { name, secret, tags: None, overlap_seconds: None })
             }
             (Step::OnlyTags, Command::PutUser { name, tags, .. }) => {
-                Some(Command::PutUser { name, secret: None, tags })
+                Some(Command::PutUser { name, secret: None, tags, overlap_seconds: None })
             }
             (Step::WithoutNode, Command::DeclareQueue { vhost, name, mut settings }) => {
                 settings.arguments.retain(|it| it.name != NODE_ARGUMENT);

@@ -410,7 +410,7 @@ impl Reader {
         let old_tag = fields.flag("administrator")?.then(|| vec!["administrator".to_owned()]);
         let tags = fields.words("tags")?.or(old_tag);
         let holder = Holder::User(name.as_str().into());
-        self.commands.push(Command::PutUser { name, secret, tags });
+        self.commands.push(Command::PutUser { name, secret, tags, overlap_seconds: None });
         self.limits(&holder, &fields.object("limits")?)?;
         self.limits(&holder, &fields.object(OWN_LIMITS)?)
     }

@@ -54,7 +54,7 @@ impl Rules for AtStartup<'_> {
             Command::DeclareExchange { .. } | Command::DeclareQueue { .. } | Command::Bind { .. } => {
                 return Step::Skip;
             }
-            Command::PutUser { name, secret, tags } => {
+            Command::PutUser { name, secret, tags, .. } => {
                 let secret = match secret {
                     Some(Secret::Password(password)) => {
                         self.administration.fingerprint(&[name.as_bytes(), b":", password].concat())

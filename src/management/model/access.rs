@@ -23,6 +23,9 @@ pub(crate) struct User {
     pub(crate) hashing_algorithm: Option<Option<&'static str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) limits: Option<Limits>,
+    /// When the previous password stops being valid, in seconds since 1970. It is 0 if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) previous_password_expires_at: Option<u64>,
 }
 
 impl User {
@@ -37,6 +40,7 @@ impl User {
             password_hash: Some(user.password_hash.map(text)),
             hashing_algorithm: Some(user.password_hash.map(|hash| hash.algorithm().name())),
             limits: Some(limits.get(&Holder::User(Arc::clone(&user.name))).cloned().unwrap_or_default()),
+            previous_password_expires_at: Some(user.previous_password_expires_at.unwrap_or_default()),
         }
     }
 }

@@ -85,6 +85,15 @@ def test_scram_for_users_of_the_file_and_of_http(broker, connect, name, mechanis
     assert outcome(connect, Amqp010, broker, name, "wrong", **way) == Amqp010.NO_LOGIN
 
 
+def test_scram_accepts_a_replaced_password_during_its_overlap(broker, connect, name):
+    broker.add_user(name)
+    broker.admin("PUT", "users", name, password="new", previous_password_seconds=600)
+    way = {"mechanism": "SCRAM-SHA-256", "source": ELSEWHERE}
+    assert [outcome(connect, Amqp010, broker, name, password, **way) for password in (PASSWORD, "new")] == [DONE, DONE]
+    broker.admin("PUT", "users", name, previous_password_seconds=0)
+    assert outcome(connect, Amqp010, broker, name, PASSWORD, **way) == Amqp010.NO_LOGIN
+
+
 def test_mechanisms_that_must_be_listed(start, connect):
     broker = start(users=[user("guest", permissions=[{"read": ".*"}])])
     broker.add_user("ann")

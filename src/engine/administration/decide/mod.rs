@@ -69,8 +69,8 @@ impl View<'_> {
                 *protected,
             ),
             Command::DeleteVirtualHost { name } => hosts::delete(self, name),
-            Command::PutUser { name, secret, tags } => {
-                users::put(self, name, (secret.as_ref(), credentials), tags.as_deref())
+            Command::PutUser { name, secret, tags, overlap_seconds } => {
+                users::put(self, name, (secret.as_ref(), credentials), tags.as_deref(), *overlap_seconds)
             }
             Command::DeleteUser { name } => users::delete(self, name),
             Command::PutPermission(permission) => users::put_permission(self, permission),

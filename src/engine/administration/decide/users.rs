@@ -6,33 +6,35 @@ use crate::administration::Outcome;
 use crate::administration::check::{PERMISSIONS_MOST, Subject, USERS_MOST};
 use crate::administration::command::Command;
 use crate::administration::fault::{Fault, Thing};
-use crate::model::{AdministeredChange, Grants, Permission, User};
+use crate::model::{AdministeredChange, Grants, Permission, PreviousPassword, User};
 use fairlead_auth::scram::Verifiers;
 use fairlead_auth::{PasswordHash, Secret};
+use fairlead_kernel::Time;
+use std::mem::replace;
 use std::sync::Arc;
 
 /// What is stored of a password.
 pub(crate) struct Credentials {
     hash: Option<PasswordHash>,
     verifiers: Option<Arc<Verifiers>>,
+    /// When they were set, in seconds since 1970.
+    set_at: u64,
 }
 
 impl Credentials {
     /// The credentials for the secret in a command, if it has a valid one. This takes milliseconds, so it
     /// precedes the decision and holds no lock.
-    pub(crate) fn for_command(command: &Command, logins: &Logins) -> Option<Credentials> {
+    pub(crate) fn for_command(command: &Command, logins: &Logins, now: Time) -> Option<Credentials> {
         let Command::PutUser { name, secret: Some(secret), .. } = command else { return None };
         check_secret(name, secret).ok()?;
-        if let Some(user) = logins.administered_user(name).filter(|user| has_secret(user, secret)) {
-            return Some(Credentials { hash: user.hash, verifiers: user.verifiers.clone() });
-        }
-        Some(match secret {
-            Secret::Hash(PasswordHash::OF_NOTHING) => Credentials { hash: None, verifiers: None },
-            Secret::Hash(hash) => Credentials { hash: Some(*hash), verifiers: None },
-            Secret::Password(password) => {
-                Credentials { hash: None, verifiers: Some(logins.derive_verifiers(name, password)) }
-            }
-        })
+        let (hash, verifiers) =
+            match (logins.administered_user(name).filter(|user| has_secret(user, secret)), secret) {
+                (Some(user), _) => (user.hash, user.verifiers.clone()),
+                (None, Secret::Hash(PasswordHash::OF_NOTHING)) => (None, None),
+                (None, Secret::Hash(hash)) => (Some(*hash), None),
+                (None, Secret::Password(password)) => (None, Some(logins.derive_verifiers(name, password))),
+            };
+        Some(Credentials { hash, verifiers, set_at: now.0.div_ceil(1_000_000_000) })
     }
 }
 
@@ -68,6 +70,7 @@ pub(super) fn put(
     name: &str,
     (secret, credentials): (Option<&Secret>, Option<&Credentials>),
     tags: Option<&[String]>,
+    overlap_seconds: Option<u64>,
 ) -> Decided {
     let subject = Subject(Thing::User, name);
     subject.check_name()?;
@@ -79,9 +82,17 @@ pub(super) fn put(
         return Err(subject.too_many(USERS_MOST));
     }
     let mut user = before.cloned().unwrap_or_else(|| User { restricted: true, ..User::default() });
-    if let Some(Credentials { hash, verifiers }) = credentials {
-        (user.hash, user.verifiers) = (*hash, verifiers.clone());
+    if let Some(new) = credentials.filter(|new| (new.hash, &new.verifiers) != (user.hash, &user.verifiers)) {
+        let (hash, verifiers) =
+            (replace(&mut user.hash, new.hash), replace(&mut user.verifiers, new.verifiers.clone()));
+        let overlap = overlap_seconds.filter(|_| hash.is_some() || verifiers.is_some());
+        user.previous = overlap.map(|seconds| PreviousPassword {
+            hash,
+            verifiers,
+            expires_at: new.set_at.saturating_add(seconds),
+        });
     }
+    user.previous.take_if(|_| overlap_seconds == Some(0));
     user.tags = tags.map_or(user.tags, Into::into);
     let outcome = outcome(before, Some(&user));
     Ok(with_change(
