@@ -4,7 +4,8 @@ use super::api::{Api, CtlError, segment};
 use super::objects::standard_input;
 use clap::Subcommand;
 use fairlead_management::definitions_text;
-use serde_json::Value;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use std::fmt::Write;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt;
@@ -35,6 +36,9 @@ pub enum Definitions {
         /// Only list what would be created, what differs, and what is not supported
         #[arg(long)]
         dry_run: bool,
+        /// Do nothing if the last import with this option had the same content
+        #[arg(long, conflicts_with = "dry_run")]
+        if_changed: bool,
     },
 }
 
@@ -54,13 +58,35 @@ impl Definitions {
                 let text = format!("{all:#}\n");
                 if file == Path::new("-") { Ok(text) } else { save(file, &text).map(|()| String::new()) }
             }
-            Definitions::Import { file, vhost, dry_run } => {
-                let path = format!("{}?dry_run={dry_run}", path(vhost.as_deref()));
-                let imported = api.post(&path, &load(file)?)?;
+            Definitions::Import { file, vhost, dry_run, if_changed } => {
+                let (path, content) = (format!("{}?dry_run={dry_run}", path(vhost.as_deref())), load(file)?);
+                let digest = if_changed.then(|| digest(&path, &content));
+                if let Some(digest) = &digest
+                    && was_imported(api, digest)?
+                {
+                    eprintln!("these definitions were imported before, so nothing was changed");
+                    return Ok(if json { "{}\n".to_owned() } else { String::new() });
+                }
+                let imported = api.post(&path, &content)?;
+                if let Some(digest) = digest {
+                    api.put(&format!("global-parameters/{IMPORTED}"), &json!({ "value": digest }))?;
+                }
                 Ok(if json { format!("{imported:#}\n") } else { in_words(&imported, *dry_run) })
             }
         }
     }
+}
+
+/// The global parameter with the digest of the last import with `--if-changed`.
+const IMPORTED: &str = "fairlead_imported_definitions";
+
+fn digest(path: &str, content: &Value) -> String {
+    Sha256::digest(format!("{path}\n{content}")).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn was_imported(api: &Api, digest: &str) -> Result<bool, CtlError> {
+    let parameters = api.get("global-parameters")?;
+    Ok(parameters.as_array().into_iter().flatten().any(|it| it["name"] == IMPORTED && it["value"] == digest))
 }
 
 fn unusable(file: &Path, reason: &dyn std::fmt::Display) -> CtlError {

@@ -101,3 +101,18 @@ def test_a_password_in_the_address_logs_in_and_is_not_repeated(node, api):
         url = node.http.replace("//", f"//ann:{password}@")
         error = subprocess.run([binary(), "ctl", "--url", url, "users", "list"], capture_output=True, text=True, timeout=TIMEOUT).stderr
         assert expected in error and password not in error
+
+
+def test_an_import_with_if_changed_keeps_later_changes_until_the_file_changes(node, tmp_path):
+    api, file = Client(node), tmp_path / "definitions.json"
+
+    def tags_after_import(tags):
+        file.write_text(json.dumps({"users": [{"name": "ann", "password": "secret", "tags": tags}]}))
+        command = [binary(), "ctl", "--url", node.http, "--user", "guest:guest", "definitions", "import", "--if-changed", file]
+        subprocess.run(command, capture_output=True, timeout=TIMEOUT, check=True)
+        return api.get("users/ann")["tags"]
+
+    assert tags_after_import("management") == ["management"]
+    api.put("users/ann", tags="monitoring")
+    assert tags_after_import("management") == ["monitoring"]
+    assert tags_after_import("policymaker") == ["policymaker"]
