@@ -66,7 +66,7 @@ fn event(
     now: Timestamp,
 ) -> Event {
     let name = regarding.name.clone().unwrap_or_default();
-    let said = format!("{:?}\n{:?}\n{reason}\n{note}", regarding.kind, regarding.uid);
+    let said = format!("{:?}\n{:?}\n{event_type:?}\n{reason}\n{note}", regarding.kind, regarding.uid);
     let hash: String = Sha256::digest(said).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
     Event {
         metadata: ObjectMeta {

@@ -165,7 +165,10 @@ fn has(conditions: &[Condition], type_: &str, status: &str, generation: i64) -> 
 /// Whether the conditions describe this state, whatever their times are.
 pub fn matches(conditions: &[Condition], health: &Health) -> bool {
     ready(conditions).is_some_and(|old| {
-        (old.status == "True") == health.ready && old.reason == health.reason && old.message == health.message
+        (old.status == "True") == health.ready
+            && is_degraded(conditions) == health.degraded
+            && old.reason == health.reason
+            && old.message == health.message
     })
 }
 

@@ -62,6 +62,9 @@ pub async fn write(
     let (broker_yaml, fault) = broker_yaml(client, cluster, image, there.as_ref()).await?;
     quantity::check(cluster)?;
     pod_overlay::check(cluster, &set["spec"]["template"])?;
+    if stateful_set::replaces_pod(&set, &existing) {
+        pod_overlay::check_user(&existing, &set)?;
+    }
     if let Some(pod) = pods.iter().find(|pod| pods::is_running(pod))
         && cluster.spec.replicas > 0
         && stateful_set::replaces_pod(&set, &existing)

@@ -74,18 +74,17 @@ fn count_states<K: Watched>(
     store: &Store<Guarded<K>>,
     conditions: fn(&K) -> Option<&Vec<Condition>>,
 ) {
+    let generation = |object: &Guarded<K>| object.meta().generation.unwrap_or_default();
     let state = |object: &Guarded<K>| match object.0.as_ref().map(conditions) {
         Err(_) => "degraded",
         Ok(Some(conditions)) if status::is_degraded(conditions) => "degraded",
-        Ok(Some(conditions))
-            if status::is_known(conditions, object.meta().generation.unwrap_or_default()) =>
-        {
-            "ready"
+        Ok(Some(conditions)) if status::is_known(conditions, generation(object)) => {
+            if status::is_ready(conditions, generation(object)) { "ready" } else { "stopped" }
         }
         Ok(_) => "progressing",
     };
     let states: Vec<&str> = store.state().iter().map(|object| state(object)).collect();
-    for name in ["ready", "progressing", "degraded"] {
+    for name in ["ready", "progressing", "degraded", "stopped"] {
         let count = states.iter().filter(|state| **state == name).count();
         metrics
             .resources

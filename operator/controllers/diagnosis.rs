@@ -105,8 +105,9 @@ pub async fn check_template(
     let stored = set["metadata"]["annotations"][STORED_TEMPLATE].as_str().unwrap_or_default();
     let stored: Value = serde_json::from_str(stored).unwrap_or_default();
     // The metadata is left out, because `kubectl rollout restart` changes it.
-    let (request, spec) = (stateful_set::request(set), &set["spec"]["template"]["spec"]);
-    if stored["request"] != *request {
+    let spec = &set["spec"]["template"]["spec"];
+    let request = json!([stateful_set::request(set), stateful_set::template_version(set)]);
+    if stored["request"] != request {
         let record = json!({ "request": request, "spec": spec }).to_string();
         return patch::<StatefulSet>(
             client,

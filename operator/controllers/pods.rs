@@ -6,9 +6,12 @@ use crate::status::Health;
 use k8s_openapi::api::core::v1::{
     ContainerStateTerminated, ContainerStatus, Node, PersistentVolumeClaim, Pod,
 };
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 use serde_json::Value;
+
+/// How long a sidecar must run to show that it can start.
+const STABLE_AFTER: SignedDuration = SignedDuration::from_secs(5);
 
 /// The state of a single broker's pod.
 pub enum PodState<'a> {
@@ -94,11 +97,14 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     lists.flatten().flatten()
 }
 
-/// Whether no container still waits for its first start.
-pub fn have_others_started(pod: &Pod) -> bool {
-    containers(pod).all(|status| {
-        status.restart_count > 0 || status.state.as_ref().is_some_and(|state| state.waiting.is_none())
-    })
+/// Whether the containers that an overlay has added keep running. One that exits would leave its pod unready.
+pub fn are_sidecars_stable(pod: &Pod) -> bool {
+    let is_stable = |status: &ContainerStatus| {
+        let started = status.state.as_ref().and_then(|state| state.running.as_ref()?.started_at.as_ref());
+        started.is_some_and(|at| Timestamp::now().duration_since(at.0) >= STABLE_AFTER)
+    };
+    let all = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    all.filter(|status| status.name != stateful_set::CONTAINER).all(is_stable)
 }
 
 /// When the broker was last killed for exceeding its memory limit, if that has ended its previous container.

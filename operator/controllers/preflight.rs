@@ -35,7 +35,10 @@ pub async fn check(
     let Some(pod) = task_pod::run(client, cluster, check_pod::check_pod(cluster, set), &input).await? else {
         return Err(waiting);
     };
-    if pods::result(&pod).is_some() && pods::have_others_started(&pod) {
+    // Admission may add sidecars that end with the pod's task, so only those of the template are watched.
+    let has_working_sidecars =
+        set["spec"]["template"]["spec"]["containers"][1].is_null() || pods::are_sidecars_stable(&pod);
+    if pods::result(&pod).is_some() && has_working_sidecars {
         return Ok(());
     }
     if let Some((code, words)) = pods::container(&pod).and_then(pods::last_failure) {

@@ -18,6 +18,8 @@ use serde_json::json;
 
 /// The annotation of a claim with the name of the restored backup. It is empty until the restore is complete.
 const RESTORED: &str = "fairlead.dev/restored-backup";
+/// The annotation with the UID of the BrokerCluster that has completed the restore.
+const RESTORED_BY: &str = "fairlead.dev/restored-by";
 
 /// Takes the next step of a restore, and returns its state. Returns `None` if the brokers may start.
 ///
@@ -32,14 +34,17 @@ pub async fn reconcile(
     let name = cluster.name_any();
     let (claim, pod) = (stateful_set::claim_name(&name, 0), backup_pod::restore_name(&name));
     let claims = members::claims(client, cluster).await?;
-    let restored = claims.get(&0).and_then(|claim| claim.annotations().get(RESTORED));
+    let first = claims.get(&0).map(ResourceExt::annotations);
+    let restored = first
+        .filter(|it| it.get(RESTORED_BY) == cluster.metadata.uid.as_ref())
+        .and_then(|it| it.get(RESTORED));
     let is_unfinished = claims.get(&0).is_some_and(is_unfinished);
     let is_deleted = claims.get(&0).is_some_and(|claim| claim.metadata.deletion_timestamp.is_some());
     let restore =
         cluster.spec.restore.as_ref().filter(|_| !is_deleted && (claims.is_empty() || is_unfinished));
     let Some(restore) = restore else {
         remove(client, cluster, &kind::<Pod>(), &pod).await?;
-        findings.status.restored_backup = restored.filter(|_| !is_unfinished).cloned();
+        findings.status.restored_backup = restored.cloned();
         if is_deleted && (is_unfinished || cluster.spec.restore.is_some()) {
             return Err(Error::Waiting(format!("PersistentVolumeClaim '{claim}' is being deleted")));
         }
@@ -62,7 +67,8 @@ pub async fn reconcile(
         return Ok(Some(running));
     };
     if let Some(success) = Success::of(&pod) {
-        let change = json!({ "metadata": { "annotations": { RESTORED: success.name } } });
+        let change =
+            json!({ "metadata": { "annotations": { RESTORED: success.name, RESTORED_BY: cluster.uid() } } });
         patch_named::<PersistentVolumeClaim>(client, cluster, &claim, change).await?;
         return Ok(Some(running));
     }

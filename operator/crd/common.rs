@@ -11,8 +11,10 @@ pub type Arguments = BTreeMap<String, Value>;
 
 /// A validation rule and its message. An object in a broker cannot be renamed or moved, so these fields
 /// cannot be changed either.
-pub const SAME_CLUSTER: (&str, &str) =
-    ("self.clusterRef == oldSelf.clusterRef", "clusterRef cannot be changed");
+pub const SAME_CLUSTER: (&str, &str) = (
+    "self.clusterRef == oldSelf.clusterRef",
+    "clusterRef cannot be changed: delete this resource and create it again",
+);
 /// The rule that the name in the broker cannot be changed, like `SAME_CLUSTER`.
 pub const SAME_NAME: (&str, &str) = (
     "(has(self.name) ? self.name : '') == (has(oldSelf.name) ? oldSelf.name : '')",

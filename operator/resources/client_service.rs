@@ -51,6 +51,15 @@ fn service(
     overlay::check_metadata(field, &wanted.overlay)?;
     overlay::merge(&mut service, &wanted.overlay);
     overlay::check::<core::Service>(field, &service)?;
+    if let Some(port) =
+        service["spec"]["ports"].as_array().into_iter().flatten().find(|port| port["port"].is_null())
+    {
+        let place = format!("{field}.spec.ports[{}]", port["name"].as_str().unwrap_or_default());
+        return Err(overlay::refuse(
+            &place,
+            "the name of a port that the Service has; amqps and https need spec.tls",
+        ));
+    }
     // Clients would otherwise reach no broker, or one that is not ready.
     let given = |key: &&str| wanted.overlay.get("spec").is_some_and(|spec| !spec[key].is_null());
     if let Some(key) =

@@ -53,7 +53,7 @@ pub fn check<K: DeserializeOwned + Serialize>(field: &str, object: &Value) -> Re
 fn check_fields(path: &str, given: &Value, known: &Value) -> Result<(), Error> {
     match given {
         Value::Null => Ok(()),
-        _ if known.is_null() => Err(refuse(path, "a field that Kubernetes knows")),
+        _ if known.is_null() => Err(refuse(path, "only fields that Kubernetes knows; check the spelling")),
         Value::Object(fields) => fields.iter().try_for_each(|(key, given)| {
             let field = format!("{path}.{key}");
             let is_quantity = key == "sizeLimit" || path.ends_with(".requests") || path.ends_with(".limits");

@@ -55,6 +55,31 @@ pub fn check(cluster: &BrokerCluster, template: &Value) -> Result<(), Error> {
     Ok(())
 }
 
+/// Checks that a broker can still open its files. Only their owner can, unless a new `fsGroup` makes Kubernetes change
+/// their permissions. `old` and `new` are StatefulSets, and `old` may be null.
+///
+/// # Errors
+/// The user changes, and the group does not.
+pub fn check_user(old: &Value, new: &Value) -> Result<(), Error> {
+    let identity = |set: &Value| {
+        let pod = &set["spec"]["template"]["spec"];
+        let own = pod["containers"][0]["securityContext"]["runAsUser"].as_i64();
+        (own.or(pod["securityContext"]["runAsUser"].as_i64()), pod["securityContext"]["fsGroup"].as_i64())
+    };
+    match (identity(old), identity(new)) {
+        ((Some(before), old_group), (Some(user), new_group)) if user != before && old_group == new_group => {
+            Err(Error::Invalid {
+                field: format!("runAsUser in {FIELD}"),
+                value: user.to_string(),
+                expected: format!(
+                    "{before}, which owns the broker's files, or a new securityContext.fsGroup as well"
+                ),
+            })
+        }
+        _ => Ok(()),
+    }
+}
+
 fn check_broker(path: &str, container: &Value) -> Result<(), Error> {
     refuse_fields(path, container, &["command", "args", "ports"])?;
     if let Some(field) =
@@ -141,7 +166,7 @@ mod tests {
             (broker("readinessProbe", json!({ "exec": { "command": ["true"] } })), "readinessProbe.exec"),
             (
                 broker("evn", json!([])),
-                "containers[broker].evn is set: expected a field that Kubernetes knows",
+                "containers[broker].evn is set: expected only fields that Kubernetes knows",
             ),
             (json!({ "spec": { "containers": [{ "name": "fairlead" }] } }), "or the name 'broker'"),
             (json!({ "spec": { "volumes": [{ "name": "data", "emptyDir": {} }] } }), "volumes[data]"),

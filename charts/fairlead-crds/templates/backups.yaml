@@ -181,7 +181,7 @@ spec:
             - storage
             type: object
             x-kubernetes-validations:
-            - message: clusterRef cannot be changed
+            - message: "clusterRef cannot be changed: delete this resource and create it again"
               rule: self.clusterRef == oldSelf.clusterRef
             - message: "schedule cannot be added or removed: create another Backup, or set suspend"
               rule: has(self.schedule) == has(oldSelf.schedule)

@@ -168,7 +168,7 @@ spec:
             - clusterRef
             type: object
             x-kubernetes-validations:
-            - message: clusterRef cannot be changed
+            - message: "clusterRef cannot be changed: delete this resource and create it again"
               rule: self.clusterRef == oldSelf.clusterRef
             - message: "name cannot be changed: create a new resource and delete this one"
               rule: "(has(self.name) ? self.name : '') == (has(oldSelf.name) ? oldSelf.name : '')"

@@ -10,6 +10,14 @@
 {{- if and $ours .Values.cluster.enabled (not (has .Release.Namespace $ours)) }}
 {{- fail (printf "\n\ncluster.enabled creates a broker in the namespace %q: add that to operator.namespaces\n" .Release.Namespace) }}
 {{- end }}
+{{- /* A Role that cannot be created would end an upgrade after the operator has lost its previous permissions. */}}
+{{- if and $ours (lookup "v1" "Namespace" "" "default") }}
+{{- range $name := without $ours .Release.Namespace }}
+{{- if not (lookup "v1" "Namespace" "" $name) }}
+{{- fail (printf "\n\noperator.namespaces has %q, which does not exist: create that namespace, or remove it from the list\n" $name) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- /* `helm template` and Argo CD cannot look this up. The operator then finds the other one, and waits. */}}
 {{- if and $hasOperator .Release.IsInstall }}
 {{- range $role := (lookup "rbac.authorization.k8s.io/v1" "ClusterRole" "" "").items }}

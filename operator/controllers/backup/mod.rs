@@ -106,10 +106,11 @@ async fn apply_spec(client: &Client, backup: &Backup, status: &mut BackupStatus)
             apply(client, backup, &kind::<CronJob>(), workload).await?;
         } else if attempts.is_empty() {
             if cluster.status.as_ref().is_none_or(|it| it.ready_replicas < cluster.spec.replicas.max(1)) {
-                return Err(Error::Waiting(format!(
-                    "waiting for all pods of BrokerCluster '{}'",
-                    cluster.name_any()
-                )));
+                let (name, replicas) = (cluster.name_any(), cluster.spec.replicas);
+                let message = format!(
+                    "a backup needs all pods of BrokerCluster '{name}' to be ready; its spec.replicas is {replicas}"
+                );
+                return Err(Error::Waiting(message));
             }
             apply(client, backup, &kind::<Job>(), workload).await?;
         }
