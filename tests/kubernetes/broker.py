@@ -26,9 +26,29 @@ class Broker:
 
     def make(self, **spec):
         """Has the operator make it, and waits until it is ready."""
-        self.namespace.apply(declared("BrokerCluster", self.name, storage={"size": "1Gi"}, **spec))
-        self.until_ready()
+        self.apply(**spec).until_ready()
         return self
+
+    def apply(self, **spec):
+        """Writes its spec, without waiting."""
+        self.namespace.apply(declared("BrokerCluster", self.name, **{"storage": {"size": "1Gi"}, **spec}))
+        return self
+
+    def change(self, **spec):
+        """Merges fields into the spec."""
+        self.namespace.patch("brokercluster", self.name, {"spec": spec})
+
+    def resource(self):
+        """Its BrokerCluster."""
+        return self.namespace.get("brokercluster", self.name)
+
+    def until_degraded(self, reason):
+        """Waits until the operator reports this problem, and returns the message."""
+        return self.namespace.until_degraded("brokercluster", self.name, reason)
+
+    def until_healthy(self):
+        """Waits until the operator reports no problem and has nothing left to do."""
+        self.namespace.until_reason("brokercluster", self.name, "Ready")
 
     def until_ready(self):
         """Waits until the operator says that clients can use it."""

@@ -2,12 +2,14 @@
 
 import os
 import re
+import time
 
 import pytest
 
+from kubernetes import nodes
 from kubernetes.broker import Broker
 from kubernetes.installation import Installation
-from kubernetes.kube import Namespace
+from kubernetes.kube import Namespace, run
 
 FIGURES = []
 
@@ -58,6 +60,35 @@ def broker(namespace):
     broker.declare("User", "app", permissions=[everything])
     broker.declare("Exchange", "stocks", type="topic")
     return broker
+
+
+@pytest.fixture
+def place(installation):
+    """A namespace for one test."""
+    namespace = Namespace(f"test-{time.time_ns()}").make()
+    yield namespace
+    print(namespace.report())
+    namespace.delete("namespace", namespace.name)
+
+
+@pytest.fixture
+def small_disk(place):
+    """The name of a StorageClass with one volume that really has only 100 MiB."""
+    path = f"/var/lib/volumes/{place.name}"
+    on_node = (nodes.SCRIPTS / "in.sh", "node-1")
+    run(*on_node, "mount", "--mkdir", "-t", "tmpfs", "-o", "size=100m", "tmpfs", path)
+    host = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-1"]}
+    spec = {
+        "capacity": {"storage": "100Mi"},
+        "accessModes": ["ReadWriteOnce"],
+        "storageClassName": place.name,
+        "local": {"path": path},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [host]}]}},
+    }
+    place.apply({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": place.name}, "spec": spec})
+    yield place.name
+    place.delete("persistentvolume", place.name)
+    run(*on_node, "umount", "--lazy", path)
 
 
 def pytest_terminal_summary(terminalreporter):

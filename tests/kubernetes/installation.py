@@ -1,5 +1,6 @@
 """The charts on the cluster, installed from the checkout as a new user does it."""
 
+import contextlib
 import pathlib
 import time
 
@@ -49,6 +50,25 @@ class Installation:
     def install(self):
         """Installs the operator."""
         self.helm("install", "fairlead", CHART, *IMAGES)
+
+    @contextlib.contextmanager
+    def upgraded(self, *options):
+        """Runs the operator with these options of Helm during a `with` block."""
+        try:
+            self.upgrade(*options)
+            yield
+        finally:
+            self.upgrade()
+
+    def upgrade(self, *options):
+        """Upgrades the operator, and waits until only its new pods run and one of them leads."""
+        self.helm("upgrade", "fairlead", CHART, *IMAGES, "--reset-values", *options)
+        self.until_rolled_out()
+
+    def until_rolled_out(self):
+        """Waits until the Deployment has only its current pods, and one of them leads."""
+        self.operator.kubectl("rollout", "status", "deployment/fairlead-operator", "--timeout=90s")
+        until(lambda: len(self.operator.list("pods", "pod-template-hash")) == 2 and self.leader(), "a new leader", pause=0.5)
 
     def broker(self):
         """The quickstart's broker."""

@@ -82,6 +82,35 @@ class Namespace:
             thing = self.get(kind, name)
             raise AssertionError(f"{late}; its status: {json.dumps((thing or {}).get('status'))}") from None
 
+    def until_reason(self, kind, name, reason, deadline=90):
+        """Waits until the conditions of the current spec have this reason, and returns them by type."""
+
+        def conditions():
+            thing = self.get(kind, name) or {}
+            status = thing.get("status", {})
+            is_current = thing and status.get("observedGeneration") == thing["metadata"]["generation"]
+            return {condition["type"]: condition for condition in status["conditions"]} if is_current else {}
+
+        def has_it():
+            found = conditions()
+            return found if found and found["Ready"]["reason"] == reason else None
+
+        try:
+            return until(has_it, f"the reason {reason} of {kind}/{name}", deadline, pause=0.5)
+        except AssertionError as late:
+            raise AssertionError(f"{late}; its conditions: {json.dumps(conditions().get('Ready'))}") from None
+
+    def until_degraded(self, kind, name, reason, deadline=90):
+        """Waits for `Degraded` with this reason and for its warning event, and returns the message."""
+
+        def degraded():
+            condition = self.until_reason(kind, name, reason, deadline)["Degraded"]
+            return condition["status"] == "True" and condition["message"]
+
+        message = until(degraded, f"Degraded of {kind}/{name}", deadline, pause=0.5)
+        until(lambda: ("Warning", reason) in [(it["type"], it["reason"]) for it in self.events(name)], "a warning event", pause=0.5)
+        return message
+
     def events(self, name):
         """What was said about an object."""
         events = self.list("events")

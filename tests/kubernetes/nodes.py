@@ -1,6 +1,7 @@
 """The machines of the test cluster, and their images."""
 
 import contextlib
+import json
 import re
 import shutil
 
@@ -49,6 +50,13 @@ def load_binary(binary, name, image, directory):
     archive = directory / f"{re.sub('[/:]', '-', image)}.tar"
     run(ROOT / "docker/image.sh", dockerfile, root, image, archive)
     run(SCRIPTS / "load.sh", archive)
+
+
+def working_sets(pods):
+    """The memory of each of these pods, as kubelet counts it; less than all while it has not counted yet."""
+    summary = json.loads(run("kubectl", "get", "--raw", "/api/v1/nodes/node-1/proxy/stats/summary"))
+    found = {pod["podRef"]["name"]: pod.get("memory", {}).get("workingSetBytes") for pod in summary["pods"]}
+    return [found[pod] for pod in pods if found.get(pod)]
 
 
 def set_dns_ttl(seconds):

@@ -39,10 +39,6 @@ class Cluster(Broker):
         finally:
             self.namespace.delete("namespace", self.namespace.name)
 
-    def change(self, **spec):
-        """Merges fields into the spec."""
-        self.namespace.patch("brokercluster", self.name, {"spec": spec})
-
     def scale(self, replicas):
         """Uses the `scale` subresource."""
         self.namespace.kubectl("scale", "brokercluster", self.name, f"--replicas={replicas}")

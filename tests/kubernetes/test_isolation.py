@@ -1,6 +1,9 @@
 """A wrong spec, a silent broker, a changed pod or large messages do not take a working broker away."""
 
 import json
+import re
+import time
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
@@ -9,6 +12,7 @@ import pytest
 
 from kubernetes.broker import Broker, declared
 from kubernetes.kube import run
+from kubernetes.nodes import working_sets
 from support import ROOT
 from support.certificates import Authority
 from support.waiting import seconds_until, until
@@ -88,6 +92,53 @@ def test_a_silent_broker_does_not_hold_up_the_others(broker, namespace, timed):
     timed("a queue of another broker is ready beside a silent one after", seconds, 5)
     namespace.until_condition("queue.fairlead.dev", "q299", "Ready")
     namespace.delete("brokercluster", "silent")
+
+
+def writes():
+    """The numbers of writes that the API server has received for the kinds that the operator changes."""
+    kinds = "brokerclusters|queues|statefulsets|services|configmaps|secrets|persistentvolumeclaims|poddisruptionbudgets"
+    pattern = rf'^apiserver_request_total{{(.*resource="(?:{kinds})".*verb="(?:APPLY|PATCH|POST|PUT|DELETE)".*)}} (\S+)$'
+    return dict(re.findall(pattern, run("kubectl", "get", "--raw", "/metrics"), re.MULTILINE))
+
+
+def operator_metrics(installation):
+    address = installation.operator.get("pod", installation.leader())["status"]["podIP"]
+    with urllib.request.urlopen(f"http://{address}:8080/metrics", timeout=10) as response:
+        return {name: float(value) for name, value in re.findall(r"^(fairlead\S+) (\S+)$", response.read().decode(), re.MULTILINE)}
+
+
+@pytest.mark.timeout(900)
+def test_2000_queues_on_four_brokers_with_one_silent(installation, place, timed, measured):
+    brokers = [Broker(place, f"broker-{number}").apply() for number in range(4)]
+    for broker in brokers:
+        broker.until_ready()
+    queues = [declared("Queue", f"q{number}", clusterRef={"name": f"broker-{number % 4}"}) for number in range(2000)]
+    place.kubectl("create", "--validate=false", "-f", "-", text_in=json.dumps({"apiVersion": "v1", "kind": "List", "items": queues}))
+    sampled = ("get", "flq", "-o", "jsonpath={.items[*].status.statistics.replicas}")
+    until(lambda: len(place.kubectl(*sampled).split()) == 2000, "the statistics of all queues", 400, pause=10)
+
+    def until_all_are_checked_twice():
+        checks = 'fairlead_operator_reconciles_total{kind="Queue"}'
+        goal = operator_metrics(installation)[checks] + 4000
+        until(lambda: operator_metrics(installation)[checks] >= goal, "two checks of every queue", 120, pause=2)
+
+    before = writes()
+    until_all_are_checked_twice()
+    assert writes() == before
+    memory = working_sets([installation.leader()])[0]
+    measured("the memory of an idle operator with 2,000 queues", f"{memory / 1e6:.1f} MB")
+    assert memory < 60e6
+
+    # The queues are declared throughout one periodic check, in which the requests to the silent broker time out.
+    seconds = []
+    with silenced(brokers[0].pod()):
+        end = time.monotonic() + 35
+        while time.monotonic() < end:
+            seconds.append(seconds_until(lambda: brokers[1 + len(seconds) % 3].declare("Queue", f"new{len(seconds)}") or True))
+    timed(f"the slowest of {len(seconds)} new queues beside a silent broker is ready after", max(seconds), 3)
+    place.kubectl("delete", "brokerclusters", "--all")
+    place.kubectl("delete", "--raw", f"/apis/fairlead.dev/v1alpha1/namespaces/{place.name}/queues")
+    until(lambda: not place.kubectl("get", "flq", "-o", "name"), "the deletion of the queues", 200, pause=5)
 
 
 def test_a_pod_that_differs_from_its_template_is_ready(namespace):

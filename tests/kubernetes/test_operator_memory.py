@@ -3,20 +3,14 @@
 import base64
 import json
 
-from kubernetes.kube import Namespace, run
+from kubernetes.kube import Namespace
+from kubernetes.nodes import working_sets
 from support.waiting import until
 
 SECRETS = 200
 # A Secret can have 1 MiB, its keys included.
 BYTES = 1_000_000
 MEGABYTE = 1_000_000
-
-
-def working_sets(pods):
-    """The memory of each of these pods, as kubelet counts it; less than all while it has not counted yet."""
-    summary = json.loads(run("kubectl", "get", "--raw", "/api/v1/nodes/node-1/proxy/stats/summary"))
-    found = {pod["podRef"]["name"]: pod.get("memory", {}).get("workingSetBytes") for pod in summary["pods"]}
-    return [found[pod] for pod in pods if found.get(pod)]
 
 
 def test_an_operator_needs_less_than_40_megabytes_among_200_foreign_secrets(installation, measured):

@@ -11,6 +11,7 @@ import pytest
 
 from kubernetes import nodes
 from kubernetes.authority import Authority
+from kubernetes.broker import Broker
 from kubernetes.installation import CHART, IMAGES
 from kubernetes.kube import Namespace
 from kubernetes.ledger import PERSISTENT, Ledger
@@ -194,6 +195,23 @@ def test_clients_are_served_while_a_node_is_off(cluster):
             nodes.power_on("node-3")
         cluster.until_settled()
         ledger.until_flowing()
+
+
+def test_a_single_broker_names_its_node_when_that_is_off(place):
+    broker = Broker(place).make(placement={"nodeSelector": {"kubernetes.io/hostname": "node-3"}})
+    nodes.power_off("node-3")
+    try:
+        assert "node-3" in broker.until_degraded("NodeDown")
+    finally:
+        nodes.power_on("node-3")
+    broker.until_healthy()
+
+
+def test_waiting_for_ready_waits_for_the_end_of_a_rolling_update(cluster):
+    before = cluster.uids()
+    cluster.change(podOverlay={"metadata": {"labels": {"team": "shop"}}})
+    cluster.namespace.kubectl("wait", "--for=condition=Ready", "--timeout=180s", "brokercluster/cluster")
+    assert not set(before.values()) & set(cluster.uids().values())
 
 
 def test_each_node_can_be_drained_in_turn(cluster):

@@ -76,6 +76,13 @@ def test_the_chart_imports_definitions_by_tls(broker, namespace, tmp_path):
         assert connection.channel().queue_declare("imported", passive=True).method.queue == "imported"
 
 
+def test_a_backup_reads_the_broker_by_tls(broker, namespace):
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    namespace.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "copies"}, "spec": spec})
+    broker.declare("Backup", "once", storage={"volume": {"claimName": "copies"}})
+    assert namespace.get("backup", "once")["status"]["lastBackup"]["bytes"] > 0
+
+
 def test_the_plain_ports_take_no_password_and_still_have_metrics(broker, namespace):
     with pytest.raises(REFUSED):
         broker.connect("app", port="5672")

@@ -65,3 +65,8 @@ fn every_metric_is_in_the_docs() {
         .collect();
     assert!(missing.is_empty(), "{missing:?}");
 }
+
+#[test]
+fn the_chart_has_the_same_alerts() {
+    assert_eq!(ALERTS, include_str!("../../../charts/fairlead/alerts.yaml"));
+}

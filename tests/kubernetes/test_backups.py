@@ -1,0 +1,171 @@
+"""Backups to a real S3-compatible server and to a volume, and new BrokerClusters that start from them."""
+
+import urllib.request
+
+import pytest
+
+from kubernetes.broker import Broker, declared
+from kubernetes.kube import Namespace, Refused
+from kubernetes.ledger import PERSISTENT, QUEUE, Consumer, Ledger
+from kubernetes.replicas import Cluster, eventually
+from support.seaweed import ACCESS_KEY, PORT_COUNT, SECRET_KEY, Seaweed
+
+pytestmark = pytest.mark.timeout(600)
+# The address of the machine `control`, in whose network the tests run.
+CONTROL = "10.88.0.1"
+BUCKET = "backups"
+
+
+@pytest.fixture(scope="module")
+def server(installation, tmp_path_factory):
+    with Seaweed(tmp_path_factory.mktemp("seaweed"), range(18100, 18100 + PORT_COUNT), CONTROL) as server:
+        server.create_bucket(BUCKET)
+        yield server
+
+
+def store_keys(namespace, secret_key=SECRET_KEY):
+    keys = {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": secret_key}
+    namespace.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "keys"}, "stringData": keys})
+
+
+def s3(server, prefix, **changes):
+    return {"s3": {"bucket": BUCKET, "prefix": prefix, "endpoint": server.endpoint, "secretName": "keys", **changes}}
+
+
+def back_up(broker, name, **spec):
+    broker.namespace.apply(declared("Backup", name, clusterRef={"name": broker.name}, **spec))
+
+
+def until_complete(namespace, name):
+    """Waits for the first complete backup, and returns its name."""
+    namespace.until_reason("backup", name, "Ready", 120)
+    return eventually(lambda: namespace.get("backup", name)["status"].get("lastBackup"), "a complete backup")["name"]
+
+
+def publish_one(broker):
+    broker.declare("Queue", "kept", deletionPolicy="Delete")
+    with broker.connect("app") as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.basic_publish("", "kept", b"kept", PERSISTENT)
+
+
+def test_a_cluster_under_load_is_restored_in_another_namespace(server, place, measured):
+    storage = s3(server, "cluster")
+    with Cluster(place).example() as cluster:
+        store_keys(place)
+        ledger = Ledger(cluster, backlog=True)
+        with ledger:
+            eventually(lambda: sum(it.confirmed for it in ledger.publishers) > 300, "a backlog")
+            confirmed = set().union(*(publisher.bodies() for publisher in ledger.publishers))
+            back_up(cluster, "once", storage=storage)
+            name = until_complete(place, "once")
+            ledger.until_flowing()
+        assert ledger.endings() == [] and not any(publisher.nacked for publisher in ledger.publishers)
+    eventually(lambda: not place.get("namespace", place.name), "the deletion of the namespace")
+
+    elsewhere = Namespace(f"{place.name}-new").make()
+    store_keys(elsewhere)
+    with Cluster(elsewhere).example(spec=f"restore: {{storage: {storage}}}") as restored:
+        assert restored.status()["restoredBackup"] == name
+        assert restored.http("GET", "queues", "/", QUEUE)[1]["members"]
+        consumer = Consumer(restored.parameters("shop"))
+        consumer.start()
+        try:
+            eventually(lambda: confirmed <= consumer.received, "every message that was confirmed before the backup")
+        finally:
+            consumer.stop()
+    measured("messages confirmed before a backup, and restored", len(confirmed))
+
+
+def test_a_schedule_writes_to_a_volume_and_keeps_the_newest_backups(broker, namespace):
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    namespace.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "copies"}, "spec": spec})
+    publish_one(broker)
+    storage = {"volume": {"claimName": "copies", "path": "shop"}}
+    back_up(broker, "often", storage=storage, schedule="* * * * *", keep=1)
+    first = until_complete(namespace, "often")
+    namespace.patch("backup", "often", {"spec": {"suspend": True}})
+    namespace.kubectl("create", "job", "by-hand", "--from=cronjob/often-backup")
+    eventually(lambda: until_complete(namespace, "often") != first, "a second backup")
+
+    copy = Broker(namespace, "copy").apply(restore={"storage": storage, "backup": first})
+    assert first in copy.until_degraded("BackupNotFound")
+    assert namespace.get("statefulset", "copy") is None
+    copy.apply(restore={"storage": storage}).until_healthy()
+    assert copy.http("GET", "queues", "/", "kept")[1]["messages"] == 1
+    with pytest.raises(Refused, match="restore cannot be added"):
+        broker.change(restore={"storage": storage})
+
+    # A BrokerCluster that is created again keeps its newer data.
+    copy.http("DELETE", "queues", "/", "kept", "contents")
+    namespace.kubectl("delete", "brokercluster", "copy", "--cascade=foreground")
+    copy.make(restore={"storage": storage})
+    assert eventually(lambda: (found := copy.http("GET", "queues", "/", "kept"))[0] == 200 and found[1], "the queue")["messages"] == 0
+    assert "spec.restore was not applied" in copy.resource()["status"]["warnings"][0]
+    namespace.kubectl("delete", "brokercluster/copy", "backup/often")
+
+
+def test_each_problem_of_a_backup_is_named_and_does_not_disturb_the_broker(server, broker, namespace):
+    store_keys(namespace, "wrong")
+    before = broker.starts()
+    with broker.connect("app") as connection:
+        problems = {
+            "StorageAccessDenied": {"storage": s3(server, "bad")},
+            "StorageUnreachable": {"storage": s3(server, "bad", endpoint=f"http://{CONTROL}:9")},
+            "CreateContainerConfigError": {"storage": s3(server, "bad", secretName="none")},
+            "FailedCreate": {"storage": s3(server, "bad"), "serviceAccountName": "none"},
+            "Unschedulable": {"storage": {"volume": {"claimName": "none"}}},
+            "KubernetesRefuses": {"storage": s3(server, "bad"), "schedule": "at night"},
+        }
+        for reason, spec in problems.items():
+            back_up(broker, reason.lower(), **spec)
+        for reason in problems:
+            namespace.until_degraded("backup", reason.lower(), reason)
+            assert "lastBackup" not in namespace.get("backup", reason.lower())["status"]
+            connection.process_data_events()
+    store_keys(namespace)
+    namespace.kubectl("delete", "backup", *(reason.lower() for reason in problems if reason != "CreateContainerConfigError"))
+    back_up(broker, "createcontainerconfigerror", storage=s3(server, "bad", bucket="none"))
+    namespace.until_degraded("backup", "createcontainerconfigerror", "BucketNotFound")
+    back_up(broker, "createcontainerconfigerror", storage=s3(server, "bad"))
+    until_complete(namespace, "createcontainerconfigerror")
+    assert broker.starts() == before
+
+
+def test_a_full_volume_is_named(place, small_disk):
+    broker = Broker(place).make()
+    broker.declare("User", "app", access="All")
+    broker.declare("Queue", "large", deletionPolicy="Delete")
+    with broker.connect("app") as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        for _ in range(12):
+            channel.basic_publish("", "large", bytes(10 << 20), PERSISTENT)
+    spec = {"accessModes": ["ReadWriteOnce"], "storageClassName": small_disk, "resources": {"requests": {"storage": "100Mi"}}}
+    place.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "copies"}, "spec": spec})
+    back_up(broker, "large", storage={"volume": {"claimName": "copies"}})
+    place.until_degraded("backup", "large", "StorageFull")
+    broker.until_healthy()
+
+
+def test_a_truncated_or_foreign_backup_starts_no_broker(server, broker, namespace):
+    store_keys(namespace)
+    back_up(broker, "whole", storage=s3(server, "damaged"))
+    name = until_complete(namespace, "whole")
+    directory = f"/buckets/{BUCKET}/damaged/{name}"
+    parts = next(line for line in server.shell(f"fs.ls {directory}").split() if line.startswith("parts-"))
+    server.shell(f"fs.mv {directory}/{parts}/owner.json {directory}/{parts}/00000000")
+    copy = Broker(namespace, "damaged").apply(restore={"storage": s3(server, "damaged"), "backup": name})
+    copy.until_degraded("BackupDamaged")
+    url = f"http://{CONTROL}:{server.http['filer']}/buckets/{BUCKET}/damaged/other/fairlead-backup.json"
+    request = urllib.request.Request(url, b'{"of": "another program"}', method="PUT")
+    urllib.request.urlopen(request, timeout=10).close()
+    copy.change(restore={"backup": "other"})
+    copy.until_degraded("BackupUnsupported")
+    copy.change(restore=None)
+    copy.until_degraded("RestoreUnfinished")
+    assert namespace.get("statefulset", "damaged") is None
+    namespace.kubectl("delete", "pvc", "data-damaged-0")
+    copy.until_healthy()
+    namespace.delete("brokercluster", "damaged")
