@@ -1,7 +1,7 @@
 # A client that prints each message from the queue all-stocks (see config/kubernetes/quickstart.yaml). It uses the
-# Fairlead image, which includes command-line clients. Set ADDRESS to the registry path that you pushed the image to:
+# Fairlead image, which includes command-line clients. Set ADDRESS and TAG to those of the image that you have built:
 #
-#     sed "s|ADDRESS|$ADDRESS|" config/kubernetes/client.yaml | kubectl apply -f -
+#     sed "s|ADDRESS/.*|$ADDRESS/fairlead:$TAG|" config/kubernetes/client.yaml | kubectl apply -f -
 #     kubectl wait --for=condition=Ready pod/client
 #     echo "1 GOOG 616.47" | kubectl exec -i client -- fairlead send --content-stdin stocks/nasdaq.goog
 #     kubectl logs client
