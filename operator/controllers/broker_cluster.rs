@@ -51,7 +51,7 @@ pub async fn run(
         .watches_stream(watched::metadata::<PersistentVolumeClaim>(&context, &ours), of_instance)
         .graceful_shutdown_on(stop)
         .run(reconcile, error_policy, context)
-        .for_each(async |outcome| watched::log_error("BrokerCluster", outcome))
+        .for_each(async |_| ())
         .await;
 }
 

@@ -141,7 +141,7 @@ pub async fn run<K: Declared>(controller: Controller<Guarded<K>>, context: &Arc<
     });
     controller
         .run(reconcile_in_turn::<K>, error_policy::<K>, controller_context)
-        .for_each(async |outcome| watched::log_error(&K::kind(&()), outcome))
+        .for_each(async |_| ())
         .await;
 }
 

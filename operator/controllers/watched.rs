@@ -4,14 +4,14 @@
 use crate::context::{Context, Guarded};
 use crate::resources::labels;
 use crate::scope::Scope;
-use futures::StreamExt;
 use futures::stream::select_all;
+use futures::{Stream, StreamExt};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::Api;
 use kube::core::PartialObjectMeta;
 use kube::runtime::WatchStreamExt;
-use kube::runtime::controller;
+
 use kube::runtime::reflector::{self, Store};
 use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Client, Resource, ResourceExt};
@@ -45,18 +45,23 @@ impl<K> Watched for K where
 /// A stream of objects that were created or changed.
 pub type Changes<K> = futures::stream::BoxStream<'static, Result<K, watcher::Error>>;
 
-/// Logs why objects of a kind, or what belongs to them, cannot be watched. The watch is tried again, less and
-/// less often.
-pub fn log_error<T, E>(kind: &str, outcome: Result<T, controller::Error<E, watcher::Error>>) {
-    match outcome {
-        Err(controller::Error::QueueError(watcher::Error::InitialListFailed(kube::Error::Api(status))))
-            if status.code == 404 =>
-        {
-            warn!(kind, "the CRD is not installed: install the chart charts/fairlead-crds");
+/// Logs the errors of a watch, which is tried again less and less often. A controller that saw an error would pause
+/// all its watches, including those of other namespaces.
+fn without_errors<K: Watched>(
+    changes: impl Stream<Item = Result<K, watcher::Error>> + Send + 'static,
+) -> Changes<K> {
+    let is_change = |change: &Result<K, watcher::Error>| {
+        let kind = &*K::kind(&());
+        match change {
+            Ok(_) => {}
+            Err(watcher::Error::InitialListFailed(kube::Error::Api(status))) if status.code == 404 => {
+                warn!(kind, "the CRD is not installed: install the chart charts/fairlead-crds");
+            }
+            Err(error) => warn!(kind, %error, "watch failed"),
         }
-        Err(controller::Error::QueueError(error)) => warn!(kind, %error, "watch failed"),
-        _ => {}
-    }
+        std::future::ready(change.is_ok())
+    };
+    changes.filter(is_change).boxed()
 }
 
 /// Watches all objects of a kind.
@@ -65,7 +70,7 @@ where
     K: Watched,
 {
     let (store, events) = cache(scope.apis::<Guarded<K>>(client), &watcher::Config::default());
-    (store, Box::pin(events.applied_objects()))
+    (store, without_errors(events.applied_objects()))
 }
 
 /// Watches the Secrets with the label of a cluster, including their deletions.
@@ -74,13 +79,13 @@ pub fn secrets(
     scope: &Scope,
 ) -> (Store<PartialObjectMeta<Secret>>, Changes<PartialObjectMeta<Secret>>) {
     let (store, events) = cache(scope.apis(client), &watcher::Config::default().labels(labels::CLUSTER));
-    (store, Box::pin(events.touched_objects()))
+    (store, without_errors(events.touched_objects()))
 }
 
 /// Watches the metadata of objects, including their deletions, without a cache.
 pub fn metadata<K: Watched>(context: &Context, config: &watcher::Config) -> Changes<PartialObjectMeta<K>> {
     let watch = |api| watcher(api, config.clone()).default_backoff().touched_objects().boxed();
-    select_all(context.options.scope.apis(&context.watches).into_iter().map(watch)).boxed()
+    without_errors(select_all(context.options.scope.apis(&context.watches).into_iter().map(watch)))
 }
 
 /// Keeps the objects of one or several watches in one store.

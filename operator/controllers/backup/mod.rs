@@ -47,7 +47,7 @@ pub async fn run(
         .watches_stream(watched::metadata::<Pod>(&context, &ours), of_backup)
         .graceful_shutdown_on(stop)
         .run(reconcile, error_policy, context)
-        .for_each(async |outcome| watched::log_error(KIND, outcome))
+        .for_each(async |_| ())
         .await;
 }
 
