@@ -11,7 +11,7 @@ import pika
 import pytest
 
 from kubernetes.broker import Broker, declared
-from kubernetes.kube import run
+from kubernetes.kube import Refused, run
 from kubernetes.nodes import working_sets
 from support import ROOT
 from support.certificates import Authority
@@ -137,8 +137,14 @@ def test_2000_queues_on_four_brokers_with_one_silent(installation, place, timed,
             seconds.append(seconds_until(lambda: brokers[1 + len(seconds) % 3].declare("Queue", f"new{len(seconds)}") or True))
     timed(f"the slowest of {len(seconds)} new queues beside a silent broker is ready after", max(seconds), 3)
     place.kubectl("delete", "brokerclusters", "--all")
-    place.kubectl("delete", "--raw", f"/apis/fairlead.dev/v1alpha1/namespaces/{place.name}/queues")
-    until(lambda: not place.kubectl("get", "flq", "-o", "name"), "the deletion of the queues", 200, pause=5)
+
+    def are_deleted():
+        # The API server ends this request after a minute, and `kubectl delete --all` would take longer.
+        with suppress(Refused):
+            place.kubectl("delete", "--raw", f"/apis/fairlead.dev/v1alpha1/namespaces/{place.name}/queues")
+        return not place.kubectl("get", "flq", "-o", "name")
+
+    until(are_deleted, "the deletion of the queues", 300, pause=5)
 
 
 def test_a_pod_that_differs_from_its_template_is_ready(namespace):
