@@ -41,6 +41,8 @@ def test_differences_are_reported_until_a_reload_removes_them(members):
 def test_a_node_warns_if_another_one_stores_a_user_of_its_configuration(members):
     c1, c2 = members.planned(2)
     c1.settings["users"] = [{"name": "bob", "password": "from-the-file"}]
+    # The built-in guest may not exist in a cluster in which one node configures users.
+    c2.settings["users"] = [GUEST]
     together(*start(c1, c2))
     c2.api.put("users/bob", password="over-http", tags="")
     c1.logs("bob", "has stored a user that this node's configuration defines")
