@@ -16,3 +16,9 @@ def are_current(nodes):
         return sum(replica["voter"] and replica["current"] for replica in group["replicas"]) == 3
 
     return all((groups := node.status()["groups"]) and all(map(is_complete, groups)) for node in nodes)
+
+
+def are_led_as_preferred(node):
+    """Whether the node reports groups, and each of them is led by its preferred node."""
+    groups = node.status()["groups"]
+    return bool(groups) and all(group["leader"] == group["preferred"] for group in groups)

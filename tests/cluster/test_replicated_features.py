@@ -8,6 +8,7 @@ import pika
 import pytest
 
 from cluster.members import Members
+from cluster.replicas import are_led_as_preferred
 from support.waiting import until
 
 SCENARIOS = {}
@@ -174,6 +175,7 @@ def open_transaction(queue):
 def after_failover(request, tmp_path_factory):
     with Members(tmp_path_factory.mktemp("features")) as members:
         leader, survivor, _ = members.started(3)
+        until(lambda: are_led_as_preferred(leader), "each group is led by its preferred node")
         with leader.connect() as connection:
             channel = connection.channel()
             for name, (_, arguments) in SCENARIOS.items():

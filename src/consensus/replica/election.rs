@@ -65,8 +65,8 @@ async fn campaign_in_turn(instance: &Instance) {
     });
     let candidates = || voters.iter().filter(|voter| Some(**voter) != lost);
     let (earlier, count) = (candidates().filter(|voter| **voter < local.id()).count(), candidates().count());
-    if term == INITIAL_TERM {
-        // The engine's preferred founder gets the first chance.
+    if term <= INITIAL_TERM {
+        // The engine's preferred founder gets the first chance. The metrics show term 0 until openraft's task has run.
         runtime.sleep(SILENCE_LIMIT).await;
     }
     for round in 0.. {
