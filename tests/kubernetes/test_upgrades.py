@@ -24,6 +24,12 @@ def test_a_value_that_the_chart_does_not_have_is_refused_and_global_is_not(insta
     installation.helm(*template, "global.region=here")
 
 
+def test_values_without_the_operator_section_give_the_same_objects(installation):
+    """`helm upgrade --reuse-values` passes the values of the earlier chart, which had no such section."""
+    template = ("template", "fairlead", CHART, *IMAGES, "--kube-version=1.34.0")
+    assert installation.helm(*template, "--set=operator=null") == installation.helm(*template)
+
+
 @pytest.mark.parametrize(
     "value", ["users.reader.permission[0].read=a", "users.reader.permissions[0].raed=a", "queues.q.argument.a=1", "spec.storage.sise=1Gi"]
 )

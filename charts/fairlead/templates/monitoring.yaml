@@ -1,4 +1,4 @@
-{{- if .Values.operator.enabled }}
+{{- if include "fairlead.hasOperator" . }}
 # A headless Service, so that a Prometheus that uses neither annotations nor PodMonitors can find the operator's pods.
 apiVersion: v1
 kind: Service
