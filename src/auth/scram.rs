@@ -93,11 +93,6 @@ impl Verifiers {
         }
     }
 
-    /// Whether they are this password's. This takes milliseconds.
-    pub fn match_password(&self, password: &[u8]) -> bool {
-        Verifiers::find_password(&[Some(self)], password).is_some()
-    }
-
     /// The index of the candidate that has this password. Candidates with the same salt take the time of one, so
     /// that the time does not reveal how many there are.
     pub fn find_password(candidates: &[Option<&Verifiers>], password: &[u8]) -> Option<usize> {

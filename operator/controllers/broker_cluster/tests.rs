@@ -135,8 +135,10 @@ async fn another_version_of_the_operator_leaves_the_pod_alone() {
         SET,
         json!({ "metadata": { "annotations": { "fairlead.dev/stored-template": null } } }),
     );
+    let spec = fixture.object(SET)["spec"].clone();
     fixture.reconcile().await;
     let before = fixture.object(SET);
+    assert_eq!(before["spec"], spec);
     assert_eq!(fixture.reconcile().await, [""; 0]);
     assert_eq!(fixture.object(SET), before);
 }
