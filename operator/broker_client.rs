@@ -126,6 +126,22 @@ pub struct FoundPolicy {
     pub priority: i64,
 }
 
+/// A bridge in the broker.
+#[derive(Clone, Debug, Deserialize)]
+pub struct FoundBridge {
+    pub name: String,
+    pub vhost: String,
+    /// The interface that created it, such as `api` or `file`.
+    pub origin: String,
+    /// The definition as it was given, with masked passwords and keys.
+    #[serde(default)]
+    pub definition: Value,
+    pub paused: bool,
+    pub state: String,
+    /// The cause of the last failure.
+    pub error: Option<String>,
+}
+
 /// A virtual host in the broker.
 #[derive(Clone, Debug, Deserialize)]
 pub struct FoundVhost {
@@ -282,6 +298,14 @@ impl BrokerClient {
     /// When the broker does not answer, or refuses.
     pub async fn post(&self, path: &str, body: &Value) -> Result<WriteResult, Error> {
         self.write(Method::POST, path, Some(body)).await
+    }
+
+    /// Requests an action that has no body, such as pausing a bridge.
+    ///
+    /// # Errors
+    /// When the broker does not answer, or refuses.
+    pub async fn trigger(&self, path: &str) -> Result<(), Error> {
+        self.write(Method::POST, path, None).await.map(drop)
     }
 
     /// Deletes an object. It is no error if it does not exist.

@@ -1,8 +1,8 @@
 //! Connections to the brokers, which are opened on first use, and cached lists of each broker's objects.
 
 use crate::broker_client::{
-    BrokerClient, FoundBinding, FoundExchange, FoundMark, FoundPermission, FoundPolicy, FoundQueue,
-    FoundUser, FoundVhost, ReadResult,
+    BrokerClient, FoundBinding, FoundBridge, FoundExchange, FoundMark, FoundPermission, FoundPolicy,
+    FoundQueue, FoundUser, FoundVhost, ReadResult,
 };
 use crate::controllers::pods;
 use crate::crd::BrokerCluster;
@@ -72,6 +72,7 @@ pub struct Lists {
     pub queues: SharedList<FoundQueue>,
     pub bindings: SharedList<FoundBinding>,
     pub policies: SharedList<FoundPolicy>,
+    pub bridges: SharedList<FoundBridge>,
     pub users: SharedList<FoundUser>,
     pub permissions: SharedList<FoundPermission>,
     pub marks: SharedList<FoundMark>,
@@ -156,6 +157,7 @@ impl Broker {
             queues: SharedList::new("/api/queues"),
             bindings: SharedList::new("/api/bindings"),
             policies: SharedList::new("/api/policies"),
+            bridges: SharedList::new("/api/bridges"),
             users: SharedList::new("/api/users"),
             permissions: SharedList::new("/api/permissions"),
             marks: SharedList::new("/api/owners"),

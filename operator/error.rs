@@ -33,7 +33,7 @@ pub enum Error {
     /// The broker refused a request.
     #[error("{0}")]
     Refused(String),
-    /// A resource refers to a cluster in another namespace that it may not use.
+    /// A resource refers to a cluster in another namespace, or to a remote broker, that it may not use.
     #[error("{0}")]
     NotAllowed(String),
     /// The cluster of a resource has had no ready pod for some time.
@@ -83,6 +83,18 @@ pub enum Error {
     /// The broker runs, but the nodes that have a queue do not.
     #[error("{0}")]
     Unavailable(String),
+    /// A bridge is starting or pausing, or waits for the broker's configuration. Unlike `Waiting`, this does not
+    /// mean that the broker is unavailable.
+    #[error("{0}")]
+    BridgePending(String),
+    /// A bridge cannot transfer messages.
+    #[error("{message}")]
+    BridgeFailing {
+        /// The bridge's state, as the reason of a condition.
+        reason: &'static str,
+        /// The state with the broker's last error.
+        message: String,
+    },
     /// A change needs a restart, which the user has postponed.
     #[error("spec.upgradePaused is true, so a change that needs a restart is not applied")]
     Paused,
@@ -118,7 +130,8 @@ impl Error {
         match self {
             Error::Kubernetes(_) => "KubernetesUnreachable",
             Error::Denied(_) => "KubernetesRefuses",
-            Error::Waiting(_) => "Waiting",
+            Error::Waiting(_) | Error::BridgePending(_) => "Waiting",
+            Error::BridgeFailing { reason, .. } => reason,
             Error::Unreachable { .. } => "BrokerUnreachable",
             Error::Login(_) => "LoginRefused",
             Error::Missing(_) => "Missing",
@@ -148,6 +161,7 @@ impl Error {
             | Error::Login(_)
             | Error::Unavailable(_)
             | Error::BrokerDown(_)
+            | Error::BridgePending(_)
             | Error::Missing(_) => true,
             Error::Several { first, .. } => first.is_temporary(),
             // A conflict can disappear; an invalid value or an exceeded quota cannot.
@@ -161,6 +175,7 @@ impl Error {
             | Error::NotEmpty(_)
             | Error::Configuration(_)
             | Error::Pod { .. }
+            | Error::BridgeFailing { .. }
             | Error::Paused
             | Error::LeaseLost(_)
             | Error::System { .. } => false,

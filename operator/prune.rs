@@ -3,7 +3,7 @@
 //! The chart annotates its resources so that `helm uninstall` keeps them. Helm also honours that annotation
 //! during an upgrade, so it never deletes them itself.
 
-use crate::crd::{Exchange, Policy, Queue, User, Vhost};
+use crate::crd::{Bridge, Exchange, Policy, Queue, User, Vhost};
 use crate::error::Error;
 use crate::kubernetes;
 use kube::ResourceExt;
@@ -34,6 +34,7 @@ impl Prune {
         let labels =
             format!("app.kubernetes.io/name=fairlead-operator,app.kubernetes.io/instance={}", self.release);
         let kinds = [
+            ApiResource::erase::<Bridge>(&()),
             ApiResource::erase::<User>(&()),
             ApiResource::erase::<Queue>(&()),
             ApiResource::erase::<Exchange>(&()),
@@ -42,7 +43,12 @@ impl Prune {
         ];
         for kind in kinds {
             let objects: Api<DynamicObject> = Api::default_namespaced_with(client.clone(), &kind);
-            for object in objects.list(&ListParams::default().labels(&labels)).await? {
+            let listed = match objects.list(&ListParams::default().labels(&labels)).await {
+                // The CRDs may be older than this chart. A kind without a CRD has no resources.
+                Err(kube::Error::Api(status)) if status.code == 404 => continue,
+                listed => listed?,
+            };
+            for object in listed {
                 let name = format!("{}/{}", kind.plural, object.name_any());
                 let is_of_release = object.annotations().get("meta.helm.sh/release-name")
                     == Some(&self.release)

@@ -3,7 +3,7 @@
 
 use crate::context::FINALIZER;
 use crate::controllers::remove_finalizer_from;
-use crate::crd::{Exchange, Policy, Queue, User, Vhost};
+use crate::crd::{Bridge, Exchange, Policy, Queue, User, Vhost};
 use crate::error::Error;
 use crate::kubernetes;
 use crate::lease::{Candidate, RELEASE_IDENTITY};
@@ -42,6 +42,7 @@ impl Release {
             None => None,
         };
         Candidate::new(client.clone(), RELEASE_IDENTITY.into(), scope.clone()).take_by_force(owner).await?;
+        of_kind::<Bridge>(&client, scope).await?;
         of_kind::<Queue>(&client, scope).await?;
         of_kind::<Exchange>(&client, scope).await?;
         of_kind::<Policy>(&client, scope).await?;

@@ -85,3 +85,4 @@ cluster:
   queues: {}                # usa: {bindings: [{source: stocks, routingKey: "usa.#"}]}
   policies: {}
   users: {}                 # app: {permissions: [{vhost: /, configure: "", write: ".*", read: ".*"}]}
+  bridges: {}               # orders: {from: {vhost: old, queue: orders}, to: {queue: orders}}

@@ -81,6 +81,22 @@ spec:
                   If true, a PodDisruptionBudget forbids all evictions, so `kubectl drain` waits until you delete the pod
                   yourself. By default, a single broker can be evicted at any time, and a cluster one pod at a time.
                 type: boolean
+              bridges:
+                description: Restrictions for the broker's bridges.
+                nullable: true
+                properties:
+                  allowedHosts:
+                    description: |-
+                      The remotes that bridges may connect to, as `HOST:PORT`. `HOST` is a DNS name, `*.SUFFIX`, an IP address or
+                      a CIDR network, with IPv6 in brackets. `PORT` is a number or `*`. If the list is empty, which is the default,
+                      the operator refuses every Bridge that has a remote.
+                    items:
+                      maxLength: 261
+                      pattern: ^([-_.*/A-Za-z0-9]+|\[[:./0-9A-Fa-f]+\](/[0-9]{1,3})?):(\*|[0-9]{1,5})$
+                      type: string
+                    maxItems: 256
+                    type: array
+                type: object
               config:
                 default: {}
                 description: |-
@@ -1534,6 +1550,13 @@ spec:
                 description: The configuration that is in effect.
                 nullable: true
                 properties:
+                  allowedBridgeHosts:
+                    description: |-
+                      The value of `spec.bridges.allowedHosts`, once the brokers have loaded it. Until then, the operator starts
+                      no Bridge that has a remote.
+                    items:
+                      type: string
+                    type: array
                   generation:
                     description: |-
                       The generation of the spec that the configuration was generated from. It is set when that

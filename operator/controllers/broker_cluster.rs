@@ -5,7 +5,9 @@ use super::apply::{find, kind};
 use super::findings::Findings;
 use super::members::{self, conditions};
 use super::watched::{self, Changes};
-use super::{Stop, diagnosis, live, missing, pods, reports, restore, services, single_broker, volumes};
+use super::{
+    Stop, configuration, diagnosis, live, missing, pods, reports, restore, services, single_broker, volumes,
+};
 use crate::context::{Context, Guarded};
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
 use crate::error::{Error, backoff};
@@ -127,6 +129,7 @@ async fn apply_spec(
     findings: &mut Findings,
 ) -> Result<Health, Error> {
     let (client, name) = (&context.client, cluster.name_any());
+    configuration::clear_replaced_hosts(cluster, &mut findings.status);
     let set = find(client, cluster, &kind::<StatefulSet>(), &name).await?;
     let image = image(cluster, set.as_ref(), context.options.broker_image.as_deref())?;
     let pods: Api<Pod> = Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());

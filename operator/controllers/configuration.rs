@@ -96,12 +96,23 @@ pub fn record(
     matches_spec: bool,
     status: &mut BrokerClusterStatus,
 ) {
-    let before = status.configuration.as_ref().and_then(|known| known.generation);
-    status.configuration = Some(Configuration {
-        sha256: broker_yaml(found).unwrap_or_default(),
-        generation: if matches_spec { cluster.metadata.generation } else { before },
-        waiting_for_restart: found.waiting_for_restart.clone(),
-    });
+    let known = status.configuration.get_or_insert_with(Configuration::default);
+    known.sha256 = broker_yaml(found).unwrap_or_default();
+    known.waiting_for_restart.clone_from(&found.waiting_for_restart);
+    if matches_spec {
+        known.generation = cluster.metadata.generation;
+        known.allowed_bridge_hosts = cluster.spec.allowed_bridge_hosts().to_vec();
+    }
+}
+
+/// Removes the hosts for bridges from the status if the spec has others. A list that is removed and quickly added
+/// again would otherwise count as loaded while a broker has the file without it.
+pub fn clear_replaced_hosts(cluster: &BrokerCluster, status: &mut BrokerClusterStatus) {
+    if let Some(known) = &mut status.configuration
+        && known.allowed_bridge_hosts != cluster.spec.allowed_bridge_hosts()
+    {
+        known.allowed_bridge_hosts.clear();
+    }
 }
 
 /// The state of ready brokers. It adds to the message what a restart would apply.
@@ -148,6 +159,23 @@ mod tests {
         };
         let error = refused.map(|content| json!({ "message": "line 1", "files": files(content) }));
         serde_json::from_value(json!({ "files": files(in_force), "error": error })).unwrap()
+    }
+
+    #[test]
+    fn the_hosts_for_bridges_are_reported_only_while_they_are_loaded() {
+        let mut status = BrokerClusterStatus::default();
+        let mut reported = |hosts: &[&str], matches_spec| {
+            let cluster =
+                crate::resources::snapshot::cluster(json!({ "bridges": { "allowedHosts": hosts } }));
+            clear_replaced_hosts(&cluster, &mut status);
+            record(&cluster, &found("any", None), matches_spec, &mut status);
+            status.configuration.as_ref().unwrap().allowed_bridge_hosts.join(",")
+        };
+        assert_eq!(reported(&["a:1"], false), "");
+        assert_eq!(reported(&["a:1"], true), "a:1");
+        assert_eq!(reported(&["a:1"], false), "a:1", "another change is pending");
+        assert_eq!(reported(&[], false), "");
+        assert_eq!(reported(&["a:1"], false), "");
     }
 
     #[test]

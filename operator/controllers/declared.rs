@@ -54,6 +54,11 @@ pub trait Declared: Watched {
     /// What happens in the broker when the object is deleted.
     fn deletion(&self) -> DataDeletionPolicy;
 
+    /// The message of the conditions while the object is ready.
+    fn ready_message(_: &DeclaredStatus) -> String {
+        "the object in the broker matches the spec".into()
+    }
+
     /// Whether the object in the broker matches the spec, according to the cached lists.
     fn is_up_to_date(&self, access: &BrokerAccess<'_>) -> impl Future<Output = Result<bool, Error>> + Send;
 
@@ -169,7 +174,8 @@ async fn reconcile_in_turn<K: Declared>(
     Box::pin(reconcile(object, controller_context)).await
 }
 
-async fn reconcile<K: Declared>(
+/// Checks one object, corrects the broker, and reports the result.
+pub(super) async fn reconcile<K: Declared>(
     object: Arc<Guarded<K>>,
     controller_context: Arc<ControllerContext<K>>,
 ) -> Result<Action, Error> {
@@ -329,7 +335,7 @@ async fn report<K: Declared>(
     let was_ready = status::is_ready(&before.conditions, generation);
     let nothing_new = status == *before && status::is_known(&before.conditions, generation);
     let health = match &outcome {
-        Ok(_) => Health::ready("the object in the broker matches the spec"),
+        Ok(_) => Health::ready(K::ready_message(&status)),
         Err(error) if nothing_new && error.is_broker_unavailable() => {
             return Ok(wait_for_broker(object, error));
         }

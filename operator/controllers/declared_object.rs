@@ -100,7 +100,8 @@ impl DeclaredObject {
         }
     }
 
-    async fn make(&self, client: &BrokerClient, status: &mut DeclaredStatus) -> Result<(), Error> {
+    /// Creates the object with its mark, and records in the status whether the operator owns it.
+    pub async fn make(&self, client: &BrokerClient, status: &mut DeclaredStatus) -> Result<(), Error> {
         // The mark comes first, so that nothing is left without one if the operator stops in between.
         self.mark.set(client).await?;
         let written = client.put(&self.path, &self.body).await;

@@ -1,8 +1,8 @@
 //! The controllers, one per custom resource type. Each reads the current state, compares it with the spec,
 //! corrects the differences and reports the result.
 //!
-//! `declared` is the generic controller for objects in a broker: `vhost`, `exchange`, `queue`, `policy` and
-//! `user`. It uses these modules:
+//! `declared` is the generic controller for objects in a broker: `vhost`, `exchange`, `queue`, `policy`,
+//! `user` and `bridge`. It uses these modules:
 //!
 //! - `declared_object`, `bindings`, `permissions`: make the broker match the spec.
 //! - `differences`: compares an object with its spec.
@@ -29,6 +29,7 @@
 mod apply;
 mod backup;
 mod bindings;
+mod bridge;
 mod broker_cluster;
 mod broker_objects;
 mod census;
@@ -69,7 +70,7 @@ mod watched;
 
 use crate::brokers::Brokers;
 use crate::context::Context;
-use crate::crd::{Backup, BrokerCluster, Exchange, Policy, Queue, User, Vhost};
+use crate::crd::{Backup, Bridge, BrokerCluster, Exchange, Policy, Queue, User, Vhost};
 use crate::metrics::Metrics;
 use crate::options::Options;
 pub use finalizers::remove_finalizer_from;
@@ -98,7 +99,12 @@ pub async fn run(client: Client, watches: Client, metrics: Metrics, options: Opt
     let exchanges = declared::controller::<Exchange>(&context, &stop);
     let queues = declared::controller::<Queue>(&context, &stop);
     let policies = declared::controller::<Policy>(&context, &stop);
-    let users = declared::controller::<User>(&context, &stop).watches_stream(secret_stream, user::of_secret);
+    let (user_secrets, bridge_secrets) = watched::duplicate(secret_stream);
+    let users = declared::controller::<User>(&context, &stop).watches_stream(user_secrets, user::of_secret);
+    let bridges = declared::controller::<Bridge>(&context, &stop);
+    let all_bridges = bridges.store();
+    let bridges =
+        bridges.watches_stream(bridge_secrets, move |secret| bridge::of_secret(&all_bridges, &secret));
     let (backups, backup_stream) = watched::objects::<Backup>(&context.watches, &context.options.scope);
     let counts = vec![
         census::clusters(clusters.clone()),
@@ -108,6 +114,7 @@ pub async fn run(client: Client, watches: Client, metrics: Metrics, options: Opt
         census::declared(queues.store()),
         census::declared(policies.store()),
         census::declared(users.store()),
+        census::declared(bridges.store()),
     ];
     futures::join!(
         broker_cluster::run(clusters, cluster_stream, Arc::clone(&context), stop.clone()),
@@ -117,6 +124,7 @@ pub async fn run(client: Client, watches: Client, metrics: Metrics, options: Opt
         declared::run(queues, &context),
         declared::run(policies, &context),
         declared::run(users, &context),
+        declared::run(bridges, &context),
         futures::future::select(Box::pin(census::run(&context.metrics, counts)), stop.clone()).map(drop),
     );
 }

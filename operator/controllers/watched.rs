@@ -4,6 +4,7 @@
 use crate::context::{Context, Guarded};
 use crate::resources::labels;
 use crate::scope::Scope;
+use futures::channel::mpsc;
 use futures::stream::select_all;
 use futures::{Stream, StreamExt};
 use k8s_openapi::NamespaceResourceScope;
@@ -18,6 +19,9 @@ use kube::{Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 use tracing::warn;
+
+/// How many changes the second stream of `duplicate` may lag behind.
+const DUPLICATE_CAPACITY: usize = 256;
 
 /// A namespaced kind that can be watched and cached.
 pub trait Watched:
@@ -80,6 +84,19 @@ pub fn secrets(
 ) -> (Store<PartialObjectMeta<Secret>>, Changes<PartialObjectMeta<Secret>>) {
     let (store, events) = cache(scope.apis(client), &watcher::Config::default().labels(labels::CLUSTER));
     (store, without_errors(events.touched_objects()))
+}
+
+/// Lets two controllers share a watch. A second watch could wake a controller before the cache has the change.
+///
+/// The second stream never delays the first. It loses changes if it lags, and the periodic check then finds them.
+pub fn duplicate<K: Watched>(changes: Changes<K>) -> (Changes<K>, Changes<K>) {
+    let (mut sender, receiver) = mpsc::channel(DUPLICATE_CAPACITY);
+    let first = changes.inspect(move |change| {
+        if let Ok(object) = change {
+            sender.try_send(object.clone()).ok();
+        }
+    });
+    (first.boxed(), receiver.map(Ok).boxed())
 }
 
 /// Watches the metadata of objects, including their deletions, without a cache.

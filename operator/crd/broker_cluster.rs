@@ -69,6 +69,9 @@ pub struct BrokerClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(max = 63), pattern(r"^(\*|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$")))]
     pub allowed_namespaces: Vec<String>,
+    /// Restrictions for the broker's bridges.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bridges: Option<Bridges>,
     /// If true, a PodDisruptionBudget forbids all evictions, so `kubectl drain` waits until you delete the pod
     /// yourself. By default, a single broker can be evicted at any time, and a cluster one pod at a time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -143,10 +146,33 @@ impl BrokerClusterSpec {
         self.tls.as_ref().map(|tls| &*tls.secret_name)
     }
 
+    /// The entries of `bridges.allowedHosts`.
+    pub fn allowed_bridge_hosts(&self) -> &[String] {
+        self.bridges.as_ref().map_or(&[], |bridges| &bridges.allowed_hosts)
+    }
+
     /// Whether the resources of another namespace may refer to this cluster.
     pub fn allows_namespace(&self, namespace: &str) -> bool {
         self.allowed_namespaces.iter().any(|allowed| allowed == "*" || allowed == namespace)
     }
+}
+
+/// Restrictions for bridges.
+#[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Bridges {
+    /// The remotes that bridges may connect to, as `HOST:PORT`. `HOST` is a DNS name, `*.SUFFIX`, an IP address or
+    /// a CIDR network, with IPv6 in brackets. `PORT` is a number or `*`. If the list is empty, which is the default,
+    /// the operator refuses every Bridge that has a remote.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 256),
+        inner(
+            length(max = 261),
+            pattern(r"^([-_.*/A-Za-z0-9]+|\[[:./0-9A-Fa-f]+\](/[0-9]{1,3})?):(\*|[0-9]{1,5})$")
+        )
+    )]
+    pub allowed_hosts: Vec<String>,
 }
 
 /// A broker's certificate.

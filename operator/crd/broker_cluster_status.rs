@@ -92,4 +92,8 @@ pub struct Configuration {
     /// The changed keys that take effect only after the broker restarts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waiting_for_restart: Vec<String>,
+    /// The value of `spec.bridges.allowedHosts`, once the brokers have loaded it. Until then, the operator starts
+    /// no Bridge that has a remote.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allowed_bridge_hosts: Vec<String>,
 }

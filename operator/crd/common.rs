@@ -147,6 +147,9 @@ pub struct DeclaredStatus {
     /// and a small change at most once in 10 minutes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub statistics: Option<super::QueueStatistics>,
+    /// Bridges only. The bridge in the broker, once the operator has applied it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bridge: Option<super::AppliedBridge>,
 }
 
 /// What a user may do.

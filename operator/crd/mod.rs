@@ -6,6 +6,7 @@
 //! xtask crds` and `cargo xtask reference`.
 
 mod backup;
+mod bridge;
 mod broker_cluster;
 mod broker_cluster_status;
 mod columns;
@@ -20,6 +21,7 @@ pub mod values_schema;
 mod vhost;
 
 pub use backup::{Backup, BackupStatus, BackupStorage, CompleteBackup, Restore};
+pub use bridge::{AppliedBridge, Bridge, BridgeSpec, Remote};
 pub use broker_cluster::{BrokerCluster, BrokerClusterSpec};
 pub use broker_cluster_status::{BrokerClusterStatus, Configuration, Endpoints};
 pub use common::{AdoptionPolicy, Arguments, Binding, ClusterRef, DataDeletionPolicy, DeclaredStatus};
@@ -36,7 +38,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::CustomResourceExt;
 
 /// The definitions of all kinds.
-pub fn definitions() -> [CustomResourceDefinition; 7] {
+pub fn definitions() -> [CustomResourceDefinition; 8] {
     let cluster = ("Cluster", ".spec.clusterRef.name");
     [
         columns::with(
@@ -65,6 +67,7 @@ pub fn definitions() -> [CustomResourceDefinition; 7] {
             User::crd(),
             &[cluster, ("Secret", ".status.binding.name"), ("Access", ".status.access")],
         ),
+        columns::with(Bridge::crd(), &[cluster, ("State", ".status.bridge.state")]),
         columns::with(
             Backup::crd(),
             &[cluster, ("Schedule", ".spec.schedule"), ("Last-Backup", ".status.lastBackup.name")],

@@ -37,6 +37,10 @@ pub fn broker_yaml(spec: &BrokerClusterSpec, issuer: Option<Value>) -> Result<St
         let [certificate, key] = ["tls.crt", "tls.key"].map(|file| format!("{TLS_FOLDER}/{file}"));
         whole.insert("tls".into(), json!({ "certificate": certificate, "key": key }));
     }
+    // An image from before bridges refuses the key, so it is written only if it is needed.
+    if let hosts @ [_, ..] = spec.allowed_bridge_hosts() {
+        whole.insert("bridges".into(), json!({ "allowed_hosts": hosts }));
+    }
     overlay(&mut whole, &spec.config);
     if let Some(issuer) = issuer {
         match whole.entry("token_issuers").or_insert(json!([])) {
@@ -90,6 +94,14 @@ fn refuse_own(spec: &BrokerClusterSpec) -> Result<(), Error> {
                 "set",
                 "no value, because the operator sets it from spec.tls.secretName",
             ));
+        }
+    }
+    if let Some(bridges) = config.get("bridges") {
+        // The value is not repeated, because a remote may have a password.
+        let bridges = bridges.as_object().ok_or_else(|| invalid("bridges", "invalid", "a mapping"))?;
+        if let Some(hosts) = bridges.get("allowed_hosts") {
+            let expected = "no value, because the operator sets it from spec.bridges.allowedHosts";
+            return Err(invalid("bridges.allowed_hosts", hosts, expected));
         }
     }
     match config.get("authentication").and_then(|value| value.get("plain_without_tls")) {
@@ -161,6 +173,11 @@ mod tests {
         for (config, expected) in [
             (json!({ "data_dir": "/data" }), "spec.config.data_dir is \"/data\": expected no value"),
             (json!({ "tls": { "key": "a" } }), "spec.config.tls.key is set: expected no value"),
+            (json!({ "bridges": null }), "spec.config.bridges is invalid: expected a mapping"),
+            (
+                json!({ "bridges": { "allowed_hosts": [] } }),
+                "spec.config.bridges.allowed_hosts is []: expected no value",
+            ),
             (json!({ "listeners": {} }), "spec.config.listeners is {}: expected no value"),
             (
                 json!({ "authentication": { "plain_without_tls": false } }),
@@ -170,6 +187,19 @@ mod tests {
             let error = broker_yaml(&map(config)).unwrap_err().to_string();
             assert!(error.starts_with(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn the_hosts_for_bridges_are_written_only_if_there_are_any() {
+        let bridges = |spec: Value| {
+            let file = super::broker_yaml(&snapshot::cluster(spec).spec, None).unwrap();
+            serde_yaml::from_str::<Value>(&file).unwrap().get("bridges").cloned()
+        };
+        assert_eq!(bridges(json!({ "bridges": { "allowedHosts": [] } })), None);
+        let hosts = json!(["*.example:*", "[::1]:5672"]);
+        let spec =
+            json!({ "bridges": { "allowedHosts": hosts }, "config": { "bridges": { "key_file": "k" } } });
+        assert_eq!(bridges(spec), Some(json!({ "allowed_hosts": hosts, "key_file": "k" })));
     }
 
     #[test]

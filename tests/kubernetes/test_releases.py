@@ -26,7 +26,7 @@ def helm(namespace, *words):
 def test_the_standard_roles_can_use_the_kinds(place):
     for role in ("admin", "edit", "view"):
         place.kubectl("create", "rolebinding", role, f"--clusterrole={role}", f"--user={role}")
-        for kind in ("queues", "brokerclusters", "backups"):
+        for kind in ("queues", "bridges", "brokerclusters", "backups"):
             assert can(place, role, "list", f"{kind}.fairlead.dev")
             assert can(place, role, "create", f"{kind}.fairlead.dev") == (role != "view")
         assert not can(place, role, "patch", "queues.fairlead.dev", "--subresource=status")

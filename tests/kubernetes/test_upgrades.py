@@ -30,6 +30,11 @@ def test_values_without_the_operator_section_give_the_same_objects(installation)
     assert installation.helm(*template, "--set=operator=null") == installation.helm(*template)
 
 
+def test_values_without_bridges_give_the_same_objects(installation):
+    template = ("template", "fairlead", CHART, *IMAGES, "--kube-version=1.34.0", "--set=cluster.enabled=true")
+    assert installation.helm(*template, "--set=cluster.bridges=null") == installation.helm(*template)
+
+
 @pytest.mark.parametrize(
     "value", ["users.reader.permission[0].read=a", "users.reader.permissions[0].raed=a", "queues.q.argument.a=1", "spec.storage.sise=1Gi"]
 )

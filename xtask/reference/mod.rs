@@ -14,8 +14,8 @@ const CONFIGURATION_PAGE: &str = "docs/reference/configuration.md";
 const CRDS_PAGE: &str = "docs/reference/crds.md";
 
 /// The files in config/crds, in the order of the page.
-const CRD_FILES: [&str; 7] =
-    ["brokerclusters", "vhosts", "exchanges", "queues", "policies", "users", "backups"];
+const CRD_FILES: [&str; 8] =
+    ["brokerclusters", "vhosts", "exchanges", "queues", "policies", "users", "bridges", "backups"];
 
 /// Why the pages could not be generated.
 #[derive(Debug, thiserror::Error)]

@@ -234,6 +234,21 @@ spec:
                   - source
                   type: object
                 type: array
+              bridge:
+                description: Bridges only. The bridge in the broker, once the operator has applied it.
+                nullable: true
+                properties:
+                  secretVersions:
+                    additionalProperties:
+                      type: string
+                    description: The resource versions of the Secrets whose content the broker has, by name.
+                    type: object
+                  state:
+                    description: "The state at the last check: `starting`, `running`, `idle`, `blocked`, `retrying`, `paused` or `finished`."
+                    type: string
+                required:
+                - state
+                type: object
               conditions:
                 default: []
                 description: The conditions Ready, Progressing and Degraded.

@@ -5,10 +5,10 @@
   verbs: [get, list, watch]
 # patch: to add and remove finalizers.
 - apiGroups: [fairlead.dev]
-  resources: [vhosts, exchanges, queues, policies, users]
+  resources: [vhosts, exchanges, queues, policies, users, bridges]
   verbs: [get, list, watch, patch]
 - apiGroups: [fairlead.dev]
-  resources: [brokerclusters/status, backups/status, vhosts/status, exchanges/status, queues/status, policies/status, users/status]
+  resources: [brokerclusters/status, backups/status, vhosts/status, exchanges/status, queues/status, policies/status, users/status, bridges/status]
   verbs: [patch]
 - apiGroups: [apps]
   resources: [statefulsets]

@@ -1,5 +1,5 @@
 {{- if .Values.cluster.enabled }}
-{{- $kinds := dict "vhosts" "Vhost" "exchanges" "Exchange" "queues" "Queue" "policies" "Policy" "users" "User" }}
+{{- $kinds := dict "vhosts" "Vhost" "exchanges" "Exchange" "queues" "Queue" "policies" "Policy" "users" "User" "bridges" "Bridge" }}
 {{- /* Uninstalling the chart keeps these resources, and a new release with the same name adopts them. */}}
 apiVersion: fairlead.dev/v1alpha1
 kind: BrokerCluster

@@ -29,7 +29,7 @@ spec:
             - prune
             - --release={{ .Release.Name }}
             - --cluster={{ include "fairlead.cluster" . }}
-            {{- range $list := list "vhosts" "exchanges" "queues" "policies" "users" }}
+            {{- range $list := list "vhosts" "exchanges" "queues" "policies" "users" "bridges" }}
             {{- range $name, $_ := index $.Values.cluster $list }}
             - {{ printf "%s/%s" $list $name | quote }}
             {{- end }}

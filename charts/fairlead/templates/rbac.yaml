@@ -18,7 +18,7 @@ metadata:
 rules:
   # For the prune hook, which deletes resources that were removed from the values.
   - apiGroups: [fairlead.dev]
-    resources: [vhosts, exchanges, queues, policies, users]
+    resources: [vhosts, exchanges, queues, policies, users, bridges]
     verbs: [list, delete]
   {{- if include "fairlead.hasOperator" . }}
   # For leader election.

@@ -1,5 +1,5 @@
 {{- if and (include "fairlead.hasOperator" .) (dig "aggregatedRoles" true (.Values.operator | default dict)) }}
-{{- $kinds := "brokerclusters, brokerclusters/scale, backups, vhosts, exchanges, queues, policies, users" }}
+{{- $kinds := "brokerclusters, brokerclusters/scale, backups, vhosts, exchanges, queues, policies, users, bridges" }}
 # Kubernetes adds these rules to its standard roles.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -1,0 +1,150 @@
+"""A Bridge pulls messages from a second broker, within the allowed hosts and with a login from a Secret."""
+
+import json
+
+import pytest
+
+from kubernetes.broker import Broker, declared
+from kubernetes.kube import Refused
+from support.waiting import until
+
+BRIDGE = "bridge.fairlead.dev"
+# Every password in this file contains the marker.
+MARKER = "marker-7f3a91"
+PASSWORD = f"right-{MARKER}"
+
+
+def secret(name, cluster, **values):
+    labels = {"fairlead.dev/cluster": cluster} if cluster else {}
+    return {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "labels": labels}, "stringData": values}
+
+
+def bridge(name, source, target, **spec):
+    return declared("Bridge", name, clusterRef={"name": "broker"}, to=target, **{"from": source}, **spec)
+
+
+def publish(broker, user, queue, *bodies):
+    with broker.connect(user) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        for body in bodies:
+            channel.basic_publish("", queue, body, mandatory=True)
+
+
+def until_received(broker, queue, *bodies):
+    """A bridge may repeat messages after it reconnects, so duplicates are ignored."""
+    missing = set(bodies)
+    with broker.connect("app") as connection:
+        channel = connection.channel()
+
+        def has_all():
+            missing.discard(channel.basic_get(queue, auto_ack=True)[2])
+            return not missing
+
+        until(has_all, f"the messages in {queue}", pause=0.1)
+
+
+def until_state(namespace, name, *states):
+    """Waits for `Ready` in one of these states."""
+    messages = {f"the bridge is {state}" for state in states}
+    until(lambda: namespace.until_condition(BRIDGE, name, "Ready")["message"] in messages, f"the state {states}", pause=0.5)
+
+
+@pytest.fixture(scope="module")
+def remote(namespace):
+    """A second broker with the queue `orders` and the user `mover`."""
+    remote = Broker(namespace, "remote").make()
+    namespace.apply(secret("mover-binding", "remote", password=PASSWORD))
+    remote.declare("User", "mover", access="All")
+    remote.declare("Queue", "remote-orders", name="orders")
+    return remote
+
+
+def test_a_bridge_follows_its_cluster_its_secret_and_its_spec(installation, namespace, broker, remote):
+    address = f"{namespace.address('remote')}:5672"
+    source = {"remote": {"urls": [f"amqp://{address}/%2F"], "credentials": {"secretName": "login"}}, "queue": "orders"}
+    reported = []
+
+    def in_broker():
+        reported.append(namespace.get(BRIDGE, "orders"))
+        status, found = broker.http("GET", "bridges", "/", "orders")
+        return found if status == 200 else status
+
+    def set_login(password, cluster="broker"):
+        namespace.apply(secret("login", cluster, username="mover", password=password))
+
+    broker.declare("Queue", "orders")
+    publish(remote, "mover", "orders", b"1", b"2")
+    set_login(PASSWORD, cluster=None)
+    namespace.apply(bridge("orders", source, {"queue": "orders"}))
+    assert "spec.bridges.allowedHosts" in namespace.until_degraded(BRIDGE, "orders", "NotAllowed")
+    assert in_broker() == 404
+
+    broker.change(bridges={"allowedHosts": ["other.invalid:5672"]})
+    assert "fairlead.dev/cluster=broker" in namespace.until_reason(BRIDGE, "orders", "Missing")["Ready"]["message"]
+    set_login(PASSWORD)
+    namespace.until_degraded(BRIDGE, "orders", "RefusedByBroker")
+    assert in_broker() == 404
+
+    broker.change(bridges={"allowedHosts": [address]})
+    until_state(namespace, "orders", "running", "idle")
+    until_received(broker, "orders", b"1", b"2")
+
+    set_login(f"wrong-{MARKER}")
+    message = namespace.until_degraded(BRIDGE, "orders", "Retrying")
+    assert "refused" in message.lower() and "login" in message.lower(), message
+    assert in_broker()["definition"]["from"]["remote"]["password"] == "****"
+    publish(remote, "mover", "orders", b"3")
+    set_login(PASSWORD)
+    until_state(namespace, "orders", "running", "idle")
+    until_received(broker, "orders", b"3")
+
+    namespace.patch(BRIDGE, "orders", {"spec": {"paused": True}})
+    until_state(namespace, "orders", "paused")
+    assert in_broker()["paused"] and "paused" in namespace.kubectl("get", BRIDGE, "orders").split()
+    until(lambda: remote.http("GET", "queues", "/", "orders")[1]["consumers"] == 0, "the end of the bridge's consumer", pause=0.5)
+    publish(remote, "mover", "orders", b"4")
+    namespace.patch(BRIDGE, "orders", {"spec": {"paused": False}})
+    until_received(broker, "orders", b"4")
+
+    broker.change(bridges=None)
+    namespace.until_degraded(BRIDGE, "orders", "NotAllowed")
+    assert in_broker()["paused"]
+
+    namespace.kubectl("delete", BRIDGE, "orders", "--timeout=60s")
+    assert in_broker() == 404
+
+    operator = installation.operator
+    logs = [operator.kubectl("logs", pod["metadata"]["name"]) for pod in operator.list("pods", "pod-template-hash")]
+    assert any("the bridge is retrying" in log for log in logs)
+    for text in (*logs, namespace.kubectl("logs", "broker-0"), json.dumps([reported, namespace.list("events"), broker.resource()])):
+        assert MARKER not in text
+
+
+def test_a_local_bridge_needs_no_allowed_hosts(namespace, broker):
+    broker.declare("Queue", "copies")
+    namespace.apply(bridge("copies", {"exchange": "stocks", "keys": ["nasdaq.*"]}, {"queue": "copies"}))
+    until_state(namespace, "copies", "running", "idle")
+    with broker.connect("app") as connection:
+        connection.channel().basic_publish("stocks", "nasdaq.goog", b"616.47")
+    until_received(broker, "copies", b"616.47")
+    namespace.kubectl("delete", BRIDGE, "copies", "--timeout=60s")
+
+
+@pytest.mark.parametrize(
+    ("source", "spec", "expected"),
+    [
+        ({"queue": "q", "remote": {"urls": [f"amqp://mover:{MARKER}@remote"]}}, {}, "without a user, a password or query"),
+        ({"queue": "q", "remote": {"urls": [f"amqp://remote?password={MARKER}"]}}, {}, "without a user, a password or query"),
+        ({"queue": "q", "remote": {"urls": ["amqp://remote"]}, "vhost": "v"}, {}, "vhost is only for a local end"),
+        ({"queue": "q", "exchange": "e", "keys": ["#"]}, {}, "exactly one of queue and exchange"),
+        ({"exchange": "e"}, {}, "exactly one of keys and follow"),
+        ({"queue": "q", "buffer": {"maxBytes": 1}}, {}, "buffer require exchange"),
+        ({"exchange": "e", "follow": True}, {}, "requires a local target exchange"),
+        ({"exchange": "e", "keys": ["#"]}, {"when": "once"}, "when must be always"),
+    ],
+)
+def test_kubernetes_refuses_an_invalid_bridge_without_repeating_its_url(namespace, source, spec, expected):
+    with pytest.raises(Refused, match=expected) as refusal:
+        namespace.apply(bridge("invalid", source, {"queue": "q"}, **spec))
+    assert MARKER not in str(refusal.value)
