@@ -25,6 +25,7 @@ OUTSIDE_KUBERNETES = {"job": "fairlead", "instance": "mq1:15672"}
 LEADER, STANDBY = pod("system", "operator-a", "10.0.0.4:8080"), pod("system", "operator-b", "10.0.0.5:8080")
 QUEUE, BACKUP = {"vhost": "/", "queue": "orders"}, {"backup_namespace": "shop", "backup": "hourly"}
 REPLICA = {"group": "1", "replica": "broker-1"}
+BRIDGE, PARKED = {"vhost": "/", "bridge": "orders"}, {"vhost": "/", "queue": "bridge.orders.parked"}
 LAST_SUCCESS = "fairlead_operator_backup_last_success_timestamp_seconds"
 DAY = 24 * 3600
 # The value of a series that Prometheus no longer scrapes.
@@ -54,6 +55,10 @@ def healthy_broker(target):
         series("queue_consumers", target, **QUEUE): 1,
         series("group_behind_bytes", target, **REPLICA): 1 << 20,
         series("certificate_expiry_timestamp_seconds", target, protocol="https"): 30 * DAY,
+        **{series("bridge_state", target, **BRIDGE, state=state): int(state == "running") for state in ("running", "blocked", "retrying")},
+        series("bridge_state", target, vhost="/", bridge="stopped", state="paused"): 1,
+        series("queue_messages_ready", target, **PARKED): 0,
+        series("queue_messages_ready", target, vhost="/", queue="bridge.identity.shop.prices"): 10,
     }
 
 
@@ -184,6 +189,17 @@ CASES = [
     Case(
         "CertificateExpiring", broker("certificate_expiry_timestamp_seconds", 13 * DAY, protocol="https"), 10, "warning",
         "The https certificate of broker-0 expires within 14 days", BROKER | {"protocol": "https"},
+    ),
+    Case(
+        "BridgeBlocked",
+        broker("bridge_state", 0, **BRIDGE, state="running")
+        | broker("bridge_state", lambda minute: minute % 2, **BRIDGE, state="blocked")
+        | broker("bridge_state", lambda minute: 1 - minute % 2, **BRIDGE, state="retrying"),
+        5, "warning", "Bridge orders in / on broker-0 cannot transfer messages", BROKER | BRIDGE,
+    ),
+    Case(
+        "BridgeMessagesParked", broker("queue_messages_ready", 2, **PARKED), 5, "warning",
+        "Queue bridge.orders.parked in / on broker-0 has 2 messages that a bridge could not deliver", BROKER | PARKED,
     ),
     Case("BrokerNotScraped", dict.fromkeys(healthy_broker(BROKER), GONE), 10, "warning", NOT_SCRAPED.format(1), {}),
     Case(
