@@ -266,8 +266,10 @@ def test_a_message_of_1_gib_is_nacked_and_disturbs_nobody(nodes):
     with pytest.raises(pika.exceptions.NackError):
         publish(channel, [7], 1024 * MIB)
     publishing.logs("too large for replicated queues")
-    publish(channel, [0], 256 * MIB)
     assert not any("no longer leads" in node.log() for node in nodes)
+    publish(channel, [0], 256 * MIB)
+    # The three replicas share one disk. If it needs over 2 s for their 768 MiB, the leader hands over by design.
+    assert all("a sync of this node's journal takes longer" in node.log() for node in nodes if "no longer leads" in node.log())
     check_replica(other, [leader, publishing], [0], 256 * MIB)
 
 
