@@ -186,6 +186,8 @@ limits:
   # The maximum number of bindings per virtual host; 1 to 1000000000. A binding of a consistent-hash exchange counts as
   # 16 per unit of its weight. A binding of a topic exchange counts as one per word of its key.
   bindings: 10000000
+  # The maximum number of bridges of the broker, and of stored bridge definitions; 0 to 100000. [reload]
+  bridges: 1000
 
 # Limits on the memory that messages use. A threshold is a size, or a percentage (1 to 100 %) of the machine's memory.
 # In a container with a memory limit, the percentage refers to that limit.
@@ -338,6 +340,8 @@ management:
 #     delivery-limit           How many times a message may be requeued before it is dead-lettered.
 #     consumer-timeout         How long a delivery may stay unacknowledged, in milliseconds. 0 means no limit.
 #     alternate-exchange       The name of the exchange that receives an exchange's unroutable messages.
+#     federation-upstream      The name of a federation upstream that the objects take messages from.
+#     federation-upstream-set  The name of a set of such upstreams, or all.
 policies: []
 #  - name: short-queues
 #    pattern: "^logs\\."
@@ -382,3 +386,64 @@ topology:
   #   arguments         A mapping of binding arguments.
   bindings: []
   #  - {source: orders, destination: invoices, routing_key: "eu.*"}
+
+# Bridges move or copy messages between this broker and others; see docs/operating/bridges.md.
+bridges:
+  # The name by which other brokers recognise this broker or cluster; up to 64 letters, digits, '-', '_' and '.'. It
+  # must be the same on all nodes of a cluster. If it is empty, a random name is stored in the data directory.
+  identity: ""
+  # The hosts that bridges may connect to, each as HOST:PORT. HOST is a name, *.DOMAIN, an address or a network, and
+  # PORT may be *. Policymakers may use only these hosts. If the list is not empty, it applies to everybody. [reload]
+  allowed_hosts: []
+  # The directory with the password and certificate files that bridges from HTTP or QMF may name. If it is empty, they
+  # may name none. [reload]
+  files: ""
+  # A file with a random key of at least 32 bytes, which encrypts the passwords of bridges from HTTP or QMF in the data
+  # directory. All nodes of a cluster need the same key. If it is empty, passwords are stored unencrypted. [reload]
+  key_file: ""
+  # If true, the shovels and federation upstreams of the `definitions` file start at once. Otherwise they are paused.
+  start_imported: false
+  # The addresses or networks of the Apache qpidd brokers whose dynamic routes may propagate bindings. [reload]
+  qpid_peers: []
+  # Other brokers, as a mapping from a name to the following fields. [reload]
+  #   urls               The addresses, which are tried in turn: amqp[s]://HOST[:PORT][/VHOST]. At most 16.
+  #   protocol           0-9-1 (the default) or 0-10.
+  #   user               The user to log in as.
+  #   password           The user's password.
+  #   password_file      Instead of `password`, a file with the password. It is read at each connect.
+  #   ca_file            For amqps, a PEM file with the CAs to trust. The default is the CAs of the OS.
+  #   certificate_file   For amqps, a PEM file with a client certificate.
+  #   key_file           A PEM file with the key of that certificate.
+  #   server_name        The name that the broker's certificate must have. The default is the host.
+  #   heartbeat_seconds  The heartbeat interval; 1 to 600. The default is 10.
+  remotes: {}
+  #  old: {urls: ["amqps://mq1.example/shop"], user: mover, password_file: secrets/old}
+  # The bridges. [reload]
+  #   name                 The name of the bridge, which must be unique in its virtual host.
+  #   vhost                The virtual host. The default is "/".
+  #   from                 The source, which is either a queue or an exchange.
+  #     remote             The name of a remote. Without it, the end is in this broker.
+  #     vhost              The virtual host of a local end. The default is the bridge's.
+  #     queue              The queue whose messages are moved.
+  #     declare            If true, a missing queue is declared as durable.
+  #     arguments          A mapping with the arguments of that declaration.
+  #     exchange           The exchange whose messages are copied.
+  #     keys               A list of binding keys, or follow to mirror the bindings of the target exchange.
+  #     buffer             The limits of the queue that buffers the copies: max_bytes (1 GiB), expires_ms (7 days),
+  #                        message_ttl_ms (none) and queue_type. A limit of 0 means no limit.
+  #   to                   The target, which is either a queue or an exchange.
+  #     remote             The name of a remote. Without it, the end is in this broker.
+  #     vhost              The virtual host of a local end. The default is the bridge's.
+  #     queue              The queue that gets the messages.
+  #     declare            If true, a missing queue is declared as durable.
+  #     arguments          A mapping with the arguments of that declaration.
+  #     exchange           The exchange that gets the messages.
+  #     key                The routing key for the exchange. The default is the key of each message.
+  #   when                 When messages are taken from a source queue: always (the default), consumers or once.
+  #   prefetch             The most messages in flight; 1 to 1000 (the default).
+  #   max_hops             A copy is dropped after this many copying hops; 1 to 255. The default is 16.
+  #   consumer_priority    The priority of the bridge's consumer at the source. The default is 0.
+  #   trust_user_id        If true, messages keep their user id.
+  #   skip_bridged_queues  If true, copies stay out of the queues that other bridges fill from the same broker.
+  routes: []
+  #  - {name: orders, from: {remote: old, queue: orders}, to: {queue: orders}}

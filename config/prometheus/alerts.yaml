@@ -132,6 +132,22 @@ groups:
         annotations:
           summary: "The {{ $labels.protocol }} certificate of {{ or $labels.pod $labels.instance }} expires within 14 days"
           runbook: docs/operating/alerts.md#fairleadcertificateexpiring
+      - alert: FairleadBridgeBlocked
+        # The sum keeps the alert active while a bridge moves between the two states.
+        expr: sum without (state) (fairlead_bridge_state{state=~"blocked|retrying"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Bridge {{ $labels.bridge }} in {{ $labels.vhost }} on {{ or $labels.pod $labels.instance }} cannot transfer messages"
+          runbook: docs/operating/alerts.md#fairleadbridgeblocked
+      - alert: FairleadBridgeMessagesParked
+        # Unlike the bridge's counter, the length of the queue survives a restart, and stays until the messages are handled.
+        expr: fairlead_queue_messages_ready{queue=~"bridge[.].+[.]parked"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} in {{ $labels.vhost }} on {{ or $labels.pod $labels.instance }} has {{ $value }} messages that a bridge could not deliver"
+          runbook: docs/operating/alerts.md#fairleadbridgemessagesparked
   # These rules never fire without the Kubernetes operator. They drop the labels of its pods, so that an alert outlasts a change of leader.
   - name: fairlead-operator
     rules:

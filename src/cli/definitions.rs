@@ -24,6 +24,9 @@ pub enum Definitions {
         /// Only exchanges, queues, bindings and policies of this virtual host
         #[arg(long)]
         vhost: Option<String>,
+        /// Include the passwords of bridges instead of masking them
+        #[arg(long)]
+        secrets: bool,
     },
     /// Create the objects in a file, overwriting existing users, permissions and policies; imports all or
     /// nothing
@@ -39,6 +42,9 @@ pub enum Definitions {
         /// Do nothing if the last import with this option had the same content
         #[arg(long, conflicts_with = "dry_run")]
         if_changed: bool,
+        /// Start the imported shovels, federation links and bridges; new ones are paused by default
+        #[arg(long)]
+        start_bridges: bool,
     },
 }
 
@@ -50,16 +56,19 @@ fn path(vhost: Option<&str>) -> String {
 impl Definitions {
     pub fn run(&self, api: &Api, json: bool) -> Result<String, CtlError> {
         match self {
-            Definitions::Export { file, vhost } => {
-                let all = api.get(&path(vhost.as_deref()))?;
+            Definitions::Export { file, vhost, secrets } => {
+                let all = api.get(&(path(vhost.as_deref()) + if *secrets { "?secrets=true" } else { "" }))?;
                 for lacking in all["incomplete"].as_array().into_iter().flatten() {
                     eprintln!("warning: the export does not include {lacking}");
                 }
                 let text = format!("{all:#}\n");
                 if file == Path::new("-") { Ok(text) } else { save(file, &text).map(|()| String::new()) }
             }
-            Definitions::Import { file, vhost, dry_run, if_changed } => {
-                let (path, content) = (format!("{}?dry_run={dry_run}", path(vhost.as_deref())), load(file)?);
+            Definitions::Import { file, vhost, dry_run, if_changed, start_bridges } => {
+                // An earlier broker refuses the parameter, and the digest of an earlier import must stay the same.
+                let start = if *start_bridges { "&start_bridges=true" } else { "" };
+                let (path, content) =
+                    (format!("{}?dry_run={dry_run}{start}", path(vhost.as_deref())), load(file)?);
                 let digest = if_changed.then(|| digest(&path, &content));
                 if let Some(digest) = &digest
                     && was_imported(api, digest)?
@@ -116,6 +125,7 @@ fn in_words(imported: &Value, dry_run: bool) -> String {
         ("changed", if dry_run { "would change" } else { "changed" }),
         ("differing", "differs, left unchanged:"),
         ("left_out", "not applied:"),
+        ("paused", "paused:"),
     ];
     let mut text = String::new();
     for (list, word) in lists {
@@ -125,6 +135,9 @@ fn in_words(imported: &Value, dry_run: bool) -> String {
         }
     }
     let _ = writeln!(text, "{} unchanged", imported["unchanged"]);
+    if imported["paused"].is_array() {
+        text += "Paused bridges move no messages. Start them with `fairlead ctl bridges resume --all`, or import with --start-bridges.\n";
+    }
     text
 }
 

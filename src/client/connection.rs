@@ -1,7 +1,7 @@
 //! One TCP connection to a broker: reading, writing, and calls that wait for their reply.
 
 use crate::inbox::Inbox;
-use crate::{Address, ClosedBy, Error, handshake};
+use crate::{Address, ClosedBy, Error, LoggedIn, Login, handshake};
 use fairlead_amqp_0_9_1::codec::{EncodeMethod, Frame, Payload, frame};
 use fairlead_amqp_0_9_1::spec::{Method, basic, channel, connection};
 use fairlead_tls::Stream;
@@ -43,17 +43,33 @@ pub struct Connection {
 impl Connection {
     /// Connects, logs in with SASL PLAIN or EXTERNAL and opens the virtual host.
     pub async fn open(address: &Address, options: &Options) -> Result<Self, Error> {
-        let stream = address.connect(options.source).await?;
-        let mut connection = Self {
+        let mut connection = Self::over(address.connect(options.source).await?, options);
+        handshake::run(&mut connection, address, options, Login::default()).await?;
+        Ok(connection)
+    }
+
+    /// Logs in over the caller's socket, and returns the socket. The host and port of `address` are not used.
+    pub async fn log_in(
+        stream: Stream,
+        address: &Address,
+        options: &Options,
+        login: Login,
+    ) -> Result<LoggedIn, Error> {
+        let mut connection = Self::over(stream, options);
+        let server = handshake::run(&mut connection, address, options, login).await?;
+        let (unread, Self { stream, frame_max, .. }) = (connection.pending().to_vec(), connection);
+        Ok(LoggedIn { stream, unread, frame_max, heartbeat: login.heartbeat, server })
+    }
+
+    fn over(stream: Stream, options: &Options) -> Self {
+        Self {
             stream,
             inbox: Inbox::default(),
             outgoing: Vec::new(),
             reply: Vec::new(),
             frame_max: options.frame_max,
             server: String::new(),
-        };
-        handshake::run(&mut connection, address, options).await?;
-        Ok(connection)
+        }
     }
 
     /// The agreed largest frame, in bytes, its envelope included.

@@ -2,16 +2,23 @@
 //!
 //! Spec: AMQP 0-9-1, clause 2.2.4 "The Connection Class".
 
-use crate::{Address, Connection, Error, Options};
+use crate::{Address, Connection, Error, Login, Options};
 use fairlead_amqp_0_9_1::codec::protocol_header::PROTOCOL_HEADER;
 use fairlead_amqp_0_9_1::codec::{Table, TableWriter, Value};
 use fairlead_amqp_0_9_1::spec::{FRAME_MIN_SIZE, Method, connection};
+use fairlead_amqp_0_9_1::translate::to_value;
+use fairlead_kernel::session::Properties;
 
-/// Logs in over a fresh socket and leaves `connection` open.
-pub async fn run(connection: &mut Connection, address: &Address, options: &Options) -> Result<(), Error> {
+/// Logs in over a fresh socket and leaves `connection` open. Returns the server properties.
+pub async fn run(
+    connection: &mut Connection,
+    address: &Address,
+    options: &Options,
+    login: Login,
+) -> Result<Properties, Error> {
     connection.write(&PROTOCOL_HEADER).await?;
-    let (mechanism, response) = address.login();
-    await_start(connection, mechanism).await?;
+    let (mechanism, response) = if login.external { ("EXTERNAL", String::new()) } else { address.login() };
+    let server = await_start(connection, mechanism).await?;
     let properties = client_properties(&options.name);
     let start_ok = connection::StartOk {
         client_properties: properties.as_table(),
@@ -20,16 +27,17 @@ pub async fn run(connection: &mut Connection, address: &Address, options: &Optio
         locale: "en_US",
     };
     connection.send(0, &start_ok).await?;
-    let tuned = await_tune(connection, options.frame_max).await?;
+    let tuned =
+        connection::TuneOk { heartbeat: login.heartbeat, ..await_tune(connection, options.frame_max).await? };
     connection.frame_max = tuned.frame_max;
     connection.send(0, &tuned).await?;
     let open = connection::Open { virtual_host: &address.vhost };
     connection.call(0, &open, &[connection::OpenOk::ID]).await?;
-    Ok(())
+    Ok(server)
 }
 
 /// Connection.start must offer the mechanism. A broker that speaks another protocol answers with that one's header.
-async fn await_start(connection: &mut Connection, mechanism: &str) -> Result<(), Error> {
+async fn await_start(connection: &mut Connection, mechanism: &str) -> Result<Properties, Error> {
     while connection.pending().len() < PROTOCOL_HEADER.len() {
         connection.read().await?;
     }
@@ -45,8 +53,10 @@ async fn await_start(connection: &mut Connection, mechanism: &str) -> Result<(),
         let missing = if mechanism == "PLAIN" { Error::NoPlain } else { Error::NoExternal };
         return Err(missing(mechanisms.into_owned()));
     }
+    let properties =
+        start.server_properties.iter().map(|(name, value)| (name.to_owned(), to_value(value))).collect();
     connection.server = product(&start.server_properties);
-    Ok(())
+    Ok(properties)
 }
 
 /// Product and version. A Fairlead may call itself RabbitMQ for the sake of its clients, and tells its own name in `platform`.

@@ -33,7 +33,7 @@ mod tests;
 
 pub use administration::SettingsError;
 pub use broker::Broker;
-pub use broker::{OpenError, Opened, Storage};
+pub use broker::{Bridging, OpenError, Opened, QueueDemand, Storage};
 pub use connections::{ConsumerDescription, Description, Endpoints, Entry, SessionDescription, Transactions};
 pub use fairlead_auth as auth;
 pub use management::Scan;

@@ -12,7 +12,11 @@ use crate::topology::VirtualHosts;
 use crate::transaction::Coordinator;
 use arc_swap::Guard;
 use fairlead_kernel::message::HeadReaders;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+
+/// Describes the bridges of this broker for another node, with or without their statuses.
+pub(crate) type BridgeReporter = Box<dyn Fn(bool) -> Option<String> + Send + Sync>;
+
 /// Creates the lower components in the order of their dependencies, and gives access to them.
 pub(crate) struct Services {
     runtime: Arc<Runtime>,
@@ -24,6 +28,7 @@ pub(crate) struct Services {
     queues: Arc<Queues>,
     coordinator: Coordinator,
     connections: Connections,
+    bridge_reporter: OnceLock<BridgeReporter>,
 }
 
 impl std::fmt::Debug for Services {
@@ -56,7 +61,12 @@ impl Services {
             queues,
             coordinator,
             connections: Connections::default(),
+            bridge_reporter: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn bridge_reporter(&self) -> &OnceLock<BridgeReporter> {
+        &self.bridge_reporter
     }
 
     /// `None` for a broker in memory.

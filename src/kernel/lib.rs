@@ -14,12 +14,14 @@
 //! - `router`: which bindings of an exchange match a message.
 //! - `session`: the messages between adapters and the engine.
 //! - `selector`: the filter language of consumers.
+//! - `hops`: the headers that end loops between brokers.
 //! - `branch`: branches of distributed transactions.
 
 pub mod branch;
 pub mod command;
 pub mod effect;
 pub mod extensions;
+pub mod hops;
 pub mod ids;
 pub mod message;
 pub mod output;

@@ -6,6 +6,7 @@ use axum::Json;
 use axum::body::to_bytes;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use fairlead_bridge::service;
 use fairlead_engine::administration;
 use fairlead_engine::auth::LoginFault;
 use fairlead_engine::cluster::{BackupError, DutyError, MoveError};
@@ -85,6 +86,9 @@ pub(crate) enum Fault {
         /// The policy's name.
         name: String,
     },
+    /// No such bridge or bridge definition. The text names it.
+    #[error("no {0}")]
+    NoBridge(String),
     /// No such user.
     #[error("no user '{0}'")]
     NoUser(String),
@@ -217,6 +221,17 @@ pub(crate) enum Fault {
     Command(#[from] administration::Fault),
 }
 
+impl From<service::Error> for Fault {
+    fn from(error: service::Error) -> Fault {
+        match error {
+            service::Error::Invalid(reason) => Fault::Body(reason),
+            service::Error::NotFound(what) => Fault::NoBridge(what),
+            service::Error::Store(service::StoreError::Refused(fault)) => fault.into(),
+            service::Error::Store(service::StoreError::NotOnDisk(error)) => error.into(),
+        }
+    }
+}
+
 impl Fault {
     /// The HTTP status, and RabbitMQ's word for the error.
     fn code(&self) -> (StatusCode, &'static str) {
@@ -231,6 +246,7 @@ impl Fault {
             | Fault::NoExchange { .. }
             | Fault::NoBinding { .. }
             | Fault::NoPolicy { .. }
+            | Fault::NoBridge(_)
             | Fault::NoUser(_)
             | Fault::NoPermission { .. }
             | Fault::NoConnection(_)

@@ -9,6 +9,7 @@
 //! - `openapi`: generates the OpenAPI document from the routes and their types.
 //! - `access`: authentication and authorisation.
 //! - `api`: the handlers for each kind of object. `api::changes` passes commands to the engine.
+//! - `bridges`: bridges, shovels and federation links.
 //! - `cluster`: the status, health and metrics of a cluster node.
 //! - `definitions`: exports and imports topology, users and settings as one file.
 //! - `exports`: offers a consistent copy of the data to a backup client.
@@ -22,6 +23,7 @@
 mod access;
 mod answers;
 mod api;
+mod bridges;
 mod cluster;
 pub mod configuration;
 mod definitions;
@@ -80,6 +82,8 @@ pub struct Options {
     pub configuration: Arc<configuration::Configuration>,
     /// The cluster, if the broker is a node of one.
     pub cluster: Option<Arc<Cluster>>,
+    /// The bridges.
+    pub bridges: Arc<fairlead_bridge::Bridges>,
     /// Whether the broker is about to stop.
     pub life: Arc<Life>,
     /// Which clients need no login. This may change while the port serves.

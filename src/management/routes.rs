@@ -11,7 +11,7 @@ use crate::model::access::limit_names;
 use crate::openapi::schemas::one_of;
 use crate::openapi::{self, Routes};
 use crate::parameters::{self, features, global, operator_policies};
-use crate::{cluster, configuration, definitions, exports, metrics, snapshot};
+use crate::{bridges, cluster, configuration, definitions, exports, metrics, snapshot};
 use axum::http::StatusCode;
 use schemars::JsonSchema;
 
@@ -62,6 +62,7 @@ pub(crate) fn api() -> Routes {
     let mut routes = Routes::default();
     for add in [
         broker_routes,
+        bridge_routes,
         export_routes,
         client_routes,
         vhost_routes,
@@ -142,11 +143,34 @@ fn broker_routes(routes: &mut Routes) {
         definitions::take,
         "Import all definitions or none; the body may also be a multipart form with the field `file`",
     );
+}
+
+fn bridge_routes(routes: &mut Routes) {
+    routes.get(&["/api/bridges", "/api/bridges/{vhost}"], bridges::all, "List the bridges of all origins");
+    let paths = &["/api/bridges/{vhost}/{name}"];
+    routes.get(paths, bridges::one, "Show a bridge");
+    routes.put(paths, bridges::put, "Create or replace a bridge");
+    routes.delete(paths, bridges::delete, "Delete a bridge and its buffer queue");
+    routes.post(&["/api/bridges/{vhost}/{name}/pause"], bridges::pause, "Pause a bridge");
+    routes.post(&["/api/bridges/{vhost}/{name}/resume"], bridges::resume, "Resume a bridge");
+    routes.post(&["/api/bridges/{vhost}/{name}/restart"], bridges::restart, "Reconnect a bridge");
     routes.get(
-        &["/api/federation-links", "/api/federation-links/{vhost}", "/api/shovels", "/api/shovels/{vhost}"],
-        api::empty_list,
-        "Return an empty list, for RabbitMQ's tools",
+        &["/api/shovels", "/api/shovels/{vhost}"],
+        bridges::rabbitmq::shovels,
+        "List the status of shovels",
     );
+    routes.get(
+        &["/api/shovels/vhost/{vhost}/{name}"],
+        bridges::rabbitmq::shovel,
+        "Show the status of a shovel",
+    );
+    routes.delete(
+        &["/api/shovels/vhost/{vhost}/{name}/restart"],
+        bridges::rabbitmq::restart,
+        "Reconnect a shovel",
+    );
+    let paths = &["/api/federation-links", "/api/federation-links/{vhost}"];
+    routes.get(paths, bridges::rabbitmq::links, "List the status of federation links");
 }
 
 fn export_routes(routes: &mut Routes) {

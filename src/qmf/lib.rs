@@ -13,6 +13,7 @@
 //! of other virtual hosts.
 //!
 //! - `encode`: writes AMQP maps and lists.
+//! - `federation`: the links and routes of `qpid-route`.
 //! - `message`: requests and responses, independent of the protocol.
 //! - `methods`: the methods that consoles call.
 //! - `objects`: finds the objects that consoles see; `values` writes their properties.
@@ -22,6 +23,7 @@
 
 mod encode;
 mod events;
+mod federation;
 mod message;
 mod methods;
 mod objects;
@@ -32,12 +34,14 @@ mod schema;
 mod values;
 
 use encode::map_body;
+use fairlead_bridge::Bridges;
 use fairlead_engine::auth::needs::Right;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection};
 use fairlead_kernel::message::Message;
 use fairlead_kernel::session::{Event, Reply};
 use fairlead_kernel::{Refusal, SessionId, Time};
+use federation::Federation;
 use message::{Outgoing, ReplyTo, Request};
 use publications::Publications;
 use std::collections::VecDeque;
@@ -98,6 +102,7 @@ pub trait LogLevels: Send + Sync {
 pub struct Agent {
     logging: Arc<dyn LogLevels>,
     broker: Arc<Broker>,
+    federation: Federation,
     vhost: Arc<str>,
     node: Node,
     /// `apache.org:qpidd:` and the system's id, which is the name that consoles look for.
@@ -109,10 +114,25 @@ pub struct Agent {
 }
 
 impl Agent {
-    fn new(broker: Arc<Broker>, vhost: &str, node: Node, logging: Arc<dyn LogLevels>) -> Agent {
+    fn new(
+        broker: Arc<Broker>,
+        bridges: &Arc<Bridges>,
+        vhost: &str,
+        node: Node,
+        logging: Arc<dyn LogLevels>,
+    ) -> Agent {
         let name = format!("apache.org:qpidd:{}", hyphenated(node.system_id));
         let started = broker.clock().started().0;
-        Agent { logging, broker, vhost: vhost.into(), node, name, started, new_subscribers: Arc::default() }
+        Agent {
+            logging,
+            broker,
+            federation: Federation::new(bridges, vhost),
+            vhost: vhost.into(),
+            node,
+            name,
+            started,
+            new_subscribers: Arc::default(),
+        }
     }
 
     /// The system's id as text.
@@ -192,13 +212,13 @@ fn is_addressed(exchange: &str, key: &str) -> bool {
 /// # Errors
 /// The virtual host does not exist, or has an agent already.
 pub fn start(
-    broker: &Arc<Broker>,
+    (broker, bridges): (&Arc<Broker>, &Arc<Bridges>),
     vhost: &str,
     node: Node,
     logging: Arc<dyn LogLevels>,
 ) -> Result<impl Future<Output = ()> + Send + 'static, Refusal> {
     let connection = broker.open_inner(vhost, is_addressed)?;
-    let agent = Arc::new(Agent::new(Arc::clone(broker), vhost, node, logging));
+    let agent = Arc::new(Agent::new(Arc::clone(broker), bridges, vhost, node, logging));
     // Opening the connection above fails for a second agent, so no other event sink is set.
     let _ = broker.set_event_sink(Arc::new(events::EventPublisher::new(&agent)));
     let publications = Publications::new(Arc::clone(&agent));

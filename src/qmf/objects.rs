@@ -2,6 +2,7 @@
 
 use super::Agent;
 use super::encode::{MapWriter, object_name};
+use super::federation::{LinkObject, RouteObject};
 use super::schema::{Class, SCHEMA};
 use super::values;
 use fairlead_engine::details::{ExchangeDetails, QueueDetails};
@@ -31,6 +32,8 @@ enum ObjectData {
     Queue(Box<QueueDetails>),
     Exchange(ExchangeDetails),
     Binding(Binding),
+    Link(Box<LinkObject>),
+    Route(Box<RouteObject>),
     Connection(Box<ConnectionReport>),
     Session(Box<(ConnectionReport, ChannelReport)>),
     Subscription(Box<(ConnectionReport, ChannelReport, ConsumerReport)>),
@@ -79,6 +82,8 @@ impl Object {
             ObjectData::Queue(look) => values::queue::queue(agent, look, map),
             ObjectData::Exchange(look) => values::queue::exchange(agent, look, map),
             ObjectData::Binding(binding) => values::queue::binding(binding, map),
+            ObjectData::Link(link) => link.write(&agent.vhost, map),
+            ObjectData::Route(route) => route.write(map),
             ObjectData::Connection(it) => values::client::connection(agent, it, map),
             ObjectData::Session(it) => values::client::session(agent, &it.0, (&it.1, &self.key), map),
             ObjectData::Subscription(it) => {
@@ -124,7 +129,14 @@ impl Agent {
             "connection" => self.connections(class),
             "session" => self.sessions(class),
             "subscription" => self.subscriptions(class),
-            // The remaining classes belong to federation, which this broker does not have.
+            "link" => {
+                let links = self.federation.links().await.into_iter();
+                links.map(|it| since_start(it.name.clone(), ObjectData::Link(Box::new(it)))).collect()
+            }
+            "bridge" => {
+                let routes = self.federation.routes().into_iter();
+                routes.map(|it| since_start(it.name.clone(), ObjectData::Route(Box::new(it)))).collect()
+            }
             _ => Vec::new(),
         };
         if let Some(key) = key {

@@ -42,16 +42,28 @@ impl Connector {
     /// # Errors
     /// A file cannot be used, or there is no authority to trust.
     pub fn new(settings: &ClientSettings) -> Result<Connector, TlsError> {
+        let authorities = settings.authorities.as_deref().map(PemFile::read).transpose()?;
+        let read =
+            |it: &Identity| Ok::<_, TlsError>((PemFile::read(&it.certificate)?, PemFile::read(&it.key)?));
+        Connector::from_pem(authorities.as_ref(), settings.identity.as_ref().map(read).transpose()?.as_ref())
+    }
+
+    /// Like [`Connector::new`], with the contents of the files. `identity` is a certificate and its key.
+    ///
+    /// # Errors
+    /// The contents cannot be used, or there is no authority to trust.
+    pub fn from_pem(
+        trusted_authorities: Option<&PemFile>,
+        identity: Option<&(PemFile, PemFile)>,
+    ) -> Result<Connector, TlsError> {
         let mut trusted = RootCertStore::empty();
-        trusted.add_parsable_certificates(authorities(settings.authorities.as_deref())?);
+        trusted.add_parsable_certificates(certificates_to_trust(trusted_authorities)?);
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(TlsError::setup)?
             .with_root_certificates(trusted);
-        let mut config = match &settings.identity {
-            Some(Identity { certificate, key }) => {
-                builder.with_client_cert_resolver(PemFile::read(certificate)?.with_key(&PemFile::read(key)?)?)
-            }
+        let mut config = match identity {
+            Some((certificate, key)) => builder.with_client_cert_resolver(certificate.with_key(key)?),
             None => builder.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();
@@ -84,8 +96,11 @@ impl Connector {
 /// # Errors
 /// The file cannot be used, or there is no authority.
 pub fn authorities(file: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    if let Some(path) = file {
-        let file = PemFile::read(path)?;
+    certificates_to_trust(file.map(PemFile::read).transpose()?.as_ref())
+}
+
+fn certificates_to_trust(file: Option<&PemFile>) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    if let Some(file) = file {
         return file.authorities().and_then(|_| file.certificates());
     }
     let found = rustls_native_certs::load_native_certs().certs;

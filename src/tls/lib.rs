@@ -21,6 +21,7 @@ pub use connector::{ClientSettings, Connector, Identity, authorities};
 pub use error::TlsError;
 pub use mutual::Mutual;
 pub use names::UserFrom;
+pub use pem::PemFile;
 pub use stream::Stream;
 
 use rustls::crypto::{CryptoProvider, ring};

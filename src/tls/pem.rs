@@ -27,6 +27,10 @@ pub struct PemFile {
 }
 
 impl PemFile {
+    /// Reads a file.
+    ///
+    /// # Errors
+    /// It is unreadable or too large.
     pub fn read(path: &Path) -> Result<PemFile, TlsError> {
         let expected = "a readable PEM file of at most 4 MiB";
         let refused = |fault: String| TlsError::File { path: path.to_owned(), fault, expected };
@@ -38,13 +42,18 @@ impl PemFile {
         if metadata.len() > FILE_MAX {
             return Err(refused(format!("has {} bytes", metadata.len())));
         }
+        Ok(PemFile::from_text(path, &String::from_utf8_lossy(&fs::read(path).map_err(unreadable)?)))
+    }
+
+    /// Takes the contents of a file. Errors name `path`.
+    #[must_use]
+    pub fn from_text(path: &Path, text: &str) -> PemFile {
         // Files that were joined have byte order marks in the middle too.
-        let text = String::from_utf8_lossy(&fs::read(path).map_err(unreadable)?).replace('\u{feff}', "");
-        Ok(PemFile { path: path.to_owned(), text })
+        PemFile { path: path.to_owned(), text: text.replace('\u{feff}', "") }
     }
 
     /// The file's certificates, as authorities to trust.
-    pub fn authorities(&self) -> Result<RootCertStore, TlsError> {
+    pub(crate) fn authorities(&self) -> Result<RootCertStore, TlsError> {
         let mut store = RootCertStore::empty();
         for (number, certificate) in (1..).zip(self.certificates()?) {
             store.add(certificate).map_err(|_| {
@@ -58,7 +67,7 @@ impl PemFile {
     }
 
     /// The file's certificates, as a chain whose first one belongs to `key`.
-    pub fn with_key(&self, key: &PemFile) -> Result<Arc<SingleCertAndKey>, TlsError> {
+    pub(crate) fn with_key(&self, key: &PemFile) -> Result<Arc<SingleCertAndKey>, TlsError> {
         let chain = self.certificates()?;
         let (private, load) = (key.key()?, |key| provider().key_provider.load_private_key(key));
         let completed = with_public_point(&private, &chain[0]);
@@ -88,7 +97,7 @@ impl PemFile {
         }
     }
 
-    pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    pub(crate) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         // The parser would skip the second certificate, and clients would get an incomplete chain.
         if self.text.contains("----------BEGIN") {
             return Err(self.refused("has no line break between two PEM sections", CERTIFICATES));

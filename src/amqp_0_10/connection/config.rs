@@ -2,7 +2,7 @@
 
 use crate::failover::Failover;
 use fairlead_kernel::ids::ConnectionId;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// The settings that all connections of a listener share.
@@ -10,6 +10,10 @@ use std::time::Duration;
 pub struct ConnectionConfig {
     /// `product`, `version` and other texts of the server properties, in order.
     pub product: Vec<(String, String)>,
+    /// The broker's identity, by which bridges recognise it. A node learns it when it joins its cluster.
+    pub identity: Arc<OnceLock<Arc<str>>>,
+    /// Whether the peer is a qpidd whose dynamic routes this broker serves.
+    pub is_qpid_peer: bool,
     /// The offered SASL mechanisms, best first.
     pub mechanisms: Vec<SaslMechanism>,
     /// Whether mechanisms that send the password in clear text are also offered to peers on other machines.
@@ -53,6 +57,8 @@ impl Default for ConnectionConfig {
         let product = [("product", "Fairlead"), ("version", env!("CARGO_PKG_VERSION")), ("platform", "Rust")];
         ConnectionConfig {
             product: product.map(|(name, text)| (name.to_owned(), text.to_owned())).into(),
+            identity: Arc::default(),
+            is_qpid_peer: false,
             mechanisms: vec![SaslMechanism::Plain],
             allow_plain: false,
             check_user_id: true,

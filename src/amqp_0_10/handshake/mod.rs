@@ -97,11 +97,17 @@ pub(crate) struct Opened {
 
 /// The server properties of connection.start, as the content of a map.
 ///
-/// qpidd's `qpid.federation_tag` is left out on purpose. JMS uses it to recognise two sessions of one broker,
+/// qpidd's `qpid.federation_tag` is sent only to configured qpidd peers. JMS uses it to recognise two sessions of one broker,
 /// and then starts and ends their branches together. Transaction managers do that too, and the second time is
 /// an error. Without the tag, every session has a branch of its own.
 pub(crate) fn server_properties(config: &ConnectionConfig) -> Vec<u8> {
-    map_of(config.product.len() + 1, |out| {
+    let names = [fairlead_kernel::hops::IDENTITY_PROPERTY, "qpid.federation_tag"];
+    let names = &names[..if config.is_qpid_peer { 2 } else { 1 }];
+    let identities: Vec<_> = names.iter().filter_map(|name| Some((name, config.identity.get()?))).collect();
+    map_of(config.product.len() + identities.len() + 1, |out| {
+        for (name, identity) in &identities {
+            put_text_entry(out, name, identity);
+        }
         for (name, text) in &config.product {
             put_text_entry(out, name, text);
         }

@@ -4,10 +4,12 @@
 //! - `declared`: exchanges and bindings. `queues` and `queue_arguments`: queues.
 //! - `managed`: what management declares for a client.
 //! - `heads`: header segments of messages. `foreign`: those of other protocols.
+//! - `forwarded`: the header segments of bridges.
 //! - `text_headers`: a single string header.
 
 pub(crate) mod declared;
 mod foreign;
+mod forwarded;
 mod heads;
 mod managed;
 mod queue_arguments;
@@ -16,6 +18,7 @@ mod text_headers;
 mod values;
 
 pub use declared::kind_name;
+pub use forwarded::{received_message, republished_head, shown_head};
 pub(crate) use heads::{
     DeliveryDetails, HeadFacts, inspect, is_without_body, put_delivered_header, stamped, without_body,
 };

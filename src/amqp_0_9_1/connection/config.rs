@@ -3,6 +3,7 @@
 use crate::translate::HEAD_READER;
 use fairlead_kernel::ids::ConnectionId;
 use fairlead_kernel::message::HeadReaders;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// The settings that all connections of a listener share.
@@ -10,6 +11,8 @@ use std::time::Duration;
 pub struct ConnectionConfig {
     /// `product`, `version` and other texts of the server properties, in order.
     pub product: Vec<(String, String)>,
+    /// The broker's identity, by which bridges recognise it. A node learns it when it joins its cluster.
+    pub identity: Arc<OnceLock<Arc<str>>>,
     /// The offered SASL mechanisms, best first.
     pub mechanisms: Vec<SaslMechanism>,
     /// Whether mechanisms that send the password in clear text are also offered to peers on other machines.
@@ -59,6 +62,7 @@ impl Default for ConnectionConfig {
                 ("version".to_owned(), env!("CARGO_PKG_VERSION").to_owned()),
                 ("platform".to_owned(), "Rust".to_owned()),
             ],
+            identity: Arc::default(),
             mechanisms: vec![SaslMechanism::Plain],
             allow_plain: false,
             channel_max: 2047,

@@ -2,6 +2,7 @@
 
 use crate::codec::{Table, TableWriter, Value};
 use crate::connection::ConnectionConfig;
+use fairlead_kernel::hops::IDENTITY_PROPERTY;
 
 /// The broker's capabilities beyond the specification.
 const CAPABILITIES: [&str; 9] = [
@@ -26,6 +27,10 @@ pub(crate) fn server_properties(config: &ConnectionConfig) -> TableWriter {
     });
     for (name, text) in &config.product {
         table.put_str(name, text);
+    }
+    if let Some(identity) = config.identity.get() {
+        // RabbitMQ's federation records `cluster_name` in the messages that it takes from this broker.
+        table.put_str(IDENTITY_PROPERTY, identity).put_str("cluster_name", identity);
     }
     table
 }

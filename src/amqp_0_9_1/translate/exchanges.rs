@@ -5,11 +5,15 @@ use super::values::to_arguments;
 use crate::codec::{Table, Value as Field};
 use crate::error::Fault;
 use crate::spec::exchange;
-use fairlead_kernel::settings::{ExchangeKind, ExchangeSettings};
+use fairlead_kernel::Value;
+use fairlead_kernel::router::FEDERATION_MARK;
+use fairlead_kernel::settings::{Argument, ExchangeKind, ExchangeSettings};
 
 const ALTERNATE: &str = "alternate-exchange";
 const HASH_HEADER: &str = "hash-header";
 const HASH_PROPERTY: &str = "hash-property";
+/// This type is stored as a fanout exchange with [`FEDERATION_MARK`], so it needs no new format.
+const FEDERATION_TYPE: &str = "x-federation-upstream";
 
 /// The exchange types of this protocol.
 pub const EXCHANGE_TYPES: [(&str, ExchangeKind); 8] = [
@@ -36,10 +40,19 @@ pub(crate) fn exchange_settings(
 ) -> Result<ExchangeSettings, Fault> {
     // By the specification, an unknown type closes the connection (503). RabbitMQ only closes the channel, so
     // that a client that asks for the type of a plugin keeps its other channels.
-    let Some(&(_, kind)) = EXCHANGE_TYPES.iter().find(|(name, _)| *name == method.type_) else {
+    let is_federation = method.type_ == FEDERATION_TYPE;
+    let type_ = if is_federation { "fanout" } else { method.type_ };
+    let Some(&(_, kind)) = EXCHANGE_TYPES.iter().find(|(name, _)| *name == type_) else {
         return Err(Fault::precondition(format!("unknown exchange type '{}'", method.type_)));
     };
     let exchange_name = ExchangeName { exchange: method.exchange, vhost };
+    let mut arguments =
+        to_arguments(method.arguments, |name| [ALTERNATE, HASH_HEADER, HASH_PROPERTY].contains(&name));
+    if is_federation {
+        let (name, value) = FEDERATION_MARK;
+        arguments.retain(|it| it.name != name);
+        arguments.push(Argument { name: name.into(), value: Value::Text(value.into()), compared: false });
+    }
     Ok(ExchangeSettings {
         kind,
         durable: method.durable,
@@ -48,9 +61,7 @@ pub(crate) fn exchange_settings(
         alternate: exchange_name.text(method.arguments, ALTERNATE)?,
         hash_header: exchange_name.hashed(method.arguments)?,
         extensions: Default::default(),
-        arguments: to_arguments(method.arguments, |name| {
-            [ALTERNATE, HASH_HEADER, HASH_PROPERTY].contains(&name)
-        }),
+        arguments,
     })
 }
 

@@ -31,7 +31,7 @@ pub use fairlead_arguments::OVERFLOWS;
 pub use heads::{HEAD_READER, Heads};
 pub use managed::{checked_publish, shown_head};
 pub use text_headers::{text_header, with_text_header};
-pub use values::{put_value, to_value};
+pub use values::{put_value, table_of, to_value};
 
 pub(crate) use values::to_map as table_fields;
 

@@ -93,7 +93,8 @@ fn field_of<'a>(value: &'a Value, text: &'a mut String, nested: &'a mut Vec<u8>)
 }
 
 /// A table of kernel values.
-pub(crate) fn table_of(fields: &[(String, Value)]) -> TableWriter {
+#[must_use]
+pub fn table_of(fields: &[(String, Value)]) -> TableWriter {
     let mut table = TableWriter::new();
     for (name, value) in fields {
         put_value(&mut table, name, value);

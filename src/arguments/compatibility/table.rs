@@ -35,6 +35,7 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
         (Works, "x-quorum-initial-group-size", "1 keeps a queue of either type on one node. With any other value, a replicated queue has three replicas."),
         (Works, "x-queue-node", "The node that owns a local queue, or usually leads a replicated one. A single broker and exclusive queues ignore it. Fairlead only."),
         (Harmless, "x-queue-mode x-max-in-memory-length x-max-in-memory-bytes", BACKLOG_ON_DISK),
+        (Harmless, "x-internal-purpose", "RabbitMQ's federation marks its queues with it."),
         (Harmless, "x-queue-version", "There is one storage format."),
         (Harmless, "x-max-age x-stream-max-segment-size-bytes x-stream-filter-size-bytes x-initial-cluster-size", FOR_STREAMS),
         (Planned, "x-queue-leader-locator x-queue-master-locator", PLACEMENT),
@@ -44,16 +45,19 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
     (Place::ExchangeType, &[
         (Works, "direct topic fanout headers", "As in RabbitMQ."),
         (Works, "x-consistent-hash x-random x-modulus-hash x-jms-topic", "Built in; RabbitMQ needs a plugin."),
-        (Refused, "x-delayed-message x-recent-history x-local-random x-federation-upstream", "Not implemented."),
+        (Works, "x-federation-upstream", "RabbitMQ's exchange federation declares it. It is shown as a fanout exchange."),
+        (Refused, "x-delayed-message x-recent-history x-local-random", "Not implemented."),
     ]),
     (Place::ExchangeArgument, &[
         (Works, "alternate-exchange", "The exchange that gets unroutable messages."),
         (Works, "hash-header hash-property", "What a consistent-hash exchange hashes."),
+        (Works, "x-max-hops x-downstream-name x-downstream-vhost x-internal-purpose", "They stop loops in RabbitMQ's exchange federation."),
         (Harmless, "x-delayed-type x-recent-history-length", "It applies to an exchange type that is refused."),
         (Harmless, "rjms_version", "The version of RabbitMQ's JMS client."),
     ]),
     (Place::BindingArgument, &[
         (Works, "x-match", "How a headers exchange compares."),
+        (Works, "x-bound-from", "The path of a federated binding. It is not mirrored back along that path."),
         (Works, "rjms_erlang_selector", "The selector at an `x-jms-topic` exchange."),
         (Harmless, "rjms_version", "The version of RabbitMQ's JMS client."),
         (Harmless, "x-filter-jms-selector", "Qpid's JMS client also gives the selector to its consumer."),
@@ -83,7 +87,7 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
         (Harmless, "max-age stream-max-segment-size-bytes stream-filter-size-bytes initial-cluster-size", FOR_STREAMS),
         (Planned, "queue-leader-locator queue-master-locator", PLACEMENT),
         (Planned, "ha-mode ha-params ha-sync-mode ha-sync-batch-size ha-promote-on-shutdown ha-promote-on-failure target-group-size", REPLICATION),
-        (Planned, "federation-upstream federation-upstream-set", "Federation is not implemented yet, so no messages come from an upstream."),
+        (Works, "federation-upstream federation-upstream-set", "Each matching exchange or queue gets a bridge from the upstream."),
         (Refused, "shards-per-node routing-key", "The sharding plugin is not implemented."),
     ]),
     (Place::UserTag, &[
@@ -103,7 +107,8 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
     ]),
     (Place::DefinitionsSection, &[
         (Works, "vhosts users permissions topic_permissions policies exchanges queues bindings global_parameters", "Imported."),
-        (Works, "parameters", "Limits and operator policies are imported. Shovels, upstreams and others are listed in `left_out`."),
+        (Works, "parameters", "Limits, operator policies, shovels and federation upstreams are imported. Others are listed in `left_out`."),
+        (Works, "fairlead_bridges", "The bridges of a Fairlead export that RabbitMQ does not have."),
         (Harmless, "rabbit_version rabbitmq_version product_name product_version rabbitmq_definition_format original_cluster_name original_vhost_name explanation description metadata limits fairlead_format incomplete", "Describes the export."),
     ]),
 ];

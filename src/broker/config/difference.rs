@@ -5,10 +5,17 @@ use crate::config::yaml::section::Shown;
 use std::collections::BTreeSet;
 
 /// Keys and sections that a running broker accepts. All others wait for the next start.
-const RELOADED: [&str; 29] = [
+const RELOADED: [&str; 36] = [
     "authentication",
+    "bridges.allowed_hosts",
+    "bridges.files",
+    "bridges.key_file",
+    "bridges.qpid_peers",
+    "bridges.remotes",
+    "bridges.routes",
     "cluster.peers",
     "journal.pending",
+    "limits.bridges",
     "limits.channels_per_connection",
     "limits.connections",
     "limits.connections_per_user",

@@ -49,6 +49,8 @@ pub struct Limits {
     pub exchanges: u64,
     /// The most bindings of a virtual host.
     pub bindings: u64,
+    /// The most bridges of the broker.
+    pub bridges: usize,
 }
 
 impl Limits {
@@ -74,6 +76,7 @@ impl Limits {
             queues: section.required("queues", integer(1..=100_000_000)),
             exchanges: section.required("exchanges", integer(1..=100_000_000)),
             bindings: section.required("bindings", integer(1..=1_000_000_000)),
+            bridges: section.required("bridges", integer(0..=100_000)),
         };
         // Otherwise the largest allowed message could never arrive.
         let (incomplete, message) = (limits.incomplete_message_bytes, limits.message_size);

@@ -3,11 +3,12 @@
 //!
 //! - `sources`: finds and reads the files. `overrides`: flags and environment variables.
 //! - `yaml`: turns their text into checked values, and collects all errors with their locations.
-//! - `access`, `cluster`, `declared`, `journal`, `limits`, `memory`, `permissions`, `tls`, `token_issuers`,
+//! - `access`, `bridges`, `cluster`, `declared`, `journal`, `limits`, `memory`, `permissions`, `tls`, `token_issuers`,
 //!   `traces`: the sections of the configuration. The remaining sections are in this file.
 //! - `difference`: what a reload has changed.
 
 mod access;
+mod bridges;
 mod cluster;
 mod declared;
 mod difference;
@@ -26,6 +27,7 @@ mod warnings;
 mod yaml;
 
 pub use access::{Authentication, Credential, Mechanism, User};
+pub use bridges::Bridges;
 pub use cluster::{ADVERTISED_MAX, Cluster, host_of, is_client_address};
 pub use declared::Topology;
 pub use declared::policies::VhostPolicy;
@@ -92,6 +94,8 @@ pub struct Config {
     pub policies: Vec<VhostPolicy>,
     /// The declared topology.
     pub topology: Topology,
+    /// Bridges to other brokers.
+    pub bridges: Bridges,
     /// The files that it was read from.
     pub files: Vec<FileVersion>,
     effective: Effective,
@@ -202,6 +206,7 @@ impl Config {
             data_dir: root.required("data_dir", text).into(),
             definitions: root.required("definitions", text).into(),
             timeouts: root.section("timeouts", Timeouts::read),
+            bridges: root.section("bridges", |section| Bridges::read(section, limits.bridges)),
             limits,
             memory: root.section("memory", MemoryMarks::read),
             journal: root.section("journal", Journal::read),

@@ -1,6 +1,7 @@
 //! Imports the definitions file that the configuration names.
 
 use super::StartError;
+use fairlead_bridge::Bridges;
 use fairlead_engine::Broker;
 use fairlead_management::{DefinitionsError, check_definitions, import_at_start};
 use std::path::{Path, PathBuf};
@@ -27,9 +28,13 @@ pub(super) fn check(file: &Path) -> Result<Vec<String>, StartError> {
 }
 
 /// Imports the file before clients come, and then lets the recovered queues act. `node` is empty for a single broker.
-pub(super) fn import(file: &Path, broker: &Broker, node: &str) -> Result<(), StartError> {
+pub(super) fn import(
+    file: &Path,
+    (broker, bridges): (&Broker, &Bridges),
+    node: &str,
+) -> Result<(), StartError> {
     with_file(file, || {
-        let imported = import_at_start(broker.administration(), file, node)?;
+        let imported = import_at_start(broker.administration(), bridges, file, node)?;
         broker.definitions_applied();
         let (file, made, unchanged) = (file.display(), imported.made.len(), imported.unchanged);
         tracing::info!(target: "audit", audit = "change", %file, made, unchanged, "definitions imported");
@@ -42,6 +47,9 @@ pub(super) fn import(file: &Path, broker: &Broker, node: &str) -> Result<(), Sta
         for what in imported.differing {
             tracing::warn!(what, "existing object differs from the definitions; left unchanged");
         }
+        for what in imported.paused {
+            tracing::warn!(what, "an imported bridge is paused; resume it, or set bridges.start_imported");
+        }
         for what in imported.left_out {
             tracing::warn!(what, "an item in the definitions is not supported and was not applied");
         }
@@ -50,10 +58,14 @@ pub(super) fn import(file: &Path, broker: &Broker, node: &str) -> Result<(), Sta
 }
 
 /// The same on a node, once it has joined. The majority may be away for a while, so a failure is not the end.
-pub(super) async fn import_when_joined(file: PathBuf, broker: Arc<Broker>, node: String) {
+pub(super) async fn import_when_joined(
+    file: PathBuf,
+    (broker, bridges): (Arc<Broker>, Arc<Bridges>),
+    node: String,
+) {
     loop {
         broker.joined().await;
-        match block_in_place(|| import(&file, &broker, &node)) {
+        match block_in_place(|| import(&file, (&broker, &bridges), &node)) {
             Ok(()) => return,
             Err(error) => tracing::error!("{error}; the node is not ready and will retry the import"),
         }

@@ -3,6 +3,7 @@
 use super::StartError;
 use crate::config::Config;
 use crate::logging::Levels;
+use fairlead_bridge::Bridges;
 use fairlead_engine::Broker;
 use fairlead_qmf::{self as qmf, Node};
 use std::sync::Arc;
@@ -17,7 +18,7 @@ const VHOST: &str = "/";
 /// The system has no random bytes to give.
 pub fn start(
     config: &Config,
-    broker: &Arc<Broker>,
+    (broker, bridges): (&Arc<Broker>, &Arc<Bridges>),
     port: u16,
     levels: &Levels,
 ) -> Result<JoinHandle<()>, StartError> {
@@ -40,6 +41,6 @@ pub fn start(
         data_dir: config.data_dir.display().to_string(),
         publish_interval: config.management.publish_interval,
     };
-    let agent = qmf::start(broker, VHOST, node, Arc::new(levels.clone()))?;
+    let agent = qmf::start((broker, bridges), VHOST, node, Arc::new(levels.clone()))?;
     Ok(tokio::spawn(agent))
 }

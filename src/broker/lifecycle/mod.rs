@@ -38,6 +38,7 @@ use crate::net::listener;
 use crate::net::server::{Service, Tls};
 use arc_swap::ArcSwap;
 use fairlead_amqp_0_9_1::translate::names::NameKey;
+use fairlead_bridge::Bridges;
 use fairlead_driver::sessions::SessionRegistry;
 use fairlead_engine::{Broker, SettingsError};
 use fairlead_journal::Progress;
@@ -96,6 +97,9 @@ pub enum StartError {
     /// Certificates or keys cannot be used.
     #[error(transparent)]
     Keys(#[from] keys::KeysError),
+    /// The key for the passwords of bridges cannot be used.
+    #[error(transparent)]
+    BridgeKey(#[from] translate::BridgeKeyError),
     /// The section `cluster` does not fit the files of this machine.
     #[error(transparent)]
     ClusterSetup(#[from] SetupError),
@@ -130,6 +134,7 @@ impl StartError {
             StartError::Settings(_)
             | StartError::Replicas
             | StartError::Keys(_)
+            | StartError::BridgeKey(_)
             | StartError::ClusterSetup(_)
             | StartError::Definitions { .. } => true,
             StartError::System(_)
@@ -176,6 +181,7 @@ pub fn run(config: Config, overrides: &Overrides, levels: &Levels) -> Result<Exi
 /// One of them cannot be used.
 pub fn check_files(config: &Config) -> Result<Vec<String>, StartError> {
     Keys::read(config)?;
+    translate::bridges(config)?;
     config.cluster.as_ref().map(Credentials::read).transpose()?;
     definitions::check(&config.definitions)
 }
@@ -188,6 +194,7 @@ fn shut_down(runtime: Runtime) {
 async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> Result<ExitCode, StartError> {
     let mut signals = Signals::new()?;
     let keys = Keys::read(&config)?;
+    let bridge_settings = translate::bridges(&config)?;
     let credentials = node::prepare(&config)?;
     make_data_folder(&config.data_dir)?;
     let progress = Progress::default();
@@ -210,7 +217,8 @@ async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> R
         let running = node::start(&config, credentials, &broker, &startup.listeners)?;
         let current =
             CurrentConfig::new(config, keys, running.as_ref().map(|it| it.node().clone()), overrides, levels);
-        let served = serve(current, (levels, &startup), (&broker, running.as_ref()), signals).await;
+        let bridges = Bridges::new(&broker, bridge_settings);
+        let served = serve(current, (levels, &startup), (&broker, &bridges, running.as_ref()), signals).await;
         // The goodbye comes after the clients have gone: their last acknowledgements still need the links.
         if let Some(running) = running {
             running.stop().await;
@@ -232,13 +240,13 @@ async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> R
 async fn serve(
     mut current: CurrentConfig<'_>,
     (levels, startup): (&Levels, &Arc<StartupServer>),
-    (broker, node): (&Arc<Broker>, Option<&node::RunningNode>),
+    (broker, bridges, node): (&Arc<Broker>, &Arc<Bridges>, Option<&node::RunningNode>),
     mut signals: Signals,
 ) -> Result<(), StartError> {
     let config = current.config();
-    let cluster = node.map(|node| node.finish_start(config, broker));
+    let cluster = node.map(|node| node.finish_start(config, broker, bridges));
     if cluster.is_none() {
-        definitions::import(&config.definitions, broker, "")?;
+        definitions::import(&config.definitions, (broker, bridges), "")?;
     }
     warn_if_open(config);
     config.warnings().iter().take(reload::MOST_LINES).for_each(|warning| tracing::warn!("{warning}"));
@@ -246,14 +254,16 @@ async fn serve(
     current.keys.refresh_issuers().await;
     tokio::spawn(Arc::clone(&current.keys).keep_current());
     let failover = FailoverExchange::new(broker);
-    let (service, amqp) = listen(config, broker, failover.clone())?;
+    let (service, amqp) = listen(config, (broker, bridges), failover.clone())?;
     // The agent starts before any client can connect and ask it.
     let address = amqp.local_addr()?;
-    let agent = management::start(config, broker, address.port(), levels)?;
+    let agent = management::start(config, (broker, bridges), address.port(), levels)?;
     let (accepting, listeners) = accept(&current, &service, amqp, startup)?;
+    let node_name = config.cluster.as_ref().map_or("", |cluster| &cluster.name);
+    bridges.start(node_name, listeners.tls.into_iter().chain([listeners.plain]).collect());
     let _failover_updates = failover.map(|failover| failover.start(config, listeners));
     let life = Arc::new(Life::default());
-    startup.serve_broker(Arc::clone(broker), http_options(&current, &life, cluster, address));
+    startup.serve_broker(Arc::clone(broker), http_options(&current, (&life, bridges), cluster, address));
     let janitor = tokio::spawn(Arc::clone(broker).run_janitor());
     let releasing_memory = tokio::spawn(release_memory::run(Arc::clone(broker)));
     service_manager::notify(Stage::Ready);
@@ -270,6 +280,7 @@ async fn serve(
     let timeouts = &current.config().timeouts;
     leave(&life, timeouts.leave, &mut signals).await;
     drop(accepting);
+    bridges.stop().await;
     drain(broker, timeouts.drain, &mut signals).await;
     hand_over_groups(broker).await;
     service.sessions.close();
@@ -302,14 +313,16 @@ fn warn_if_open(config: &Config) {
 /// Opens the AMQP port, and prepares everything that its connections need.
 fn listen(
     config: &Config,
-    broker: &Arc<Broker>,
+    (broker, bridges): (&Arc<Broker>, &Arc<Bridges>),
     failover: Option<Arc<FailoverExchange>>,
 ) -> Result<(Arc<Service>, TcpListener), StartError> {
     let amqp = open_port("listeners.amqp", config.listeners.amqp)?;
     let service = Arc::new(Service {
         broker: Arc::clone(broker),
-        amqp_0_9_1: ArcSwap::from_pointee(translate::amqp_0_9_1(config)),
-        amqp_0_10: ArcSwap::from_pointee(translate::amqp_0_10(config, failover.map(|it| it as _))),
+        amqp_0_9_1: ArcSwap::from_pointee(translate::amqp_0_9_1(config, bridges)),
+        amqp_0_10: ArcSwap::from_pointee(translate::amqp_0_10(config, bridges, failover.map(|it| it as _))),
+        bridges: Arc::clone(bridges),
+        qpid_peers: ArcSwap::from_pointee(config.bridges.qpid_peers.clone()),
         sessions: Arc::new(SessionRegistry::new(Arc::clone(broker), translate::detached_limits(config))),
         readers: READERS,
         name_key: name_key()?,
@@ -373,7 +386,7 @@ fn serve_http(
 
 fn http_options(
     current: &CurrentConfig<'_>,
-    life: &Arc<Life>,
+    (life, bridges): (&Arc<Life>, &Arc<Bridges>),
     cluster: Option<Arc<fairlead_management::Cluster>>,
     amqp: SocketAddr,
 ) -> fairlead_management::Options {
@@ -382,6 +395,7 @@ fn http_options(
     fairlead_management::Options {
         node: format!("fairlead@{}", name.unwrap_or(host.nodename().to_string_lossy())).into(),
         cluster,
+        bridges: Arc::clone(bridges),
         amqp: Some(amqp),
         queue_metrics: current.config().metrics.queues_in_detail as usize,
         request_memory: translate::request_memory(),

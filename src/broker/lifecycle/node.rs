@@ -4,6 +4,7 @@ use super::{StartError, keys, make_data_folder, open_port, storage};
 use crate::cluster::{Credentials, Tcp, folder, read_secrets};
 use crate::config::{self, Config};
 use crate::logging;
+use fairlead_bridge::Bridges;
 use fairlead_cluster::{Node, Options, Parts, Started, TokioRuntime};
 use fairlead_engine::Broker;
 use fairlead_journal::Folder;
@@ -121,12 +122,17 @@ impl RunningNode {
     }
 
     /// Imports the definitions as soon as the node has joined. The result says that it is not ready until then.
-    pub fn finish_start(&self, config: &Config, broker: &Arc<Broker>) -> Arc<Cluster> {
+    pub fn finish_start(
+        &self,
+        config: &Config,
+        broker: &Arc<Broker>,
+        bridges: &Arc<Bridges>,
+    ) -> Arc<Cluster> {
         let lists_all_nodes = config.cluster.as_ref().is_some_and(|cluster| cluster.lists_all_nodes);
         let cluster = Arc::new(Cluster::new(self.node.clone(), Arc::clone(broker), lists_all_nodes));
         let import = super::definitions::import_when_joined(
             config.definitions.clone(),
-            Arc::clone(broker),
+            (Arc::clone(broker), Arc::clone(bridges)),
             self.node.status().name,
         );
         let starting = Arc::clone(&cluster);

@@ -33,6 +33,8 @@ enum ReloadError {
     /// The keys of a token issuer cannot be read.
     #[error(transparent)]
     Keys(#[from] KeysError),
+    #[error(transparent)]
+    BridgeKey(#[from] translate::BridgeKeyError),
     /// The peers do not fit the running node.
     #[error("cluster.peers: {0}")]
     Peers(String),
@@ -135,6 +137,7 @@ impl<'a> CurrentConfig<'a> {
     fn try_apply(&mut self, sources: Sources, service: &Service) -> Result<Vec<String>, ReloadError> {
         let new = sources.config(self.overrides)?;
         let tokens = keys::verifier(self.keys.tokens.load_full(), &new.token_issuers)?;
+        let bridges = translate::bridges(&new)?;
         if let (Some(started), Some(cluster)) = (&self.started.cluster, &new.cluster) {
             started.check_reloaded_peers(&cluster.peers).map_err(ReloadError::Peers)?;
         }
@@ -144,9 +147,11 @@ impl<'a> CurrentConfig<'a> {
         }
         self.keys.tokens.store(tokens);
         service.broker.access_changed();
-        service.amqp_0_9_1.store(Arc::new(translate::amqp_0_9_1(&new)));
+        service.amqp_0_9_1.store(Arc::new(translate::amqp_0_9_1(&new, &service.bridges)));
         let failover = service.amqp_0_10.load().failover.clone();
-        service.amqp_0_10.store(Arc::new(translate::amqp_0_10(&new, failover)));
+        service.amqp_0_10.store(Arc::new(translate::amqp_0_10(&new, &service.bridges, failover)));
+        service.qpid_peers.store(Arc::new(new.bridges.qpid_peers.clone()));
+        service.bridges.reload(bridges);
         service.sessions.set_detached_limits(translate::detached_limits(&new));
         self.status.set_message_size(translate::message_size(&new));
         self.trust.send_replace(translate::trust(&new));

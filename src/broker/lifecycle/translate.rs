@@ -4,6 +4,7 @@ use crate::config::{Config, Credential, Management, Mechanism, Product, User, ma
 use fairlead_amqp_0_9_1::connection::{ConnectionConfig, SaslMechanism};
 use fairlead_amqp_0_10::connection as of_0_10;
 use fairlead_amqp_0_10::failover::Failover;
+use fairlead_bridge::{Bridges, service};
 use fairlead_driver::sessions::DetachedLimits;
 use fairlead_engine::access::DeclaredAccess;
 use fairlead_engine::auth::{Authentication, DeclaredUser, Secret};
@@ -27,6 +28,32 @@ pub fn message_size(config: &Config) -> u64 {
 pub fn request_memory() -> u64 {
     memory() / 3
 }
+
+/// The settings of the bridges.
+///
+/// # Errors
+/// The key file cannot be used.
+pub fn bridges(config: &Config) -> Result<service::Settings, BridgeKeyError> {
+    let bridges = config.bridges.clone();
+    Ok(service::Settings {
+        key: bridges.key_file.as_deref().map(service::VaultKey::read).transpose().map_err(BridgeKeyError)?,
+        identity: bridges.identity,
+        allowed_hosts: bridges.allowed_hosts,
+        files: bridges.files,
+        start_imported: bridges.start_imported,
+        remotes: bridges.remotes,
+        routes: bridges.routes,
+        max_bridges: config.limits.bridges,
+        message_size: message_size(config),
+        arriving_size: config.limits.incomplete_message_bytes.min(memory() / 4),
+        listeners: Vec::new(),
+    })
+}
+
+/// Why `bridges.key_file` cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("bridges.key_file: {0}")]
+pub struct BridgeKeyError(String);
 
 /// The engine's settings.
 pub fn settings(config: &Config) -> Settings {
@@ -100,7 +127,11 @@ fn declared_host(config: &Config, vhost: &str) -> DeclaredHost {
 }
 
 /// The settings of AMQP 0-10 connections.
-pub fn amqp_0_10(config: &Config, failover: Option<Arc<dyn Failover>>) -> of_0_10::ConnectionConfig {
+pub fn amqp_0_10(
+    config: &Config,
+    bridges: &Bridges,
+    failover: Option<Arc<dyn Failover>>,
+) -> of_0_10::ConnectionConfig {
     let (limits, timeouts) = (&config.limits, &config.timeouts);
     let of_configuration = |mechanism: &Mechanism| match mechanism {
         Mechanism::Plain => Some(of_0_10::SaslMechanism::Plain),
@@ -130,6 +161,7 @@ pub fn amqp_0_10(config: &Config, failover: Option<Arc<dyn Failover>>) -> of_0_1
         session_replay_bytes: limits.session_replay_bytes,
         handshake_timeout: timeouts.handshake,
         failover,
+        identity: bridges.identity_cell(),
         ..of_0_10::ConnectionConfig::default()
     }
 }
@@ -150,7 +182,7 @@ pub fn trust(config: &Config) -> Trust {
 }
 
 /// The settings of AMQP 0-9-1 connections.
-pub fn amqp_0_9_1(config: &Config) -> ConnectionConfig {
+pub fn amqp_0_9_1(config: &Config, bridges: &Bridges) -> ConnectionConfig {
     let (limits, timeouts) = (&config.limits, &config.timeouts);
     let mechanisms = if config.authentication.required {
         config.authentication.mechanisms.iter().copied().filter_map(mechanism).collect()
@@ -173,6 +205,7 @@ pub fn amqp_0_9_1(config: &Config) -> ConnectionConfig {
         unread_timeout: timeouts.unread,
         handshake_timeout: timeouts.handshake,
         readers: super::READERS,
+        identity: bridges.identity_cell(),
         ..ConnectionConfig::default()
     }
 }

@@ -10,6 +10,7 @@ use fairlead_adapter::Adapter;
 use fairlead_amqp_0_9_1::connection::{self as of_0_9_1, ConnectionConfig, Peer, SaslMechanism};
 use fairlead_amqp_0_9_1::translate::names::NameKey;
 use fairlead_amqp_0_10::connection as of_0_10;
+use fairlead_bridge::Bridges;
 use fairlead_driver::sessions::{ResumableSessions, SessionRegistry, Sessions, SharedSessions};
 use fairlead_driver::{Driver, End, Pump, PumpSettings};
 use fairlead_engine::counters::Counter;
@@ -18,6 +19,7 @@ use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::session::Transport;
 use fairlead_management::open_files;
 use fairlead_tls::{Acceptor, Stream};
+use ipnet::IpNet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -73,6 +75,10 @@ pub struct Service {
     pub amqp_0_9_1: ArcSwap<ConnectionConfig>,
     /// The settings of new AMQP 0-10 connections. A reload replaces them.
     pub amqp_0_10: ArcSwap<of_0_10::ConnectionConfig>,
+    /// The bridges, which know the broker's identity.
+    pub bridges: Arc<Bridges>,
+    /// The addresses of the qpidd brokers that may propagate bindings.
+    pub qpid_peers: ArcSwap<Vec<IpNet>>,
     /// All AMQP 0-10 sessions by their names.
     pub sessions: Arc<SessionRegistry>,
     /// Reads the heads of messages of either protocol.
@@ -289,23 +295,28 @@ impl Service {
         if !transport.takes_secrets(config.allow_plain) {
             self.log_mechanisms(&name, &sniffed, &config.mechanisms);
         }
-        Ok(Some((self.task(&sniffed, &transport, stream, engine)?, name)))
+        Ok(Some((self.task(&sniffed, (&transport, endpoints.peer), stream, engine)?, name)))
     }
 
     /// Creates the adapter for the client's protocol, and the task that drives it.
     fn task(
         &self,
         sniffed: &Sniffed,
-        transport: &Transport,
+        (transport, address): (&Transport, SocketAddr),
         stream: Stream,
         engine: Connection,
     ) -> io::Result<Task> {
+        // This fills the cell from which the adapters send the identity. A node knows it only after it has joined.
+        drop(self.bridges.identity());
         let (connection, now, &Transport { loopback, encrypted, .. }) =
             (engine.id(), self.broker.clock().now(), transport);
         Ok(if *sniffed == Sniffed::Amqp010 {
             let peer = of_0_10::Peer { connection, loopback, encrypted, nonce: nonce()? };
-            let adapter =
-                of_0_10::Connection::over(transport, self.amqp_0_10.load_full(), self.readers, peer, now);
+            let mut config = self.amqp_0_10.load_full();
+            if self.qpid_peers.load().iter().any(|network| network.contains(&address.ip())) {
+                Arc::make_mut(&mut config).is_qpid_peer = true;
+            }
+            let adapter = of_0_10::Connection::over(transport, config, self.readers, peer, now);
             self.drive(adapter, ResumableSessions::new(Arc::clone(&self.sessions)), stream, engine)
         } else {
             let peer = Peer { connection, loopback, encrypted };

@@ -28,6 +28,7 @@ pub enum Kind {
     Permissions,
     Policies,
     OperatorPolicies,
+    Bridges,
 }
 
 impl Kind {
@@ -38,6 +39,7 @@ impl Kind {
             Kind::Exchanges => "exchanges",
             Kind::Bindings => "bindings",
             Kind::Branches => "branches",
+            Kind::Bridges => "bridges",
             Kind::Connections => "connections",
             Kind::Channels => "channels",
             Kind::Consumers => "consumers",
@@ -58,6 +60,7 @@ impl Kind {
             | Kind::Exchanges
             | Kind::Bindings
             | Kind::Branches
+            | Kind::Bridges
             | Kind::Consumers
             | Kind::Policies
             | Kind::OperatorPolicies => {
@@ -88,6 +91,17 @@ impl Kind {
                 &["vhost", "source", "destination_type", "destination", "routing_key", "arguments"]
             }
             Kind::Branches => &["vhost", "xid", "global_id", "branch_id", "queues", "bytes"],
+            Kind::Bridges => &[
+                "vhost",
+                "name",
+                "origin",
+                "state",
+                "forwarded",
+                "backlog",
+                "unconfirmed",
+                "parked",
+                "error",
+            ],
             Kind::Connections => {
                 &["name", "user", "vhost", "protocol", "state", "channels", "recv_oct", "send_oct"]
             }
@@ -144,7 +158,7 @@ impl Call<'_> {
         } else if kind == Kind::Queues && (has_several_nodes || all.iter().any(|row| row["state"] == "down"))
         {
             columns.extend(["state", "node"]);
-        } else if matches!(kind, Kind::Connections | Kind::Channels) && has_several_nodes {
+        } else if matches!(kind, Kind::Connections | Kind::Channels | Kind::Bridges) && has_several_nodes {
             columns.push("node");
         }
         self.table(&columns, rows)

@@ -3,11 +3,14 @@
 //! - `access`: users, permissions and connections.
 //! - `topology`: virtual hosts, policies, exchanges and bindings.
 //! - `queues`: queues and their messages.
+//! - `bridges`, `migrate`: bridges, and the move off another broker.
 //! - `lists`, `health`: object lists and health checks.
 
 mod access;
+mod bridges;
 mod health;
 mod lists;
+mod migrate;
 mod queues;
 mod topology;
 
@@ -45,6 +48,9 @@ pub enum Objects {
     /// List and close connections
     #[command(subcommand)]
     Connections(access::Connections),
+    /// List, set, pause and delete bridges to other brokers, or migrate from one
+    #[command(subcommand)]
+    Bridges(bridges::Bridges),
     /// Run the health checks; the exit code is 3 if one fails
     Health(health::Health),
 }
@@ -60,6 +66,7 @@ impl Objects {
             Objects::Queues(it) => it.run(call),
             Objects::Exchanges(it) => it.run(call),
             Objects::Connections(it) => it.run(call),
+            Objects::Bridges(it) => it.run(call),
             Objects::Health(it) => it.run(call),
         }
     }

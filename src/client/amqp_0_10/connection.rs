@@ -5,12 +5,14 @@ use super::incoming::{Assembly, Incoming};
 use super::outgoing::{Answer, Outgoing, Sent};
 use super::wire::Wire;
 use super::{Address, CommandNumber, Delivery, Error, Message, SessionEnd, handshake};
+use crate::{LoggedIn, Login};
 use fairlead_amqp_0_10::codec::frame::{self, FIRST_SEGMENT, LAST_SEGMENT, Segment};
 use fairlead_amqp_0_10::codec::{Composite, SegmentKind};
 use fairlead_amqp_0_10::spec::connection::{Close, CloseCode};
 use fairlead_amqp_0_10::spec::{execution, message, session};
 use fairlead_amqp_0_10::translate::hyphenated;
 use fairlead_kernel::Value;
+use fairlead_tls::Stream;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 
@@ -102,8 +104,28 @@ pub struct Connection {
 impl Connection {
     /// Connects, logs in and opens the virtual host.
     pub async fn open(address: &Address, options: &Options) -> Result<Connection, Error> {
-        let wire = Wire::connect(address, options.source).await?;
-        let mut connection = Connection {
+        let mut connection = Connection::over(Wire::connect(address, options.source).await?);
+        handshake::run(&mut connection, address, options, false).await?;
+        Ok(connection)
+    }
+
+    /// Logs in over the caller's socket, and returns the socket. The host and port of `address` are not used.
+    pub async fn log_in(
+        stream: Stream,
+        address: &Address,
+        options: &Options,
+        login: Login,
+    ) -> Result<LoggedIn, Error> {
+        let mut connection = Connection::over(Wire::over(stream));
+        let options = Options { heartbeat: login.heartbeat, ..options.clone() };
+        let heartbeat = handshake::run(&mut connection, address, &options, login.external).await?;
+        let Connection { wire, server, .. } = connection;
+        let (unread, frame_max) = (wire.pending().to_vec(), wire.frame_max.into());
+        Ok(LoggedIn { stream: wire.into_stream(), unread, frame_max, heartbeat, server })
+    }
+
+    fn over(wire: Wire) -> Connection {
+        Connection {
             wire,
             sessions: BTreeMap::new(),
             controls: BTreeMap::new(),
@@ -111,9 +133,7 @@ impl Connection {
             channel_max: u16::MAX,
             server: Vec::new(),
             closed: false,
-        };
-        handshake::run(&mut connection, address, options).await?;
-        Ok(connection)
+        }
     }
 
     /// What the broker says of itself: `product`, `version`, ...

@@ -11,11 +11,16 @@ use fairlead_kernel::Value;
 /// Spec: constant MIN-MAX-FRAME-SIZE.
 const FRAME_MAX_LEAST: u16 = 4096;
 
-/// Logs in over a fresh socket and leaves `connection` open.
-pub async fn run(connection: &mut Connection, address: &Address, options: &Options) -> Result<(), Error> {
+/// Logs in over a fresh socket and leaves `connection` open. Returns the agreed heartbeat interval.
+pub async fn run(
+    connection: &mut Connection,
+    address: &Address,
+    options: &Options,
+    external: bool,
+) -> Result<u16, Error> {
     connection.wire.write(&PROTOCOL_HEADER).await?;
     await_header(connection).await?;
-    let (mechanism, response) = await_start(connection, address).await?;
+    let (mechanism, response) = await_start(connection, address, external).await?;
     let properties = map_content(&client_properties(options));
     connection.put_control(
         0,
@@ -33,7 +38,7 @@ pub async fn run(connection: &mut Connection, address: &Address, options: &Optio
     connection.flush().await?;
     connection
         .handshake_control("connection.open-ok", |control| match control {
-            Control::ConnectionOpenOk(_) => Some(Ok(())),
+            Control::ConnectionOpenOk(_) => Some(Ok(tuned.heartbeat.unwrap_or(0))),
             _ => None,
         })
         .await
@@ -57,6 +62,7 @@ async fn await_header(connection: &mut Connection) -> Result<(), Error> {
 async fn await_start(
     connection: &mut Connection,
     address: &Address,
+    external: bool,
 ) -> Result<(&'static str, Vec<u8>), Error> {
     let (server, offered) = connection
         .handshake_control("connection.start", |control| match control {
@@ -71,7 +77,9 @@ async fn await_start(
     connection.server = server;
     let (wanted, response) = match &address.credentials {
         Some(Credentials { user, password }) => ("PLAIN", format!("\0{user}\0{password}").into_bytes()),
-        None if address.tls.as_ref().is_some_and(Tls::has_certificate) => ("EXTERNAL", Vec::new()),
+        None if external || address.tls.as_ref().is_some_and(Tls::has_certificate) => {
+            ("EXTERNAL", Vec::new())
+        }
         None => ("ANONYMOUS", b"anonymous".to_vec()),
     };
     if offered.iter().any(|offer| offer == wanted) {

@@ -29,7 +29,15 @@ impl Wire {
         let stream = socket::connect(&address.host, address.port, address.tls.as_ref(), source)
             .await
             .map_err(|source| Error::Connect { address: address.to_string(), source })?;
-        Ok(Wire { stream, buffer: Vec::new(), start: 0, frame_max: u16::MAX })
+        Ok(Wire::over(stream))
+    }
+
+    pub fn over(stream: Stream) -> Wire {
+        Wire { stream, buffer: Vec::new(), start: 0, frame_max: u16::MAX }
+    }
+
+    pub fn into_stream(self) -> Stream {
+        self.stream
     }
 
     /// Waits until the broker has sent something and reads it. Nothing is lost when the wait is given up.

@@ -29,6 +29,7 @@ pub use crate::queue::DeleteIf;
 pub(crate) use apply::Applier;
 pub use command::Command;
 pub(crate) use commit::{Decide, JournalLog, MetadataLog};
+pub use decide::annotations::{BRIDGE_TOPICS, MAX_BRIDGE_BYTES};
 pub use fault::{Fault, Thing};
 pub use listings::{PolicyReport, UserReport, VirtualHostReport};
 pub(crate) use reload::Configuration;

@@ -1,8 +1,10 @@
 //! Wires the engine's components together, and runs the timer task.
 
+mod bridging;
 mod forwarding;
 mod open;
 
+pub use bridging::{Bridging, QueueDemand};
 pub use open::{OpenError, Opened, Storage};
 
 use crate::administration::{Administration, SettingsError};
@@ -87,6 +89,12 @@ impl Broker {
             session_faults: LogLimit::default(),
             stamps: AtomicBool::new(false),
         })
+    }
+
+    /// What bridges need to know about the broker.
+    #[must_use]
+    pub fn bridging(&self) -> Bridging<'_> {
+        Bridging(self)
     }
 
     /// Lets recovered queues act, after the import that [`Settings::awaits_definitions`] has announced.

@@ -6,7 +6,7 @@ use crate::administration::{JournalLog, MetadataLog};
 use crate::cluster::NodeAddresses;
 use crate::cluster::client::Client;
 use crate::cluster::client::mailbox::Mailbox;
-use crate::cluster::format::FOURTH_FORMAT;
+use crate::cluster::format::{FOURTH_FORMAT, SEVENTH_FORMAT};
 use crate::cluster::link::calls::copy_led_figures;
 use crate::cluster::link::calls::{Call, Returned};
 use crate::cluster::{Adoption, BackupError, BackupProgress, Cluster, Export, NodeSettings};
@@ -87,6 +87,12 @@ impl Clustering {
 
     pub(crate) fn has_joined(&self) -> bool {
         self.0.as_ref().is_none_or(|cluster| cluster.has_joined())
+    }
+
+    /// The number of this node's incarnation, or 0 for a single broker. `None` while the node has not joined.
+    pub(crate) fn incarnation(&self) -> Option<u32> {
+        let Some(cluster) = &self.0 else { return Some(0) };
+        cluster.nodes.load().run.as_ref().map(|(run, _)| run.0).filter(|_| cluster.has_joined())
     }
 
     pub(crate) async fn joined(&self) {
@@ -280,7 +286,9 @@ impl RemoteOperations for Clustering {
         let nodes = self.0.as_ref().map(|cluster| cluster.nodes.load_full()).unwrap_or_default();
         Box::pin(async move {
             let until = tokio::time::Instant::now() + within;
-            let peers = nodes.node_peers().filter(|_| nodes.format >= FOURTH_FORMAT);
+            let needed =
+                if matches!(query, ClientQuery::Bridges { .. }) { SEVENTH_FORMAT } else { FOURTH_FORMAT };
+            let peers = nodes.node_peers().filter(|_| nodes.format >= needed);
             let calls: Vec<_> =
                 peers.map(|peer| (peer.name(), peer.call(Call::Clients(query.clone())))).collect();
             let mut answers = Vec::new();

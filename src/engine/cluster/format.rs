@@ -22,6 +22,8 @@ pub(crate) const FOURTH_FORMAT: u32 = 4;
 pub(crate) const FIFTH_FORMAT: u32 = 5;
 /// The format that adds the previous passwords of users.
 const SIXTH_FORMAT: u32 = 6;
+/// The format that adds the call about the bridges of another node.
+pub(crate) const SEVENTH_FORMAT: u32 = 7;
 
 fn is_new_exchange(command: &TopologyCommand) -> bool {
     matches!(command, TopologyCommand::DeclareExchange { settings, .. }

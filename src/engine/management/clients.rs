@@ -31,6 +31,11 @@ pub enum ClientQuery {
         /// What the clients are told.
         reason: String,
     },
+    /// Describes the bridges. Cluster format 7.
+    Bridges {
+        /// Whether to include the status of each bridge.
+        with_statuses: bool,
+    },
 }
 
 /// The answer to a [`ClientQuery`]. Only the list that was asked for has entries.
@@ -44,6 +49,9 @@ pub struct Clients {
     pub consumers: Vec<ConsumerReport>,
     /// The names of the connections that were closed.
     pub closed: Vec<String>,
+    /// The report of the bridges as JSON. It is missing until they have started. Cluster format 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bridges: Option<String>,
 }
 
 impl ClientQuery {
@@ -60,6 +68,9 @@ impl ClientQuery {
                 let is_users =
                     |entry: &Entry| entry.description.load().as_ref().is_some_and(|it| it.user == *user);
                 clients.closed = close(services, reason, is_users);
+            }
+            ClientQuery::Bridges { with_statuses } => {
+                clients.bridges = services.bridge_reporter().get().and_then(|report| report(*with_statuses));
             }
         }
         clients

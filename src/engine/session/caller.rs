@@ -2,7 +2,7 @@
 
 use crate::access::{Authorization, Quota};
 use crate::connections::{Endpoints, Entry};
-use crate::model::{ADMINISTRATOR, explain};
+use crate::model::{ADMINISTRATOR, Identity, explain};
 use crate::queue::QueueCell;
 use crate::queue::QueueRegistry;
 use crate::runtime::audit;
@@ -19,6 +19,7 @@ use fairlead_kernel::QueueId;
 use fairlead_kernel::refusal::{Bound, Resource};
 use fairlead_kernel::session::{Event, Outcome, Publish, Request, SessionEnd};
 use fairlead_kernel::{ConnectionId, Refusal, SessionId, Time};
+use std::collections::BTreeSet;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -32,12 +33,23 @@ pub struct Caller {
     pub(super) user: Option<Arc<str>>,
     pub(super) host: Option<Arc<VirtualHost>>,
     pub(super) authorization: Authorization,
+    /// See [`Connection::exclude_queues`](crate::Connection::exclude_queues).
+    pub(super) excluded_queues: Option<Arc<BTreeSet<String>>>,
 }
 
 impl Caller {
     pub(super) fn new(services: &Arc<Services>, entry: Arc<Entry>, role: Role) -> Caller {
         let (services, authorization) = (Arc::clone(services), Authorization::default());
-        Caller { services, id: entry.id, entry, role, user: None, host: None, authorization }
+        Caller {
+            services,
+            id: entry.id,
+            entry,
+            role,
+            user: None,
+            host: None,
+            authorization,
+            excluded_queues: None,
+        }
     }
 
     /// A caller without a socket that has all rights. A forwarded connection takes the `id` of its client.
@@ -130,8 +142,16 @@ impl Caller {
     }
 
     /// The client that acts through this connection. `None` for the broker itself.
-    pub(crate) fn actor(&self) -> Option<Actor> {
+    #[must_use]
+    pub fn actor(&self) -> Option<Actor> {
         if self.role.has_login() { Some(self.own_actor()) } else { self.role.actor().cloned() }
+    }
+
+    /// The name and tags of the user, and whether the login was by a token. `None` if authentication is disabled.
+    #[must_use]
+    pub fn identity(&self) -> Option<(Identity, bool)> {
+        let principal = self.authorization.principal()?;
+        Some((self.services.logins().identity_of(principal), principal.token.is_some()))
     }
 
     /// Whether the client has all rights in its virtual host.

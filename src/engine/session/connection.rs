@@ -26,6 +26,7 @@ use fairlead_kernel::session::{
     CloseReason, Delivery, Event, Outcome, Properties, Publish, Reply, SessionEnd, Unsettled,
 };
 use fairlead_kernel::{ConnectionId, Refusal, SessionId, Time};
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
@@ -127,6 +128,12 @@ impl Connection {
         self.check_access(now);
         self.release_requeues(now);
         self.publishing().publish(publishes, now, events)
+    }
+
+    /// Keeps this connection's publishes out of these queues, whatever their bindings are.
+    pub fn exclude_queues(&mut self, names: Arc<BTreeSet<String>>) {
+        self.caller.excluded_queues = Some(names);
+        self.publisher.forget_routes();
     }
 
     /// Releases the confirms of a batch. Call this after every [`Connection::publish_batch`] and the

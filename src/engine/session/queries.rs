@@ -17,6 +17,14 @@ pub struct Queries<'a> {
 }
 
 impl Queries<'_> {
+    /// Checks that the virtual host still exists.
+    ///
+    /// # Errors
+    /// `NoVirtualHost`.
+    pub fn check_host(&self) -> Result<(), Refusal> {
+        self.caller.opened_host().map(drop)
+    }
+
     /// Describe the queue of that name, if there is one.
     pub(crate) fn describe_queue(&self, name: &str) -> Answer {
         let topology = self.caller.opened_host()?.topology();

@@ -242,6 +242,12 @@ impl Queue {
         self.consumers.len()
     }
 
+    /// How many of the consumers are browsers or have a negative priority, as federation links do.
+    #[must_use]
+    pub fn standby_consumers(&self) -> u32 {
+        self.consumers.standby
+    }
+
     /// Whether this consumer is served when it has credit. The consumer must be attached, and on a queue with
     /// a single active consumer it must be that one.
     #[must_use]

@@ -6,6 +6,7 @@
 
 mod direct;
 mod fanout;
+mod federation;
 mod hash;
 mod headers;
 mod jms_topic;
@@ -14,6 +15,7 @@ mod multiset;
 mod random;
 mod topic;
 
+pub use federation::FEDERATION_MARK;
 pub use hash::MAX_WEIGHT;
 pub(crate) use hash::{BINDINGS_PER_WEIGHT, weight};
 pub(crate) use jms_topic::binding_selector;
@@ -142,6 +144,7 @@ pub(crate) enum Router {
     Direct(direct::Direct),
     Topic(topic::Topic),
     Fanout,
+    Federation(federation::Downstream),
     Headers,
     Hash(hash::Ring),
     Random(random::Random),
@@ -154,7 +157,9 @@ impl Router {
         match settings.kind {
             ExchangeKind::Direct => Router::Direct(direct::Direct::default()),
             ExchangeKind::Topic => Router::Topic(topic::Topic::default()),
-            ExchangeKind::Fanout => Router::Fanout,
+            ExchangeKind::Fanout => {
+                federation::Downstream::of(settings).map_or(Router::Fanout, Router::Federation)
+            }
             ExchangeKind::Headers => Router::Headers,
             ExchangeKind::ConsistentHash => Router::Hash(hash::Ring::new(settings.hash_header.as_deref())),
             ExchangeKind::Random => Router::Random(random::Random::default()),
@@ -168,7 +173,7 @@ impl Router {
         match self {
             Router::Direct(direct) => direct.insert(&binding.key, &binding.target),
             Router::Topic(topic) => topic.insert(&binding.key, &binding.target),
-            Router::Fanout | Router::Headers => {}
+            Router::Fanout | Router::Federation(_) | Router::Headers => {}
             Router::Hash(ring) => ring.insert(binding),
             Router::Random(random) => random.insert(&binding.target),
             Router::Modulus(modulus) => modulus.insert(binding),
@@ -181,7 +186,7 @@ impl Router {
         match self {
             Router::Direct(direct) => direct.remove(&binding.key, &binding.target),
             Router::Topic(topic) => topic.remove(&binding.key, &binding.target),
-            Router::Fanout | Router::Headers => {}
+            Router::Fanout | Router::Federation(_) | Router::Headers => {}
             Router::Hash(ring) => ring.remove(binding),
             Router::Random(random) => random.remove(&binding.target),
             Router::Modulus(modulus) => modulus.remove(binding),
@@ -201,6 +206,7 @@ impl Router {
             Router::Direct(direct) => message.keys.iter().for_each(|key| direct.route(key, matches)),
             Router::Topic(topic) => message.keys.iter().for_each(|key| topic.route(key, matches)),
             Router::Fanout => fanout::route(bindings, matches),
+            Router::Federation(downstream) => downstream.route(bindings, message, matches),
             Router::Headers => headers::route(bindings, message, matches),
             Router::Hash(ring) => ring.route(message, matches),
             Router::Random(random) => random.route(exchange, message.seed, matches),

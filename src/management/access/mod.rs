@@ -22,6 +22,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use fairlead_bridge::service::Owner;
 use fairlead_engine::access::Principal;
 use fairlead_engine::administration::Identity;
 use fairlead_engine::events::Actor;
@@ -82,6 +83,9 @@ pub(crate) struct Administrator(pub Actor);
 /// A user who may change policies.
 pub(crate) struct PolicyAdministrator(pub Actor);
 
+/// A user who may create bridges, and the owner that those get.
+pub(crate) struct BridgeOwner(pub Actor, pub Owner);
+
 /// A client that may do an operator's work on the machine itself: close connections, end branches,
 /// make snapshots.
 pub(crate) struct Operator(pub Actor);
@@ -105,6 +109,20 @@ impl Caller {
         let identity = self.identity()?;
         check_tags(identity, tags)?;
         Ok(self.actor(&identity.name))
+    }
+
+    pub(crate) fn as_administrator(&self) -> Result<Administrator, Fault> {
+        self.tagged(&[ADMINISTRATOR]).map(Administrator)
+    }
+
+    pub(crate) fn as_policy_administrator(&self) -> Result<PolicyAdministrator, Fault> {
+        self.tagged(&[POLICYMAKER, ADMINISTRATOR]).map(PolicyAdministrator)
+    }
+
+    pub(crate) fn as_bridge_owner(&self) -> Result<BridgeOwner, Fault> {
+        let PolicyAdministrator(by) = self.as_policy_administrator()?;
+        let has_token = matches!(&self.requester, Requester::User(_, principal) if principal.token.is_some());
+        Ok(BridgeOwner(by, Owner::of(self.identity()?, has_token).map_err(Fault::Address)?))
     }
 
     fn as_operator(&self) -> Result<Actor, Fault> {
@@ -144,7 +162,7 @@ impl<S: Sync> FromRequestParts<S> for Administrator {
     type Rejection = Fault;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Administrator, Fault> {
-        Caller::of(parts)?.tagged(&[ADMINISTRATOR]).map(Administrator)
+        Caller::of(parts)?.as_administrator()
     }
 }
 
@@ -152,7 +170,15 @@ impl<S: Sync> FromRequestParts<S> for PolicyAdministrator {
     type Rejection = Fault;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<PolicyAdministrator, Fault> {
-        Caller::of(parts)?.tagged(&[POLICYMAKER, ADMINISTRATOR]).map(PolicyAdministrator)
+        Caller::of(parts)?.as_policy_administrator()
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for BridgeOwner {
+    type Rejection = Fault;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<BridgeOwner, Fault> {
+        Caller::of(parts)?.as_bridge_owner()
     }
 }
 

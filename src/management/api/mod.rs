@@ -28,7 +28,6 @@ use crate::access::Visible;
 use crate::answers::{Answer, Fault};
 use crate::cluster::refresh_figures;
 use crate::lists::rates::{Figures, Kind};
-use crate::model::Table;
 use crate::model::broker::{self, ExchangeType, ObjectTotals, Retention};
 use crate::model::statistics::{Churn, MessageStats, QueueTotals};
 use crate::parameters::global::cluster_name;
@@ -40,7 +39,7 @@ use fairlead_amqp_0_9_1::translate::EXCHANGE_TYPES;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::report::Overview;
 use fairlead_engine::samples::RETENTION;
-use pages::{List, One, Paging};
+use pages::{One, Paging};
 
 /// The RabbitMQ version that this API and the broker's AMQP 0-9-1 are compatible with. Clients ask for it.
 pub const RABBITMQ_VERSION: &str = "3.13.7";
@@ -59,11 +58,6 @@ pub(crate) async fn no_method(method: Method) -> Fault {
 pub(crate) fn check_vhost(state: &AppState, vhost: &str) -> Result<(), Fault> {
     let exists = state.source.vhosts().iter().any(|name| **name == *vhost);
     if exists { Ok(()) } else { Err(Fault::NoVirtualHost(vhost.to_owned())) }
-}
-
-/// Lists federation links or shovels. There are none, but Telegraf and the Java client fail without these lists.
-pub(crate) async fn empty_list(_: Visible, paging: Paging) -> Answer<List<Table>> {
-    paging.list(&[], |_| "", Table::clone)
 }
 
 /// Shows the broker's version, and the totals of the virtual hosts that the caller may see.

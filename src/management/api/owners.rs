@@ -17,7 +17,8 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 const TOPIC: &str = "owner/";
-pub(crate) const KINDS: [&str; 6] = ["vhosts", "users", "permissions", "queues", "exchanges", "policies"];
+pub(crate) const KINDS: [&str; 7] =
+    ["vhosts", "users", "permissions", "queues", "exchanges", "policies", "bridges"];
 
 /// The virtual host of a queue, an exchange, a policy or a permission.
 #[derive(Deserialize, JsonSchema)]

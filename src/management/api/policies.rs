@@ -13,6 +13,7 @@ use axum::extract::{Path, State};
 use axum::response::NoContent;
 use fairlead_arguments::compatibility::Place;
 use fairlead_arguments::{QUEUE_ARGUMENTS, Values, is_kept_as_given, policy_range};
+use fairlead_bridge::definition::federation::POLICY_KEYS;
 use fairlead_engine::administration::{Command, PolicyReport};
 use fairlead_kernel::settings::{Limits, QueueSettings};
 use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind};
@@ -126,16 +127,24 @@ pub(crate) fn read(kind: PolicyKind, name: String, body: Body<NewPolicy>) -> Res
 }
 
 fn known_keys(kind: PolicyKind) -> impl Iterator<Item = &'static str> {
-    let all = QUEUE_ARGUMENTS.iter().filter_map(|argument| argument.policy_key).chain([ALTERNATE]);
+    let all = QUEUE_ARGUMENTS
+        .iter()
+        .filter_map(|argument| argument.policy_key)
+        .chain([ALTERNATE])
+        .chain(POLICY_KEYS);
     all.filter(move |key| kind == PolicyKind::Regular || OPERATOR_KEYS.contains(key))
+}
+
+/// Operator policies accept the federation keys too, as they did before these had an effect in regular policies.
+fn is_stored_as_given(key: &str) -> bool {
+    Place::PolicyKey.is_inert(key) || POLICY_KEYS.contains(&key)
 }
 
 /// The keys of a definition that neither work nor may be ignored.
 pub(crate) fn unknown_keys(kind: PolicyKind, fields: &Fields) -> Result<Vec<String>, Fault> {
     let given = fields.object("definition")?;
-    let unknown = given
-        .names()
-        .filter(|name| !known_keys(kind).any(|key| key == *name) && !Place::PolicyKey.is_inert(name));
+    let unknown =
+        given.names().filter(|name| !known_keys(kind).any(|key| key == *name) && !is_stored_as_given(name));
     Ok(unknown.map(str::to_owned).collect())
 }
 
@@ -170,7 +179,7 @@ fn other_keys(kind: PolicyKind, given: &Fields) -> Result<Vec<(String, fairlead_
         let is_no_limit = given.integer(name, -1, -1).is_ok();
         let is_known = known_keys(kind).any(|key| key == *name);
         !given.json(name).is_null()
-            && (Place::PolicyKey.is_inert(name)
+            && (is_stored_as_given(name)
                 || is_known && (is_kept_as_given(name) || *name == "delivery-limit" && is_no_limit))
     };
     given.names().filter(is_kept).map(|name| Ok((name.to_owned(), given.value(name)?))).collect()

@@ -5,9 +5,11 @@
 //! - `read`: converts objects to commands.
 //! - `existing`: determines what a command would change.
 //! - `plan`: validates the commands, and then executes them.
+//! - `bridges`: imports and exports shovels, federation upstreams and other bridges.
 //! - `startup`: the rules for importing the configured file at startup.
 //! - `export`: builds an export.
 
+mod bridges;
 mod existing;
 mod export;
 mod file;
@@ -17,7 +19,7 @@ mod sections;
 mod startup;
 
 use crate::AppState;
-use crate::access::Administrator;
+use crate::access::{Administrator, BridgeOwner};
 use crate::answers::{Answer, Fault};
 use crate::api::fields::LargeBody;
 use crate::api::{Fields, check_vhost};
@@ -26,7 +28,9 @@ use crate::openapi::{Input, Operation};
 use crate::port::request_body::RequestBody;
 use axum::Json;
 use axum::extract::{Path, Query, State};
+use bridges::BridgeImport;
 use fairlead_arguments::compatibility;
+use fairlead_bridge::Bridges;
 use fairlead_engine::administration::{Administration, Command};
 use plan::{Plan, Rules, Step};
 use read::{Definitions, Place};
@@ -49,6 +53,9 @@ pub struct Imported {
     pub differing: Vec<String>,
     /// The objects and settings that Fairlead does not support.
     pub left_out: Vec<String>,
+    /// The imported bridges that move no messages until they are resumed. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paused: Vec<String>,
     /// The number of objects that already existed with the same settings.
     pub unchanged: usize,
     /// What could not be created or changed at startup, and why.
@@ -109,10 +116,11 @@ pub fn check_definitions(file: &std::path::Path) -> Result<Vec<String>, Definiti
 /// The file is wrong in itself. Nothing has changed then.
 pub fn import_at_start(
     administration: &Administration,
+    bridges: &Bridges,
     file: &std::path::Path,
     node: &str,
 ) -> Result<Imported, DefinitionsError> {
-    Ok(startup::import(administration, &file::text(&read_file(file)?)?, node)?)
+    Ok(startup::import(administration, bridges, &file::text(&read_file(file)?)?, node)?)
 }
 
 /// An import over HTTP overwrites what exists, and is all or nothing.
@@ -125,9 +133,21 @@ impl Rules for RequestBody {
         Err(place.fault(&fault))
     }
 
+    fn overwrite_bridge(&mut self, _: &str, _: &str) -> bool {
+        true
+    }
+
     fn reserve(&mut self, bytes: usize) -> Result<(), Fault> {
         RequestBody::reserve(self, bytes)
     }
+}
+
+/// The parameters of an export.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct ExportParameters {
+    /// Include the passwords of bridges. They are masked by default.
+    #[serde(default)]
+    secrets: bool,
 }
 
 /// Shows all definitions, or those of one virtual host.
@@ -135,14 +155,18 @@ pub(crate) async fn show(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     vhost: Option<Path<String>>,
+    Query(ExportParameters { secrets }): Query<ExportParameters>,
 ) -> Answer<Json<Export>> {
     let vhost = vhost.map(|Path(vhost)| vhost);
     if let Some(vhost) = &vhost {
         check_vhost(&state, vhost)?;
     }
     let (peer, user) = (by.peer, &*by.user);
-    tracing::info!(target: "audit", audit = "change", %peer, user, vhost, "definitions exported over HTTP");
-    export::export(&state.source, &state.administration, vhost.as_deref()).map(Json)
+    let with = if secrets { " with the passwords of bridges" } else { "" };
+    tracing::info!(target: "audit", audit = "change", %peer, user, vhost, "definitions exported over HTTP{with}");
+    let mut export = export::export(&state.source, &state.administration, vhost.as_deref())?;
+    bridges::export(&state.options.bridges, vhost.as_deref(), secrets, &mut export)?;
+    Ok(Json(export))
 }
 
 // Unknown parameters are rejected, because a misspelled `dry_run` must not start an import.
@@ -154,6 +178,9 @@ pub(crate) struct Parameters {
     /// Only report what the import would do.
     #[serde(default)]
     dry_run: bool,
+    /// Start the imported shovels, federation links and bridges. New ones are paused by default.
+    #[serde(default)]
+    start_bridges: bool,
 }
 
 impl Input for LargeBody<Export> {
@@ -167,9 +194,9 @@ impl Input for LargeBody<Export> {
 /// Imports definitions, and answers when all is on disk.
 pub(crate) async fn take(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    (_, BridgeOwner(by, owner)): (Administrator, BridgeOwner),
     vhost: Option<Path<String>>,
-    Query(Parameters { dry_run }): Query<Parameters>,
+    Query(Parameters { dry_run, start_bridges }): Query<Parameters>,
     LargeBody(mut body, _): LargeBody<Export>,
 ) -> Answer<Json<Imported>> {
     if let Some(Path(vhost)) = &vhost {
@@ -182,8 +209,16 @@ pub(crate) async fn take(
         body.reserve(file::text_bytes(file))?;
         let text = file::text(file)?;
         let definitions = Definitions::parse(&text, vhost.as_ref().map(|Path(vhost)| vhost.as_str()))?;
-        let plan = Plan::new(&administration, &definitions, &mut body)?;
+        let mut plan = Plan::new(&administration, &definitions, &mut body)?;
         let last = if dry_run { None } else { plan.carry_out(&administration, &definitions, Some(&by))? };
+        let import = BridgeImport {
+            bridges: &state.options.bridges,
+            owner,
+            by: Some(&by),
+            start: start_bridges,
+            dry_run,
+        };
+        import.run(&definitions, &mut body, &mut plan.report)?;
         Ok::<_, Fault>((plan.report, last))
     };
     let (imported, last) = tokio::task::spawn_blocking(work).await.map_err(|_| Fault::Ending)??;

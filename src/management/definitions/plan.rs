@@ -58,6 +58,12 @@ pub(super) trait Rules {
     /// Decides whether the import goes on without the last command, which cannot be carried out.
     fn failed(&mut self, place: Place, fault: String) -> Result<(), Fault>;
 
+    /// Whether a bridge may overwrite an existing one. This is called for every bridge.
+    fn overwrite_bridge(&mut self, subject: &str, definition: &str) -> bool;
+
+    /// Notes that the last bridge was left out.
+    fn bridge_failed(&mut self) {}
+
     /// Accounts for memory that the plan holds.
     fn reserve(&mut self, bytes: usize) -> Result<(), Fault>;
 }

@@ -13,6 +13,8 @@ use crate::api::{Fields, policies, restrictions, users, vhosts};
 use crate::parameters::{HOST_LIMITS, OPERATOR_POLICY, global};
 use fairlead_amqp_0_9_1::translate::{EXCHANGE_TYPES, declared_binding};
 use fairlead_arguments::compatibility;
+use fairlead_bridge::definition::Component;
+use fairlead_bridge::pump::Key;
 use fairlead_engine::access::Holder;
 use fairlead_engine::administration::{Command, Thing};
 use fairlead_engine::auth::{HashAlgorithm, PasswordHash, Secret};
@@ -23,6 +25,8 @@ use std::collections::HashSet;
 
 /// The field for limits that RabbitMQ does not have.
 const OWN_LIMITS: &str = "fairlead_limits";
+/// The section for bridges that RabbitMQ does not have.
+const OWN_BRIDGES: &str = "fairlead_bridges";
 /// Exports of Fairlead have this field since an empty hash means "no password" in them.
 const OWN_FORMAT: &str = "fairlead_format";
 /// Unlike `PUT`, definitions declare durable objects by default, as in RabbitMQ.
@@ -72,7 +76,7 @@ impl Place {
 }
 
 /// The sections of definitions that are for one virtual host.
-const OF_ONE_HOST: [&str; 5] = ["exchanges", "queues", "bindings", "policies", "parameters"];
+const OF_ONE_HOST: [&str; 6] = ["exchanges", "queues", "bindings", "policies", "parameters", OWN_BRIDGES];
 
 /// The prefix of names that only the broker may give.
 pub(super) const RESERVED: &str = "amq.";
@@ -95,7 +99,7 @@ fn remove_idle_keys(policy: &mut PolicyDefinition) -> Option<&'static str> {
 type Read = fn(&mut Reader, &Object<'_>) -> Result<(), Fault>;
 
 /// The sections, in an order in which nothing is wanted before it is there.
-const SECTIONS: [(&str, Read); 10] = [
+const SECTIONS: [(&str, Read); 11] = [
     ("vhosts", Reader::vhost),
     ("exchanges", Reader::exchange),
     ("queues", Reader::queue),
@@ -107,6 +111,7 @@ const SECTIONS: [(&str, Read); 10] = [
     ("permissions", Reader::permission),
     ("parameters", Reader::parameter),
     ("global_parameters", Reader::global_parameter),
+    (OWN_BRIDGES, Reader::parameter),
 ];
 
 /// One object of a section.
@@ -176,6 +181,23 @@ impl<'t> Definitions<'t> {
         Ok(())
     }
 
+    /// Reads the definitions of bridges, which [`Definitions::for_each`] has checked for their form and passed over.
+    pub(super) fn for_each_bridge(
+        &self,
+        mut visit: impl FnMut(Component, Key, &serde_json::Value) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        ["parameters", OWN_BRIDGES].into_iter().try_for_each(|section| {
+            self.sections.for_each(section, |_, json| {
+                let (fields, _) = parse_object(json)?;
+                let Some(component) = Component::named(&fields.needed_text("component")?) else {
+                    return Ok(());
+                };
+                let vhost = Object { fields: &fields, only: self.only }.vhost()?;
+                visit(component, (vhost.into(), fields.needed_text("name")?.into()), fields.json("value"))
+            })
+        })
+    }
+
     /// The objects of sections that are not known, such as those of plugins.
     pub(super) fn unknown_objects(&self) -> Vec<String> {
         let mut found = Vec::new();
@@ -233,6 +255,7 @@ impl Reader {
                 self.limits(&holder, &fields.object(OWN_LIMITS)?)
             }
             OPERATOR_POLICY => self.any_policy(PolicyKind::Operator, object, &fields.object("value")?),
+            bridge if Component::named(bridge).is_some() => fields.needed_text("name").map(drop),
             other => {
                 let name = fields.needed_text("name")?;
                 self.leave_out(format!("parameters '{name}' of {other} in virtual host '{vhost}'"))

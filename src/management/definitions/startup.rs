@@ -5,12 +5,15 @@
 //! annotation. Every node has its own digests, so that a node with an older file does not undo a newer one.
 
 use super::Imported;
+use super::bridges::BridgeImport;
 use super::plan::{Plan, Rules, Step};
 use super::read::{Definitions, Place};
 use crate::answers::Fault;
 use crate::api::bindings::properties_key::fnv_1a;
 use crate::api::changes::administer;
 use crate::api::{Fields, subject};
+use fairlead_bridge::Bridges;
+use fairlead_bridge::service::Owner;
 use fairlead_engine::administration::{self, Administration, AnnotationKey, Command};
 use fairlead_engine::auth::Secret;
 use fairlead_kernel::refusal::Unavailable;
@@ -42,6 +45,13 @@ impl AtStartup<'_> {
         self.last.push(Arc::clone(&name));
         self.now.insert(name, digest.into());
         is_changed
+    }
+
+    /// Lets the next startup try the last change again.
+    fn forget_last(&mut self) {
+        for name in self.last.drain(..) {
+            self.now.remove(&name);
+        }
     }
 }
 
@@ -81,12 +91,19 @@ impl Rules for AtStartup<'_> {
     }
 
     fn failed(&mut self, place: Place, fault: String) -> Result<(), Fault> {
-        // The next startup tries the change again.
-        for name in self.last.drain(..) {
-            self.now.remove(&name);
-        }
+        self.forget_last();
         self.failures.push((place, fault));
         Ok(())
+    }
+
+    fn overwrite_bridge(&mut self, subject: &str, definition: &str) -> bool {
+        self.last.clear();
+        // The definition contains passwords, so its digest must be keyed.
+        self.note(subject.to_owned(), self.administration.fingerprint(definition.as_bytes()))
+    }
+
+    fn bridge_failed(&mut self) {
+        self.forget_last();
     }
 
     fn reserve(&mut self, _: usize) -> Result<(), Fault> {
@@ -94,7 +111,12 @@ impl Rules for AtStartup<'_> {
     }
 }
 
-pub(super) fn import(administration: &Administration, text: &str, node: &str) -> Result<Imported, Fault> {
+pub(super) fn import(
+    administration: &Administration,
+    bridges: &Bridges,
+    text: &str,
+    node: &str,
+) -> Result<Imported, Fault> {
     let topic: Arc<str> = format!("definitions/{node}/").into();
     let before: Digests =
         administration.annotations(&topic).into_iter().map(|(key, digest)| (key.name, digest)).collect();
@@ -108,6 +130,14 @@ pub(super) fn import(administration: &Administration, text: &str, node: &str) ->
         check_on_empty_broker(administration, &definitions, &rules.failures)?;
     }
     plan.carry_out(administration, &definitions, None)?;
+    let import = BridgeImport {
+        bridges,
+        owner: Owner::File,
+        by: None,
+        start: bridges.starts_imported(),
+        dry_run: false,
+    };
+    import.run(&definitions, &mut rules, &mut plan.report)?;
     plan.report.failed = rules.failures.iter().map(|(place, fault)| place.fault(fault).to_string()).collect();
     rules.now.insert(WHOLE_FILE.into(), whole);
     record(administration, &topic, &rules.before, &rules.now)?;

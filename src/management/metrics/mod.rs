@@ -49,6 +49,10 @@ pub(crate) async fn metrics(
         Ok(expiries) => families.extend(expiries.into_iter().flatten()),
         Err(error) => return Scrape(Err(error)),
     }
+    match crate::bridges::metrics::families(&state.options.bridges.observe_here()) {
+        Ok(of_bridges) => families.extend(of_bridges),
+        Err(error) => return Scrape(Err(error)),
+    }
     let mut queues = source.queues();
     queues.retain(|queue| queue.runs_here);
     Scrape(render(&source.own_overview(), families, queues, state.options.queue_metrics))

@@ -22,6 +22,9 @@ pub(crate) struct Definitions {
     pub(crate) bindings: Vec<Serialised<ExportedBinding>>,
     pub(crate) policies: Vec<Serialised<Policy>>,
     pub(crate) parameters: Vec<Serialised<ExportedParameter>>,
+    /// The bridges that are neither shovels nor federation, in the form of parameters.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) fairlead_bridges: Vec<Serialised<ExportedParameter>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) vhosts: Option<Vec<Serialised<ExportedVirtualHost>>>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -5,7 +5,9 @@
 
 use super::schemas::Schemas;
 use crate::AppState;
-use crate::access::{Administrator, Caller, Manager, Monitor, Operator, PolicyAdministrator, Visible};
+use crate::access::{
+    Administrator, BridgeOwner, Caller, Manager, Monitor, Operator, PolicyAdministrator, Visible,
+};
 use crate::api::pages::Paging;
 use axum::extract::{Path, Query, State};
 use axum::http::{Method, StatusCode};
@@ -132,6 +134,8 @@ impl<T> Input for Option<Path<T>> {}
 // The response type determines which of these parameters apply.
 impl Input for Paging {}
 impl Input for Administrator {}
+impl Input for (Administrator, BridgeOwner) {}
+impl Input for BridgeOwner {}
 impl Input for Caller {}
 impl Input for Manager {}
 impl Input for Monitor {}

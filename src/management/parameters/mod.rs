@@ -1,14 +1,13 @@
-//! `/api/parameters`. RabbitMQ treats virtual host limits and operator policies as parameters, so they can also be read
-//! and set here.
+//! `/api/parameters`: shovels and federation upstreams. RabbitMQ also treats virtual host limits and operator policies as
+//! parameters, so they can be read and set here too.
 //!
-//! Other components belong to RabbitMQ plugins and are rejected. Accepting a shovel, for example, would suggest that it works.
+//! Other components belong to other RabbitMQ plugins. They are rejected, because accepting one would suggest that it works.
 
 pub(crate) mod features;
 pub(crate) mod global;
 pub(crate) mod operator_policies;
 
-use crate::AppState;
-use crate::access::{Administrator, Visible};
+use crate::access::{Caller, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::changes::Stored;
 use crate::api::fields::{Body, FromFields};
@@ -16,11 +15,14 @@ use crate::api::pages::{List, Paging};
 use crate::api::{Fields, changes, check_vhost, restrictions};
 use crate::model::access::Limits;
 use crate::model::policies::{Parameter, Policy};
+use crate::{AppState, bridges};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::NoContent;
+use fairlead_bridge::definition::Component;
+use fairlead_bridge::service::{Listed, Start};
 use fairlead_engine::access::Holder;
-use fairlead_engine::administration::{self, Administration, PolicyReport, Thing};
+use fairlead_engine::administration::{self, PolicyReport, Thing};
 use fairlead_engine::events::Actor;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -76,19 +78,32 @@ pub(crate) fn of_policy(report: &PolicyReport) -> Parameter {
     Parameter { component: Some(OPERATOR_POLICY), vhost, name, value }
 }
 
+/// The definition of a bridge as a parameter.
+pub(crate) fn of_bridge(component: Component, Listed { key: (vhost, name), value, .. }: Listed) -> Parameter {
+    Parameter { component: Some(component.name()), vhost: Some(vhost), name: name.to_string(), value }
+}
+
+fn bridge_component(name: &str) -> Option<Component> {
+    Component::named(name).filter(|component| component.is_parameter())
+}
+
 /// The parameters of all virtual hosts.
-fn list(administration: &Administration) -> Vec<Parameter> {
+fn list(state: &AppState) -> Vec<Parameter> {
+    let (administration, definitions) = (&state.administration, state.options.bridges.definitions());
+    let components = Component::ALL.into_iter().filter(|component| component.is_parameter());
+    let bridges =
+        components.flat_map(|of| definitions.list(of, false).into_iter().map(move |it| of_bridge(of, it)));
     let limits =
         restrictions::limits(administration).into_iter().filter_map(|(holder, limits)| match holder {
             Holder::VirtualHost(vhost) => Some(of_limits(vhost, &limits)),
             Holder::User(_) => None,
         });
-    limits.chain(administration.operator_policies().iter().map(of_policy)).collect()
+    limits.chain(administration.operator_policies().iter().map(of_policy)).chain(bridges).collect()
 }
 
 fn find(state: &AppState, Named { component, vhost, name }: &Named) -> Result<Parameter, Fault> {
     check_vhost(state, vhost)?;
-    let mut all = list(&state.administration).into_iter();
+    let mut all = list(state).into_iter();
     all.find(|it| it.component == Some(component) && it.vhost.as_deref() == Some(vhost) && it.name == *name)
         .ok_or_else(|| not_found(name))
 }
@@ -100,7 +115,7 @@ pub(crate) async fn all(
     Path(named): Path<Named>,
     paging: Paging,
 ) -> Answer<List<Parameter>> {
-    let mut all = visible.of(list(&state.administration), |it| it.vhost.as_deref().unwrap_or_default());
+    let mut all = visible.of(list(&state), |it| it.vhost.as_deref().unwrap_or_default());
     all.retain(|it| named.component.is_empty() || it.component == Some(&named.component));
     paging.list(&all, |it| &it.name, Parameter::clone)
 }
@@ -116,10 +131,15 @@ pub(crate) async fn one(
 /// Sets a parameter.
 pub(crate) async fn put(
     state: State<AppState>,
-    by: Administrator,
+    caller: Caller,
     Path(named): Path<Named>,
     body: Body<NewParameter>,
 ) -> Answer<Stored> {
+    if let Some(component) = bridge_component(&named.component) {
+        let (by, key) = (caller.as_bridge_owner()?, bridges::key_of(&state, (named.vhost, named.name))?);
+        return bridges::store(&state, (component, key), (body.parse()?.value, Start::IfNew), by).await;
+    }
+    let by = caller.as_administrator()?;
     check_vhost(&state, &named.vhost)?;
     match named.component.as_str() {
         OPERATOR_POLICY => {
@@ -143,7 +163,8 @@ pub(crate) async fn put(
             Ok(stored)
         }
         other => Err(Fault::Address(format!(
-            "unsupported component {other:?}, expected {HOST_LIMITS} or {OPERATOR_POLICY}"
+            "unsupported component {other:?}, expected shovel, federation-upstream, federation-upstream-set, \
+             {HOST_LIMITS} or {OPERATOR_POLICY}"
         ))),
     }
 }
@@ -151,9 +172,16 @@ pub(crate) async fn put(
 /// Deletes a parameter.
 pub(crate) async fn delete(
     state: State<AppState>,
-    by: Administrator,
+    caller: Caller,
     Path(named): Path<Named>,
 ) -> Answer<NoContent> {
+    if let Some(component) = bridge_component(&named.component) {
+        let (by, key) =
+            (caller.as_policy_administrator()?.0, bridges::key_of(&state, (named.vhost, named.name))?);
+        state.options.bridges.definitions().delete(component, &key, Some(&by)).await?;
+        return Ok(NoContent);
+    }
+    let by = caller.as_administrator()?;
     if find(&state, &named)?.component == Some(OPERATOR_POLICY) {
         return operator_policies::delete(state, by, Path((named.vhost, named.name))).await;
     }

@@ -64,7 +64,14 @@ impl Port {
             plain_without_tls: true,
             ..Authentication::default()
         };
+        let readers = HeadReaders {
+            amqp_0_9_1: &fairlead_amqp_0_9_1::translate::HEAD_READER,
+            amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER,
+        };
+        let broker = Broker::new(Settings::default(), readers).unwrap();
+        let bridges = fairlead_bridge::service::Settings { max_bridges: 10, ..Default::default() };
         let mut options = Options {
+            bridges: fairlead_bridge::Bridges::new(&broker, bridges),
             request_memory: 256 << 20,
             lost_spans: || 0,
             node: "fairlead@mq1".into(),
@@ -76,11 +83,7 @@ impl Port {
             trust: watch::channel(Trust { loopback: true, anonymous_reads: false }).1,
         };
         change(&mut options, &mut authentication);
-        let readers = HeadReaders {
-            amqp_0_9_1: &fairlead_amqp_0_9_1::translate::HEAD_READER,
-            amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER,
-        };
-        let broker = Broker::new(Settings { authentication, ..Settings::default() }, readers).unwrap();
+        broker.reload(Settings { authentication, ..Settings::default() }).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         Port { router: router(broker, options), runtime }
     }

@@ -4,6 +4,7 @@ use super::{Fault, Outcome, nothing};
 use crate::AgentTask;
 use crate::message::Fields;
 use fairlead_amqp_0_10::translate::{Declared, managed_binding, managed_exchange, managed_queue};
+use fairlead_bridge::definition::Component;
 use fairlead_kernel::Value;
 use fairlead_kernel::session::{Reply, Request};
 
@@ -30,7 +31,7 @@ pub fn parts(name: &str) -> Result<(&str, &str, &str), Fault> {
 }
 
 fn no_type(kind: &str) -> Fault {
-    Fault::parameter(format!("type is {kind}, expected queue, exchange or binding"))
+    Fault::parameter(format!("type is {kind}, expected queue, exchange, binding, link or bridge"))
 }
 
 fn declared(properties: &Fields) -> Declared<'_> {
@@ -52,6 +53,20 @@ impl AgentTask {
             "queue" => self.create_queue(name, &properties).await,
             "exchange" | "topic" => self.create_exchange(name, &properties).await,
             "binding" => self.create_binding(parts(name)?, &properties).await,
+            "link" => self
+                .agent
+                .federation
+                .connect(self.connection.caller(), Some(name), &properties)
+                .await
+                .and(nothing()),
+            "bridge" => {
+                let link = properties.text("link").ok_or_else(|| Fault::parameter("link is missing"))?;
+                self.agent
+                    .federation
+                    .bridge(self.connection.caller(), (link, Some(name)), &properties)
+                    .await
+                    .and(nothing())
+            }
             other => Err(no_type(other)),
         }
     }
@@ -111,6 +126,12 @@ impl AgentTask {
                 let (exchange, queue, key) = parts(name)?;
                 let (source, queue, key) = (exchange.to_owned(), queue.to_owned(), key.to_owned());
                 self.ask(Request::UnbindKey { source, queue, key }).await?;
+            }
+            "link" => {
+                self.agent.federation.close(self.connection.caller(), Component::QpidLink, name).await?
+            }
+            "bridge" => {
+                self.agent.federation.close(self.connection.caller(), Component::QpidRoute, name).await?
             }
             other => return Err(no_type(other)),
         }

@@ -11,6 +11,7 @@ use super::message::{Fields, ReplyTo, Request};
 use super::objects::{BROKER, Object};
 use super::schema::Method;
 use super::{Agent, AgentTask};
+use fairlead_bridge::definition::Component;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::details::GroupDetails;
 use fairlead_kernel::{Refusal, Value};
@@ -116,6 +117,24 @@ impl AgentTask {
             ("queue", "purge") => self.purge(&object.key, &arguments).await,
             ("queue", "reroute") => self.reroute(&object.key, &arguments).await,
             ("connection", "close") => self.close(object),
+            ("link", "bridge") => self
+                .agent
+                .federation
+                .bridge(self.connection.caller(), (&object.key, None), &arguments)
+                .await
+                .and(nothing()),
+            ("link", "close") => self
+                .agent
+                .federation
+                .close(self.connection.caller(), Component::QpidLink, &object.key)
+                .await
+                .and(nothing()),
+            ("bridge", "close") => self
+                .agent
+                .federation
+                .close(self.connection.caller(), Component::QpidRoute, &object.key)
+                .await
+                .and(nothing()),
             (class, name) => Err(Fault::new(3, format!("{class}.{name} is not implemented"))),
         };
         let (class, key, name) = (object.class.name, object.key.as_str(), method.name);
@@ -138,6 +157,9 @@ impl AgentTask {
     async fn of_broker(&mut self, method: &str, arguments: Fields) -> Outcome {
         match method {
             "echo" => Ok(arguments.0),
+            "connect" => {
+                self.agent.federation.connect(self.connection.caller(), None, &arguments).await.and(nothing())
+            }
             "create" => self.create(&arguments).await,
             "delete" => self.delete(&arguments).await,
             "query" => self.look_up(&arguments).await,

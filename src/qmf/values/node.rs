@@ -32,7 +32,7 @@ pub fn memory(agent: &Agent, map: &mut MapWriter<'_>) {
 pub fn vhost(agent: &Agent, map: &mut MapWriter<'_>) {
     map.reference("brokerRef", "broker", BROKER);
     map.text("name", &agent.vhost);
-    map.text("federationTag", &agent.system_id_text());
+    map.text("federationTag", &agent.federation.tag().unwrap_or_default());
 }
 
 pub fn broker(agent: &Agent, map: &mut MapWriter<'_>) {

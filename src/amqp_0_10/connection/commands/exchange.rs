@@ -1,6 +1,6 @@
 //! Exchanges and bindings: declare, delete, query, bind, unbind, bound.
 
-use super::{CommandContext, CommandResult, Connection, FailoverStep, queue_name};
+use super::{CommandContext, CommandResult, Connection, FailoverStep, Progress, queue_name};
 use crate::connection::replies::OnReply;
 use crate::error::of_refusal;
 use crate::session::scoped;
@@ -62,6 +62,17 @@ impl Connection {
         }
         let exchange = exchange_name(command.exchange)?.to_owned();
         let binding = binding(command)?;
+        // qpidd propagates the bindings of a dynamic route by exchange.bind with an operation as an argument.
+        let operation = binding.arguments.iter().find(|(name, _)| name == "qpid.fed.op");
+        match operation.filter(|_| self.config.is_qpid_peer).and_then(|(_, value)| value.as_bytes()) {
+            None | Some(b"" | b"B") => {}
+            Some(b"U") => {
+                let Bind { queue, exchange, binding_key, .. } = *command;
+                return self.exchange_unbind(context, &Unbind { queue, exchange, binding_key });
+            }
+            // The other operations ask a peer to propagate its own bindings, which bridges do by themselves.
+            Some(_) => return Ok(Progress::Complete),
+        }
         if let (Some(_), Some(session)) = (scoped(&binding), self.sessions.get(&context.channel)) {
             session.scoped.check_room()?;
         }

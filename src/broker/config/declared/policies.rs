@@ -6,6 +6,7 @@ use crate::config::yaml::section::Section;
 use crate::config::yaml::values::{boolean, choice, integer, key, name, text, word};
 use fairlead_arguments::compatibility::{Place, Treatment};
 use fairlead_arguments::{QUEUE_ARGUMENTS, Values, is_kept_as_given, policy_range};
+use fairlead_bridge::definition::federation::POLICY_KEYS;
 use fairlead_kernel::Value;
 use fairlead_kernel::settings::{Limits, QueueSettings};
 use fairlead_kernel::topology::{AppliesTo, Policy, PolicyDefinition};
@@ -57,7 +58,7 @@ fn read_limits(definition: &Section) -> (Limits, Vec<(String, Value)>) {
     // Keys without an effect are not asked for unless they are there, so that errors do not offer them.
     let inert =
         [Treatment::Harmless, Treatment::Planned].into_iter().flat_map(|it| Place::PolicyKey.names(it));
-    for key in inert.filter(|key| definition.names(key)) {
+    for key in inert.chain(POLICY_KEYS).filter(|key| definition.names(key)) {
         other_keys.extend(definition.optional(key, any_value).map(|value| (key.to_owned(), value)));
     }
     other_keys.sort_by(|left, right| left.0.cmp(&right.0));

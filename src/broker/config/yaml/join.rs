@@ -4,8 +4,15 @@ use super::node::{Node, Value};
 
 /// Lists whose items have names. The items of all files are joined. For other lists and for single values, a
 /// later file replaces an earlier one.
-const JOINED: [&str; 6] =
-    ["policies", "topology.bindings", "topology.exchanges", "topology.queues", "topology.vhosts", "users"];
+const JOINED: [&str; 7] = [
+    "bridges.routes",
+    "policies",
+    "topology.bindings",
+    "topology.exchanges",
+    "topology.queues",
+    "topology.vhosts",
+    "users",
+];
 
 /// Adds a file to the files before it.
 pub fn join(said: &mut Node, file: Node) {

@@ -143,6 +143,23 @@ impl Section<'_> {
         self.reading.walk(node, join(&self.path, key), join(&self.label, key), read)
     }
 
+    /// Reads a mapping from names that the user chooses to nested mappings.
+    pub fn named_sections<T>(&self, key: &'static str, read: impl Fn(&Section) -> T) -> Vec<(String, T)> {
+        let (path, label) = (join(&self.path, key), join(&self.label, key));
+        let entries: &[Entry] = match self.node(key).map(|node| (node, &node.value)) {
+            None => &[],
+            Some((_, Value::Map(entries))) => entries,
+            Some((node, other)) => {
+                self.reading.problem(&node.place, &path, describe_wrong_type(&path, other, "a mapping"));
+                &[]
+            }
+        };
+        let walk = |Entry { key, node, .. }: &Entry| {
+            (key.clone(), self.reading.walk(node, join(&path, key), join(&label, key), &read))
+        };
+        entries.iter().map(walk).collect()
+    }
+
     /// Reads a sequence of mappings. `identify` names the keys that identify an item in comparisons.
     pub fn items<T>(&self, key: &'static str, identify: &[&str], read: impl Fn(&Section) -> T) -> Vec<T> {
         let items = self.list(key);
@@ -225,6 +242,18 @@ impl Section<'_> {
             Some(node) => self.reading.problem(&node.place, &join(&self.path, key), message.into()),
             None => self.missing.borrow_mut().push((key, message.into())),
         }
+    }
+
+    /// Reports an error in the combination of the section's values.
+    pub fn fault_as_whole(&self, message: String) {
+        if self.is_mapping {
+            self.reading.problem(self.place, &self.path, message);
+        }
+    }
+
+    /// The number of errors in the whole tree so far.
+    pub fn problem_count(&self) -> usize {
+        self.reading.problems.borrow().len()
     }
 
     /// Reports that an item has the name of an earlier one. If that one is in another file, its place is
@@ -313,7 +342,7 @@ impl Section<'_> {
                 None => format!("unknown key, expected {}", any_of(&asked)),
             };
             // Without a space after its colon, or with a comma and no quotes, a password becomes part of a key.
-            let may_be_secret = self.path.starts_with("users")
+            let may_be_secret = has_passwords(&self.path)
                 && (entry.node.value == Value::Null || entry.key.contains([':', '=', ' ']));
             let path = if may_be_secret { self.path.clone() } else { join(&self.path, &entry.key) };
             self.reading.problem(&entry.place, &path, message);
@@ -326,10 +355,13 @@ impl Section<'_> {
     }
 }
 
-/// Describes a value where a mapping or a sequence was expected. In the section `users` it is not shown,
-/// because it may be a password.
+fn has_passwords(path: &str) -> bool {
+    path.starts_with("users") || path.starts_with("bridges")
+}
+
+/// Describes a value where a mapping or a sequence was expected. It is not shown if it may be a password.
 fn describe_wrong_type(path: &str, value: &Value, expected: &str) -> String {
-    if path.starts_with("users") {
+    if has_passwords(path) {
         format!("{}, expected {expected}", kind(value))
     } else {
         unexpected(value, expected)

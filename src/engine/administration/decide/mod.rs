@@ -12,7 +12,7 @@ use crate::model::{AdministeredChange, AdministeredState, Settings};
 use fairlead_kernel::topology::PolicyKind;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-mod annotations;
+pub(super) mod annotations;
 mod hosts;
 mod parameters;
 mod policies;

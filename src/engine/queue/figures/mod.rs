@@ -23,6 +23,8 @@ pub(crate) struct Figures {
     pub(crate) unsettled: AtomicU64,
     pub(crate) unsettled_bytes: AtomicU64,
     pub(crate) consumers: AtomicU64,
+    /// See [`Queue::standby_consumers`]. Other nodes do not receive this value.
+    pub(crate) standby_consumers: AtomicU64,
     pub(crate) memory: AtomicU64,
     pub(crate) published: AtomicU64,
     pub(crate) delivered: AtomicU64,
@@ -129,6 +131,7 @@ impl Figures {
         set(&self.unsettled, unsettled.messages);
         set(&self.unsettled_bytes, unsettled.bytes);
         set(&self.consumers, queue.consumers() as u64);
+        set(&self.standby_consumers, queue.standby_consumers().into());
         set(&self.memory, memory.unsigned_abs());
         set(&self.published, counters.published);
         let got = counters.got + counters.got_no_ack;

@@ -62,6 +62,9 @@ pub(crate) fn find_queues(
         scratch.targets.queues().iter().filter_map(|id| batch.queues.get(id).cloned()).collect();
     // The topology has a queue that the registry does not have yet, so this answer must not be cached.
     let complete = cells.len() == scratch.targets.queues().len();
+    if let Some(excluded) = &caller.excluded_queues {
+        cells.retain(|cell| !excluded.contains(&*cell.name));
+    }
     let internal = services.queues().internal().get().zip(caller.host());
     let internal =
         internal.filter(|(queue, host)| queue.is_addressed(host, message.exchange, message.routing_key));

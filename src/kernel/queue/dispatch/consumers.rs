@@ -189,6 +189,8 @@ pub(crate) struct Consumers {
     pub(crate) browsers: Vec<u32>,
     /// How many of the browsers do not count as consumers.
     observers: u32,
+    /// The number of consumers that are browsers or have a negative priority, without observers.
+    pub(crate) standby: u32,
     /// The number of consumers that do not want what their own connection publishes.
     pub(crate) no_local: u32,
     /// The number of consumers with selectors, without browsers.
@@ -260,6 +262,7 @@ impl Consumers {
             self.browsers.push(index);
         }
         self.observers += u32::from(new.observer);
+        self.standby += u32::from(!new.observer && (new.browse || new.priority < 0));
         self.no_local += u32::from(new.no_local);
         if new.selector.is_some() && !new.browse {
             self.begin_selecting();
@@ -277,6 +280,7 @@ impl Consumers {
             remove_member(&mut self.browsers, slot.index);
         }
         self.observers -= u32::from(consumer.observer);
+        self.standby -= u32::from(!consumer.observer && (consumer.browse || consumer.priority < 0));
         self.no_local -= u32::from(consumer.no_local);
         self.selecting -= u32::from(consumer.is_selecting());
         self.limited -= u32::from(consumer.is_limited());

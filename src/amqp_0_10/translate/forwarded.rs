@@ -1,0 +1,66 @@
+//! The header segments of messages that a bridge receives from another broker, or sends to one.
+
+use super::heads::{
+    DeliveryDetails, delivery_properties, inspect, message_properties, put_delivered_header, structs,
+};
+use super::values::{map_content, to_properties};
+use crate::codec::writer::put_struct32;
+use crate::codec::{DecodeError, Map};
+use crate::spec::message::{DeliveryProperties, MessageProperties};
+use bytes::Bytes;
+use fairlead_kernel::message::{HeadReaders, Message, MessageView};
+use fairlead_kernel::{ConnectionId, Origin, Value};
+
+/// Creates a message from the header segment and the body that another broker has delivered.
+///
+/// # Errors
+/// The header segment is malformed.
+pub fn received_message(head: Bytes, body: Vec<Bytes>) -> Result<Message, DecodeError> {
+    let facts = inspect(&head)?;
+    Ok(Message {
+        origin: Origin::Amqp010,
+        persistent: facts.persistent,
+        publisher: ConnectionId(0),
+        exchange: delivery_properties(&head).exchange.unwrap_or_default().into(),
+        routing_key: facts.routing_key.into(),
+        head,
+        body,
+        overlay: None,
+    })
+}
+
+/// The header segment that a consumer would get, with the time to live that the publisher gave.
+#[must_use]
+pub fn shown_head(message: &MessageView<'_>, readers: &HeadReaders) -> Vec<u8> {
+    let expires = message.overlay.is_none_or(|overlay| !overlay.expiry_removed);
+    let time_to_live = readers.of(message.origin).time_to_live(message.head).filter(|_| expires);
+    let mut head = Vec::with_capacity(message.head.len() + 64);
+    put_delivered_header(&mut head, message, DeliveryDetails { redelivered: false, time_to_live }, readers);
+    head
+}
+
+/// A copy of a header segment for publishing with this routing key, and with the headers that `edit` leaves.
+#[must_use]
+pub fn republished_head(
+    head: &[u8],
+    routing_key: &str,
+    keeps_user_id: bool,
+    edit: impl FnOnce(&mut Vec<(String, Value)>),
+) -> Vec<u8> {
+    let mut out = Vec::with_capacity(head.len() + 128);
+    let delivery = delivery_properties(head);
+    DeliveryProperties { routing_key: Some(routing_key), exchange: None, redelivered: false, ..delivery }
+        .put(&mut out);
+    let properties = message_properties(head);
+    let mut headers = to_properties(properties.application_headers.unwrap_or_default());
+    edit(&mut headers);
+    let (headers, user_id) = (map_content(&headers), properties.user_id.filter(|_| keeps_user_id));
+    MessageProperties { application_headers: Some(Map::from_content(&headers)), user_id, ..properties }
+        .put(&mut out);
+    let is_other = |code| ![DeliveryProperties::CODE, MessageProperties::CODE, 0].contains(&code);
+    structs(head)
+        .map_while(Result::ok)
+        .filter(|it| is_other(it.code))
+        .for_each(|it| put_struct32(&mut out, it));
+    out
+}

@@ -1,0 +1,358 @@
+//! An end in this broker: an engine connection that no list shows, with the rights of the bridge's owner.
+
+use crate::pump::end::{Cause, Depth, End, Event, Failure, Peer, Product, Request, Room};
+use crate::route::{Arguments, PRIORITY};
+use fairlead_amqp_0_9_1::translate::{Declared, declared_binding, declared_exchange, declared_queue};
+use fairlead_engine::access::Principal;
+use fairlead_engine::events::Actor;
+use fairlead_engine::{Broker, Connection, explain};
+use fairlead_kernel::refusal::{Bound, Resource};
+use fairlead_kernel::session::{self as engine, CloseReason, Outcome, Publish, Reply, SessionEnd, Unsettled};
+use fairlead_kernel::settings::{ConsumerSettings, Destination};
+use fairlead_kernel::{Body, ConsumerId, Message, MessageView, Origin, Refusal, SessionId, Time};
+use std::collections::{BTreeSet, VecDeque};
+use std::net::{Ipv6Addr, SocketAddr};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+const SESSION: SessionId = SessionId(1);
+/// The most publishes in one batch.
+const BATCH: usize = 256;
+/// A queue copies a message up to this size, in bytes, so it is passed as a slice.
+const SMALL: usize = 4096;
+
+/// On whose behalf a local end works.
+#[derive(Clone, Debug, Default)]
+pub struct LocalUser {
+    /// The user's name in the audit log and for limits. It is empty for the broker itself.
+    pub name: Arc<str>,
+    /// Whether the user's permissions apply.
+    pub is_restricted: bool,
+}
+
+/// A connection to this broker.
+pub struct LocalEnd {
+    broker: Arc<Broker>,
+    connection: Connection,
+    incarnation: Option<u32>,
+    peer: Peer,
+    is_restricted: bool,
+    max_message_size: u64,
+    /// The request that the next poll executes, and the object whose description is awaited.
+    request: Option<Request>,
+    described: Option<(Resource, String)>,
+    consumer: ConsumerId,
+    unsettled: VecDeque<Unsettled>,
+    accepted: usize,
+    outgoing: VecDeque<Arc<Message>>,
+    published: u64,
+}
+
+fn failure(refusal: &Refusal) -> Failure {
+    let cause = match refusal {
+        Refusal::NotFound(..) => Cause::NotFound,
+        Refusal::UserId { .. } | Refusal::TooMany { bound: Bound::RoutingSteps, .. } => Cause::Message,
+        _ => Cause::Other,
+    };
+    Failure { cause, text: explain(refusal) }
+}
+
+impl LocalEnd {
+    /// Connects to a virtual host. Messages with larger bodies than `max_message_size` are rejected.
+    ///
+    /// # Errors
+    /// The virtual host does not exist, or the broker is unavailable.
+    pub fn open(
+        broker: &Arc<Broker>,
+        identity: &str,
+        vhost: &str,
+        user: &LocalUser,
+        max_message_size: u64,
+    ) -> Result<LocalEnd, Failure> {
+        let nowhere = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0);
+        let actor = Actor { peer: nowhere, local: nowhere, user: Arc::clone(&user.name) };
+        let principal = user.is_restricted.then(|| Principal { name: Arc::clone(&user.name), token: None });
+        let incarnation = broker.bridging().incarnation();
+        let mut connection =
+            broker.administration().connect_for(&actor, principal, vhost).map_err(|it| failure(&it))?;
+        // Opening a session has no reply.
+        drop(connection.execute(SESSION, engine::Request::OpenSession, broker.clock().now()));
+        let (product, protocol) = (Product::Fairlead, Origin::Amqp091);
+        Ok(LocalEnd {
+            broker: Arc::clone(broker),
+            connection,
+            incarnation,
+            peer: Peer { broker: identity.to_owned(), vhost: vhost.to_owned(), product, protocol },
+            is_restricted: user.is_restricted,
+            max_message_size,
+            request: None,
+            described: None,
+            consumer: ConsumerId(0),
+            unsettled: VecDeque::new(),
+            accepted: 0,
+            outgoing: VecDeque::new(),
+            published: 0,
+        })
+    }
+
+    fn translate(&mut self, request: Request) -> Result<engine::Request, String> {
+        let vhost = &self.peer.vhost;
+        let binding = |queue, it: crate::pump::end::Binding| {
+            declared_binding(&it.exchange, &Destination::Queue(queue), &it.key, &it.arguments)
+        };
+        Ok(match request {
+            Request::InspectQueue(name) => {
+                self.described = Some((Resource::Queue, name.clone()));
+                engine::Request::DescribeQueue { name }
+            }
+            Request::InspectExchange(name) => {
+                self.described = Some((Resource::Exchange, name.clone()));
+                engine::Request::DescribeExchange { name }
+            }
+            Request::DeclareQueue(name, arguments) => {
+                let declared =
+                    Declared { name: &name, vhost, durable: true, auto_delete: false, arguments: &arguments };
+                engine::Request::DeclareQueue { settings: Some(Box::new(declared_queue(&declared)?)), name }
+            }
+            Request::DeclareExchange(name, kind) => {
+                let declared =
+                    Declared { name: &name, vhost, durable: true, auto_delete: false, arguments: &[] };
+                engine::Request::DeclareExchange {
+                    settings: Some(declared_exchange(&declared, kind, false)?),
+                    name,
+                }
+            }
+            Request::DeleteQueue(name) => {
+                engine::Request::DeleteQueue { name, if_unused: false, if_empty: false, if_drained: false }
+            }
+            Request::Bind(queue, it) => engine::Request::Bind(binding(queue, it)?),
+            Request::Unbind(queue, it) => engine::Request::Unbind(binding(queue, it)?),
+            Request::Consume { queue, tag, window, arguments } => {
+                self.consumer = ConsumerId(self.consumer.0.wrapping_add(1));
+                let (priority, window) = (priority(&arguments)?, Some(window));
+                let settings = ConsumerSettings {
+                    tag,
+                    acknowledge: true,
+                    priority,
+                    window,
+                    arguments,
+                    ..Default::default()
+                };
+                engine::Request::Subscribe { consumer: self.consumer, queue, settings: Box::new(settings) }
+            }
+            Request::Cancel => engine::Request::Unsubscribe { consumer: self.consumer },
+        })
+    }
+
+    fn settle(&mut self, now: Time) {
+        let deliveries: Vec<_> = self.unsettled.drain(..std::mem::take(&mut self.accepted)).collect();
+        if !deliveries.is_empty() {
+            // A settlement has no reply.
+            drop(self.connection.execute(
+                SESSION,
+                engine::Request::Settle { outcome: Outcome::Accepted, deliveries },
+                now,
+            ));
+        }
+    }
+
+    fn as_publish<'a>(
+        &self,
+        message: &'a Arc<Message>,
+        number: u64,
+        user_id: Option<&'a str>,
+    ) -> Publish<'a> {
+        let mut view = MessageView { publisher: self.connection.id(), ..Message::view(message) };
+        if let [body] = &message.body[..]
+            && body.len() <= SMALL
+        {
+            (view.body, view.shared) = (Body::Slice(body), None);
+        }
+        let reader = self.broker.readers().of(message.origin);
+        // In AMQP 0-10, a time to live of 0 means no limit.
+        let is_limit = |time: &u64| {
+            (*time > 0 || message.origin != Origin::Amqp010)
+                && view.overlay.is_none_or(|it| !it.expiry_removed)
+        };
+        Publish {
+            session: SESSION,
+            message: view,
+            time_to_live: reader.time_to_live(view.head).filter(is_limit),
+            priority: reader.priority(view.head),
+            mandatory: true,
+            transacted: false,
+            extra_keys: !reader.extra_keys(view.head, false).is_empty(),
+            user_id,
+            confirm: Some(number),
+        }
+    }
+
+    fn flush(&mut self, context: &mut Context<'_>, now: Time, answers: &mut Vec<engine::Event>) {
+        while !self.outgoing.is_empty()
+            && self.blocked().is_none()
+            && self.connection.poll_caught_up(context).is_ready()
+        {
+            let messages: Vec<_> = self.outgoing.drain(..self.outgoing.len().min(BATCH)).collect();
+            // The parking queue must take a message that was rejected for its user id.
+            let claimed_user = |message: &Arc<Message>| {
+                let is_checked = self.is_restricted && message.overlay.is_none();
+                let user_id = is_checked
+                    .then(|| self.broker.readers().of(message.origin).common(&message.head).user_id);
+                user_id.flatten().map(|id| String::from_utf8_lossy(&id).into_owned())
+            };
+            let users: Vec<_> = messages.iter().map(claimed_user).collect();
+            let numbered = messages.iter().zip(&users).zip(self.published + 1..);
+            let publishes: Vec<_> = numbered
+                .map(|((message, user), number)| self.as_publish(message, number, user.as_deref()))
+                .collect();
+            self.published += messages.len() as u64;
+            self.connection.publish_batch(&publishes, now, answers);
+            self.connection.tell_confirms(answers);
+        }
+    }
+
+    fn convert(&mut self, event: engine::Event, events: &mut Vec<Event>) -> Result<(), Failure> {
+        events.push(match event {
+            engine::Event::Reply { result, .. } => Event::Reply(match (result, self.described.take()) {
+                (Ok(Reply::QueueDescribed(Some(it))), _) => Ok(Depth { messages: it.messages, consumers: it.consumers.into() }),
+                (Ok(Reply::QueueDescribed(None) | Reply::ExchangeDescribed(None)), Some((kind, name))) => {
+                    Err(failure(&Refusal::NotFound(kind, name)))
+                }
+                (result, _) => result.map(|_| Depth::default()).map_err(|refusal| failure(&refusal)),
+            }),
+            engine::Event::Confirmed { from, to, accepted, .. } => Event::Confirmed { from, to, accepted },
+            engine::Event::Returned { message, .. } => Event::Returned(message),
+            engine::Event::PublishRefused { refusal, .. } => return Err(failure(&refusal)),
+            engine::Event::ConsumerCancelled { .. } => return Err(Failure::other("the queue was deleted or is unavailable")),
+            engine::Event::Close { reason: CloseReason::NotAllowed(why) | CloseReason::NodeLost(why) | CloseReason::Operator(why) } => {
+                return Err(Failure::other(why));
+            }
+            engine::Event::Close { .. } | engine::Event::SettlementTimeout { .. } => {
+                return Err(Failure::other("the broker closed the connection"));
+            }
+            engine::Event::Blocked { .. } | engine::Event::Unblocked => return Ok(()),
+        });
+        Ok(())
+    }
+
+    /// Takes the engine's output while there is room for deliveries.
+    fn drain(
+        &mut self,
+        context: &mut Context<'_>,
+        now: Time,
+        room: &mut Room,
+        events: &mut Vec<Event>,
+    ) -> Result<(), Failure> {
+        while self.connection.poll_filled(context).is_ready() {
+            if let Some(event) = self.connection.next_urgent().or_else(|| self.connection.next_event()) {
+                self.convert(event, events)?;
+                continue;
+            }
+            if room.is_full() && self.connection.is_filled() {
+                break;
+            }
+            self.connection.walk_deliveries(|it| {
+                let message = it.message.to_shared();
+                room.take(&message);
+                self.unsettled.push_back(Unsettled {
+                    queue: it.queue,
+                    sequence: it.sequence,
+                    consumer: it.consumer,
+                });
+                events.push(Event::Delivery(message));
+                if room.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            });
+            self.connection.delivered(now);
+        }
+        Ok(())
+    }
+}
+
+fn priority(arguments: &Arguments) -> Result<i32, String> {
+    match &arguments[..] {
+        [] => Ok(0),
+        [(name, value)] if name == PRIORITY => value
+            .as_integer()
+            .and_then(|it| it.try_into().ok())
+            .ok_or(format!("{PRIORITY} is not a whole number")),
+        _ => Err(format!("a local source takes no consumer arguments other than {PRIORITY}")),
+    }
+}
+
+impl End for LocalEnd {
+    fn peer(&self) -> &Peer {
+        &self.peer
+    }
+
+    fn request(&mut self, request: Request) {
+        self.request = Some(request);
+    }
+
+    fn publish(&mut self, message: &Arc<Message>) -> Result<(), String> {
+        let (size, limit) = (Message::view(message).body.len() as u64, self.max_message_size);
+        if size > limit {
+            return Err(format!("the message has {size} bytes, but limits.message_size is {limit}"));
+        }
+        self.outgoing.push_back(Arc::clone(message));
+        Ok(())
+    }
+
+    fn accept(&mut self, count: usize) {
+        self.accepted += count;
+    }
+
+    fn exclude_queues(&mut self, names: &Arc<BTreeSet<String>>) {
+        self.connection.exclude_queues(Arc::clone(names));
+    }
+
+    fn blocked(&self) -> Option<String> {
+        self.connection
+            .blocked()
+            .map(str::to_owned)
+            .or_else(|| self.connection.remote_alarm().map(|it| it.to_string()))
+    }
+
+    fn poll(
+        &mut self,
+        context: &mut Context<'_>,
+        now: Time,
+        room: &mut Room,
+        events: &mut Vec<Event>,
+    ) -> Result<(), Failure> {
+        if self.broker.bridging().incarnation() != self.incarnation {
+            return Err(Failure::other("this node was disconnected from its cluster"));
+        }
+        self.connection.queries().check_host().map_err(|refusal| failure(&refusal))?;
+        self.connection.check_access(now);
+        let mut answers = Vec::new();
+        // A cancellation precedes the settlements, and a new consumer follows them.
+        if self.request != Some(Request::Cancel) {
+            self.settle(now);
+        }
+        match self.request.take().map(|request| self.translate(request)) {
+            Some(Ok(request)) => answers.extend(self.connection.execute(SESSION, request, now)),
+            Some(Err(text)) => events.push(Event::Reply(Err(Failure::other(text)))),
+            None => {}
+        }
+        self.settle(now);
+        self.flush(context, now, &mut answers);
+        answers.into_iter().try_for_each(|event| self.convert(event, events))?;
+        self.drain(context, now, room, events)
+    }
+
+    fn poll_close(&mut self, _: &mut Context<'_>, now: Time) -> Poll<()> {
+        self.settle(now);
+        Poll::Ready(())
+    }
+}
+
+impl Drop for LocalEnd {
+    /// The messages return to their queue without counting as failed deliveries.
+    fn drop(&mut self) {
+        let now = self.broker.clock().now();
+        self.connection.begin_leaving();
+        self.settle(now);
+        self.connection.end(self.unsettled.make_contiguous(), SessionEnd::InOrder, now);
+    }
+}

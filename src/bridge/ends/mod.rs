@@ -1,0 +1,16 @@
+//! The connections of bridges.
+//!
+//! - `local`: a connection to this broker's engine.
+//! - `socket`: a connection to another broker, which `amqp_0_9_1` or `amqp_0_10` speaks on.
+//! - `dial`: opens either kind, after the checks of `allowed_hosts`.
+
+mod allowed_hosts;
+mod amqp_0_10;
+mod amqp_0_9_1;
+mod dial;
+mod local;
+mod socket;
+
+pub use allowed_hosts::AllowedHost;
+pub(crate) use dial::{Dialer, Grant};
+pub use local::{LocalEnd, LocalUser};

@@ -1,0 +1,215 @@
+//! The source side of a bridge: its consumer, the bindings of its buffer queue, and its settlements.
+
+use super::Job;
+use super::demand::Pace;
+use super::end::{Cause, Depth, Event, Failure, Request, Room};
+use super::link::Link;
+use super::mirror::Mirror;
+use crate::route::Source;
+use fairlead_engine::Broker;
+use fairlead_kernel::Time;
+use std::sync::Arc;
+use std::task::Context;
+
+/// How often the depth of the source queue is read, in milliseconds.
+const INSPECT_EVERY: u64 = 2000;
+
+/// The kinds of request whose replies are treated differently.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pending {
+    Inspection,
+    Unbinding,
+    Cancellation,
+    Other,
+}
+
+/// What one poll has found, in order.
+pub(super) enum Arrival {
+    /// A delivery, which is an [`Event::Delivery`] or an [`Event::Malformed`].
+    Message(Event),
+    /// The result of an inspection.
+    Depth(Depth),
+    /// The connection has failed, so its deliveries can no longer be settled.
+    Loss,
+}
+
+pub(super) struct Intake {
+    pub(super) link: Link,
+    broker: Arc<Broker>,
+    job: Arc<Job>,
+    mirror: Option<Mirror>,
+    pending: Option<Pending>,
+    /// The window of the consumer, until its cancellation is sent.
+    window: Option<u32>,
+    /// The deliveries that are not settled yet, and how many of the oldest of them are done.
+    unsettled: usize,
+    done: usize,
+    next_inspection: Time,
+    /// The last depth of the source queue that this connection has read.
+    pub(super) depth: Option<Depth>,
+    events: Vec<Event>,
+}
+
+impl Intake {
+    pub(super) fn new(link: Link, broker: Arc<Broker>, job: Arc<Job>) -> Intake {
+        Intake {
+            link,
+            broker,
+            job,
+            mirror: None,
+            pending: None,
+            window: None,
+            unsettled: 0,
+            done: 0,
+            next_inspection: Time(0),
+            depth: None,
+            events: Vec::new(),
+        }
+    }
+
+    /// Marks the oldest `count` deliveries as done. They are settled as soon as the pace allows.
+    pub(super) fn finish(&mut self, count: usize) {
+        self.done += count;
+    }
+
+    /// Whether the buffer queue, if there is one, has its bindings.
+    pub(super) fn is_ready(&self) -> bool {
+        self.link.is_up() && self.mirror.as_ref().is_none_or(Mirror::is_complete)
+    }
+
+    /// Whether more deliveries may arrive.
+    pub(super) fn is_consuming(&self) -> bool {
+        self.window.is_some() || self.pending == Some(Pending::Cancellation)
+    }
+
+    /// Follows the pace, and appends what has arrived. Returns whether anything has happened.
+    pub(super) fn poll(
+        &mut self,
+        context: &mut Context<'_>,
+        now: Time,
+        (pace, room): (Pace, Room),
+        arrivals: &mut Vec<Arrival>,
+    ) -> bool {
+        let is_new = self.link.poll_open(context, now);
+        if is_new && matches!(self.job.route.source, Source::Exchange(_)) {
+            let peer = self.link.end().map(|end| end.peer().clone());
+            self.mirror = peer.map(|peer| Mirror::new(Arc::clone(&self.broker), Arc::clone(&self.job), peer));
+        }
+        match self.send(context, now, pace).and_then(|()| self.receive(context, now, room, arrivals)) {
+            Ok(has_events) => is_new || has_events,
+            Err(failure) => {
+                self.link.fail(&Failure { cause: Cause::Other, ..failure }, now);
+                (self.mirror, self.pending, self.window, self.depth) = (None, None, None, None);
+                (self.unsettled, self.done, self.next_inspection) = (0, 0, Time(0));
+                arrivals.push(Arrival::Loss);
+                true
+            }
+        }
+    }
+
+    fn send(&mut self, context: &mut Context<'_>, now: Time, pace: Pace) -> Result<(), Failure> {
+        if !self.link.is_up() {
+            return Ok(());
+        }
+        if self.window.is_none() {
+            self.settle();
+        }
+        if self.pending.is_none()
+            && let Some((pending, request)) = self.next_request(context, now, pace)?
+        {
+            self.pending = Some(pending);
+            self.link.end().into_iter().for_each(|end| end.request(request.clone()));
+        }
+        // A settlement makes room for another delivery, so a due cancellation must precede it.
+        if self.window.is_none() || (self.window == pace.window && !pace.holds_settlements) {
+            self.settle();
+        }
+        Ok(())
+    }
+
+    /// Settles the deliveries that are done.
+    pub(super) fn settle(&mut self) {
+        if let Some(end) = self.link.end().filter(|_| self.done > 0) {
+            end.accept(self.done);
+            self.unsettled -= std::mem::take(&mut self.done);
+        }
+    }
+
+    fn next_request(
+        &mut self,
+        context: &mut Context<'_>,
+        now: Time,
+        pace: Pace,
+    ) -> Result<Option<(Pending, Request)>, Failure> {
+        if self.window.take_if(|window| Some(*window) != pace.window).is_some() {
+            return Ok(Some((Pending::Cancellation, Request::Cancel)));
+        }
+        if let (Some(mirror), Source::Exchange(exchange)) = (&mut self.mirror, &self.job.route.source)
+            && let Some(request) = mirror.next_request(context, exchange, now)?
+        {
+            let pending =
+                if matches!(request, Request::Unbind(..)) { Pending::Unbinding } else { Pending::Other };
+            return Ok(Some((pending, request)));
+        }
+        // A new consumer's window does not count the deliveries of the previous one, so these are settled first.
+        let may_consume =
+            self.window.is_none() && self.unsettled == 0 && self.is_ready() && !pace.holds_settlements;
+        if let Some(window) = pace.window.filter(|_| may_consume) {
+            self.window = Some(window);
+            let (queue, tag) = (self.job.source_queue(), self.job.consumer_tag());
+            let arguments = self.job.route.consumer_arguments.clone();
+            return Ok(Some((Pending::Other, Request::Consume { queue, tag, window, arguments })));
+        }
+        if self.next_inspection <= now {
+            self.next_inspection = now.after_milliseconds(INSPECT_EVERY);
+            return Ok(Some((Pending::Inspection, Request::InspectQueue(self.job.source_queue()))));
+        }
+        Ok(None)
+    }
+
+    fn receive(
+        &mut self,
+        context: &mut Context<'_>,
+        now: Time,
+        mut room: Room,
+        arrivals: &mut Vec<Arrival>,
+    ) -> Result<bool, Failure> {
+        let Some(end) = self.link.end() else { return Ok(false) };
+        let mut events = std::mem::take(&mut self.events);
+        let polled = end.poll(context, now, &mut room, &mut events);
+        let has_events = !events.is_empty();
+        let handled = events.drain(..).try_for_each(|event| self.handle(event, now, arrivals));
+        self.events = events;
+        handled.and(polled).map(|()| has_events)
+    }
+
+    fn handle(&mut self, event: Event, now: Time, arrivals: &mut Vec<Arrival>) -> Result<(), Failure> {
+        match event {
+            Event::Delivery(_) | Event::Malformed(_) => {
+                self.link.note_success();
+                self.unsettled += 1;
+                arrivals.push(Arrival::Message(event));
+            }
+            Event::Reply(result) => match (self.pending.take(), result) {
+                (Some(Pending::Inspection), Ok(depth)) => {
+                    self.depth = Some(depth);
+                    arrivals.push(Arrival::Depth(depth));
+                }
+                // The bridge works without knowing its backlog, and each refusal is logged by the other broker.
+                (Some(Pending::Inspection), Err(Failure { cause: Cause::Forbidden, .. })) => {
+                    self.next_inspection = now.after_milliseconds(300 * INSPECT_EVERY);
+                }
+                (Some(Pending::Unbinding), Err(Failure { cause: Cause::NotFound, .. })) | (_, Ok(_)) => {}
+                (_, Err(failure)) => return Err(failure),
+            },
+            Event::Returned(_) | Event::Confirmed { .. } => {
+                return Err(Failure::other("the broker answered a publish that was not sent"));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn next_deadline(&self, now: Time) -> Option<Time> {
+        self.link.retry_at().or_else(|| self.mirror.as_ref().map(|mirror| mirror.next_check(now)))
+    }
+}

@@ -1,0 +1,78 @@
+//! The messages that a bridge has taken from its source and not finished, in the order of their arrival.
+
+use super::end::{Room, size_of_message};
+use fairlead_kernel::{Message, Time};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// The most bytes in flight, unless one message is larger.
+const MAX_BYTES: usize = 16 << 20;
+
+struct Entry {
+    /// The message as it arrived. `None` once it is stored or dropped.
+    message: Option<Arc<Message>>,
+    arrived: Time,
+}
+
+/// Messages leave in order, so that the source can be settled with one cumulative acknowledgement.
+#[derive(Default)]
+pub(super) struct Ledger {
+    entries: VecDeque<Entry>,
+    /// The number of the first entry.
+    first: u64,
+    bytes: usize,
+    /// How many of the first entries came over a connection that has failed. They are still forwarded.
+    orphans: usize,
+}
+
+impl Ledger {
+    /// Adds a message, and returns its number.
+    pub(super) fn push(&mut self, message: Arc<Message>, now: Time) -> u64 {
+        self.bytes += size_of_message(&message);
+        self.entries.push_back(Entry { message: Some(message), arrived: now });
+        self.first + self.entries.len() as u64 - 1
+    }
+
+    pub(super) fn message(&self, number: u64) -> Option<&Arc<Message>> {
+        self.entries.get((number - self.first) as usize)?.message.as_ref()
+    }
+
+    pub(super) fn finish(&mut self, number: u64) {
+        let entry = self.entries.get_mut((number - self.first) as usize);
+        self.bytes -= entry.and_then(|entry| entry.message.take()).map_or(0, |it| size_of_message(&it));
+    }
+
+    /// Removes the finished messages at the front. Returns how many of them the source can settle.
+    pub(super) fn take_finished(&mut self) -> usize {
+        let count = self.entries.iter().take_while(|entry| entry.message.is_none()).count();
+        self.entries.drain(..count);
+        self.first += count as u64;
+        let orphans = count.min(self.orphans);
+        self.orphans -= orphans;
+        count - orphans
+    }
+
+    pub(super) fn orphan_all(&mut self) {
+        self.orphans = self.entries.len();
+    }
+
+    pub(super) fn has_orphans(&self) -> bool {
+        self.orphans > 0
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn oldest(&self) -> Option<Time> {
+        self.entries.front().map(|entry| entry.arrived)
+    }
+
+    /// What may be added before there are `max_messages`.
+    pub(super) fn room(&self, max_messages: usize) -> Room {
+        Room {
+            messages: max_messages.saturating_sub(self.len()),
+            bytes: MAX_BYTES.saturating_sub(self.bytes),
+        }
+    }
+}

@@ -1,0 +1,411 @@
+//! The state machine of one bridge. It has no sockets or timers: its owner polls it with the current time.
+//!
+//! ```text
+//! intake -> stamp -> outlet of the target -> confirm -> ledger -> intake settles
+//!                    outlet of the parking queue
+//! ```
+//!
+//! The two connections fail and reconnect independently. A message that was taken is always forwarded, and the source
+//! is not consumed again before that. Failures therefore never use up the delivery limit of a source queue.
+//!
+//! - `end`: the interface of a connection. `link`: its retries. `setup`: its declarations.
+//! - `intake`, `mirror`, `demand`: the consumer, the bindings of a buffer queue, and the pace of `when: consumers`.
+//! - `stamp`: changes to messages, and loop prevention.
+//! - `outlet`: publishes and confirms. `ledger`: the messages in flight.
+
+mod demand;
+pub mod end;
+mod intake;
+mod ledger;
+mod link;
+mod mirror;
+mod outlet;
+pub(crate) mod setup;
+mod stamp;
+mod status;
+
+pub use status::{State, Status};
+
+use crate::route::{MAX_WINDOW, Place, Route, Source, Target, When};
+use demand::{Demand, Pace};
+use end::{Connector, Event, Failure, Product, Role, Room};
+use fairlead_engine::Broker;
+use fairlead_kernel::Time;
+use intake::{Arrival, Intake};
+use ledger::Ledger;
+use link::Link;
+use outlet::{Outcome, Outlet};
+use stamp::{Stamper, Verdict};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+/// The longest time between two polls.
+const TICK: Duration = Duration::from_millis(500);
+/// A bridge is blocked when a message has been unconfirmed for this long.
+const BLOCKED_AFTER: Duration = Duration::from_secs(30);
+/// How long a stopping bridge waits for confirms, and then for its connections to close.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The most rounds in one poll, after which other tasks get the thread.
+const MAX_ROUNDS: usize = 4;
+
+/// The virtual host and the name of a bridge.
+pub type Key = (Arc<str>, Arc<str>);
+
+/// Everything that a pump needs to know. A bridge restarts when this changes.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Job {
+    /// The bridge's virtual host and name.
+    pub key: Key,
+    /// The identity of this broker.
+    pub identity: Arc<str>,
+    /// What the bridge does.
+    pub route: Arc<Route>,
+    /// See [`Route::skip_bridged_queues`].
+    pub skipped: Skipped,
+}
+
+/// The local queues and exchanges that other bridges fill from the same broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Skipped {
+    /// Copies stay out of these queues, and their bindings are not mirrored.
+    pub queues: Arc<BTreeSet<String>>,
+    /// The bindings to these exchanges are not mirrored.
+    pub exchanges: Arc<BTreeSet<String>>,
+}
+
+/// Shortens a name to what AMQP allows, and keeps it unique.
+fn fitted(name: String) -> String {
+    if name.len() <= 255 {
+        name
+    } else {
+        format!("{}~{}", &name[..name.floor_char_boundary(220)], crate::digest(name.as_bytes()))
+    }
+}
+
+impl Job {
+    /// The queue that the bridge consumes from.
+    #[must_use]
+    pub fn source_queue(&self) -> String {
+        match &self.route.source {
+            Source::Queue(queue) => queue.name.clone(),
+            Source::Exchange(_) => fitted(format!("bridge.{}.{}.{}", self.identity, self.key.0, self.key.1)),
+        }
+    }
+
+    /// The queue for undeliverable messages, in the bridge's virtual host.
+    #[must_use]
+    pub fn parking_queue(&self) -> String {
+        fitted(format!("bridge.{}.parked", self.key.1))
+    }
+
+    fn consumer_tag(&self) -> String {
+        self.route.consumer_tag.clone().unwrap_or_else(|| fitted(format!("bridge.{}", self.key.1)))
+    }
+}
+
+/// Why a pump has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// [`Pump::stop`] was called.
+    Stopped,
+    /// A bridge with [`When::Once`] has moved its messages.
+    Finished,
+}
+
+#[derive(Clone, Copy)]
+enum Phase {
+    Running,
+    Draining(Time),
+    Closing(Ending, Time),
+}
+
+/// The progress of [`When::Once`].
+#[derive(Default)]
+struct Once {
+    /// The number of messages to move, once it is known, and how many of them are settled.
+    total: Option<u64>,
+    settled: u64,
+    /// The consecutive inspections that found nothing left, because other consumers have taken some messages.
+    empty_inspections: u8,
+}
+
+/// One running bridge.
+pub struct Pump {
+    broker: Arc<Broker>,
+    job: Arc<Job>,
+    connector: Arc<dyn Connector>,
+    intake: Intake,
+    target: Outlet,
+    /// It is opened for the first undeliverable message.
+    parking: Option<Outlet>,
+    stamper: Option<Stamper>,
+    ledger: Ledger,
+    demand: Option<Demand>,
+    once: Option<Once>,
+    phase: Phase,
+    /// Only the counters are kept current.
+    counts: Status,
+}
+
+fn open_link(broker: &Arc<Broker>, job: &Arc<Job>, connector: &Arc<dyn Connector>, role: Role) -> Link {
+    let (label, place) = match role {
+        Role::Source => ("source", job.route.from.clone()),
+        Role::Target => ("target", job.route.to.clone()),
+        Role::Parking => ("parking queue", Place::Local(job.key.0.to_string())),
+    };
+    let (addresses, seed) = (place.remote().map_or(1, |it| it.endpoints.len()), broker.clock().seed());
+    let (broker, job, connector) = (Arc::clone(broker), Arc::clone(job), Arc::clone(connector));
+    let open = move |attempt| -> end::Connecting {
+        let (connecting, broker, job) =
+            (connector.connect(&place, role, attempt), Arc::clone(&broker), Arc::clone(&job));
+        Box::pin(async move {
+            let mut end = connecting.await?;
+            match role {
+                Role::Source => setup::source(&mut *end, broker.clock(), &job).await?,
+                Role::Target => setup::target(&mut *end, broker.clock(), &job).await?,
+                Role::Parking => setup::parking(&mut *end, broker.clock(), &job).await?,
+            }
+            Ok(end)
+        })
+    };
+    Link::new(label, addresses, seed, Box::new(open))
+}
+
+impl Pump {
+    /// Creates a pump, which connects when it is first polled.
+    #[must_use]
+    pub fn new(broker: Arc<Broker>, job: Arc<Job>, connector: Arc<dyn Connector>) -> Pump {
+        let (route, link) = (&job.route, |role| open_link(&broker, &job, &connector, role));
+        let queue = if let Target::Queue(queue) = &route.target { Some(queue.name.clone()) } else { None };
+        Pump {
+            intake: Intake::new(link(Role::Source), Arc::clone(&broker), Arc::clone(&job)),
+            target: Outlet::new(link(Role::Target), queue),
+            parking: None,
+            stamper: None,
+            ledger: Ledger::default(),
+            demand: (route.when == When::Consumers).then(|| Demand::new(route.window)),
+            once: (route.when == When::Once).then(|| Once { total: route.count, ..Once::default() }),
+            phase: Phase::Running,
+            counts: Status::default(),
+            broker,
+            job,
+            connector,
+        }
+    }
+
+    /// Stops taking messages. The pump ends when those in flight are settled, or after a few seconds.
+    pub fn stop(&mut self, now: Time) {
+        if matches!(self.phase, Phase::Running) {
+            self.phase = Phase::Draining(now.after(DRAIN_TIMEOUT));
+        }
+    }
+
+    /// Does all work that is possible. Call it again when the waker is woken, and at [`Pump::next_deadline`].
+    pub fn poll(&mut self, context: &mut Context<'_>, now: Time) -> Poll<Ending> {
+        if !matches!(self.phase, Phase::Closing(..)) {
+            if (0..MAX_ROUNDS).all(|_| self.round(context, now)) {
+                context.waker().wake_by_ref();
+            }
+            if let Some(ending) = self.ending(now) {
+                self.intake.settle();
+                self.phase = Phase::Closing(ending, now.after(CLOSE_TIMEOUT));
+            }
+        }
+        let Phase::Closing(ending, deadline) = self.phase else { return Poll::Pending };
+        let outlets = [Some(&mut self.target), self.parking.as_mut()].into_iter().flatten();
+        let links = outlets.map(|outlet| &mut outlet.link).chain([&mut self.intake.link]);
+        let open = links.filter_map(|link| link.poll_close(context, now).is_pending().then_some(())).count();
+        if open == 0 || deadline <= now { Poll::Ready(ending) } else { Poll::Pending }
+    }
+
+    /// Returns whether another round may find more to do.
+    fn round(&mut self, context: &mut Context<'_>, now: Time) -> bool {
+        let (mut arrivals, mut outcomes) = (Vec::new(), Vec::new());
+        self.update_stamper(now, &mut outcomes);
+        let wanted = (self.pace(now), self.room());
+        let mut is_busy = self.intake.poll(context, now, wanted, &mut arrivals);
+        arrivals.into_iter().for_each(|arrival| self.admit(arrival, now));
+        is_busy |= self.target.poll(context, now, &mut outcomes) || !outcomes.is_empty();
+        let is_copy = matches!(self.job.route.source, Source::Exchange(_));
+        for (number, outcome) in outcomes.drain(..) {
+            match outcome {
+                Outcome::Stored => self.finish(number, |counts| &mut counts.forwarded),
+                Outcome::Unroutable if is_copy => self.finish(number, |counts| &mut counts.dropped),
+                Outcome::Unroutable => self.park(number, "the target exchange has no queue for the message"),
+                Outcome::Rejected(reason) => self.park(number, &reason),
+            }
+        }
+        is_busy |= self.parking.as_mut().is_some_and(|parking| parking.poll(context, now, &mut outcomes));
+        // The parking queue takes any message. If it did not, the message would stay unsettled at its source.
+        for (number, _) in outcomes.into_iter().filter(|(_, outcome)| *outcome == Outcome::Stored) {
+            self.finish(number, |counts| &mut counts.parked);
+        }
+        let settled = self.ledger.take_finished();
+        self.intake.finish(settled);
+        self.once.iter_mut().for_each(|once| once.settled += settled as u64);
+        is_busy || settled > 0
+    }
+
+    fn update_stamper(&mut self, now: Time, outcomes: &mut Vec<(u64, Outcome)>) {
+        let (Some(source), Some(target)) = (self.intake.link.end(), self.target.link.end()) else { return };
+        let (source, target) = (source.peer(), target.peer());
+        // Different URLs can lead to one broker. Other products may share a name, so only Fairlead's identity is certain.
+        let is_same_host = source.product == Product::Fairlead
+            && (&source.broker, &source.vhost) == (&target.broker, &target.vhost);
+        if is_same_host && self.job.route.has_equal_names() {
+            let failure =
+                Failure::other("it is also the source, expected another broker or another bridges.identity");
+            self.target.fail(&failure, now, outcomes);
+        } else if self.stamper.as_ref().is_none_or(|it| it.source != *source || it.target != *target) {
+            let (job, readers) = (Arc::clone(&self.job), *self.broker.readers());
+            self.stamper = Some(Stamper::new(job, readers, source.clone(), target.clone()));
+        }
+    }
+
+    /// The number of messages that `once` has yet to settle. It is 0 while the total is unknown.
+    fn remaining(&self) -> Option<u64> {
+        self.once.as_ref().map(|once| once.total.unwrap_or(0).saturating_sub(once.settled))
+    }
+
+    fn pace(&mut self, now: Time) -> Pace {
+        let route = &self.job.route;
+        let pace = match (&mut self.demand, route.local_target_queue()) {
+            (Some(demand), Some((vhost, queue))) => {
+                demand.update(self.broker.bridging().demand(vhost, queue).unwrap_or_default(), now)
+            }
+            _ => {
+                let total = self.once.as_ref().and_then(|once| once.total).unwrap_or(u64::MAX);
+                Pace { window: Some(total.min(route.window.into()) as u32), holds_settlements: false }
+            }
+        };
+        let can_begin = self.target.link.is_up() && self.stamper.is_some() && !self.ledger.has_orphans();
+        let wants_more = self.remaining().is_none_or(|remaining| remaining > self.ledger.len() as u64);
+        let may_consume =
+            matches!(self.phase, Phase::Running) && wants_more && (can_begin || self.intake.is_consuming());
+        if may_consume { pace } else { Pace::default() }
+    }
+
+    fn room(&self) -> Room {
+        if self.stamper.is_none() || self.target.link.blocked().is_some() {
+            return Room::default();
+        }
+        self.ledger.room(self.remaining().unwrap_or(u64::MAX).min(MAX_WINDOW.into()) as usize)
+    }
+
+    fn admit(&mut self, arrival: Arrival, now: Time) {
+        match arrival {
+            Arrival::Message(Event::Delivery(message)) => {
+                self.demand.iter_mut().for_each(Demand::note_delivery);
+                self.once.iter_mut().for_each(|once| once.empty_inspections = 0);
+                let verdict = self.stamper.as_ref().map(|stamper| stamper.stamp(&message, now));
+                let number = self.ledger.push(message, now);
+                match verdict {
+                    Some(Verdict::Forward(message)) => self.target.push(number, message),
+                    Some(Verdict::Drop) => self.finish(number, |counts| &mut counts.dropped),
+                    Some(Verdict::Park(reason)) => self.park(number, &reason),
+                    None => debug_assert!(false, "there is no room without a stamper"),
+                }
+            }
+            Arrival::Message(Event::Malformed(message)) => {
+                let number = self.ledger.push(message, now);
+                self.park(
+                    number,
+                    "the properties cannot be decoded; they are in the header x-bridge-properties",
+                );
+            }
+            Arrival::Message(_) => {}
+            Arrival::Depth(depth) => {
+                let Some(once) = self.once.as_mut().filter(|_| self.job.route.count.is_none()) else {
+                    return;
+                };
+                once.total.get_or_insert(depth.messages);
+                let is_empty = depth.messages == 0 && self.ledger.len() == 0;
+                once.empty_inspections = if is_empty { once.empty_inspections.saturating_add(1) } else { 0 };
+            }
+            Arrival::Loss => self.ledger.orphan_all(),
+        }
+    }
+
+    fn finish(&mut self, number: u64, counter: fn(&mut Status) -> &mut u64) {
+        self.ledger.finish(number);
+        *counter(&mut self.counts) += 1;
+    }
+
+    fn park(&mut self, number: u64, reason: &str) {
+        let (Some(stamper), Some(message)) = (&self.stamper, self.ledger.message(number)) else { return };
+        let parking = self.parking.get_or_insert_with(|| {
+            let (vhost, bridge, queue) = (&*self.job.key.0, &*self.job.key.1, self.job.parking_queue());
+            tracing::warn!(vhost, bridge, queue, reason, "a bridge is parking undeliverable messages");
+            Outlet::new(open_link(&self.broker, &self.job, &self.connector, Role::Parking), Some(queue))
+        });
+        parking.push(number, stamper.park(message, reason));
+    }
+
+    fn ending(&self, now: Time) -> Option<Ending> {
+        let is_empty = self.ledger.len() == 0;
+        let is_complete = |once: &Once| {
+            once.total.is_some_and(|total| once.settled >= total) || once.empty_inspections >= 2
+        };
+        if is_empty && self.once.as_ref().is_some_and(is_complete) {
+            return Some(Ending::Finished);
+        }
+        let Phase::Draining(deadline) = self.phase else { return None };
+        let is_hopeless = !self.target.link.is_up() || !self.intake.link.is_up();
+        (is_hopeless || deadline <= now || (is_empty && !self.intake.is_consuming()))
+            .then_some(Ending::Stopped)
+    }
+
+    /// When the pump must be polled even if nothing wakes it.
+    #[must_use]
+    pub fn next_deadline(&self, now: Time) -> Time {
+        let of_parts = [
+            self.intake.next_deadline(now),
+            self.target.next_deadline(),
+            self.parking.as_ref().and_then(Outlet::next_deadline),
+            self.demand.as_ref().map(Demand::next_check),
+        ];
+        of_parts.into_iter().flatten().filter(|time| *time > now).fold(now.after(TICK), Time::min)
+    }
+
+    /// The current state and counters.
+    #[must_use]
+    pub fn status(&self, now: Time) -> Status {
+        let outlets = || [Some(&self.target), self.parking.as_ref()].into_iter().flatten();
+        let links = || [&self.intake.link].into_iter().chain(outlets().map(|outlet| &outlet.link));
+        let failure =
+            links().filter_map(|link| link.error.clone()).reduce(|first, next| format!("{first}; {next}"));
+        let alarm = self.target.link.blocked();
+        let age = self.ledger.oldest().map_or(Duration::ZERO, |oldest| now.since(oldest));
+        let state = if alarm.is_some() || age >= BLOCKED_AFTER {
+            State::Blocked
+        } else if failure.is_some() {
+            State::Retrying
+        } else if !self.intake.is_ready() || !self.target.link.is_up() {
+            State::Starting
+        } else if self.demand.as_ref().is_some_and(|demand| !demand.has_consumers()) {
+            State::Idle
+        } else {
+            State::Running
+        };
+        let delay = if self.target.is_refusing() {
+            Some("target: the broker refuses messages, because a queue is full or unavailable")
+        } else if self.parking.as_ref().is_some_and(Outlet::is_refusing) {
+            Some("parking queue: the queue is full or unavailable")
+        } else {
+            (state == State::Blocked).then_some("target: the broker does not confirm messages")
+        };
+        Status {
+            state,
+            error: failure.or(alarm).or(delay.map(str::to_owned)),
+            failures: links().map(|link| link.failures).sum(),
+            unconfirmed: self.ledger.len() as u64,
+            oldest_unconfirmed_seconds: age.as_secs_f64(),
+            backlog: self.intake.depth.map(|depth| depth.messages),
+            source_consumers: self.intake.depth.map(|depth| depth.consumers),
+            ..self.counts.clone()
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! Publishes messages until a broker has confirmed or finally rejected each of them.
+//!
+//! A message that was refused, or was unconfirmed when its connection failed, is sent again. After a refusal, one
+//! message is in flight, and each confirm allows one more. A broker that rejects a message closes the channel without
+//! naming it, so the unconfirmed messages are then sent one at a time.
+
+use super::end::{Cause, Event, Failure, Room, size_of_message};
+use super::link::Link;
+use fairlead_kernel::{Message, Time};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::task::Context;
+
+/// The shortest and the longest pause after a refusal, in milliseconds.
+const PAUSES: (u64, u64) = (50, 5000);
+/// The size that every broker is assumed to take, in bytes.
+const SAFE_SIZE: usize = 8 << 10;
+
+/// What has become of a message.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Stored,
+    /// The exchange has no queue for it.
+    Unroutable,
+    /// The broker will never take it, for this reason.
+    Rejected(String),
+}
+
+struct Parcel {
+    number: u64,
+    message: Arc<Message>,
+    /// Whether it may be the message that the broker has rejected.
+    is_suspect: bool,
+    is_returned: bool,
+}
+
+/// The target side of a bridge, or its parking queue.
+pub(super) struct Outlet {
+    pub(super) link: Link,
+    /// The target queue. A message that is returned then means that this queue is gone.
+    queue: Option<String>,
+    /// Ordered by number.
+    waiting: VecDeque<Parcel>,
+    /// The publishes of this connection from number `first` on. Confirmed ones are `None`.
+    sent: VecDeque<Option<Parcel>>,
+    first: u64,
+    unconfirmed: usize,
+    /// The most unconfirmed messages.
+    limit: usize,
+    /// Whether the unconfirmed message must stay the only one.
+    is_probing: bool,
+    /// A message of more than twice this size is sent alone, so that its rejection duplicates no others.
+    largest_stored: usize,
+    /// After a refusal, when sending continues.
+    paused_until: Option<Time>,
+    /// The pauses since the last confirm.
+    pauses: u32,
+    events: Vec<Event>,
+}
+
+impl Outlet {
+    pub(super) fn new(link: Link, queue: Option<String>) -> Outlet {
+        Outlet {
+            link,
+            queue,
+            waiting: VecDeque::new(),
+            sent: VecDeque::new(),
+            first: 1,
+            unconfirmed: 0,
+            limit: usize::MAX,
+            is_probing: false,
+            largest_stored: SAFE_SIZE / 2,
+            paused_until: None,
+            pauses: 0,
+            events: Vec::new(),
+        }
+    }
+
+    pub(super) fn push(&mut self, number: u64, message: Arc<Message>) {
+        self.insert(Parcel { number, message, is_suspect: false, is_returned: false });
+    }
+
+    fn insert(&mut self, parcel: Parcel) {
+        if self.waiting.back().is_none_or(|last| last.number < parcel.number) {
+            return self.waiting.push_back(parcel);
+        }
+        let index = self.waiting.partition_point(|other| other.number < parcel.number);
+        self.waiting.insert(index, parcel);
+    }
+
+    /// Sends what may be sent, and appends the outcomes by number. Returns whether anything has happened.
+    pub(super) fn poll(
+        &mut self,
+        context: &mut Context<'_>,
+        now: Time,
+        outcomes: &mut Vec<(u64, Outcome)>,
+    ) -> bool {
+        let is_new = self.link.poll_open(context, now);
+        if self.paused_until.take_if(|until| *until <= now).is_some() {
+            self.limit = 1;
+        }
+        self.send(outcomes);
+        let Some(end) = self.link.end() else { return false };
+        let mut events = std::mem::take(&mut self.events);
+        let polled = end.poll(context, now, &mut Room::default(), &mut events);
+        let has_events = !events.is_empty();
+        let handled = events.drain(..).try_for_each(|event| self.handle(event, now, outcomes));
+        self.events = events;
+        if let Err(failure) = handled.and(polled) {
+            self.fail(&failure, now, outcomes);
+        }
+        is_new || has_events
+    }
+
+    fn send(&mut self, outcomes: &mut Vec<(u64, Outcome)>) {
+        let Some(end) = self.link.end().filter(|_| self.paused_until.is_none()) else { return };
+        while let Some(next) = self.waiting.front() {
+            let is_probe = next.is_suspect || size_of_message(&next.message) > 2 * self.largest_stored;
+            if self.unconfirmed >= self.limit || (self.unconfirmed > 0 && (is_probe || self.is_probing)) {
+                return;
+            }
+            let Some(parcel) = self.waiting.pop_front() else { return };
+            match end.publish(&parcel.message) {
+                Ok(()) => {
+                    self.sent.push_back(Some(Parcel { is_returned: false, ..parcel }));
+                    (self.unconfirmed, self.is_probing) = (self.unconfirmed + 1, is_probe);
+                }
+                Err(reason) => outcomes.push((parcel.number, Outcome::Rejected(reason))),
+            }
+        }
+    }
+
+    fn handle(&mut self, event: Event, now: Time, outcomes: &mut Vec<(u64, Outcome)>) -> Result<(), Failure> {
+        match (event, &self.queue) {
+            (Event::Returned(_), Some(queue)) => {
+                return Err(Failure { cause: Cause::NotFound, text: format!("no queue '{queue}'") });
+            }
+            (Event::Returned(message), None) => self.mark_returned(&message),
+            (Event::Confirmed { from, to, accepted }, _) => {
+                let end = to.saturating_add(1).min(self.first + self.sent.len() as u64);
+                for number in from.max(self.first)..end {
+                    let Some(parcel) = self.sent[(number - self.first) as usize].take() else { continue };
+                    self.unconfirmed -= 1;
+                    if accepted { outcomes.push(self.confirm(&parcel)) } else { self.refuse(parcel, now) }
+                }
+                while self.sent.pop_front_if(|parcel| parcel.is_none()).is_some() {
+                    self.first += 1;
+                }
+            }
+            (Event::Reply(_) | Event::Delivery(_) | Event::Malformed(_), _) => {
+                return Err(Failure::other("the broker sent a reply or a delivery that was not requested"));
+            }
+        }
+        Ok(())
+    }
+
+    /// A return does not name its publish. Equal messages are interchangeable, so the first equal one is marked. If the
+    /// broker has changed the properties, all candidates are marked, which may park a copy but loses nothing.
+    fn mark_returned(&mut self, returned: &Message) {
+        let has_same_body =
+            |message: &Message| message.body.iter().flatten().eq(returned.body.iter().flatten());
+        let is_candidate = |parcel: &&mut Parcel| {
+            !parcel.is_returned
+                && parcel.message.routing_key == returned.routing_key
+                && has_same_body(&parcel.message)
+        };
+        let is_equal = |parcel: &&mut Parcel| {
+            parcel.message.head == returned.head && parcel.message.exchange == returned.exchange
+        };
+        if let Some(parcel) = self.sent.iter_mut().flatten().filter(is_equal).find(is_candidate) {
+            parcel.is_returned = true;
+        } else {
+            self.sent.iter_mut().flatten().filter(is_candidate).for_each(|parcel| parcel.is_returned = true);
+        }
+    }
+
+    fn confirm(&mut self, parcel: &Parcel) -> (u64, Outcome) {
+        self.link.note_success();
+        self.largest_stored = self.largest_stored.max(size_of_message(&parcel.message));
+        if self.paused_until.is_none() {
+            (self.limit, self.pauses) = (self.limit.saturating_add(1), 0);
+        }
+        (parcel.number, if parcel.is_returned { Outcome::Unroutable } else { Outcome::Stored })
+    }
+
+    fn refuse(&mut self, parcel: Parcel, now: Time) {
+        if self.paused_until.is_none() {
+            self.paused_until = Some(now.after_milliseconds((PAUSES.0 << self.pauses.min(8)).min(PAUSES.1)));
+            self.pauses += 1;
+        }
+        self.insert(parcel);
+    }
+
+    /// Drops the connection. The unconfirmed messages are sent again on the next one.
+    pub(super) fn fail(&mut self, failure: &Failure, now: Time, outcomes: &mut Vec<(u64, Outcome)>) {
+        let is_rejection = failure.cause == Cause::Message;
+        for parcel in std::mem::take(&mut self.sent).into_iter().flatten() {
+            if is_rejection && self.unconfirmed == 1 {
+                outcomes.push((parcel.number, Outcome::Rejected(failure.text.clone())));
+            } else {
+                self.insert(Parcel { is_suspect: parcel.is_suspect || is_rejection, ..parcel });
+            }
+        }
+        (self.first, self.unconfirmed, self.limit) = (1, 0, 1);
+        self.link.fail(failure, now);
+    }
+
+    /// Whether the broker has refused the last message that it has answered for.
+    pub(super) fn is_refusing(&self) -> bool {
+        self.pauses > 0
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Time> {
+        self.link.retry_at().or(self.paused_until)
+    }
+}

@@ -1,0 +1,247 @@
+//! Prepares a message for its target: the protocol, the address, the user id, and the headers that end loops.
+
+use super::Job;
+use super::end::{Peer, Product};
+use crate::route::{Arguments, MAX_HOPS, Place, Route, Source, Target};
+use bytes::Bytes;
+use fairlead_amqp_0_9_1::codec::TableWriter;
+use fairlead_amqp_0_9_1::spec::BasicProperties;
+use fairlead_amqp_0_9_1::translate::{self as amqp_0_9_1, put_value};
+use fairlead_amqp_0_10::translate as amqp_0_10;
+use fairlead_kernel::extensions::TRACE_HEADER;
+use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::refusal::Resource;
+use fairlead_kernel::{ConnectionId, Message, Origin, Overlay, Time, Value, hops};
+use std::sync::Arc;
+
+/// The header with further routing keys. They would send copies to other queues than the target.
+const EXTRA_KEYS: &str = "CC";
+const SHOVELLED: &str = "x-shovelled";
+
+/// What happens to a message that has arrived.
+pub(super) enum Verdict {
+    Forward(Arc<Message>),
+    /// It is a copy that has been at the target, or has travelled far enough.
+    Drop,
+    Park(String),
+}
+
+/// The changes to one message.
+struct Edit<'a> {
+    origin: Origin,
+    exchange: &'a str,
+    key: &'a str,
+    /// These replace the headers with the same names.
+    headers: Arguments,
+    removed_headers: &'a [&'a str],
+    properties: Option<&'a [u8]>,
+}
+
+/// Prepares the messages between two peers.
+pub(super) struct Stamper {
+    job: Arc<Job>,
+    readers: HeadReaders,
+    pub(super) source: Peer,
+    pub(super) target: Peer,
+    /// What this hop appends to the trace.
+    appended: String,
+    /// The names in a trace that mean the target.
+    excluded: Vec<String>,
+}
+
+fn source_name(route: &Route) -> (Resource, &str) {
+    match &route.source {
+        Source::Queue(queue) => (Resource::Queue, &queue.name),
+        Source::Exchange(exchange) => (Resource::Exchange, &exchange.name),
+    }
+}
+
+fn target_name(route: &Route) -> (Resource, &str) {
+    match &route.target {
+        Target::Queue(queue) => (Resource::Queue, &queue.name),
+        Target::Exchange { name, .. } => {
+            (Resource::Exchange, name.as_deref().unwrap_or(source_name(route).1))
+        }
+    }
+}
+
+/// The names for which a buffer queue at qpidd drops messages, because they have come from the local target.
+pub(super) fn qpid_exclusions(job: &Job) -> String {
+    let Place::Local(vhost) = &job.route.to else { return String::new() };
+    let (kind, name) = target_name(&job.route);
+    format!("{},{}", job.identity, hops::trace_name(&job.identity, vhost, kind, name))
+}
+
+impl Stamper {
+    pub(super) fn new(job: Arc<Job>, readers: HeadReaders, source: Peer, target: Peer) -> Stamper {
+        let name = |peer: &Peer, (kind, name)| hops::trace_name(&peer.broker, &peer.vhost, kind, name);
+        let marks = &job.route.marks;
+        let appended = std::iter::once(name(&source, source_name(&job.route))).chain(marks.trace_tag.clone());
+        let appended = appended.collect::<Vec<_>>().join(",");
+        // qpidd's own routes record only a broker's tag.
+        let mut excluded = vec![name(&target, target_name(&job.route)), target.broker.clone()];
+        excluded.extend(marks.trace_excludes.iter().cloned());
+        Stamper { job, readers, source, target, appended, excluded }
+    }
+
+    pub(super) fn stamp(&self, message: &Arc<Message>, now: Time) -> Verdict {
+        let route = &self.job.route;
+        let origin = route.marks.properties.as_ref().map(|_| Origin::Amqp091).or(route.to.protocol());
+        let origin = origin.unwrap_or(message.origin);
+        let head = self.flattened(message, origin);
+        let header = |name| self.readers.of(origin).header(&head, name);
+        let trace = header(TRACE_HEADER);
+        let trace = trace.as_ref().and_then(Value::as_bytes).map(String::from_utf8_lossy).unwrap_or_default();
+        let mut headers = Vec::new();
+        if let Source::Exchange(exchange) = &route.source {
+            let upstreams = header(hops::RECEIVED_FROM);
+            let upstreams = hops::entries(upstreams.as_ref());
+            if self.has_been_at_target(&trace, upstreams)
+                || hops::copies(&trace, upstreams) >= route.max_hops.into()
+            {
+                return Verdict::Drop;
+            }
+            if self.source.product == Product::RabbitMq {
+                headers.push(prepended(hops::RECEIVED_FROM, &self.upstream_entry(&exchange.name), upstreams));
+            }
+        } else if hops::count_in_trace(&trace, Resource::Queue) >= MAX_HOPS.into() {
+            return Verdict::Park(format!(
+                "bridges have moved the message {MAX_HOPS} times, so they probably form a loop"
+            ));
+        }
+        let trace =
+            if trace.is_empty() { self.appended.clone() } else { format!("{trace},{}", self.appended) };
+        headers.push((TRACE_HEADER.to_owned(), Value::Text(trace)));
+        if let Some(entry) = &route.marks.shovelled {
+            headers.push(prepended(SHOVELLED, entry, hops::entries(header(SHOVELLED).as_ref())));
+        }
+        if route.marks.timestamp {
+            headers.push(("x-shovelled-timestamp".to_owned(), Value::Int64(now.seconds().cast_signed())));
+        }
+        let (exchange, key) = match &route.target {
+            Target::Queue(queue) => ("", Some(queue.name.as_str())),
+            Target::Exchange { name, key } => (name.as_deref().unwrap_or(&message.exchange), key.as_deref()),
+        };
+        let removed_headers = if key.is_some() { &[EXTRA_KEYS][..] } else { &[] };
+        let (key, properties) = (key.unwrap_or(&message.routing_key), route.marks.properties.as_deref());
+        let edit = Edit { origin, exchange, key, headers, removed_headers, properties };
+        Verdict::Forward(Arc::new(self.edited(message, &head, edit)))
+    }
+
+    /// The message for the parking queue. It loses its trace and its expiry, so that it waits for an operator and can
+    /// then be moved back.
+    pub(super) fn park(&self, message: &Arc<Message>, reason: &str) -> Arc<Message> {
+        let texts =
+            [("reason", reason), ("exchange", &message.exchange), ("routing-key", &message.routing_key)];
+        let headers =
+            texts.map(|(name, text)| (format!("x-bridge-{name}"), Value::Text(text.to_owned()))).to_vec();
+        let (origin, key, removed_headers) =
+            (message.origin, &self.job.parking_queue(), &[EXTRA_KEYS, TRACE_HEADER]);
+        let edit = Edit { origin, exchange: "", key, headers, removed_headers, properties: None };
+        let parked = self.edited(message, &self.flattened(message, origin), edit);
+        Arc::new(Message {
+            overlay: Some(Box::new(Overlay { expiry_removed: true, ..Overlay::default() })),
+            ..parked
+        })
+    }
+
+    fn has_been_at_target(&self, trace: &str, upstreams: &[Value]) -> bool {
+        let is_target = |entry: &Value| {
+            let exchange = hops::field(entry, "exchange").and_then(Value::as_text);
+            hops::names_host(entry, &self.target.broker, &self.target.vhost)
+                && exchange.map(|name| (Resource::Exchange, name)) == Some(target_name(&self.job.route))
+        };
+        hops::trace_names(trace).any(|name| self.excluded.iter().any(|it| it == name))
+            || upstreams.iter().any(is_target)
+    }
+
+    fn upstream_entry(&self, exchange: &str) -> Value {
+        let texts = [
+            (hops::CLUSTER_NAME, &*self.source.broker),
+            ("vhost", &self.source.vhost),
+            ("exchange", exchange),
+        ];
+        let fields = texts.into_iter().map(|(name, text)| (name.to_owned(), Value::Text(text.to_owned())));
+        Value::Map(fields.chain([(hops::IN_TRACE.to_owned(), Value::Boolean(true))]).collect())
+    }
+
+    /// The properties in the encoding of `origin`, with what this broker has added to them.
+    fn flattened(&self, message: &Arc<Message>, origin: Origin) -> Bytes {
+        let view = Message::view(message);
+        match origin {
+            _ if origin == message.origin && message.overlay.is_none() => message.head.clone(),
+            Origin::Amqp010 => amqp_0_10::shown_head(&view, &self.readers).into(),
+            Origin::Amqp091 | Origin::Amqp100 => amqp_0_9_1::shown_head(&view, &self.readers, None).into(),
+        }
+    }
+
+    fn edited(&self, message: &Message, head: &[u8], edit: Edit<'_>) -> Message {
+        let trusts = self.job.route.trust_user_id;
+        let is_kept = |name: &str| {
+            !edit.removed_headers.contains(&name) && edit.headers.iter().all(|(it, _)| it != name)
+        };
+        let (head, persistent) = match edit.origin {
+            Origin::Amqp010 => {
+                let head = amqp_0_10::republished_head(head, edit.key, trusts, |headers| {
+                    headers.retain(|(name, _)| is_kept(name));
+                    headers.extend(edit.headers.iter().cloned());
+                });
+                (head, message.persistent)
+            }
+            Origin::Amqp091 | Origin::Amqp100 => {
+                let (mut properties, mut headers) =
+                    (BasicProperties::decode(head).unwrap_or_default(), TableWriter::new());
+                for (name, value) in properties.headers.unwrap_or_default() {
+                    // A publisher's hidden routing keys have had their effect at the source.
+                    if is_kept(name) && name != "BCC" {
+                        headers.put(name, value);
+                    }
+                }
+                edit.headers.iter().for_each(|(name, value)| put_value(&mut headers, name, value));
+                properties.headers = Some(headers.as_table());
+                properties.user_id = properties.user_id.filter(|_| trusts);
+                if let Some(Ok(given)) = edit.properties.map(BasicProperties::decode) {
+                    properties = replaced(properties, given);
+                }
+                let mut head = Vec::with_capacity(head.len() + headers.as_table().as_bytes().len() + 8);
+                properties.encode(&mut head);
+                (head, properties.delivery_mode.map_or(message.persistent, |mode| mode == 2))
+            }
+        };
+        let (exchange, routing_key, body) = (edit.exchange.into(), edit.key.into(), message.body.clone());
+        let publisher = ConnectionId(0);
+        Message {
+            origin: edit.origin,
+            persistent,
+            publisher,
+            exchange,
+            routing_key,
+            head: head.into(),
+            body,
+            overlay: None,
+        }
+    }
+}
+
+fn prepended(name: &str, entry: &Value, entries: &[Value]) -> (String, Value) {
+    (name.to_owned(), Value::List([std::slice::from_ref(entry), entries].concat()))
+}
+
+fn replaced<'a>(own: BasicProperties<'a>, given: BasicProperties<'a>) -> BasicProperties<'a> {
+    BasicProperties {
+        content_type: given.content_type.or(own.content_type),
+        content_encoding: given.content_encoding.or(own.content_encoding),
+        delivery_mode: given.delivery_mode.or(own.delivery_mode),
+        priority: given.priority.or(own.priority),
+        correlation_id: given.correlation_id.or(own.correlation_id),
+        reply_to: given.reply_to.or(own.reply_to),
+        expiration: given.expiration.or(own.expiration),
+        message_id: given.message_id.or(own.message_id),
+        timestamp: given.timestamp.or(own.timestamp),
+        type_: given.type_.or(own.type_),
+        user_id: given.user_id.or(own.user_id),
+        app_id: given.app_id.or(own.app_id),
+        reserved: given.reserved.or(own.reserved),
+        headers: own.headers,
+    }
+}

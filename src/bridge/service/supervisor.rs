@@ -1,0 +1,210 @@
+//! Starts and stops the tasks of the bridges that are placed on this node, so that they match the catalog.
+
+use super::catalog::{Bridge, Catalog};
+use super::placement::Nodes;
+use super::{Bridges, Placed, runner};
+use crate::ends::{AllowedHost, Dialer, Grant};
+use crate::pump::{Job, Key, Status};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+/// How often changes from other nodes, policies and permissions are looked for.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// The shortest time between two checks, so that many changes in a row are handled together.
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+const ASK_NODES_EVERY: Duration = Duration::from_secs(1);
+
+/// Everything that a running bridge depends on. It restarts when this changes.
+#[derive(PartialEq)]
+struct Launch {
+    job: Arc<Job>,
+    grant: Grant,
+    restarts: u64,
+    /// Connections that are open must obey changed settings too.
+    reach: Option<(Vec<AllowedHost>, Option<PathBuf>)>,
+}
+
+struct Task {
+    handle: JoinHandle<()>,
+    /// What it runs, and the sender whose drop stops it. `None` while it stops or cleans up.
+    running: Option<(Launch, oneshot::Sender<()>)>,
+}
+
+/// A bridge that is placed on this node, or whose task has not ended yet.
+struct Slot {
+    bridge: Arc<Bridge>,
+    status: Arc<Mutex<Status>>,
+    task: Option<Task>,
+    /// Whether the bridge was placed here at the last check. This node then cleans up after its deletion.
+    is_placed: bool,
+}
+
+pub(super) struct Supervisor {
+    bridges: Arc<Bridges>,
+    node: Arc<str>,
+    nodes: Nodes,
+    asked_nodes: Option<Instant>,
+    slots: BTreeMap<Key, Slot>,
+    was_truncated: bool,
+    hidden: BTreeSet<Key>,
+}
+
+impl Supervisor {
+    pub(super) fn new(bridges: Arc<Bridges>, node: Arc<str>) -> Supervisor {
+        Supervisor {
+            bridges,
+            node,
+            nodes: Nodes::default(),
+            asked_nodes: None,
+            slots: BTreeMap::new(),
+            was_truncated: false,
+            hidden: BTreeSet::new(),
+        }
+    }
+
+    /// Runs until the bridges are told to stop and all tasks have ended.
+    pub(super) async fn run(mut self) {
+        let bridges = Arc::clone(&self.bridges);
+        while !bridges.is_stopping() {
+            self.check().await;
+            tokio::time::sleep(MIN_PAUSE).await;
+            let is_changing =
+                self.slots.values().any(|slot| slot.task.as_ref().is_some_and(|it| it.running.is_none()));
+            let pause = if is_changing { MIN_PAUSE } else { CHECK_EVERY };
+            drop(tokio::time::timeout(pause, bridges.definitions.changed.notified()).await);
+        }
+        let handles: Vec<_> =
+            self.slots.into_values().filter_map(|slot| slot.task).map(|task| task.handle).collect();
+        for handle in handles {
+            // A panic has been logged by its hook.
+            drop(handle.await);
+        }
+    }
+
+    async fn check(&mut self) {
+        let (bridges, broker) = (Arc::clone(&self.bridges), Arc::clone(&self.bridges.broker));
+        self.slots.values_mut().for_each(|slot| drop(slot.task.take_if(|task| task.handle.is_finished())));
+        // A node that has not joined has an outdated catalog, from which nothing may be concluded.
+        let Some(identity) = bridges.identity().filter(|_| bridges.is_available()) else {
+            self.slots.values_mut().for_each(Slot::displace);
+            self.asked_nodes = None;
+            return self.publish();
+        };
+        let catalog = bridges.catalog();
+        if catalog.is_truncated && !self.was_truncated {
+            tracing::warn!("some federation links are not started, because limits.bridges is reached");
+        }
+        self.was_truncated = catalog.is_truncated;
+        for (vhost, bridge) in catalog.hidden.difference(&self.hidden) {
+            tracing::warn!(
+                vhost = &**vhost,
+                bridge = &**bridge,
+                "a stored bridge does not run, because a configured route has its name"
+            );
+        }
+        self.hidden.clone_from(&catalog.hidden);
+        if broker.is_node()
+            && !catalog.bridges.is_empty()
+            && self.asked_nodes.is_none_or(|it| it.elapsed() >= ASK_NODES_EVERY)
+        {
+            self.nodes.refresh(&broker).await;
+            self.asked_nodes = Some(Instant::now());
+        }
+        self.remove_deleted(&catalog, &identity);
+        catalog.bridges.values().for_each(|bridge| self.reconcile(bridge, &identity));
+        self.publish();
+    }
+
+    fn remove_deleted(&mut self, catalog: &Catalog, identity: &Arc<str>) {
+        for slot in self.slots.values_mut().filter(|slot| !catalog.bridges.contains_key(&slot.bridge.key)) {
+            slot.stop();
+            // A link that is only left out for the limit is not deleted.
+            if slot.task.is_none() && std::mem::take(&mut slot.is_placed) && !catalog.is_truncated {
+                let launch = launch_of(&self.bridges, &slot.bridge, identity);
+                let dialer = launch.map(|launch| dialer_of(&self.bridges, &launch));
+                let handle = tokio::spawn(runner::clean_up(
+                    Arc::clone(&self.bridges),
+                    Arc::clone(&slot.bridge),
+                    dialer,
+                ));
+                slot.task = Some(Task { handle, running: None });
+            }
+        }
+    }
+
+    fn reconcile(&mut self, bridge: &Arc<Bridge>, identity: &Arc<str>) {
+        let (bridges, launch) = (&self.bridges, launch_of(&self.bridges, bridge, identity));
+        if !self.nodes.is_placed_on(&self.node, bridge, launch.as_ref().map(|it| &*it.job), &bridges.broker) {
+            return self.slots.get_mut(&bridge.key).into_iter().for_each(Slot::displace);
+        }
+        let is_known =
+            self.slots.get(&bridge.key).is_some_and(|slot| slot.bridge.problem() == bridge.problem());
+        if let Some(error) = bridge.problem().filter(|_| !is_known) {
+            tracing::warn!(vhost = &*bridge.key.0, bridge = &*bridge.key.1, error, "a bridge cannot run");
+        }
+        let new = || Slot { bridge: Arc::clone(bridge), status: Arc::default(), task: None, is_placed: true };
+        let slot = self.slots.entry(bridge.key.clone()).or_insert_with(new);
+        let wanted = launch.filter(|_| !bridge.paused && !bridge.is_finished());
+        let is_running = slot.task.as_ref().and_then(|task| task.running.as_ref()).map(|(launch, _)| launch)
+            == wanted.as_ref();
+        (slot.bridge, slot.is_placed) = (Arc::clone(bridge), true);
+        if is_running {
+            return;
+        }
+        slot.stop();
+        let Some(launch) = wanted else { return };
+        // The previous task reports into its own status while it stops.
+        slot.status = Arc::default();
+        if slot.task.is_none() {
+            let (stop, stopped) = oneshot::channel();
+            let (dialer, status) = (dialer_of(bridges, &launch), Arc::clone(&slot.status));
+            let handle =
+                tokio::spawn(runner::run(Arc::clone(bridges), Arc::clone(bridge), dialer, status, stopped));
+            slot.task = Some(Task { handle, running: Some((launch, stop)) });
+        }
+    }
+
+    fn publish(&mut self) {
+        self.slots.retain(|_, slot| slot.is_placed || slot.task.is_some());
+        let placed = self.slots.iter().filter(|(_, slot)| slot.is_placed);
+        let placed = placed.map(|(key, slot)| {
+            (key.clone(), Placed { bridge: Arc::clone(&slot.bridge), status: Arc::clone(&slot.status) })
+        });
+        *self.bridges.placed.lock() = placed.collect();
+    }
+}
+
+impl Slot {
+    fn stop(&mut self) {
+        self.task.iter_mut().for_each(|task| task.running = None);
+    }
+
+    fn displace(&mut self) {
+        self.stop();
+        self.is_placed = false;
+    }
+}
+
+/// `None` if the bridge cannot run.
+fn launch_of(bridges: &Bridges, bridge: &Bridge, identity: &Arc<str>) -> Option<Launch> {
+    let (route, grant) = (Arc::clone(bridge.route.as_ref().ok()?), bridge.grant.clone().ok()?);
+    let settings = bridges.settings.load();
+    let reach = route.remotes().next().map(|_| (settings.allowed_hosts.clone(), settings.files.clone()));
+    let job = Job {
+        key: bridge.key.clone(),
+        identity: Arc::clone(identity),
+        route,
+        skipped: bridge.skipped.clone(),
+    };
+    Some(Launch { job: Arc::new(job), grant, restarts: bridge.control.restarts, reach })
+}
+
+fn dialer_of(bridges: &Bridges, launch: &Launch) -> Dialer {
+    let (broker, settings) = (Arc::clone(&bridges.broker), bridges.settings.clone());
+    Dialer { broker, job: Arc::clone(&launch.job), grant: launch.grant.clone(), settings }
+}

@@ -1,0 +1,106 @@
+//! `fairlead ctl bridges`.
+
+use super::migrate::Migrate;
+use super::{Call, Filter, Kind, Named, not_empty, object, rows_of, standard_input};
+use crate::api::{CtlError, segment};
+use clap::Subcommand;
+use serde_json::{Value, json};
+
+/// The most bytes that are read from standard input.
+const DEFINITION_BYTES: u64 = 1 << 20;
+
+#[derive(Debug, Subcommand)]
+pub enum Bridges {
+    /// List the bridges of all origins with their state
+    List(Filter),
+    /// Create or replace a bridge
+    Set {
+        #[command(flatten)]
+        bridge: Named,
+        /// The definition as a JSON object; - is standard input, which keeps a password off the command line
+        definition: String,
+        /// Create the bridge paused
+        #[arg(long)]
+        paused: bool,
+    },
+    /// Delete a bridge and its buffer queue
+    Delete(Named),
+    /// Stop a bridge until it is resumed; its buffer queue stays
+    Pause(Named),
+    /// Start a paused bridge
+    Resume {
+        /// The bridge's name
+        #[arg(value_parser = not_empty, required_unless_present = "all")]
+        name: Option<String>,
+        /// Resume all paused bridges
+        #[arg(long, conflicts_with = "name")]
+        all: bool,
+        /// The virtual host [default: /, or all virtual hosts with --all]
+        #[arg(long, value_parser = not_empty)]
+        vhost: Option<String>,
+    },
+    /// Reconnect a bridge, or run a finished one again
+    Restart(Named),
+    /// Move a virtual host off a running RabbitMQ or qpidd without downtime
+    Migrate(Migrate),
+}
+
+impl Bridges {
+    pub fn run(&self, call: &Call<'_>) -> Result<String, CtlError> {
+        match self {
+            Bridges::List(filter) => call.list(Kind::Bridges, filter),
+            Bridges::Set { bridge, definition, paused } => {
+                let path = format!("{}?paused={paused}", bridge.path(Kind::Bridges));
+                call.put(&path, &read_definition(definition)?, &bridge.words("bridge"))
+            }
+            Bridges::Delete(bridge) => call.delete(&bridge.path(Kind::Bridges), &bridge.words("bridge")),
+            Bridges::Pause(bridge) => act(call, bridge, ("pause", "paused")),
+            Bridges::Resume { name: Some(name), vhost, .. } => {
+                let bridge =
+                    Named { name: name.clone(), vhost: vhost.clone().unwrap_or_else(|| "/".to_owned()) };
+                act(call, &bridge, ("resume", "resumed"))
+            }
+            Bridges::Resume { name: None, vhost, .. } => resume_all(call, vhost.as_deref()),
+            Bridges::Restart(bridge) => act(call, bridge, ("restart", "restarted")),
+            Bridges::Migrate(migrate) => migrate.run(call),
+        }
+    }
+}
+
+/// This is not a parser of clap, because clap's error would repeat the definition with its password.
+fn read_definition(given: &str) -> Result<Value, CtlError> {
+    let (file, bytes) = if given == "-" {
+        ("standard input", standard_input(DEFINITION_BYTES)?)
+    } else {
+        ("the definition", given.into())
+    };
+    let text = fairlead_management::definitions_text(&bytes).map_err(|error| error.to_string());
+    let value = text.and_then(|text| {
+        if text.trim_start().starts_with('{') {
+            object(&text)
+        } else {
+            Err("expected a JSON object".to_owned())
+        }
+    });
+    value.map_err(|reason| CtlError::File { file: file.into(), reason })
+}
+
+fn act(call: &Call<'_>, bridge: &Named, (action, done): (&str, &str)) -> Result<String, CtlError> {
+    call.api.post(&format!("{}/{action}", bridge.path(Kind::Bridges)), &json!({}))?;
+    Ok(call.done(&json!({}), &format!("{done} {}", bridge.words("bridge"))))
+}
+
+fn resume_all(call: &Call<'_>, vhost: Option<&str>) -> Result<String, CtlError> {
+    let all = call.api.get(&Kind::Bridges.path(vhost))?;
+    let paused: Vec<_> = rows_of(&all).iter().filter(|bridge| bridge["paused"] == true).collect();
+    for bridge in &paused {
+        call.api.post(&format!("{}/resume", path_of(bridge)), &json!({}))?;
+    }
+    Ok(call.done(&json!({ "resumed": paused.len() }), &format!("resumed bridges: {}", paused.len())))
+}
+
+/// The path of a bridge from a list.
+pub(super) fn path_of(bridge: &Value) -> String {
+    let [vhost, name] = ["vhost", "name"].map(|field| segment(bridge[field].as_str().unwrap_or_default()));
+    format!("bridges/{vhost}/{name}")
+}

@@ -1,0 +1,83 @@
+//! What bridges need to know about the broker beside their connections.
+
+use super::Broker;
+use crate::model::Identity;
+use fairlead_kernel::topology::Topology;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// Read-only access for bridges.
+pub struct Bridging<'a>(pub(super) &'a Broker);
+
+/// The messages that wait in a queue, and the consumers that could take them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct QueueDemand {
+    /// The number of ready messages.
+    pub ready: u64,
+    /// The number of consumers, without browsers and those with a negative priority.
+    pub consumers: u64,
+}
+
+impl Bridging<'_> {
+    /// A name that only this broker or cluster has, derived from the random seed in its stored data. `None` until a
+    /// node has joined. This takes milliseconds.
+    #[must_use]
+    pub fn identity(&self) -> Option<String> {
+        self.incarnation()?;
+        let seed = self.0.services.metadata().load().basis?.seed;
+        Some(format!("fairlead-{:.16}", fairlead_auth::scram::fingerprint(b"identity", seed)))
+    }
+
+    /// A number that changes when a node joins its cluster again, which invalidates its connections. `None` while it
+    /// has not joined.
+    #[must_use]
+    pub fn incarnation(&self) -> Option<u32> {
+        self.0.clustering.incarnation()
+    }
+
+    /// A number that rises whenever users, policies or annotations may have changed.
+    #[must_use]
+    pub fn metadata_version(&self) -> u64 {
+        self.0.services.metadata().version()
+    }
+
+    /// The current tags of a user. A user who does not exist has none.
+    #[must_use]
+    pub fn user(&self, name: &str) -> Identity {
+        self.0.services.logins().identity(name)
+    }
+
+    /// The exchanges, queues, bindings and policies of a virtual host.
+    #[must_use]
+    pub fn topology(&self, vhost: &str) -> Option<Arc<Topology>> {
+        Some(Arc::clone(&self.0.services.hosts().host(vhost)?.topology()))
+    }
+
+    /// `None` if there is no such queue.
+    #[must_use]
+    pub fn demand(&self, vhost: &str, queue: &str) -> Option<QueueDemand> {
+        let cell = self.0.services.queues().serving(self.topology(vhost)?.queue(queue)?.id())?;
+        let figures = &cell.figures;
+        let [ready, all, standby] = [&figures.ready, &figures.consumers, &figures.standby_consumers]
+            .map(|it| it.load(Ordering::Relaxed));
+        Some(QueueDemand { ready, consumers: all.saturating_sub(standby) })
+    }
+
+    /// The node that owns or leads a queue, where `Some(None)` is this one. `None` if there is no such queue or node.
+    #[must_use]
+    pub fn node_of(&self, vhost: &str, queue: &str) -> Option<Option<Arc<str>>> {
+        let queues = self.0.services.queues();
+        let id = self.topology(vhost)?.queue(queue)?.id();
+        let cell = queues.get(id)?;
+        if cell.is_local() || queues.led().get(id).is_some() {
+            return Some(None);
+        }
+        queues.remote().owner_name(cell.placement()).map(Some)
+    }
+
+    /// Sets the function that answers [`ClientQuery::Bridges`](crate::clients::ClientQuery::Bridges). Only the first
+    /// call has an effect.
+    pub fn set_reporter(&self, report: impl Fn(bool) -> Option<String> + Send + Sync + 'static) {
+        self.0.services.bridge_reporter().get_or_init(|| Box::new(report));
+    }
+}

@@ -1,0 +1,212 @@
+//! `/api/bridges`: the bridges of all origins, and the definitions of those that this API creates.
+//!
+//! - `metrics`: their Prometheus series.
+//! - `rabbitmq`: their status in the forms of RabbitMQ's shovel and federation plugins.
+
+pub(crate) mod metrics;
+pub(crate) mod rabbitmq;
+
+use crate::AppState;
+use crate::access::{BridgeOwner, PolicyAdministrator, Visible};
+use crate::answers::{Answer, Fault};
+use crate::api::changes::Stored;
+use crate::api::fields::{Body, FromFields};
+use crate::api::pages::{List, Paging};
+use crate::api::{Fields, check_vhost};
+use axum::Json;
+use axum::extract::{Path, Query, State};
+use axum::response::NoContent;
+use fairlead_bridge::definition::Component;
+use fairlead_bridge::definition::native::Definition;
+use fairlead_bridge::pump::{Key, Status};
+use fairlead_bridge::service::{Action, Error, Interface, Observed, Outcome, Proposal, Start};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::sync::Arc;
+
+/// A bridge with its status.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Bridge {
+    vhost: Arc<str>,
+    name: Arc<str>,
+    origin: Interface,
+    /// The user who has created it.
+    owner: Option<Arc<str>>,
+    /// The definition as it was given, with its secrets masked. Its form depends on the origin.
+    definition: Value,
+    paused: bool,
+    /// The node that runs it.
+    node: Option<Arc<str>>,
+    /// The source and its broker, for display.
+    source: Option<String>,
+    /// The target and its broker, for display.
+    target: Option<String>,
+    #[serde(flatten)]
+    status: Status,
+}
+
+impl Bridge {
+    fn new(state: &AppState, observed: &Observed) -> Bridge {
+        let (bridge, route) = (&observed.bridge, observed.bridge.route.as_ref().ok());
+        Bridge {
+            vhost: Arc::clone(&bridge.key.0),
+            name: Arc::clone(&bridge.key.1),
+            origin: bridge.interface,
+            owner: bridge.owner.name().cloned(),
+            definition: bridge.definition.clone(),
+            paused: bridge.paused,
+            node: node_of(state, observed),
+            source: route.map(|it| format!("{} at {}", it.source, it.from)),
+            target: route.map(|it| format!("{} at {}", it.target, it.to)),
+            status: observed.status.clone(),
+        }
+    }
+}
+
+/// The body is validated together with the stored secrets, so it stays JSON here.
+#[derive(JsonSchema)]
+#[schemars(transparent)]
+pub(crate) struct NewBridge(#[schemars(with = "Definition")] Value);
+
+impl FromFields for NewBridge {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(NewBridge(fields.names().map(|name| (name, fields.json(name).clone())).collect()))
+    }
+}
+
+// Unknown parameters are rejected, because a misspelled `paused` must not start a bridge.
+/// How a new bridge begins.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BridgeStart {
+    /// Create the bridge paused. This has no effect on an existing bridge.
+    #[serde(default)]
+    paused: bool,
+}
+
+fn node_of(state: &AppState, observed: &Observed) -> Option<Arc<str>> {
+    let name = observed.node.as_ref()?.as_ref();
+    Some(name.map_or_else(|| Arc::clone(&state.options.node), |name| format!("fairlead@{name}").into()))
+}
+
+/// The key in a path. Its virtual host must exist.
+pub(crate) fn key_of(state: &AppState, (vhost, name): (String, String)) -> Answer<Key> {
+    check_vhost(state, &vhost)?;
+    Ok((vhost.into(), name.into()))
+}
+
+async fn observe(state: &AppState, visible: &Visible) -> Vec<Observed> {
+    visible.of(state.options.bridges.observe().await, |it| &it.bridge.key.0)
+}
+
+async fn observe_one(state: &AppState, key: &Key) -> Answer<Observed> {
+    let found = state.options.bridges.observe().await.into_iter().find(|it| it.bridge.key == *key);
+    found.ok_or_else(|| not_found("bridge", key))
+}
+
+fn not_found(what: &str, (vhost, name): &Key) -> Fault {
+    Error::NotFound(format!("{what} '{name}' in virtual host '{vhost}'")).into()
+}
+
+/// Lists all bridges, or those of one virtual host.
+pub(crate) async fn all(
+    State(state): State<AppState>,
+    visible: Visible,
+    paging: Paging,
+) -> Answer<List<Bridge>> {
+    paging.list(&observe(&state, &visible).await, |it| &it.bridge.key.1, |it| Bridge::new(&state, it))
+}
+
+/// Shows one bridge.
+pub(crate) async fn one(
+    State(state): State<AppState>,
+    Path(path): Path<(String, String)>,
+) -> Answer<Json<Bridge>> {
+    let observed = observe_one(&state, &key_of(&state, path)?).await?;
+    Ok(Json(Bridge::new(&state, &observed)))
+}
+
+/// Creates or replaces a bridge.
+pub(crate) async fn put(
+    State(state): State<AppState>,
+    by: BridgeOwner,
+    Path(path): Path<(String, String)>,
+    Query(BridgeStart { paused }): Query<BridgeStart>,
+    body: Body<NewBridge>,
+) -> Answer<Stored> {
+    let (key, start) = (key_of(&state, path)?, if paused { Start::Later } else { Start::IfNew });
+    store(&state, (Component::Bridge, key), (body.parse()?.0, start), by).await
+}
+
+/// Stores a definition of any component.
+pub(crate) async fn store(
+    state: &AppState,
+    (component, key): (Component, Key),
+    (value, start): (Value, Start),
+    BridgeOwner(by, owner): BridgeOwner,
+) -> Answer<Stored> {
+    let proposal = Proposal { component, key, value, owner, start, is_durable: true };
+    let outcome = state.options.bridges.definitions().put(proposal, Some(&by)).await?;
+    Ok(if outcome == Outcome::Created { Stored::Created } else { Stored::Existed })
+}
+
+/// Deletes a bridge that this API has created.
+pub(crate) async fn delete(
+    State(state): State<AppState>,
+    PolicyAdministrator(by): PolicyAdministrator,
+    Path(path): Path<(String, String)>,
+) -> Answer<NoContent> {
+    let (bridges, key) = (&state.options.bridges, key_of(&state, path)?);
+    let advice = match bridges.find(&key).map_or(Interface::Api, |bridge| bridge.interface) {
+        Interface::Api => {
+            return Ok(bridges
+                .definitions()
+                .delete(Component::Bridge, &key, Some(&by))
+                .await
+                .map(|()| NoContent)?);
+        }
+        Interface::File => "is defined in the configuration file: remove it there",
+        Interface::Shovel => "is a shovel: delete it under /api/parameters/shovel",
+        Interface::Federation => "is a federation link: delete its upstream or its policy",
+        Interface::Qpid => "is a Qpid route: delete it with qpid-route",
+    };
+    Err(Fault::Address(format!("bridge '{}' {advice}", key.1)))
+}
+
+async fn act(
+    state: &AppState,
+    PolicyAdministrator(by): PolicyAdministrator,
+    path: (String, String),
+    action: Action,
+) -> Answer<NoContent> {
+    state.options.bridges.act(&key_of(state, path)?, action, &by).await?;
+    Ok(NoContent)
+}
+
+/// Pauses a bridge.
+pub(crate) async fn pause(
+    State(state): State<AppState>,
+    by: PolicyAdministrator,
+    Path(path): Path<(String, String)>,
+) -> Answer<NoContent> {
+    act(&state, by, path, Action::Pause).await
+}
+
+/// Resumes a bridge.
+pub(crate) async fn resume(
+    State(state): State<AppState>,
+    by: PolicyAdministrator,
+    Path(path): Path<(String, String)>,
+) -> Answer<NoContent> {
+    act(&state, by, path, Action::Resume).await
+}
+
+/// Restarts a bridge.
+pub(crate) async fn restart(
+    State(state): State<AppState>,
+    by: PolicyAdministrator,
+    Path(path): Path<(String, String)>,
+) -> Answer<NoContent> {
+    act(&state, by, path, Action::Restart).await
+}
