@@ -61,7 +61,7 @@ pub struct Compare {
     /// Two running nodes of one cluster to compare with: consumers use the first, publishers the second
     #[arg(long, num_args = 2, value_name = "URL")]
     pub peer_nodes: Vec<Address>,
-    /// With --nodes 3: a conda environment with rabbitmq-server, of which three nodes are started to compare with
+    /// A conda environment with rabbitmq-server to start and compare with: one node, or three with --nodes 3
     #[arg(long, value_name = "DIRECTORY")]
     pub rabbitmq: Option<PathBuf>,
     /// Measure the relay too

@@ -24,20 +24,41 @@ pub struct Answer {
 
 /// Asks for `path` on that port of this machine.
 pub async fn get(port: u16, path: &str) -> Result<Answer, Error> {
-    request(port, path, "").await
+    request(port, ("GET", path), "", "").await
 }
 
 /// Like [`get`], as the default user of a broker that was started for the measurement.
 pub async fn get_as_guest(port: u16, path: &str) -> Result<Answer, Error> {
-    request(port, path, &format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode("guest:guest"))).await
+    request(port, ("GET", path), &guest(), "").await
 }
 
-async fn request(port: u16, path: &str, headers: &str) -> Result<Answer, Error> {
-    let failed = |source| Error::System { action: format!("get {path} from port {port}"), source };
+/// Sends a change with a JSON body as that user, and fails unless it is accepted.
+pub async fn change_as_guest(port: u16, (method, path): (&str, &str), body: &str) -> Result<(), Error> {
+    let headers = format!("{}Content-Type: application/json\r\nContent-Length: {}\r\n", guest(), body.len());
+    match request(port, (method, path), &headers, body).await? {
+        Answer { status: 200..300, .. } => Ok(()),
+        Answer { status, body } => Err(Error::system(format!("{method} {path}"))(std::io::Error::other(
+            format!("{status} {body:.300}"),
+        ))),
+    }
+}
+
+fn guest() -> String {
+    format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode("guest:guest"))
+}
+
+async fn request(
+    port: u16,
+    (method, path): (&str, &str),
+    headers: &str,
+    body: &str,
+) -> Result<Answer, Error> {
+    let failed = |source| Error::System { action: format!("{method} {path} on port {port}"), source };
     let asked = async {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
-        let request =
-            format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n{headers}Connection: close\r\n\r\n");
+        let request = format!(
+            "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n{headers}Connection: close\r\n\r\n{body}"
+        );
         stream.write_all(request.as_bytes()).await?;
         let mut answer = Vec::new();
         stream.take(ANSWER_MAX).read_to_end(&mut answer).await?;

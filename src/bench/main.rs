@@ -51,9 +51,6 @@ fn main() -> ExitCode {
             Ok(ExitCode::SUCCESS)
         }
         Command::Run(run) => measure(sources(&run.broker, Vec::new(), run.limit), &run.common),
-        Command::Compare(compare) if compare.rabbitmq.is_some() && !compare.broker.nodes.contains(&3) => Err(
-            Error::Usage("--rabbitmq starts three nodes; expected --binary with --nodes 3 too".to_owned()),
-        ),
         Command::Compare(compare) => {
             measure(sources(&compare.broker, peers(&compare), compare.limit), &compare.common)
         }
@@ -113,8 +110,8 @@ fn peers(compare: &Compare) -> Vec<Source> {
         second: Some(SecondNode::Url(Box::new(second))),
         ..usual(Place::Url(first))
     });
-    let rabbitmq =
-        compare.rabbitmq.clone().map(|path| Source { replicated: true, ..usual(Place::RabbitMq(path)) });
+    let replicated = compare.broker.nodes.contains(&3);
+    let rabbitmq = compare.rabbitmq.clone().map(|path| Source { replicated, ..usual(Place::RabbitMq(path)) });
     binaries
         .chain(compare.peer.iter().cloned().map(Place::Url))
         .map(usual)

@@ -78,6 +78,8 @@ pub enum Metric {
     EmptyQueueRate,
     /// The first as a share of the second.
     DrainShare,
+    /// The rate of a shovel as a share of that of a direct publisher.
+    PublisherShare,
     /// The most that the data folder took on the disk, in bytes.
     DiskPeak,
     /// What it took at the end, in bytes.
@@ -134,6 +136,7 @@ impl Metric {
             Self::DrainRate => "drained_per_second",
             Self::EmptyQueueRate => "through_empty_queue_per_second",
             Self::DrainShare => "drain_share_of_empty_queue",
+            Self::PublisherShare => "share_of_direct_publisher",
             Self::DiskPeak => "data_folder_peak_bytes",
             Self::DiskUsed => "data_folder_bytes",
             Self::BrokerCpuPerMessage => "broker_cpu_microseconds_per_message",
@@ -158,6 +161,7 @@ impl Metric {
             | Self::FillRate
             | Self::DrainRate
             | Self::EmptyQueueRate
+            | Self::PublisherShare
             | Self::DrainShare => Some(true),
             Self::BrokerCpuShare
             | Self::GeneratorCpuShare

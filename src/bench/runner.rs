@@ -136,6 +136,9 @@ impl Runner<'_> {
             }
             opened[source].as_mut().ok_or_else(|| Error::Usage("no target".to_owned()))?
         };
+        if scenario.needs_origin() && target.origin.is_none() {
+            target.origin = Some(Box::new(interruptible(self.sources[source].open(self.core, None)).await?));
+        }
         target.name.clone_into(name);
         scenario.run(target, self.settings, &|detail| progress.detail(detail)).await
     }

@@ -6,9 +6,10 @@
 //! receive and what each restart recovers.
 //!
 //! A seed is exactly reproducible, which [`Ran::hash`] verifies. [`cluster`] simulates several nodes in the
-//! same way. See docs/internals/simulation.md.
+//! same way, and [`bridge`] two brokers with a bridge. See docs/internals/simulation.md.
 
 mod actions;
+pub mod bridge;
 pub mod bug;
 pub mod client;
 pub mod cluster;

@@ -1,7 +1,7 @@
 //! `fairlead-sim`: runs seeds, or one of them with its trace.
 
 use clap::Parser;
-use fairlead_sim::{Bug, Ran, Seed, Summary, cluster, run};
+use fairlead_sim::{Bug, Ran, Seed, Summary, bridge, cluster, run};
 use std::cell::Cell;
 use std::fmt::Debug;
 use std::num::NonZeroUsize;
@@ -18,7 +18,10 @@ struct Arguments {
     /// Run clusters only. Without this, `--seeds`, `--seed` and `--bug` run single brokers only.
     #[arg(long)]
     cluster: bool,
-    /// Number of seeds [default: 10,000 for single brokers, 1,000 for clusters].
+    /// Run bridges between two brokers only.
+    #[arg(long, conflicts_with_all = ["cluster", "bug"])]
+    bridge: bool,
+    /// Number of seeds [default: 10,000 for single brokers, 1,000 for clusters and for bridges].
     #[arg(long)]
     seeds: Option<u64>,
     /// The first seed.
@@ -152,18 +155,24 @@ fn main() -> ExitCode {
         eprintln!("seed {} panics; --seed {0} --trace shows what led to it", RUNNING.get());
         before(panic);
     }));
-    let both = arguments.seeds.is_none() && arguments.seed.is_none() && arguments.bug.is_none();
+    let is_unspecific = arguments.seeds.is_none() && arguments.seed.is_none() && arguments.bug.is_none();
+    let runs_all = is_unspecific && !arguments.cluster && !arguments.bridge;
     let mut holds = true;
-    if !arguments.cluster {
+    if !arguments.cluster && !arguments.bridge {
         let bug = bug_of(&arguments, &Bug::ALL);
         let run = &|number, keep| run(Seed { number, bug }, keep);
         holds &= Simulation { name: "seeds", flags: "--seed", seeds: 10_000, run, add: Summary::add }
             .holds(&arguments);
     }
-    if arguments.cluster || (both && (holds || arguments.all)) {
+    if arguments.cluster || (runs_all && (holds || arguments.all)) {
         let bug = bug_of(&arguments, &cluster::Bug::ALL.map(|(bug, _)| bug));
         let (run, add) = (&|number, keep| cluster::run(number, bug, keep), cluster::Counts::add);
         holds &= Simulation { name: "seeds of clusters", flags: "--cluster --seed", seeds: 1_000, run, add }
+            .holds(&arguments);
+    }
+    if arguments.bridge || (runs_all && (holds || arguments.all)) {
+        let (run, add) = (&|number, keep| bridge::run(number, false, keep), bridge::Counts::add);
+        holds &= Simulation { name: "seeds of bridges", flags: "--bridge --seed", seeds: 1_000, run, add }
             .holds(&arguments);
     }
     if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -1,7 +1,7 @@
 //! Several nodes as one target. Of two nodes, publishers use one and consumers the other. Of three nodes, all
 //! clients use the first, and the queues are replicated.
 //!
-//! - `rabbitmq`: starts three nodes of RabbitMQ.
+//! - `rabbitmq`: starts one or three nodes of RabbitMQ.
 //! - `replicas`: checks that a queue has three members.
 
 mod rabbitmq;

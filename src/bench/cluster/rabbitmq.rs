@@ -1,9 +1,9 @@
-//! Starts a cluster of three RabbitMQ nodes from a conda environment.
+//! Starts one RabbitMQ node, or a cluster of several, from a conda environment.
 //!
 //! All ports are on loopback, including those of `epmd` and of Erlang's distribution. The processes are killed
 //! and their files are deleted when the cluster is dropped.
 
-use super::{REPLICAS, free_ports};
+use super::free_ports;
 use crate::error::Error;
 use crate::folder::Folder;
 use crate::machine::pin::on_core;
@@ -44,7 +44,7 @@ pub struct RabbitMq {
 
 impl RabbitMq {
     /// Starts the nodes, on `core` if one is given, and waits until all of them serve clients.
-    pub async fn start(environment: &Path, core: Option<usize>) -> Result<RabbitMq, Error> {
+    pub async fn start(environment: &Path, count: usize, core: Option<usize>) -> Result<RabbitMq, Error> {
         let environment = std::path::absolute(environment).map_err(file_error(environment))?;
         if let Some(missing) = [SERVER, EPMD].iter().find(|file| !environment.join(file).is_file()) {
             return Err(Error::Usage(format!(
@@ -54,8 +54,8 @@ impl RabbitMq {
         }
         let folder = Folder::new()?;
         write_cookie(folder.path())?;
-        let ports = free_ports(1 + 3 * REPLICAS)?;
-        let launcher = Launcher { environment, home: folder.path(), epmd_port: ports[0], core };
+        let ports = free_ports(1 + 3 * count)?;
+        let launcher = Launcher { environment, home: folder.path(), epmd_port: ports[0], count, core };
         let mut epmd = launcher.spawn("epmd", launcher.command(EPMD))?;
         epmd.wait_until(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, ports[0])).is_ok()).await?;
         // The nodes start together, because each waits for the others during peer discovery.
@@ -78,6 +78,8 @@ struct Launcher<'a> {
     environment: PathBuf,
     home: &'a Path,
     epmd_port: u16,
+    /// The number of nodes.
+    count: usize,
     core: Option<usize>,
 }
 
@@ -95,8 +97,8 @@ impl Launcher<'_> {
     fn start_node(&self, number: usize, [amqp, http, distribution]: [u16; 3]) -> Result<Daemon, Error> {
         let path = |suffix: &str| self.home.join(format!("node{number}.{suffix}"));
         let write = |suffix, text: &str| fs::write(path(suffix), text).map_err(file_error(&path(suffix)));
-        write("conf", &configuration(amqp, http))?;
-        write("plugins", "[rabbitmq_management].\n")?;
+        write("conf", &configuration(amqp, http, self.count))?;
+        write("plugins", "[rabbitmq_management,rabbitmq_shovel].\n")?;
         let mut command = self.command(SERVER);
         for (variable, suffix) in [
             ("RABBITMQ_CONFIG_FILE", "conf"),
@@ -137,7 +139,7 @@ fn node_name(number: usize) -> String {
     format!("node{number}@localhost")
 }
 
-fn configuration(amqp: u16, http: u16) -> String {
+fn configuration(amqp: u16, http: u16, count: usize) -> String {
     let mut lines = vec![
         format!("listeners.tcp.1 = 127.0.0.1:{amqp}"),
         "management.tcp.ip = 127.0.0.1".to_owned(),
@@ -145,7 +147,7 @@ fn configuration(amqp: u16, http: u16) -> String {
         "cluster_formation.peer_discovery_backend = classic_config".to_owned(),
     ];
     let peer = |number| format!("cluster_formation.classic_config.nodes.{number} = {}", node_name(number));
-    lines.extend((0..REPLICAS).map(peer));
+    lines.extend((0..count).map(peer));
     lines.join("\n") + "\n"
 }
 

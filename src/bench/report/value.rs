@@ -29,7 +29,9 @@ pub fn text(metric: Metric, value: f64) -> String {
                 format!("{:.1} ms", value / 1e3)
             }
         }
-        Metric::SlowestShare | Metric::DiskLimitShare | Metric::DrainShare => format!("{value:.2}"),
+        Metric::SlowestShare | Metric::DiskLimitShare | Metric::DrainShare | Metric::PublisherShare => {
+            format!("{value:.2}")
+        }
         Metric::BytesEach => format!("{value:.0} B"),
         Metric::BodyCopies | Metric::LatencyP50Factor => format!("{value:.2} x"),
         Metric::StartMilliseconds

@@ -10,6 +10,7 @@ mod latency;
 mod objects;
 mod persistent;
 mod restart;
+mod shovel;
 mod start;
 mod stored;
 mod unacked_pin;
@@ -46,6 +47,7 @@ enum Work {
     Calls(calls::What),
     Latency,
     Logins,
+    Shovel,
     Idle(idle::What),
     Stored { body_size: usize, share: u32 },
     Start,
@@ -125,6 +127,7 @@ scenarios! {
     "bind-durable", OperationsPerSecond, Work::Calls(calls::What::Bindings { durable: true }), "the same, durable queue and exchange";
     "declare", OperationsPerSecond, Work::Calls(calls::What::Queues { durable: false }), "queues declared and deleted again, one at a time (only when named)";
     "declare-durable", OperationsPerSecond, Work::Calls(calls::What::Queues { durable: true }), "the same, durable queues";
+    "shovel", MessagesPerSecond, Work::Shovel, "a shovel pulls 200,000 persistent messages of 1 KB from a second broker; share of a direct publisher (only when named)";
     "large-message", BodyCopies, Work::Large { queues: 1 }, "a message of 1 GiB in and out (only when named: brokers' limits are lower)";
     "large-message-10", BodyCopies, Work::Large { queues: 10 }, "the same to ten queues";
     "restart", StartMilliseconds, Work::Restart(AfterRestart::Backlog), "1,000,000 persistent of 1 KB, SIGKILL, start, drain (only when named; --binary only)";
@@ -171,6 +174,7 @@ impl Scenario {
             | Work::Crowd(_)
             | Work::Calls(_)
             | Work::Logins
+            | Work::Shovel
             | Work::Large { .. }
             | Work::Restart(_) => false,
             Work::Flow(_) | Work::Latency | Work::Idle(_) | Work::Stored { .. } | Work::Start => true,
@@ -191,6 +195,7 @@ impl Scenario {
         match self.work {
             Work::Flow(shape) => shape.relayed() || !matches!(place, Place::Relay),
             Work::Latency => true,
+            Work::Shovel => usual && matches!(place, Place::Binary(_) | Place::RabbitMq(_)),
             Work::Calls(calls::What::Connections | calls::What::Bindings { .. })
             | Work::Crowd(crowd::Shape::Shared | crowd::Shape::Durable) => usual,
             Work::Start | Work::Restart(_) => usual && matches!(place, Place::Binary(_)),
@@ -209,6 +214,11 @@ impl Scenario {
         !matches!(self.work, Work::Start | Work::Restart(_))
     }
 
+    /// Whether it takes messages from a second broker of the target's kind.
+    pub fn needs_origin(&self) -> bool {
+        matches!(self.work, Work::Shovel)
+    }
+
     /// Whether it wants a broker that has done nothing before, where one can be started.
     pub fn wants_fresh(&self) -> bool {
         match self.work {
@@ -219,6 +229,7 @@ impl Scenario {
             | Work::Crowd(_)
             | Work::Calls(_)
             | Work::Logins
+            | Work::Shovel
             | Work::Latency => false,
         }
     }
@@ -246,6 +257,7 @@ impl Scenario {
             | Work::Crowd(_)
             | Work::Calls(_)
             | Work::Logins
+            | Work::Shovel
             | Work::Latency
             | Work::Start => settings.rounds,
         }
@@ -270,6 +282,7 @@ impl Scenario {
             Work::Stored { body_size, share } => {
                 stored::run(body_size, settings.messages / share, target, report).await
             }
+            Work::Shovel => shovel::run(target, settings, report).await,
             Work::Start => start::run(target),
             Work::Large { queues } => large::run(queues, settings.large_size, target, report).await,
             Work::Restart(what) => {

@@ -55,6 +55,8 @@ pub struct Target {
     pub http: Option<u16>,
     /// The publishers' node, if this is one of a cluster.
     second: Option<Box<Target>>,
+    /// The separate broker that a shovel takes its messages from.
+    pub origin: Option<Box<Target>>,
     /// The other nodes, if this is the first of three.
     replicas: Option<Replicas>,
     // In this order: the core is given back before the program ends, and that before its folder goes.
@@ -184,6 +186,7 @@ impl Target {
             process,
             http: None,
             second: None,
+            origin: None,
             replicas: None,
             _pinned: None,
             program: None,
@@ -212,20 +215,25 @@ impl Target {
 
     /// Whether it is a cluster of three nodes, whose queues must be replicated.
     pub fn is_replicated(&self) -> bool {
-        self.replicas.is_some()
+        self.replicas
+            .as_ref()
+            .is_some_and(|it| !matches!(it, Replicas::RabbitMq(nodes) if nodes.processes().count() == 1))
+    }
+
+    /// The port of the HTTP API of a broker that was started here.
+    pub fn api_port(&self) -> Option<u16> {
+        if let Some(Replicas::RabbitMq(cluster)) = &self.replicas { Some(cluster.http) } else { self.http }
     }
 
     /// In a cluster of three nodes, checks that each queue has three members.
     pub async fn check_replicas(&self, queues: &[String]) -> Result<(), Error> {
-        let port = match &self.replicas {
-            Some(Replicas::Fairlead(_)) => self.http.ok_or_else(|| {
-                Error::Usage(
-                    "--nodes 3 needs the HTTP API on 127.0.0.1 to check the queues' members".to_owned(),
-                )
-            })?,
-            Some(Replicas::RabbitMq(cluster)) => cluster.http,
-            None => return Ok(()),
+        if !self.is_replicated() {
+            return Ok(());
+        }
+        let no_api = || {
+            Error::Usage("--nodes 3 needs the HTTP API on 127.0.0.1 to check the queues' members".to_owned())
         };
+        let port = self.api_port().ok_or_else(no_api)?;
         for queue in queues {
             cluster::check_members(&self.name, port, queue).await?;
         }

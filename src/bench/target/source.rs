@@ -27,7 +27,7 @@ pub enum Place {
     Url(Address),
     /// A Fairlead, started for the measurement.
     Binary(FairleadBinary),
-    /// Three nodes of RabbitMQ, started from this conda environment.
+    /// One or three nodes of RabbitMQ, started from this conda environment.
     RabbitMq(PathBuf),
     /// The relay, started for the measurement: it only moves messages.
     Relay,
@@ -78,7 +78,8 @@ impl Source {
             Place::Binary(binary) => Target::fairlead(binary, core, configuration),
             Place::Relay => Target::relay(core),
             Place::RabbitMq(environment) => {
-                let cluster = RabbitMq::start(environment, core).await?;
+                let cluster =
+                    RabbitMq::start(environment, if self.replicated { REPLICAS } else { 1 }, core).await?;
                 let mut target = Target::started("RabbitMQ", cluster.amqp, cluster.processes().next());
                 target.replicas = Some(Replicas::RabbitMq(cluster));
                 Ok(target)
