@@ -41,12 +41,15 @@ def process_group(command, **options):
 
 
 @contextmanager
-def running(folder, conda=None):
-    """Runs the RabbitMQ of a conda environment, or Debian's. Yields its AMQP `port`, its `http` address, and `ctl` for rabbitmqctl."""
+def running(folder, conda=None, more_plugins=()):
+    """Runs the RabbitMQ of a conda environment, or Debian's.
+
+    Yields its AMQP `port`, its `http` address, `ctl` for rabbitmqctl, and `kill_and_start`.
+    """
     server = (conda / "lib/rabbitmq" if conda else debian()) / "sbin/rabbitmq-server"
     path = f"{conda}/bin:{os.environ['PATH']}" if conda else os.environ["PATH"]
     amqp, http, distribution, mapper = free_ports(4)
-    plugins = ["management", "shovel", "recent_history_exchange", "consistent_hash_exchange", "random_exchange"]
+    plugins = ["management", "shovel", "recent_history_exchange", "consistent_hash_exchange", "random_exchange", *more_plugins]
     (folder / "plugins").write_text(f"[{','.join(f'rabbitmq_{name}' for name in plugins)}].")
     (folder / "rabbitmq.conf").write_text(
         f"listeners.tcp.1 = 127.0.0.1:{amqp}\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = {http}\ncollect_statistics_interval = 500\n"
@@ -69,10 +72,16 @@ def running(folder, conda=None):
         return subprocess.check_output([server.with_name("rabbitmqctl"), "--quiet", *words], env=environment | {"LANG": "C.UTF-8"}, cwd=folder)
 
     log = folder / "output"
-    with log.open("wb") as output:
-        options = {"env": environment, "stdout": output, "cwd": folder}
-        # A port mapper that Erlang starts by itself would outlive the test.
-        with process_group(["epmd"], **options), process_group([server], **options) as process:
+    options = {"env": environment, "cwd": folder}
+
+    # A port mapper that Erlang starts by itself would outlive the test.
+    with process_group(["epmd"], stdout=subprocess.DEVNULL, **options), ExitStack() as life:
+
+        def kill_and_start():
+            life.close()
+            process = life.enter_context(process_group([server], stdout=life.enter_context(log.open("wb")), **options))
             until(lambda: "completed with" in log.read_text() or process.poll() is not None, "RabbitMQ's start", 180, pause=0.2)
             assert process.poll() is None, log.read_text()
-            yield SimpleNamespace(port=amqp, http=f"http://127.0.0.1:{http}", ctl=ctl)
+
+        kill_and_start()
+        yield SimpleNamespace(port=amqp, http=f"http://127.0.0.1:{http}", ctl=ctl, kill_and_start=kill_and_start)

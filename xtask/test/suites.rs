@@ -116,6 +116,11 @@ pub static ALL: &[Suite] = &[
             (Long, &[NetworkFaults, Strace, EarlierRelease, Jms, Spring]),
         ],
     ),
+    pytest(
+        "bridges",
+        "operations/bridges",
+        &[(Core, &[Python]), (Extended, &[QpidPython]), (Long, &[RabbitMq])],
+    ),
     pytest("durability", "storage/durability", &[(Core, &[Python]), (Extended, &[QpidPython])]),
     pytest(
         "libraries",

@@ -9,9 +9,13 @@ const ALERTS: &str = include_str!("../../../config/prometheus/alerts.yaml");
 const PAGE: &str = include_str!("../../../docs/operating/alerts.md");
 const METRICS: &str = include_str!("../../../docs/reference/metrics.md");
 
-/// These need groups or certificates. The tests in `tests/cluster` read them.
-const CONDITIONAL: [&str; 3] =
-    ["fairlead_group_leader", "fairlead_group_behind_bytes", "fairlead_certificate_expiry_timestamp_seconds"];
+/// These need bridges, groups or certificates. The tests of those features read them.
+const CONDITIONAL: [&str; 4] = [
+    "fairlead_bridge_state",
+    "fairlead_group_leader",
+    "fairlead_group_behind_bytes",
+    "fairlead_certificate_expiry_timestamp_seconds",
+];
 
 /// The metrics of a broker that has a queue, since queues have none without one, and those of a node.
 fn metrics() -> String {
