@@ -429,8 +429,8 @@ bridges:
   #     arguments          A mapping with the arguments of that declaration.
   #     exchange           The exchange whose messages are copied.
   #     keys               A list of binding keys, or follow to mirror the bindings of the target exchange.
-  #     buffer             The limits of the queue that buffers the copies: max_bytes (1 GiB), expires_ms (7 days),
-  #                        message_ttl_ms (none) and queue_type. A limit of 0 means no limit.
+  #     buffer             The limits of the queue that buffers the copies. They are max_bytes (1 GiB), expires_ms
+  #                        (7 days), message_ttl_ms (none) and queue_type. A limit of 0 means no limit.
   #   to                   The target, which is either a queue or an exchange.
   #     remote             The name of a remote. Without it, the end is in this broker.
   #     vhost              The virtual host of a local end. The default is the bridge's.

@@ -24,6 +24,7 @@ const FORM: &str = "expected amqp[s]://[USER:PASSWORD@]HOST[:PORT][/VHOST]";
 /// A password or a private key. It is masked when it is printed or serialised.
 #[derive(Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(transparent)]
+#[schemars(inline)]
 pub struct Secret(pub String);
 
 impl fmt::Debug for Secret {

@@ -127,7 +127,7 @@ pub enum Target {
 /// When messages are taken from a source queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-#[schemars(rename = "BridgeWhen")]
+#[schemars(inline)]
 pub enum When {
     /// As they arrive.
     #[default]

@@ -188,7 +188,11 @@ An unknown `x-` argument or user tag is accepted, and logged with the nearest kn
             sorted(Place::QueueArgument.names(Treatment::Works).collect()),
             sorted(implemented.collect())
         );
-        let keys = QUEUE_ARGUMENTS.iter().filter_map(|it| it.policy_key).chain(["alternate-exchange"]);
+        let keys = QUEUE_ARGUMENTS.iter().filter_map(|it| it.policy_key).chain([
+            "alternate-exchange",
+            "federation-upstream",
+            "federation-upstream-set",
+        ]);
         assert_eq!(sorted(Place::PolicyKey.names(Treatment::Works).collect()), sorted(keys.collect()));
     }
 

@@ -88,7 +88,7 @@ pub struct TargetEnd {
 /// The binding keys of a source exchange.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected a list of binding keys, or \"follow\"")]
-#[schemars(rename = "BridgeKeys")]
+#[schemars(inline)]
 pub enum Keys {
     /// These keys.
     List(Vec<String>),
@@ -99,7 +99,7 @@ pub enum Keys {
 /// Another broker.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(untagged)]
-#[schemars(rename = "BridgeRemoteReference")]
+#[schemars(inline)]
 pub enum RemoteReference {
     /// The name of a remote in the configuration file. Only administrators may use these.
     Named(String),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// The state of a bridge.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-#[schemars(rename = "BridgeState")]
+#[schemars(inline)]
 pub enum State {
     /// It is opening its connections for the first time.
     #[default]

@@ -32,7 +32,7 @@ pub fn is_reserved(name: &str) -> bool {
 /// The interface that has defined a bridge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-#[schemars(rename = "BridgeOrigin")]
+#[schemars(inline)]
 pub enum Interface {
     /// The configuration file.
     File,

@@ -20,9 +20,10 @@ use fairlead_bridge::definition::Component;
 use fairlead_bridge::definition::native::Definition;
 use fairlead_bridge::pump::{Key, Status};
 use fairlead_bridge::service::{Action, Error, Interface, Observed, Outcome, Proposal, Start};
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// A bridge with its status.
@@ -65,9 +66,17 @@ impl Bridge {
 }
 
 /// The body is validated together with the stored secrets, so it stays JSON here.
-#[derive(JsonSchema)]
-#[schemars(transparent)]
-pub(crate) struct NewBridge(#[schemars(with = "Definition")] Value);
+pub(crate) struct NewBridge(Value);
+
+impl JsonSchema for NewBridge {
+    fn schema_name() -> Cow<'static, str> {
+        Definition::schema_name()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        Definition::json_schema(generator)
+    }
+}
 
 impl FromFields for NewBridge {
     fn read(fields: &Fields) -> Result<Self, Fault> {

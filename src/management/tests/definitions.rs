@@ -45,7 +45,7 @@ fn an_export_of_rabbitmq_is_imported_whole_and_comes_back() {
     let imported = port.ask_as_guest("POST /api/definitions", &file);
     assert_eq!((imported.status, &imported.json), (200, &looked.json));
     let left_out = imported.json["left_out"].to_string();
-    for expected in ["ha-mode of policy 'mirrored'", "parameters 'up'"] {
+    for expected in ["ha-mode of policy 'mirrored'", "shovel 'up' in virtual host '/': src-uri is missing"] {
         assert!(left_out.contains(expected), "{left_out}");
     }
     let exported = export(&port);

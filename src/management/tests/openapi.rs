@@ -49,8 +49,9 @@ fn every_documented_request_field_is_validated() {
             let Some(name) = body.as_str().and_then(|reference| reference.rsplit('/').next()) else {
                 continue;
             };
-            // An import ignores the fields that describe the export, and a parameter can have any value.
-            if ["Definitions", "NewParameter"].contains(&name) {
+            // An import ignores the fields that describe the export, and a parameter can have any value. A bridge is
+            // deserialised into the struct that is documented.
+            if ["Definitions", "NewParameter", "BridgeDefinition"].contains(&name) {
                 continue;
             }
             let path =

@@ -45,10 +45,10 @@ def test_route_lists_that_there_is_none(node, run):
     assert run("qpid-route", "route", "list", f"127.0.0.1:{node.port}") == ""
 
 
-def test_route_is_told_at_once_that_there_is_no_federation(node, run):
-    """It looks at no answer, and waits for its link for ever: that it cannot even ask has to end it."""
+def test_route_is_told_at_once_that_a_host_is_not_allowed(node, run):
+    """It ignores the refusal of `connect`, and would wait for its link for ever unless that appeared as failed."""
     said = run("qpid-route", "link", "add", f"127.0.0.1:{node.port}", "127.0.0.1:1", code=1)
-    assert "has no attribute 'connect'" in said
+    assert "is not in bridges.allowed_hosts" in said
 
 
 def counted(node, name):

@@ -56,7 +56,6 @@ LEFT_OUT = [
     "binding 'events0' to 'log' in virtual host 'team0'",
     "binding 'recent' to 'app0.job0' in virtual host 'team0'",
     "exchange 'recent' of type x-recent-history in virtual host 'team0'",
-    "parameters 'up' of shovel in virtual host 'team0'",
     "stream 'log' in virtual host 'team0'",
 ]
 

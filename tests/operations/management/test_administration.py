@@ -66,7 +66,7 @@ def test_parameters_are_stored_or_refused(node, api, end):
     api.put("vhost-limits/%2F/max-connections", value=9)
     api.put("parameters/vhost-limits/%2F/limits", value={"max-queues": 7})
     for path, value, reason in [
-        ("parameters/shovel/%2F/s", {}, 'unsupported component "shovel"'),
+        ("parameters/sharding/%2F/s", {}, 'unsupported component "sharding"'),
         ("parameters/vhost-limits/%2F/limits", {"max-bytes": 1, "max-publish-rate": 0}, "at least 1"),
         ("parameters/operator_policy/%2F/p", {"pattern": "", "definition": {"dead-letter-exchange": "x"}}, "unsupported key"),
         ("global-parameters/owner", "x" * 20_000, "at most 16384"),

@@ -72,8 +72,9 @@ fn the_examples_in_the_defaults_are_valid() {
     let mut text = String::new();
     for line in DEFAULTS.lines() {
         let bare = line.trim_start();
-        let example = ["#  - ", "#    "].iter().any(|start| bare.starts_with(start)) && bare.contains(": ");
-        match line.strip_suffix(": []") {
+        let example =
+            ["#  - ", "#    ", "#  old"].iter().any(|start| bare.starts_with(start)) && bare.contains(": ");
+        match line.strip_suffix(": []").or(line.strip_suffix(": {}").filter(|key| key.ends_with("remotes"))) {
             Some(list) => text += &format!("{list}:\n"),
             None if example => text += &format!("{}\n", line.replacen('#', " ", 1)),
             None => text += &format!("{line}\n"),
@@ -86,6 +87,7 @@ fn the_examples_in_the_defaults_are_valid() {
     assert_eq!(config.topology.exchanges[0].settings.kind, ExchangeKind::Topic);
     assert_eq!(config.topology.queues[0].settings.order, Order::Priority { levels: 5 });
     assert_eq!(config.topology.bindings[0].binding.key, "eu.*");
+    assert_eq!(config.bridges.routes[0].route.from.to_string(), "amqps://mq1.example:5671/shop");
 }
 
 #[test]
