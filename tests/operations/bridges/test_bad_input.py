@@ -169,3 +169,20 @@ def test_a_migration_from_a_wrong_address_fails_and_moves_nothing(here, there):
     assert "it is also the source" in here.ctl("bridges", "migrate", "--from", here.url(), code=3)
     assert "not finished" in here.ctl("bridges", "migrate", "--finish", "--timeout", 1, code=3)
     assert here.depth("q") == 1
+
+
+@pytest.mark.parametrize("direction", ["pull", "push"])
+def test_a_memory_alarm_at_the_target_blocks_the_bridge_and_leaves_the_backlog_at_the_source(here, broker, direction):
+    small = broker(memory={"stop_publishers_above": "2 MiB", "page_out_above": "2 MiB"})
+    with small.open() as connection:
+        connection.channel().queue_declare("q")
+    here.declare("q")
+    bodies = [number.ljust(100_000) for number in numbers(400)]
+    here.send("q", *bodies)
+    runner, source, target = (small, {"remote": here.remote()}, {}) if direction == "pull" else (here, {}, {"remote": small.remote()})
+    runner.bridge("b", {**source, "queue": "q"}, {**target, "queue": "q"}, wait=None)
+    # 16 MiB are 168 of these messages.
+    assert runner.wait("b", state="blocked", error="blocks publishers")["unconfirmed"] <= 168
+    assert here.queue("q")["messages"] > 300
+    assert small.bodies("q", 400) == bodies
+    runner.wait("b", state="running", unconfirmed=0)

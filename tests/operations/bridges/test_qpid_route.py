@@ -2,6 +2,7 @@
 
 import signal
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -72,3 +73,11 @@ def test_a_wrong_password_and_a_missing_tag_are_reported(here, there):
     assert "administrator" in route("link", "add", at(here, "maker/secret"), at(there), fails=True)
     assert "refused the login" in route("link", "add", at(here), at(there, f"guest/{MARKER}"), fails=True)
     assert MARKER not in route("link", "list", at(here)) + here.log() + str(here.api.get("definitions"))
+
+
+@pytest.mark.parametrize(("peers", "keys"), [(["127.0.0.0/8"], ["b"]), ([], ["a", "b", "c"])])
+def test_only_a_listed_qpidd_propagates_bindings(broker, peers, keys):
+    node = broker(bridges={"qpid_peers": peers})
+    node.declare("q")
+    qpid_clients.run(node.port, Path(__file__).with_name("qpidd_peer.py"), "B:a", "B:b", "U:a", "R:c")
+    assert sorted(set(node.keys("amq.topic"))) == keys

@@ -8,7 +8,7 @@ const HOST: &str = "Host: localhost";
 const LOGIN: &str = "Authorization: Basic Z3Vlc3Q6Z3Vlc3Q=";
 
 /// What is made, with its body; the address has `VHOST`, `NAME` and others in place of the names in it.
-const MADE: [(&str, &str, &str); 19] = [
+const MADE: [(&str, &str, &str); 25] = [
     ("PUT /api/vhosts/v", "/api/vhosts/VHOST", "{}"),
     ("PUT /api/users/u", "/api/users/NAME", r#"{"password":"secret","tags":"management"}"#),
     (
@@ -48,9 +48,25 @@ const MADE: [(&str, &str, &str); 19] = [
     ("POST /api/queues/v/q/retry", "/api/queues/VHOST/NAME/retry", "{}"),
     ("POST /api/queues/v/q/move", "/api/queues/VHOST/NAME/move", r#"{"destination":"r"}"#),
     ("POST /api/queues/v/r/get", "/api/queues/VHOST/NAME/get", r#"{"ackmode":"ack_requeue_false"}"#),
+    (
+        "PUT /api/bridges/v/b?paused=true",
+        "/api/bridges/VHOST/NAME?paused=true",
+        r#"{"from":{"queue":"s"},"to":{"queue":"t"}}"#,
+    ),
+    ("POST /api/bridges/v/b/resume", "/api/bridges/VHOST/NAME/resume", ""),
+    ("POST /api/bridges/v/b/restart", "/api/bridges/VHOST/NAME/restart", ""),
+    ("POST /api/bridges/v/b/pause", "/api/bridges/VHOST/NAME/pause", ""),
+    (
+        "PUT /api/parameters/shovel/v/s",
+        "/api/parameters/shovel/VHOST/NAME",
+        r#"{"value":{"src-uri":"amqp:///v","src-queue":"none","src-predeclared":true,"dest-uri":"amqp:///v","dest-queue":"r"}}"#,
+    ),
+    ("POST /api/bridges/v/s/pause", "/api/bridges/VHOST/NAME/pause", ""),
 ];
 
-const READ: [(&str, &str); 30] = [
+const READ: [(&str, &str); 32] = [
+    ("/api/bridges/v/b", "/api/bridges/VHOST/NAME"),
+    ("/api/shovels/vhost/v/s", "/api/shovels/vhost/VHOST/NAME"),
     ("/api/operator-policies", "/api/operator-policies"),
     ("/api/parameters", "/api/parameters"),
     ("/api/global-parameters", "/api/global-parameters"),
@@ -83,7 +99,8 @@ const READ: [(&str, &str); 30] = [
     ("/api/queues/%FF", "what-cannot-be"),
 ];
 
-const DELETED: [(&str, &str); 8] = [
+const DELETED: [(&str, &str); 9] = [
+    ("/api/bridges/v/b", "/api/bridges/VHOST/NAME"),
     ("/api/bindings/v/e/x/e/x/k", "/api/bindings/VHOST/e/SOURCE/e/EXCHANGE/PROPERTIES_KEY"),
     ("/api/bindings/v/e/x/q/q/k", "/api/bindings/VHOST/e/SOURCE/q/QUEUE/PROPERTIES_KEY"),
     ("/api/queues/v/q?if-empty=true&if-unused=true", "/api/queues/VHOST/NAME?if-empty=true&if-unused=true"),
