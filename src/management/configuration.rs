@@ -87,6 +87,11 @@ impl Configuration {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).message_size.unwrap_or(u64::MAX)
     }
 
+    /// Why the newest configuration is not in force.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        self.known().refused.map(|refused| refused.message)
+    }
+
     fn known(&self) -> Known {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

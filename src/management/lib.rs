@@ -13,6 +13,7 @@
 //! - `cluster`: the status, health and metrics of a cluster node.
 //! - `definitions`: exports and imports topology, users and settings as one file.
 //! - `exports`: offers a consistent copy of the data to a backup client.
+//! - `findings`: what is wrong with the broker.
 //! - `lists`: columns, sorting, rates and samples.
 //! - `messages`: publishes, reads and moves messages.
 //! - `parameters`: parameters, the cluster name and feature flags.
@@ -28,6 +29,7 @@ mod cluster;
 pub mod configuration;
 mod definitions;
 mod exports;
+mod findings;
 mod health;
 mod life;
 mod lists;
@@ -110,6 +112,7 @@ struct AppState {
     snapshots: snapshot::Snapshots,
     backups: snapshot::Snapshots,
     exports: exports::Exports,
+    findings: findings::Findings,
     samples: Arc<fairlead_engine::samples::Samples>,
     reading_slots: messages::Slots,
     large_publish_slots: messages::Slots,
@@ -131,7 +134,7 @@ pub async fn serve_tls(listener: TcpListener, startup: Arc<StartupServer>, tls: 
 }
 
 /// All routes of the port.
-fn router(broker: Arc<Broker>, options: Options) -> Router {
+fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router {
     let memory = RequestMemory::new(options.request_memory);
     let state = AppState {
         samples: lists::rates::start_sampling(broker.reports()),
@@ -143,9 +146,11 @@ fn router(broker: Arc<Broker>, options: Options) -> Router {
         snapshots: snapshot::Snapshots::default(),
         backups: snapshot::Snapshots::default(),
         exports: exports::Exports::default(),
+        findings: findings::Findings::default(),
         reading_slots: messages::Slots::for_reading(),
         large_publish_slots: messages::Slots::for_large_publishes(),
     };
+    findings::start(state.clone(), listeners);
     let unread = UnreadBytes::default();
     let api = routes::api()
         .into_router()

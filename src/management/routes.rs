@@ -11,7 +11,7 @@ use crate::model::access::limit_names;
 use crate::openapi::schemas::one_of;
 use crate::openapi::{self, Routes};
 use crate::parameters::{self, features, global, operator_policies};
-use crate::{bridges, cluster, configuration, definitions, exports, metrics, snapshot};
+use crate::{bridges, cluster, configuration, definitions, exports, findings, metrics, snapshot};
 use axum::http::StatusCode;
 use schemars::JsonSchema;
 
@@ -82,6 +82,7 @@ pub(crate) fn api() -> Routes {
 fn broker_routes(routes: &mut Routes) {
     routes.get(&["/api/openapi.json"], openapi::show, "Get this document");
     routes.get(&["/api/overview"], api::overview, "Show versions and totals");
+    routes.get(&["/api/findings", "/api/findings/{vhost}"], findings::all, "List what is wrong");
     routes.get(&["/api/nodes"], nodes::all, "List nodes");
     routes.get(&["/api/nodes/{name}"], nodes::one, "Show a node");
     routes.get(&["/api/nodes/{name}/memory"], nodes::memory, "Show the memory usage of a node");

@@ -4,10 +4,11 @@
 //! - `topology`: virtual hosts, policies, exchanges and bindings.
 //! - `queues`: queues and their messages.
 //! - `bridges`, `migrate`: bridges, and the move off another broker.
-//! - `lists`, `health`: object lists and health checks.
+//! - `lists`, `health`, `doctor`: object lists, health checks and findings.
 
 mod access;
 mod bridges;
+mod doctor;
 mod health;
 mod lists;
 mod migrate;
@@ -53,6 +54,8 @@ pub enum Objects {
     Bridges(bridges::Bridges),
     /// Run the health checks; the exit code is 3 if one fails
     Health(health::Health),
+    /// Say what is wrong with the broker and what to do about it; the exit code is 3 if there is a problem
+    Doctor(Filter),
 }
 
 impl Objects {
@@ -68,6 +71,7 @@ impl Objects {
             Objects::Connections(it) => it.run(call),
             Objects::Bridges(it) => it.run(call),
             Objects::Health(it) => it.run(call),
+            Objects::Doctor(filter) => doctor::run(call, filter),
         }
     }
 }

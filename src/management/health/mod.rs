@@ -12,7 +12,7 @@ use fairlead_engine::report::NotReady;
 const DRAINING: &str = "draining";
 
 /// What keeps the broker from serving all clients.
-fn not_ready(state: &AppState) -> Vec<NotReady> {
+pub(crate) fn not_ready(state: &AppState) -> Vec<NotReady> {
     let mut reasons = state.source.not_ready();
     reasons.extend(state.options.cluster.iter().flat_map(|cluster| cluster.not_ready()));
     reasons

@@ -48,7 +48,9 @@ impl StartupServer {
 
     /// Lets this broker answer all requests from now on. Only the first call has an effect.
     pub fn serve_broker(&self, broker: Arc<Broker>, options: Options) {
-        self.routes.get_or_init(|| router(broker, options).layer(Extension(self.listeners.clone())));
+        self.routes.get_or_init(|| {
+            router(broker, options, self.listeners.clone()).layer(Extension(self.listeners.clone()))
+        });
     }
 
     /// The router that the port serves.

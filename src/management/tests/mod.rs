@@ -85,7 +85,7 @@ impl Port {
         change(&mut options, &mut authentication);
         broker.reload(Settings { authentication, ..Settings::default() }).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        Port { router: router(broker, options), runtime }
+        Port { router: router(broker, options, crate::Listeners::default()), runtime }
     }
 
     /// Sends a request. `request` is a method and a path.

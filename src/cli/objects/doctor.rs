@@ -1,0 +1,53 @@
+//! `fairlead ctl doctor`.
+
+use super::{Call, Filter, rows_of};
+use crate::api::{CtlError, segment};
+use crate::escape::is_invisible;
+use serde_json::Value;
+
+/// Prints the findings. Any finding makes the command fail.
+pub(super) fn run(call: &Call<'_>, filter: &Filter) -> Result<String, CtlError> {
+    let path = filter
+        .vhost
+        .as_deref()
+        .map_or_else(|| "findings".to_owned(), |vhost| format!("findings/{}", segment(vhost)));
+    let answer = call.api.get(&path)?;
+    let findings = rows_of(&answer);
+    if findings.is_empty() {
+        return Ok(call.done(&answer, "No problems found."));
+    }
+    let output = if call.json {
+        format!("{answer:#}\n")
+    } else {
+        findings.iter().map(describe).collect::<Vec<_>>().join("\n")
+    };
+    Err(CtlError::Unmet { output, reason: format!("problems found: {}", findings.len()) })
+}
+
+/// A name with a line break in it must not look like another finding.
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().replace(|it: char| it.is_control() || is_invisible(it), "?")
+}
+
+fn describe_object(object: &Value) -> String {
+    let place = if object["vhost"].is_string() {
+        format!(" in virtual host '{}'", text(&object["vhost"]))
+    } else {
+        String::new()
+    };
+    format!("{} '{}'{place}", text(&object["kind"]), text(&object["name"]))
+}
+
+fn describe(finding: &Value) -> String {
+    let count = finding["evidence"]["messages"]
+        .as_u64()
+        .map(|count| format!(" Affected messages: {count}."))
+        .unwrap_or_default();
+    let mut lines = vec![
+        format!("{}: {}", text(&finding["severity"]), describe_object(&finding["object"])),
+        format!("  {}{count}", text(&finding["summary"])),
+    ];
+    lines.extend(rows_of(&finding["related"]).iter().map(|queue| format!("  - {}", describe_object(queue))));
+    lines.push(format!("  {}\n", text(&finding["action"])));
+    lines.join("\n")
+}

@@ -1,0 +1,98 @@
+//! Follows the dead-letter routes of a virtual host, to tell the purpose of its queues and to find routes that lead nowhere.
+
+use super::queues::Purpose;
+use fairlead_kernel::refusal::Resource;
+use fairlead_kernel::settings::{ExchangeKind, Limits};
+use fairlead_kernel::topology::{QueueRecord, Topology};
+use std::collections::{HashMap, HashSet};
+
+/// A dead-letter exchange, and the routing key if it decides which queues are reached.
+type Route<'a> = (&'a str, Option<&'a str>);
+
+/// The dead-letter routes of one virtual host.
+pub(super) struct DeadLetterRoutes<'a> {
+    topology: &'a Topology,
+    /// The queues whose messages wait until they expire, and are then dead-lettered.
+    waiting: HashSet<&'a str>,
+    /// The queues that receive the dead letters of failures.
+    graves: HashSet<&'a str>,
+    /// Whether each route leads to waiting queues only.
+    is_retry: HashMap<Route<'a>, bool>,
+}
+
+fn route_of<'a>(topology: &Topology, limits: &'a Limits) -> Option<Route<'a>> {
+    let exchange = limits.dead_letter_exchange.as_deref()?;
+    let is_direct = exchange.is_empty()
+        || topology.exchange(exchange).is_some_and(|it| it.settings().kind == ExchangeKind::Direct);
+    Some((exchange, limits.dead_letter_key.as_deref().filter(|_| is_direct)))
+}
+
+/// The queues that are bound to an exchange, under their keys and under `None`.
+fn targets_of<'a>(topology: &'a Topology, exchange: &str) -> HashMap<Option<&'a str>, Vec<&'a str>> {
+    let mut targets = HashMap::<_, Vec<_>>::new();
+    for binding in topology.exchange(exchange).into_iter().flat_map(|it| it.bindings()) {
+        if let (Resource::Queue, queue) = binding.destination() {
+            [None, Some(binding.key())]
+                .into_iter()
+                .for_each(|key| targets.entry(key).or_default().push(queue));
+        }
+    }
+    targets
+}
+
+impl<'a> DeadLetterRoutes<'a> {
+    /// `waits` decides whether a queue with a dead-letter exchange is a waiting one. It is told whether the queue has a time
+    /// to live.
+    pub(super) fn new(topology: &'a Topology, waits: impl Fn(&str, bool) -> bool) -> DeadLetterRoutes<'a> {
+        let (mut waiting, mut routes) = (HashSet::new(), HashSet::new());
+        for queue in topology.queues() {
+            let Some(route) = route_of(topology, queue.effective_limits()) else { continue };
+            if waits(queue.name(), queue.effective_limits().message_ttl.is_some()) {
+                waiting.insert(&**queue.name());
+            } else {
+                routes.insert(route);
+            }
+        }
+        let (mut graves, mut is_retry, mut bound) = (HashSet::new(), HashMap::new(), HashMap::new());
+        for (exchange, key) in routes {
+            let bound = bound.entry(exchange).or_insert_with(|| targets_of(topology, exchange));
+            let targets = if exchange.is_empty() {
+                key.as_slice()
+            } else {
+                bound.get(&key).map_or(&[][..], Vec::as_slice)
+            };
+            graves.extend(targets);
+            is_retry.insert(
+                (exchange, key),
+                !targets.is_empty() && targets.iter().all(|it| waiting.contains(it)),
+            );
+        }
+        DeadLetterRoutes { topology, waiting, graves, is_retry }
+    }
+
+    pub(super) fn purpose(&self, queue: &'a QueueRecord) -> Purpose {
+        let is_waiting = self.waiting.contains(&**queue.name());
+        let route = route_of(self.topology, queue.effective_limits());
+        Purpose {
+            needs_no_consumers: is_waiting || self.graves.contains(&**queue.name()),
+            is_part_of_retry: is_waiting
+                || route.is_some_and(|route| self.is_retry.get(&route) == Some(&true)),
+        }
+    }
+
+    /// Why the dead letters of a queue would reach no queue.
+    pub(super) fn defect(&self, queue: &QueueRecord) -> Option<String> {
+        let (name, key) = route_of(self.topology, queue.effective_limits())?;
+        if name.is_empty() {
+            let missing = key.filter(|key| self.topology.queue(key).is_none());
+            return missing.map(|key| format!("The dead-letter queue '{key}' does not exist."));
+        }
+        match self.topology.exchange(name) {
+            None => Some(format!("The dead-letter exchange '{name}' does not exist.")),
+            Some(it) if it.binding_count() == 0 && it.alternate().is_none() => {
+                Some(format!("The dead-letter exchange '{name}' has no bindings."))
+            }
+            Some(_) => None,
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! The kinds of finding: how serious each is, when it is reported, and what to do about it.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// How long a symptom must last before a warning, and how long an event stays reported, in seconds.
+pub(super) const MINUTE: u64 = 60;
+const HOUR: u64 = 3600;
+
+/// What is wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+pub(crate) enum Code {
+    MemoryAlarm,
+    DiskAlarm,
+    NoMajority,
+    NodeAway,
+    QueueDown,
+    MessagesUnreadable,
+    DeadLettersLost,
+    NoConsumers,
+    ConsumersStalled,
+    FallingBehind,
+    Redeliveries,
+    BridgeStopped,
+    LimitRefuses,
+    LimitDrops,
+    Unroutable,
+    DeadLetterExchange,
+    DeadLetters,
+    ConfigurationRefused,
+    CertificateExpires,
+}
+
+/// How urgent a finding is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[schemars(inline)]
+pub(crate) enum Severity {
+    Critical,
+    Warning,
+}
+
+/// When a symptom becomes a finding, and when that ends. All times are in seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Timing {
+    /// It is reported once every round of this period has seen it, and ends with the first round that does not.
+    Lasting(u64),
+    /// It is reported at once, and ends this long after its last occurrence.
+    Event(u64),
+}
+
+impl Code {
+    pub(super) fn severity(self) -> Severity {
+        match self {
+            Code::MemoryAlarm
+            | Code::DiskAlarm
+            | Code::NoMajority
+            | Code::NodeAway
+            | Code::QueueDown
+            | Code::MessagesUnreadable
+            | Code::DeadLettersLost => Severity::Critical,
+            _ => Severity::Warning,
+        }
+    }
+
+    pub(super) fn timing(self) -> Timing {
+        match self {
+            Code::MessagesUnreadable | Code::DeadLettersLost => Timing::Event(HOUR),
+            Code::LimitRefuses | Code::LimitDrops | Code::Unroutable | Code::DeadLetters => {
+                Timing::Event(MINUTE)
+            }
+            Code::NoConsumers
+            | Code::ConsumersStalled
+            | Code::FallingBehind
+            | Code::Redeliveries
+            | Code::BridgeStopped => Timing::Lasting(MINUTE),
+            _ => Timing::Lasting(0),
+        }
+    }
+
+    pub(super) fn action(self) -> &'static str {
+        match self {
+            Code::MemoryAlarm => {
+                "Start consumers for the largest queues, purge them, or give the broker more memory."
+            }
+            Code::DiskAlarm => "Start consumers for the largest queues, purge them, or enlarge the disk.",
+            Code::NoMajority => "Start the missing nodes, or repair the network between them.",
+            Code::NodeAway => {
+                "Start the node. If it is gone for good, remove it with `fairlead ctl cluster forget`."
+            }
+            Code::QueueDown => {
+                "Start the queue's node, or a majority of its replicas. `fairlead ctl cluster status` names them."
+            }
+            Code::MessagesUnreadable => "Read the log for the damaged file, and check the disk.",
+            Code::DeadLettersLost => "Bind a queue with enough room to each dead-letter exchange.",
+            Code::NoConsumers => {
+                "Start the queue's consumers. If nobody needs its messages, delete it or give it a limit."
+            }
+            Code::ConsumersStalled => {
+                "Check whether the consumers hang or forget to acknowledge. Closing their connections requeues the messages."
+            }
+            Code::FallingBehind => "Add consumers, raise their prefetch, or slow down the publishers.",
+            Code::Redeliveries => {
+                "Look for a message that the consumers keep rejecting, and set delivery-limit in a policy."
+            }
+            Code::BridgeStopped => {
+                "Remove the cause, after which the bridge continues by itself, or pause the bridge."
+            }
+            Code::LimitRefuses | Code::LimitDrops => "Add consumers, or raise the queue's limit.",
+            Code::Unroutable => "Check the publishers' routing keys. Add a binding or an alternate exchange.",
+            Code::DeadLetterExchange => "Declare the dead-letter target, and bind a queue to it.",
+            Code::DeadLetters => {
+                "Browse the dead letters for the reason, and retry them with `fairlead ctl queues retry`."
+            }
+            Code::ConfigurationRefused => {
+                "Correct the file. The previous configuration stays in effect until then."
+            }
+            Code::CertificateExpires => "Replace the certificate's files. The broker reloads them.",
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The symptoms of this node, of the other nodes and of bridges.
+
+use super::kinds::Code;
+use super::scan::Scan;
+use super::tracker::{Object, Symptom};
+use crate::{AppState, Listeners, cluster};
+use fairlead_bridge::pump::State;
+use fairlead_bridge::service::Observed;
+use fairlead_engine::counters::Counter;
+
+/// A certificate is reported this long before it expires, in seconds.
+const CERTIFICATE_NOTICE: u64 = 14 * 86_400;
+const MEMORY_ALARM: &str = "Publishers are blocked, because messages take too much memory.";
+const DISK_ALARM: &str = "Publishers are blocked, because the disk is almost full.";
+
+/// The counters of lost messages in the previous round.
+#[derive(Default)]
+pub(super) struct Losses([u64; 2]);
+
+impl Losses {
+    pub(super) fn symptoms(&mut self, state: &AppState) -> impl Iterator<Item = Symptom> + use<> {
+        let count = |counter| state.broker.counters().get(counter);
+        let now = [
+            count(Counter::MessagesUnreadable),
+            count(Counter::DeadLettersDropped) + count(Counter::DeadLettersRefused),
+        ];
+        let (before, node) = (std::mem::replace(&mut self.0, now), || Object::node(&state.options.node));
+        let unreadable = Symptom::event(
+            Code::MessagesUnreadable,
+            node,
+            "Stored messages could not be read.",
+            now[0] - before[0],
+        );
+        let lost = Symptom::event(
+            Code::DeadLettersLost,
+            node,
+            "Dead letters reached no queue and were lost.",
+            now[1] - before[1],
+        );
+        unreadable.into_iter().chain(lost)
+    }
+}
+
+pub(super) fn of_this_node(state: &AppState, scan: &Scan) -> Vec<Symptom> {
+    let node = || Object::node(&state.options.node);
+    let largest = |index: usize| scan.largest[index].iter().map(|(_, queue)| queue.clone()).collect();
+    let of_reason = |reason: &str| match reason {
+        "memory_alarm" => {
+            let overview = state.source.own_overview();
+            let evidence = [("used_bytes", overview.memory_used), ("limit_bytes", overview.memory_limit)];
+            Some(Symptom::new(Code::MemoryAlarm, node(), MEMORY_ALARM, &evidence).with_related(largest(0)))
+        }
+        "disk_alarm" => {
+            let evidence = state
+                .source
+                .journal()
+                .map(|it| [("free_bytes", it.free_bytes), ("limit_bytes", it.free_mark)]);
+            Some(
+                Symptom::new(Code::DiskAlarm, node(), DISK_ALARM, evidence.as_slice().as_flattened())
+                    .with_related(largest(1)),
+            )
+        }
+        "no_majority" | "cut_off" => Some(Symptom::new(
+            Code::NoMajority,
+            node(),
+            "The node cannot reach a majority of its cluster.",
+            &[],
+        )),
+        _ => None,
+    };
+    let mut symptoms: Vec<_> =
+        crate::health::not_ready(state).iter().filter_map(|it| of_reason(it.reason)).collect();
+    let refusal = state
+        .options
+        .configuration
+        .refusal()
+        .map(|message| format!("The configuration was refused: {message}"));
+    symptoms.extend(refusal.map(|summary| Symptom::new(Code::ConfigurationRefused, node(), summary, &[])));
+    symptoms
+}
+
+/// `now` is in seconds since 1970.
+pub(super) fn of_certificates(state: &AppState, listeners: &Listeners, now: u64) -> Option<Symptom> {
+    let (protocol, expiry) = listeners.expiries().min_by_key(|(_, expiry)| *expiry)?;
+    let expiry = u64::try_from(expiry).unwrap_or(0);
+    let summary = match expiry.checked_sub(now) {
+        Some(left) if left >= CERTIFICATE_NOTICE => return None,
+        Some(left) => format!("The certificate for {protocol} expires in {} hours.", left / 3600),
+        None => format!("The certificate for {protocol} has expired."),
+    };
+    Some(Symptom::new(
+        Code::CertificateExpires,
+        Object::node(&state.options.node),
+        summary,
+        &[("expires_at_seconds", expiry)],
+    ))
+}
+
+pub(super) fn of_other_nodes(state: &AppState) -> Vec<Symptom> {
+    let mut symptoms = Vec::new();
+    for (name, is_up) in cluster::other_nodes(state) {
+        let (memory, disk) = cluster::alarm_of(state, &name)
+            .filter(|_| is_up)
+            .map_or((false, false), |it| (it.memory, it.disk));
+        let all = [
+            (!is_up, Code::NodeAway, "The node is unavailable."),
+            (memory, Code::MemoryAlarm, MEMORY_ALARM),
+            (disk, Code::DiskAlarm, DISK_ALARM),
+        ];
+        let present = all.into_iter().filter(|(is_present, ..)| *is_present);
+        symptoms
+            .extend(present.map(|(_, code, summary)| Symptom::new(code, Object::node(&name), summary, &[])));
+    }
+    symptoms
+}
+
+pub(super) fn of_bridge(Observed { bridge, status, .. }: &Observed) -> Option<Symptom> {
+    matches!(status.state, State::Blocked | State::Retrying).then(|| {
+        let summary =
+            format!("The bridge moves no messages: {}", status.error.as_deref().unwrap_or_default());
+        let evidence = [("unconfirmed", status.unconfirmed), ("failures", status.failures)];
+        Symptom::new(
+            Code::BridgeStopped,
+            Object::new("bridge", &bridge.key.0, &bridge.key.1),
+            summary,
+            &evidence,
+        )
+    })
+}
