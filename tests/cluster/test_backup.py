@@ -271,7 +271,10 @@ def test_backups_under_load_restore_whole(members, tmp_path):
         single = as_single_broker(members, backup)
         load.check(single, confirmed)
         single.close()
-    load.check(as_cluster(members, backup)[1], confirmed)
+    restored = as_cluster(members, backup)[1]
+    # The adopted queues move into groups, and each move closes the connections of their consumers.
+    restored.ctl("replicate")
+    load.check(restored, confirmed)
 
 
 @pytest.mark.long
