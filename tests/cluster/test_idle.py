@@ -22,6 +22,7 @@ def usage(node):
 @pytest.mark.timeout(600)
 def test_ten_thousand_idle_queues_add_nothing_to_the_log(members, capsys):
     nodes = members.started(3)
+    empty = [usage(node) for node in nodes]
 
     def declare(client):
         with nodes[client % 3].connect() as connection:
@@ -32,11 +33,14 @@ def test_ten_thousand_idle_queues_add_nothing_to_the_log(members, capsys):
     with ThreadPoolExecutor(CLIENTS) as pool:
         list(pool.map(declare, range(CLIENTS)))
     until(lambda: len({node.status()["applied"] for node in nodes}) == 1, "all have applied the same")
-    applied, before = nodes[0].status()["applied"], [usage(node) for node in nodes]
-    time.sleep(SECONDS)
-    with capsys.disabled():
-        for node, (began, _), (ended, memory) in zip(nodes, before, map(usage, nodes)):
-            print(f"\n{node.name}: {(ended - began) / SECONDS:.2%} of a core, {memory / 1e6:.0f} MB", end="")
+    applied = nodes[0].status()["applied"]
+    # The search for findings scans the queues a few more times after the last change, so two periods are measured.
+    for period in ["at first", "then"]:
+        before = [usage(node) for node in nodes]
+        time.sleep(SECONDS)
+        with capsys.disabled():
+            for node, (began, _), (ended, memory), (_, base) in zip(nodes, before, map(usage, nodes), empty):
+                print(f"\n{node.name} {period}: {(ended - began) / SECONDS:.2%} of a core, {(memory - base) / 1e6:.0f} MB more", end="")
     # Each node attests its log once, a second after its last change.
     assert nodes[0].status()["applied"] <= applied + len(nodes)
     assert [len(node.api.get("queues")) for node in nodes] == [QUEUES] * 3
