@@ -112,10 +112,11 @@ def test_the_migration_page_loses_nothing_under_load(broker, rabbit, tmp_path):
     rabbit.declare("quorum", arguments={"x-queue-type": "quorum"})
     rabbit.declare("archive", "events", "#")
     rabbit.api.put("parameters/shovel/%2F/s", value={"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b"})
+    until(lambda: {"a", "b"} <= {it["name"] for it in rabbit.api.get("queues")}, "the shovel's queues")
     page = (ROOT / "docs/operating/migration.md").read_text()
     page = page.replace("http://localhost:15672", new.http).replace("http://old.example:15672", rabbit.http)
     page = page.replace("old.example:5672", f"127.0.0.1:{rabbit.port}")
-    variables, importing, bridging, finishing, resuming = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
+    variables, importing, bridging, resuming, finishing = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
 
     def run(commands):
         environment = {**os.environ, "PATH": f"{Path(binary()).parent}:{os.environ['PATH']}"}
@@ -153,7 +154,9 @@ def test_the_migration_page_loses_nothing_under_load(broker, rabbit, tmp_path):
         rabbit.send("k", *numbers(50), exchange="events")
         pump_until(subscriber, lambda: len(events) == 50)
         new_publishers = replace(old_publishers, Publisher, lambda it: len(it.confirmed))
-        assert "the migration is finished" in run(finishing)
+        rabbit.api.delete("parameters/shovel/%2F/s")
+        run(resuming)
+        assert "the migration is finished" in run(finishing.replace("--finish", "--finish --timeout 50"))
         for publisher in new_publishers:
             publisher.stop()
         confirmed = [body for it in old_publishers + new_publishers for body in it.confirmed]
@@ -161,5 +164,4 @@ def test_the_migration_page_loses_nothing_under_load(broker, rabbit, tmp_path):
         print(f"{len(confirmed)} confirmed, none lost")
     assert events == new.bodies("archive", new.depth("archive")) == numbers(50)
     until(lambda: not [it for it in rabbit.api.get("queues") if it["name"].startswith("bridge.") or it.get("messages")], "an empty old broker")
-    run(resuming)
     until(lambda: [(it["name"], it["state"]) for it in new.api.get("bridges")] == [("s", "running")], "the imported shovel")
