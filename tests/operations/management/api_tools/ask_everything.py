@@ -24,7 +24,9 @@ POLICY = {"pattern": "^it", "definition": {"max-length": 1000}}
 RIGHTS = {"configure": ".*", "write": ".*", "read": ".*"}
 TOPIC = {"exchange": "it", "write": ".*", "read": ".*"}
 IT = {"vhost": "it", "name": "it", "user": "it"}
-# One of everything, and all of it is called "it".
+BRIDGE = {"from": {"queue": "from"}, "to": {"queue": "to"}}
+SHOVEL = {"src-uri": "amqp:///it", "src-queue": "from", "dest-uri": "amqp:///it", "dest-queue": "to"}
+# One of everything, and all of it is called "it". Only the shovel is not, because it shares its names with the bridges.
 DEFINITIONS = {
     "vhosts": [IT],
     "users": [{**IT, "password_hash": "A" * 48, "tags": [], "limits": {"max-connections": 9}}],
@@ -34,7 +36,9 @@ DEFINITIONS = {
     "parameters": [
         {**IT, "component": "operator_policy", "value": POLICY},
         {**IT, "component": "vhost-limits", "name": "limits", "value": {"max-connections": 9}},
+        {**IT, "component": "shovel", "name": "shovel", "value": SHOVEL},
     ],
+    "fairlead_bridges": [{**IT, "component": "bridge", "value": BRIDGE}],
     "global_parameters": [{**IT, "value": 1}],
     "exchanges": [{**IT, "durable": False}],
     "queues": [{**IT, "durable": False}, {**IT, "name": "other", "durable": True, "arguments": {"x-queue-type": "quorum"}}],
@@ -42,6 +46,7 @@ DEFINITIONS = {
 }
 BODIES = {
     "NewSnapshot": {"folder": FOLDER},
+    "BridgeDefinition": BRIDGE,
     "NewPolicy": POLICY,
     "NewParameter": {"value": POLICY},
     "NewPermission": RIGHTS,
@@ -89,7 +94,7 @@ def forbid_other_members(schemas):
 
 def existing_segments(operation, channel):
     names = {"nodes": channel["node"], "healthchecks": channel["node"], "channels": channel["name"]}
-    names |= {"connections": channel["connection_details"]["name"], "feature-flags": "quorum_queue"}
+    names |= {"connections": channel["connection_details"]["name"], "feature-flags": "quorum_queue", "shovels": "shovel"}
     known = {**SEGMENTS, "port": URL.rsplit(":", 1)[1], "name": names.get(operation.tags[0], "it")}
     return {one.name: quote(str(known.get(one.name, "it")), safe="") for one in operation.path_parameters}
 
