@@ -13,6 +13,7 @@ use crate::api::changes::Stored;
 use crate::api::fields::{Body, FromFields};
 use crate::api::pages::{List, Paging};
 use crate::api::{Fields, check_vhost};
+use crate::cluster::full_name;
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::response::NoContent;
@@ -96,7 +97,7 @@ pub(crate) struct BridgeStart {
 
 fn node_of(state: &AppState, observed: &Observed) -> Option<Arc<str>> {
     let name = observed.node.as_ref()?.as_ref();
-    Some(name.map_or_else(|| Arc::clone(&state.options.node), |name| format!("fairlead@{name}").into()))
+    Some(name.map_or_else(|| Arc::clone(&state.options.node), |name| full_name(name).into()))
 }
 
 /// The key in a path. Its virtual host must exist.

@@ -96,7 +96,7 @@ impl Code {
             Code::MessagesUnreadable => "Read the log for the damaged file, and check the disk.",
             Code::DeadLettersLost => "Bind a queue with enough room to each dead-letter exchange.",
             Code::NoConsumers => {
-                "Start the queue's consumers. If nobody needs its messages, delete it or give it a limit."
+                "Start the queue's consumers. If its messages are not needed, delete it or give it a limit."
             }
             Code::ConsumersStalled => {
                 "Check whether the consumers hang or forget to acknowledge. Closing their connections requeues the messages."

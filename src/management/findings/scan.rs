@@ -61,7 +61,7 @@ impl Scan {
             scan.add_queues(state, &vhost, &outages, (previous, seconds));
         }
         let mut exchanges = state.source.exchanges();
-        // Nobody needs to listen to the exchanges of Qpid's management.
+        // Qpid's management exchanges often have no subscribers.
         let own: HashSet<_> = ["qmf.default.direct", "qmf.default.topic", "qpid.management"].into();
         exchanges.retain(|it| it.traffic.dropped.messages > 0 && !own.contains(&*it.name));
         for exchange in exchanges {

@@ -25,7 +25,7 @@ const DISK_BYTES: u64 = 1 << 30;
 pub struct Machine {
     pub name: &'static str,
     pub opened: Opened,
-    /// The broker of the current life, for whoever connects later.
+    /// The running broker, which new connections use.
     pub address: Arc<Mutex<Arc<Broker>>>,
     disk: Disk,
     options: Options,

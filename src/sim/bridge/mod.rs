@@ -273,7 +273,7 @@ impl World {
             .map(|first| u64::from_be_bytes(*first));
         let number = number.filter(|number| *number <= self.published && message.persistent);
         number.ok_or_else(|| {
-            violated("phantom", "the target has a message that nobody has published".to_owned())
+            violated("phantom", "the target has a message that was never published".to_owned())
         })
     }
 }
