@@ -126,12 +126,20 @@ impl Topology {
         let record = QueueRecord {
             id,
             name: Arc::clone(name),
-            settings: Arc::clone(settings),
+            settings: Arc::clone(self.equal_settings_near(name, settings).unwrap_or(settings)),
             policy,
             operator_policy,
             merged,
         };
         self.queues.insert_mut(Arc::clone(name), Arc::new(record));
+    }
+
+    /// The settings of the previous or the next queue by name, if they are equal to `settings`. Large numbers of queues
+    /// usually have a common prefix and the same settings, so sharing them saves memory without needing an index.
+    fn equal_settings_near(&self, name: &Arc<str>, settings: &QueueSettings) -> Option<&Arc<QueueSettings>> {
+        let previous = self.queues.range(..Arc::clone(name)).next_back();
+        let next = self.queues.range(Arc::clone(name)..).next();
+        previous.into_iter().chain(next).map(|(_, queue)| &queue.settings).find(|it| ***it == *settings)
     }
 
     fn delete_queue(&mut self, id: QueueId, name: &Arc<str>) {

@@ -6,6 +6,7 @@ mod model;
 mod operations;
 mod policy;
 mod routing;
+mod sharing;
 mod versions;
 
 use super::{QueueDecision, Routed, Targets, Topology, TopologyBounds};
