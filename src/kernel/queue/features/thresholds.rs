@@ -80,6 +80,16 @@ impl Queue {
         }
     }
 
+    /// Compares the messages that the log has just applied with the alert thresholds. A replicated queue gets them some
+    /// time after their publish, so a consumer that subscribed later could take them before the end of the step.
+    pub(crate) fn check_alerts_before_dispatch(&mut self, now: Time, effects: &mut Effects) {
+        let volume = self.ready_and_unsettled();
+        if let Some(extended) = self.extended.as_mut().filter(|_| !self.emptying) {
+            let ExtensionState { settings, fullness, .. } = &mut **extended;
+            fullness.update_alerts(volume, &settings.alerts, now, effects);
+        }
+    }
+
     /// How many of the published entries, from the first on, were let in before publishers had to wait.
     /// `None` if publishers need not wait.
     pub(crate) fn first_withheld(&self, entries: &[NewEntry<'_>], before: bool) -> Option<usize> {

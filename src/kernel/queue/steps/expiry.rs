@@ -25,6 +25,7 @@ impl Queue {
         if self.paused {
             return Ok(());
         }
+        self.check_alerts_before_dispatch(turn.now, turn.effects);
         if offer_at.0 != 0 {
             // A time to live of 0 means "deliver now or drop", so the wait for the log must not count.
             let now = std::mem::replace(&mut turn.now, offer_at);

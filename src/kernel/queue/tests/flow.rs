@@ -4,7 +4,7 @@ use crate::effect::{Crossing, Flow};
 use crate::extensions::{Alerts, Extensions, Hysteresis, Marks};
 use crate::queue::tests::model::harness::*;
 use crate::session::Outcome;
-use crate::settings::{Limits, Overflow, QueueSettings};
+use crate::settings::{ConsumerSettings, Limits, Overflow, QueueSettings};
 use std::sync::Arc;
 
 fn of_messages(up: u64, down: u64) -> Hysteresis {
@@ -90,6 +90,18 @@ fn each_crossing_of_an_alert_mark_is_told_once() {
     assert_eq!(crossings(&mut bench), [], "what a consumer holds counts");
     assert!(bench.get(false).is_some());
     assert_eq!(crossings(&mut bench), [(false, 1, false)]);
+}
+
+#[test]
+fn an_alert_is_raised_if_a_consumer_subscribes_before_the_log_applies_the_message() {
+    let alerts = Alerts { marks: of_messages(1, 0), repeat_gap: None };
+    let extensions = Some(Arc::new(Extensions { alerts, ..Extensions::default() }));
+    let mut bench = Bench::late(&QueueSettings { extensions, ..QueueSettings::default() });
+    bench.publish_bodies(&["a"]);
+    bench.attach(1, &ConsumerSettings::default()).expect("the queue has no exclusive consumer");
+    bench.apply_all();
+    assert_eq!(bench.bodies(), ["a"]);
+    assert_eq!(crossings(&mut bench), [(true, 1, false), (false, 0, false)]);
 }
 
 #[test]
