@@ -6,12 +6,11 @@ use crate::api::{
 };
 use crate::cluster::duties;
 use crate::health::{self, checks};
-use crate::messages::{publish, read, transfer};
 use crate::model::access::limit_names;
 use crate::openapi::schemas::one_of;
 use crate::openapi::{self, Routes};
 use crate::parameters::{self, features, global, operator_policies};
-use crate::{bridges, cluster, configuration, definitions, exports, findings, metrics, snapshot};
+use crate::{bridges, cluster, configuration, definitions, exports, findings, messages, metrics, snapshot};
 use axum::http::StatusCode;
 use schemars::JsonSchema;
 
@@ -68,6 +67,7 @@ pub(crate) fn api() -> Routes {
         vhost_routes,
         queue_routes,
         exchange_routes,
+        messages::routes::add,
         policy_routes,
         parameter_routes,
         user_routes,
@@ -251,17 +251,6 @@ fn queue_routes(routes: &mut Routes) {
     routes.delete(paths, queues::delete, "Delete a queue");
     routes.delete(&["/api/queues/{vhost}/{name}/contents"], queues::purge, "Purge the ready messages");
     routes.get(&["/api/queues/{vhost}/{name}/bindings"], queues::bindings, "List the bindings to a queue");
-    // Routes that access messages use POST, so that a link or a page of another site cannot trigger them.
-    routes.post(&["/api/queues/{vhost}/{name}/get"], read::get, "Get messages as a consumer does");
-    routes
-        .post(&["/api/queues/{vhost}/{name}/browse"], read::browse, "Read messages without affecting them")
-        .may_fail_with(StatusCode::CONFLICT);
-    routes.post(&["/api/queues/{vhost}/{name}/move"], transfer::move_to, "Move messages to another queue");
-    routes.post(
-        &["/api/queues/{vhost}/{name}/retry"],
-        transfer::retry,
-        "Return dead letters to the queues that dead-lettered them",
-    );
 }
 
 fn exchange_routes(routes: &mut Routes) {
@@ -279,12 +268,6 @@ fn exchange_routes(routes: &mut Routes) {
         &["/api/exchanges/{vhost}/{name}/bindings/destination"],
         exchanges::bindings_to,
         "List the bindings to an exchange",
-    );
-    routes.post(&["/api/exchanges/{vhost}/{name}/publish"], publish::publish, "Publish a message");
-    routes.post(
-        &["/api/exchanges/{vhost}/{name}/route"],
-        publish::route,
-        "List the queues that a message would reach",
     );
     routes.get(&["/api/bindings", "/api/bindings/{vhost}"], bindings::all, "List bindings");
     let paths = &["/api/bindings/{vhost}/e/{source}/{kind}/{destination}"];

@@ -1,7 +1,8 @@
 //! Access to messages over HTTP. Each request is an ordinary client of the engine, with its user's permissions and limits.
 //!
 //! - `session`: the request's connection to the engine.
-//! - `publish`: publishes a message, or reports which queues it would reach.
+//! - `publish`: publishes a message.
+//! - `route`: reports which queues a message would reach.
 //! - `read`: gets and browses messages.
 //! - `transfer`: moves messages, and retries dead letters.
 //! - `properties`: converts message properties to and from JSON.
@@ -9,6 +10,8 @@
 mod properties;
 pub(crate) mod publish;
 pub(crate) mod read;
+mod route;
+pub(crate) mod routes;
 mod session;
 pub(crate) mod transfer;
 

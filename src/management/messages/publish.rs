@@ -1,15 +1,14 @@
-//! Publishes one message, or lists the queues that it would reach.
+//! Publishes one message.
 
 use super::properties::{self, Properties};
 use super::session::{SESSION, Session};
-use super::{Failure, PayloadEncoding, check_names};
+use super::{Failure, PayloadEncoding};
 use crate::AppState;
 use crate::access::Manager;
 use crate::answers::Fault;
 use crate::api::exchanges::name_of;
-use crate::api::fields::{Body, FromFields, LargeBody};
+use crate::api::fields::{FromFields, LargeBody};
 use crate::api::{BODY_BYTES, Fields};
-use crate::model::Table;
 use crate::openapi::{Input, Operation};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -62,31 +61,6 @@ pub(crate) struct Published {
     routed: bool,
 }
 
-/// The parts of a message that determine its routing.
-#[derive(JsonSchema)]
-pub(crate) struct Route {
-    #[serde(default)]
-    routing_key: String,
-    #[schemars(rename = "headers", with = "Option<Table>")]
-    head: Vec<u8>,
-}
-
-impl FromFields for Route {
-    fn read(fields: &Fields) -> Result<Self, Fault> {
-        check_names(fields, &["routing_key", "headers"])?;
-        Ok(Route {
-            routing_key: fields.text("routing_key")?.unwrap_or_default(),
-            head: Properties::read(fields)?.encode()?,
-        })
-    }
-}
-
-/// The queues that a message would reach.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Reached {
-    queues: Vec<String>,
-}
-
 fn decode_payload(payload: String, encoding: Option<PayloadEncoding>, most: u64) -> Result<Vec<u8>, Fault> {
     let mut body = payload.into_bytes();
     if encoding == Some(PayloadEncoding::Base64) {
@@ -102,7 +76,7 @@ fn decode_payload(payload: String, encoding: Option<PayloadEncoding>, most: u64)
     Ok(body)
 }
 
-fn checked<'a>(
+pub(super) fn checked<'a>(
     exchange: &'a str,
     routing_key: &'a str,
     head: &'a [u8],
@@ -145,17 +119,4 @@ pub(crate) async fn publish(
         return Err(Fault::Body("the message was rejected because a queue is full".to_owned()).into());
     }
     Ok(Json(Published { routed: !published.returned }))
-}
-
-/// Lists the queues that a message with this key and these headers would reach.
-pub(crate) async fn route(
-    State(state): State<AppState>,
-    manager: Manager,
-    Path((vhost, name)): Path<(String, String)>,
-    body: Body<Route>,
-) -> Result<Json<Reached>, Failure> {
-    let (exchange, Route { routing_key: key, head }) = (name_of(name), body.parse()?);
-    let session = Session::open(&state, &manager, vhost)?;
-    let queues = session.connection.queries().queues_reached(&checked(&exchange, &key, &head, &[])?)?;
-    Ok(Json(Reached { queues }))
 }

@@ -1,0 +1,24 @@
+//! The routes that access messages. They use POST, so that a link or a page of another site cannot trigger them.
+
+use super::{publish, read, route, transfer};
+use crate::openapi::Routes;
+use axum::http::StatusCode;
+
+pub(crate) fn add(routes: &mut Routes) {
+    routes.post(&["/api/exchanges/{vhost}/{name}/publish"], publish::publish, "Publish a message");
+    routes.post(
+        &["/api/exchanges/{vhost}/{name}/route"],
+        route::route,
+        "List the queues that a message would reach",
+    );
+    routes.post(&["/api/queues/{vhost}/{name}/get"], read::get, "Get messages as a consumer does");
+    routes
+        .post(&["/api/queues/{vhost}/{name}/browse"], read::browse, "Read messages without affecting them")
+        .may_fail_with(StatusCode::CONFLICT);
+    routes.post(&["/api/queues/{vhost}/{name}/move"], transfer::move_to, "Move messages to another queue");
+    routes.post(
+        &["/api/queues/{vhost}/{name}/retry"],
+        transfer::retry,
+        "Return dead letters to the queues that dead-lettered them",
+    );
+}
