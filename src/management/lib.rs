@@ -12,6 +12,7 @@
 //! - `bridges`: bridges, shovels and federation links.
 //! - `cluster`: the status, health and metrics of a cluster node.
 //! - `definitions`: exports and imports topology, users and settings as one file.
+//! - `diagnostics`: the topology graph, search and policy previews.
 //! - `exports`: offers a consistent copy of the data to a backup client.
 //! - `findings`: what is wrong with the broker.
 //! - `lists`: columns, sorting, rates and samples.
@@ -28,6 +29,7 @@ mod bridges;
 mod cluster;
 pub mod configuration;
 mod definitions;
+mod diagnostics;
 mod exports;
 mod findings;
 mod health;

@@ -68,6 +68,7 @@ pub(crate) fn api() -> Routes {
         queue_routes,
         exchange_routes,
         messages::routes::add,
+        crate::diagnostics::add,
         policy_routes,
         parameter_routes,
         user_routes,

@@ -24,6 +24,8 @@ pub(crate) const FIFTH_FORMAT: u32 = 5;
 const SIXTH_FORMAT: u32 = 6;
 /// The format that adds the call about the bridges of another node.
 pub(crate) const SEVENTH_FORMAT: u32 = 7;
+/// The format that adds the calls and statistics that the web console needs.
+pub(crate) const EIGHTH_FORMAT: u32 = 8;
 
 fn is_new_exchange(command: &TopologyCommand) -> bool {
     matches!(command, TopologyCommand::DeclareExchange { settings, .. }
