@@ -58,8 +58,8 @@ impl Bridging<'_> {
     pub fn demand(&self, vhost: &str, queue: &str) -> Option<QueueDemand> {
         let cell = self.0.services.queues().serving(self.topology(vhost)?.queue(queue)?.id())?;
         let figures = &cell.figures;
-        let [ready, all, standby] = [&figures.ready, &figures.consumers, &figures.standby_consumers]
-            .map(|it| it.load(Ordering::Relaxed));
+        let standby = u64::from(figures.standby_consumers.load(Ordering::Relaxed));
+        let [ready, all] = [&figures.ready, &figures.consumers].map(|it| it.load(Ordering::Relaxed));
         Some(QueueDemand { ready, consumers: all.saturating_sub(standby) })
     }
 

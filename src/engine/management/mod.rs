@@ -3,13 +3,17 @@
 //! - `report`, `published`: the statistics for the HTTP API, the metrics and the command line, and their
 //!   collection
 //! - `samples`: statistics over time, and their rates
+//! - `ages`: the age of the oldest ready message of each queue
+//! - `index`: fast access to the statistics of many queues
 //! - `details`: details of one virtual host, for AMQP 0-10 management
 //! - `operations`, `selection`: operators' actions, such as purging and moving selected messages
 //! - `clients`: lists and closes the connections of a broker, also for other nodes
 //! - `scan`: browsing a queue without changing it
 
+mod ages;
 pub mod clients;
 pub mod details;
+mod index;
 pub mod operations;
 mod published;
 pub mod report;

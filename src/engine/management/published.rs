@@ -1,9 +1,10 @@
 //! Builds the management reports from snapshots and published statistics, without locking a queue.
 
-use crate::connections::{Description, Entry};
+use crate::connections::{ConsumerDescription, Description, Entry, PublisherName, Settlements, client_name};
+use crate::management::index::Indexes;
 use crate::management::report::{
     BindingReport, ChannelReport, ConnectionReport, ConsumerReport, ExchangeReport, NotReady, Overview,
-    QueueReport, Rates,
+    PublisherReport, QueueReport, Rates,
 };
 use crate::management::samples::Samples;
 use crate::model::group_of;
@@ -16,6 +17,7 @@ use fairlead_journal::Space;
 use fairlead_kernel::Time;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::topology::QueueRecord;
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,21 +34,37 @@ fn milliseconds(time: Time) -> u64 {
 /// Collects the reports for the HTTP API, the metrics and the command line.
 pub struct Reports {
     pub(super) services: Arc<Services>,
+    pub(super) indexes: Indexes,
 }
 
 impl Reports {
     pub(crate) fn new(services: Arc<Services>) -> Reports {
-        Reports { services }
+        Reports { services, indexes: Indexes::default() }
     }
 
     fn all_hosts(&self) -> Vec<Arc<VirtualHost>> {
         self.services.hosts().load().values().cloned().collect()
     }
 
-    /// One cell for each queue. A queue that this node leads takes the place of its proxy.
-    fn cells(&self) -> Vec<Arc<QueueCell>> {
+    /// The numbers of the selected queues, and of their consumers, ready messages and unacknowledged messages. A queue that
+    /// this node leads takes the place of its proxy.
+    fn queue_totals(&self, selects: fn(&QueueCell) -> bool) -> [u64; 4] {
         let (all, led) = (self.services.queues().load(), self.services.queues().led().load());
-        all.values().filter(|cell| !led.contains_key(&cell.id())).chain(led.values()).cloned().collect()
+        let others = all.iter().filter(|(id, _)| group_of(**id).is_none() || !led.contains_key(id));
+        // With the cells in a list, the processor can fetch the statistics of several at once.
+        let cells: Vec<&QueueCell> = others.chain(led.iter()).map(|(_, cell)| &**cell).collect();
+        cells.into_iter().filter(|cell| selects(cell)).fold(
+            [0; 4],
+            |[queues, consumers, ready, unsettled], cell| {
+                let it = &cell.figures;
+                [
+                    queues + 1,
+                    consumers + read(&it.consumers),
+                    ready + read(&it.ready),
+                    unsettled + read(&it.unsettled),
+                ]
+            },
+        )
     }
 
     pub(crate) fn queue_report(
@@ -118,9 +136,9 @@ impl Reports {
             .collect()
     }
 
-    fn overview_of(&self, cells: &[Arc<QueueCell>]) -> Overview {
+    fn overview_of(&self, selects: fn(&QueueCell) -> bool) -> Overview {
         let described = self.described();
-        let sum = |figure: fn(&QueueCell) -> u64| cells.iter().map(|cell| figure(cell)).sum();
+        let [queues, consumers, messages_ready, messages_unacknowledged] = self.queue_totals(selects);
         let (branches, branches_prepared) = self.services.coordinator().branches().counts();
         let in_groups = self.services.queues().remote().prepared_branches();
         let (branches, branches_prepared) = (branches + in_groups, branches_prepared + in_groups);
@@ -135,12 +153,12 @@ impl Reports {
             connections_limit: self.services.settings().connections,
             publishers: described.iter().filter(|(entry, _)| entry.messages().0 > 0).count() as u64,
             channels: described.iter().map(|(_, it)| it.sessions.len() as u64).sum(),
-            consumers: sum(|cell| read(&cell.figures.consumers)),
-            queues: (cells.len() - self.services.queues().emptying_queues().len().min(cells.len())) as u64,
+            consumers,
+            queues: queues.saturating_sub(self.services.queues().emptying_queues().len() as u64),
             emptying_queues: self.services.queues().emptying_queues().len() as u64,
             exchanges,
-            messages_ready: sum(|cell| read(&cell.figures.ready)),
-            messages_unacknowledged: sum(|cell| read(&cell.figures.unsettled)),
+            messages_ready,
+            messages_unacknowledged,
             branches,
             branches_prepared,
             memory_used: self.services.runtime().memory().used(),
@@ -152,15 +170,13 @@ impl Reports {
 
     /// Sums over the whole broker.
     pub fn overview(&self) -> Overview {
-        self.overview_of(&self.cells())
+        self.overview_of(|_| true)
     }
 
     /// Like [`Reports::overview`], without the queues that other nodes own or lead, so that the sums of all nodes can be
     /// added.
     pub fn own_overview(&self) -> Overview {
-        let mut cells = self.cells();
-        cells.retain(|cell| cell.is_local());
-        self.overview_of(&cells)
+        self.overview_of(QueueCell::is_local)
     }
 
     /// The journal's figures; `None` for a broker in memory.
@@ -212,6 +228,7 @@ impl Reports {
 
     /// Take a round of samples if one is due. Returns the time until the next.
     pub fn sample(&self, samples: &Samples) -> Duration {
+        self.indexes.free_unused(self.services.clock().now());
         samples.take(&self.services, self.services.clock().now()).since(self.services.clock().now())
     }
 
@@ -300,10 +317,30 @@ impl Reports {
 
     /// All consumers.
     pub fn consumers(&self) -> Vec<ConsumerReport> {
-        let mut reports = Vec::new();
+        self.consumers_where(|_, _| true)
+    }
+
+    /// The consumers that hold as many deliveries as their prefetch allows, and share their queue with others.
+    pub fn full_consumers(&self) -> Vec<ConsumerReport> {
+        self.consumers_where(|it, settlements| {
+            it.settings.window.is_some_and(|window| settlements.unacknowledged >= u64::from(window))
+                && read(&it.cell.figures.consumers) > 1
+        })
+    }
+
+    /// The consumers that satisfy a condition.
+    pub fn consumers_where(
+        &self,
+        selects: impl Fn(&ConsumerDescription, &Settlements) -> bool,
+    ) -> Vec<ConsumerReport> {
+        let (mut reports, now) = (Vec::new(), self.services.clock().now());
+        let settlements = |it: &ConsumerDescription| {
+            it.counters.settlements(it.settings.acknowledge && !it.settings.browse, now)
+        };
         for (entry, it) in self.described() {
-            let name = entry.name();
-            reports.extend(it.consumers.iter().map(|consumer| ConsumerReport {
+            let name = LazyCell::new(|| entry.name());
+            let selected = it.consumers.iter().filter(|consumer| selects(consumer, &settlements(consumer)));
+            reports.extend(selected.map(|consumer| ConsumerReport {
                 vhost: Arc::clone(&consumer.vhost),
                 queue: Arc::clone(&consumer.queue),
                 connection: name.clone(),
@@ -313,10 +350,34 @@ impl Reports {
                 channel: consumer.session,
                 settings: Arc::clone(&consumer.settings),
                 active: consumer.is_active(),
-                delivered: read(&consumer.delivered),
+                delivered: consumer.counters.delivered(),
+                settlements: Some(settlements(consumer)),
             }));
         }
         reports
+    }
+
+    /// The clients of this broker that have published to a queue most recently, newest first.
+    pub fn publishers(&self, vhost: &str, queue: &str) -> Vec<PublisherReport> {
+        let id = self.services.hosts().host(vhost).and_then(|host| Some(host.topology().queue(queue)?.id()));
+        let described = LazyCell::new(|| self.described());
+        let report = |(name, time): (Arc<PublisherName>, Time)| {
+            // A resumable session does not have the description of its connection.
+            let of_connection = || {
+                let (_, it) = described.iter().find(|(entry, _)| entry.endpoints == name.endpoints)?;
+                client_name(&it.client_properties).map(str::to_owned)
+            };
+            PublisherReport {
+                connection: name.endpoints.name(),
+                user: name.user.to_string(),
+                client_name: name.client.clone().or_else(of_connection),
+                last_at: milliseconds(time),
+            }
+        };
+        id.into_iter()
+            .flat_map(|id| self.services.connections().publishers.of_queue(id))
+            .map(report)
+            .collect()
     }
 
     /// Why the broker cannot take work, or not all of it. The list is empty if it can.

@@ -12,6 +12,8 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+pub use crate::connections::{MAX_PUBLISHERS, Settlements, client_name};
+pub use crate::management::index::{IndexedQueue, QueueIndex};
 pub use crate::management::published::Reports;
 pub use crate::queue::{TotalTraffic, Traffic};
 pub use crate::store::{Distribution, JournalReport};
@@ -269,6 +271,22 @@ pub struct ConsumerReport {
     pub active: bool,
     /// Deliveries so far, including those to browsers.
     pub delivered: u64,
+    /// Other nodes send this from cluster format 8 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settlements: Option<Settlements>,
+}
+
+/// A connection that has recently published to a queue. It may have closed since.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PublisherReport {
+    /// The connection's name.
+    pub connection: String,
+    /// The user's name.
+    pub user: String,
+    /// See [`client_name`].
+    pub client_name: Option<String>,
+    /// The time of a publish at most 5 s before its last one, in milliseconds since 1970.
+    pub last_at: u64,
 }
 
 /// A reason why the broker cannot take work, or not all of it.

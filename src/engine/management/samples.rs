@@ -4,6 +4,7 @@
 //! sampling adds no cost per message. Objects of one kind share a fixed memory budget: the more of them are
 //! busy, the shorter their histories are.
 
+use super::ages::Ages;
 use crate::runtime::counters::Counter;
 pub use crate::runtime::{History, QueueHistory, RETENTION};
 use crate::runtime::{Round, TICK_SECONDS, tick_of};
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// What came in and what went out: messages of an exchange, or bytes of a connection.
+/// The unroutable and the routed messages of an exchange, or the received and the sent bytes of a connection.
 pub type FlowHistory = History<2>;
 
 /// The memory that the histories of all queues share.
@@ -26,6 +27,8 @@ const OTHER_BYTES: usize = 250_000;
 const LEAST_BYTES: usize = 96;
 /// No history has more bytes.
 const MOST_BYTES: usize = 8192;
+/// The marks of deleted queues are removed once in this many ticks.
+const CLEANUP_TICKS: u64 = 60;
 
 /// Divides memory among the histories that were busy in the round before.
 #[derive(Debug, Default)]
@@ -39,12 +42,21 @@ impl Share {
         self.each = (bytes / std::mem::take(&mut self.busy).max(1)).clamp(LEAST_BYTES, MOST_BYTES);
     }
 
-    /// Record figures. Returns by how much they have grown.
-    fn record<const N: usize>(&mut self, history: &mut History<N>, round: Round, now: [u64; N]) -> [u64; N] {
+    /// Records statistics. Returns those of the previous round.
+    fn replace<const N: usize>(&mut self, history: &mut History<N>, round: Round, now: [u64; N]) -> [u64; N] {
         let before = history.record(round, now, self.each);
         self.busy += usize::from(history.bytes() > LEAST_BYTES / 2);
-        std::array::from_fn(|figure| now[figure].saturating_sub(before[figure]))
+        before
     }
+
+    /// Record figures. Returns by how much they have grown.
+    fn record<const N: usize>(&mut self, history: &mut History<N>, round: Round, now: [u64; N]) -> [u64; N] {
+        growth(self.replace(history, round, now), now)
+    }
+}
+
+fn growth<const N: usize>(before: [u64; N], now: [u64; N]) -> [u64; N] {
+    std::array::from_fn(|figure| now[figure].saturating_sub(before[figure]))
 }
 
 /// The histories of a virtual host. Its counts add up what each round finds new, so they do not fall when a
@@ -83,6 +95,7 @@ struct Kept {
     broker: BrokerHistories,
     hosts: BTreeMap<Arc<str>, Host>,
     connections: BTreeMap<ConnectionId, FlowHistory>,
+    ages: Ages,
     of_queues: Share,
     of_exchanges: Share,
     of_connections: Share,
@@ -92,7 +105,7 @@ struct Kept {
 /// The histories of everything but queues, which have theirs in their reports.
 #[derive(Debug, Default)]
 pub struct Samples {
-    /// Taken with no other lock held. A round takes leaves under it.
+    /// Taken with no other lock held. A round takes queues and leaves under it.
     kept: Mutex<Kept>,
 }
 
@@ -135,6 +148,7 @@ impl Samples {
             kept.last = Some(round.tick);
             kept.sample_exchanges(services, round);
             kept.sample_queues(services, round);
+            services.connections().publishers.remove_old(now);
             kept.sample_connections(services, round);
             kept.sample_sums(services, round);
         }
@@ -156,7 +170,7 @@ impl Kept {
             let kept = self.hosts.entry(Arc::clone(host.name())).or_default();
             for exchange in host.topology().exchanges() {
                 let traffic = host.exchange_traffic(exchange.name());
-                let now = [traffic.routed.messages + traffic.dropped.messages, traffic.routed.messages];
+                let now = [traffic.dropped.messages, traffic.routed.messages];
                 if now == [0, 0] {
                     continue;
                 }
@@ -166,7 +180,7 @@ impl Kept {
                     *history = History::default();
                 }
                 let [_, _, published, ..] = &mut kept.messages;
-                *published += self.of_exchanges.record(history, round, now)[0];
+                *published += self.of_exchanges.record(history, round, now).iter().sum::<u64>();
             }
             kept.exchanges.retain(|_, history| history.last_tick() == round.tick);
         }
@@ -175,6 +189,10 @@ impl Kept {
     fn sample_queues(&mut self, services: &Services, round: Round) {
         self.of_queues.divide(QUEUE_BYTES);
         self.hosts.values_mut().for_each(|host| host.messages[..2].fill(0));
+        if round.tick.is_multiple_of(CLEANUP_TICKS) {
+            self.ages.remove_deleted(&services.queues().load());
+        }
+        let seconds = services.clock().now().since(Time(0)).as_secs() as u32;
         for cell in services.queues().load().values() {
             let it = &cell.figures;
             let now = [
@@ -187,7 +205,17 @@ impl Kept {
                 &it.redelivered,
             ]
             .map(|figure| figure.load(Ordering::Relaxed));
-            let mut part = self.of_queues.record(&mut it.samples.lock(), round, now);
+            let before = self.of_queues.replace(&mut it.samples.lock(), round, now);
+            // A new leader has no age yet, and may have the same statistics as the previous one.
+            if before != now || (now[0] > 0 && it.oldest_ready.load(Ordering::Relaxed) == 0) {
+                let running = if cell.is_local() {
+                    Some(Arc::clone(cell))
+                } else {
+                    services.queues().led().get(cell.id())
+                };
+                running.inspect(|cell| self.ages.update(cell, seconds));
+            }
+            let mut part = growth(before, now);
             // Lengths count as they are, and publishes were counted at the exchanges.
             part[..3].copy_from_slice(&[now[0], now[1], 0]);
             if part != [0; 7]
@@ -205,7 +233,17 @@ impl Kept {
                 continue;
             };
             let history = self.connections.entry(entry.id).or_default();
-            add(&mut host.bytes, self.of_connections.record(history, round, entry.bytes().into()));
+            let was_active = history.rates()[0] > 0.0;
+            let bytes = self.of_connections.record(history, round, entry.bytes().into());
+            add(&mut host.bytes, bytes);
+            if was_active || bytes[0] > 0 {
+                entry
+                    .description
+                    .load()
+                    .iter()
+                    .flat_map(|it| &it.consumers)
+                    .for_each(|it| it.counters.sample(round));
+            }
         }
         self.connections.retain(|_, history| history.last_tick() == round.tick);
     }

@@ -7,7 +7,7 @@ use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::router::Routable;
 use fairlead_kernel::session::{BindingFound, Publish, QueueDescribed, Reply};
 use fairlead_kernel::settings::ExchangeKind;
-use fairlead_kernel::topology::{BindingRecord, Targets, Topology};
+use fairlead_kernel::topology::{BindingRecord, RouteStep, Targets, Topology};
 use fairlead_kernel::{Refusal, Value};
 use std::sync::atomic::Ordering;
 
@@ -110,6 +110,19 @@ impl Queries<'_> {
     /// # Errors
     /// The publish would be refused.
     pub fn queues_reached(&self, publish: &Publish<'_>) -> Result<Vec<String>, Refusal> {
+        Ok(self.explain_route(publish, 0, 0)?.0)
+    }
+
+    /// Like [`Queries::queues_reached`], with the first steps of the route and some bindings of each.
+    ///
+    /// # Errors
+    /// The publish would be refused.
+    pub fn explain_route(
+        &self,
+        publish: &Publish<'_>,
+        max_steps: usize,
+        max_bindings: usize,
+    ) -> Result<(Vec<String>, Vec<RouteStep>), Refusal> {
         self.caller.permit_publish(publish)?;
         let (topology, message) = (self.caller.opened_host()?.topology(), &publish.message);
         let reader = self.caller.services.readers().of(message.origin);
@@ -123,7 +136,8 @@ impl Queries<'_> {
         let reached = topology.queues().filter(|queue| targets.queues().binary_search(&queue.id()).is_ok());
         let mut names: Vec<String> = reached.map(|queue| queue.name().to_string()).collect();
         names.sort_unstable();
-        Ok(names)
+        let steps = topology.explain(message.exchange, &routable, max_bindings).take(max_steps).collect();
+        Ok((names, steps))
     }
 
     /// How much a queue takes now without dropping a message, refusing it or delaying its confirm. `None` if

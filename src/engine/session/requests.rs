@@ -82,6 +82,7 @@ impl Connection {
     /// comes later through the outbox.
     pub fn execute(&mut self, session: SessionId, request: Request, now: Time) -> Option<Event> {
         self.check_access(now);
+        self.subscriptions.count_settlements(&request, now);
         if self.held_requeues.is_some() || matches!(request, Request::Settle { outcome: FAILED, .. }) {
             return self.execute_beside_requeues(session, request, now);
         }

@@ -26,6 +26,7 @@ mod dispatch;
 mod entries;
 mod features;
 mod leadership;
+mod oldest;
 mod proposals;
 mod snapshot;
 mod state;

@@ -13,6 +13,7 @@ mod apply;
 pub(crate) mod canonical;
 mod command;
 mod decide;
+mod explain;
 mod policy;
 mod record;
 mod route;
@@ -22,6 +23,7 @@ mod tests;
 
 pub use command::TopologyCommand;
 pub use decide::QueueDecision;
+pub use explain::{Arrival, RouteStep};
 pub use policy::{AppliesTo, BadPattern, Policy, PolicyDefinition, PolicyKind, check_pattern};
 pub(crate) use record::Bindings;
 pub use record::{BindingRecord, ExchangeRecord, QueueRecord};

@@ -60,9 +60,10 @@ pub(crate) async fn one(
 fn build(state: &AppState, report: &ExchangeReport, sampling: &Sampling) -> Exchange {
     let (routed, dropped) = (report.traffic.routed.messages, report.traffic.dropped.messages);
     let history = state.samples.exchange(&report.vhost, &report.name);
-    let figures = Figures::new(sampling, [routed + dropped, routed], &history);
+    let figures = Figures::new(sampling, [dropped, routed], &history);
     let mut stats = MessageStats::default();
-    (stats.publish_in, stats.publish_in_details) = figures.optional(Kind::Messages, &[0]);
+    (stats.publish_in, stats.publish_in_details) = figures.optional(Kind::Messages, &[0, 1]);
+    (stats.drop_unroutable, stats.drop_unroutable_details) = figures.optional(Kind::Messages, &[0]);
     (stats.publish_out, stats.publish_out_details) = figures.optional(Kind::Messages, &[1]);
     let settings = &report.settings;
     Exchange {

@@ -27,6 +27,7 @@ use crate::AppState;
 use crate::access::Visible;
 use crate::answers::{Answer, Fault};
 use crate::cluster::refresh_figures;
+use crate::lists::queue_selection::indexes;
 use crate::lists::rates::{Figures, Kind};
 use crate::model::broker::{self, ExchangeType, ObjectTotals, Retention};
 use crate::model::statistics::{Churn, MessageStats, QueueTotals};
@@ -82,12 +83,13 @@ pub(crate) async fn overview(
 
 /// The overview for a user who may not see all virtual hosts.
 fn partial_overview(state: &AppState, visible: &Visible, paging: &Paging) -> Answer<One<broker::Overview>> {
-    let queues = visible.of(state.source.queues(), |queue| &queue.vhost);
+    let indexes = indexes(state, visible);
+    let queues: Vec<_> = indexes.iter().flat_map(|index| index.queues()).collect();
     let overview = Overview {
         connections: visible.of_user(state.source.connections(), |it| (&it.vhost, &it.user)).len() as u64,
         channels: visible.of_user(state.source.channels(), |it| (&it.vhost, &it.user)).len() as u64,
         exchanges: visible.of(state.source.exchanges(), |it| &it.vhost).len() as u64,
-        consumers: queues.iter().map(|queue| queue.consumers).sum(),
+        consumers: queues.iter().map(|queue| queue.consumers()).sum(),
         queues: queues.len() as u64,
         ..state.source.overview()
     };
@@ -96,8 +98,8 @@ fn partial_overview(state: &AppState, visible: &Visible, paging: &Paging) -> Ans
     paging.one(|sampling| {
         let mut figures = Figures::sum_of(sampling, &histories);
         figures.set_lengths(
-            queues.iter().map(|it| it.ready).sum(),
-            queues.iter().map(|it| it.unacknowledged).sum(),
+            queues.iter().map(|it| it.ready()).sum(),
+            queues.iter().map(|it| it.unacknowledged()).sum(),
         );
         build_overview(state, &overview, figures.lengths(), figures.message_stats(), Churn::default())
     })

@@ -182,6 +182,14 @@ pub(crate) enum Statistics {
     All,
 }
 
+/// What a list with its own filters and orders contributes to its pages.
+pub(crate) struct Selection<'a> {
+    /// The number of items before any filter.
+    pub(crate) total_count: usize,
+    /// Sorts the positions of items by a column. If it returns false, they are sorted by their JSON.
+    pub(crate) sort: &'a dyn Fn(&str, &mut [usize]) -> bool,
+}
+
 /// The filter for names.
 enum Wanted {
     /// The name must contain this text. Upper and lower case are the same.
@@ -219,8 +227,25 @@ impl Paging {
         name: impl Fn(&R) -> &str,
         convert: impl Fn(&R, &Sampling) -> T,
     ) -> Answer<List<T>> {
+        self.selected_list(
+            reports,
+            &Selection { total_count: reports.len(), sort: &|_, _| false },
+            name,
+            convert,
+        )
+    }
+
+    /// Like [`Paging::sampled_list`], for a list that has its own filters and orders.
+    pub(crate) fn selected_list<R, T: Serialize>(
+        &self,
+        reports: &[R],
+        selection: &Selection<'_>,
+        name: impl Fn(&R) -> &str,
+        convert: impl Fn(&R, &Sampling) -> T,
+    ) -> Answer<List<T>> {
         let json = self.write_list(
             reports.len(),
+            selection,
             &|index| name(&reports[index]),
             &|index, columns, sampling, json| {
                 columns.write(&convert(&reports[index], sampling), json)?;
@@ -241,15 +266,18 @@ impl Paging {
     /// This is not generic, so that the binary contains it once instead of once per type.
     fn write_list<'a>(
         &self,
-        total_count: usize,
+        count: usize,
+        &Selection { total_count, sort }: &Selection<'_>,
         name: &dyn Fn(usize) -> &'a str,
         write: WriteItem<'_>,
     ) -> Answer<Vec<u8>> {
         let query = &self.list;
         let (columns, ranges) = (query.columns()?, self.ranges.parse()?);
-        let mut items = query.filtered(total_count, name)?;
+        let mut items = query.filtered(count, name)?;
         let page = query.page(items.len())?;
-        if let Some(column) = query.sort.as_deref().filter(|column| !column.is_empty()) {
+        if let Some(column) = query.sort.as_deref().filter(|column| !column.is_empty())
+            && !sort(column, &mut items)
+        {
             items = sorted(items, column, ranges, write)?;
         }
         if flag("sort_reverse", &query.sort_reverse)? {
@@ -340,7 +368,7 @@ fn number(name: &str, text: &str, most: usize) -> Result<usize, Fault> {
     })
 }
 
-fn flag(name: &str, text: &Option<String>) -> Result<bool, Fault> {
+pub(crate) fn flag(name: &str, text: &Option<String>) -> Result<bool, Fault> {
     match text.as_deref().unwrap_or_default() {
         text if text.eq_ignore_ascii_case("true") => Ok(true),
         text if text.eq_ignore_ascii_case("false") || text.is_empty() => Ok(false),

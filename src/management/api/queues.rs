@@ -6,24 +6,45 @@ use crate::AppState;
 use crate::access::{Caller, Manager, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
-use crate::api::pages::{List, One, Paging, StatisticsQuery};
+use crate::api::pages::{List, One, Paging, Selection, StatisticsQuery};
 use crate::cluster::{clients, refresh_figures};
+use crate::diagnostics::settings;
 use crate::lists::queue::QueueBuilder;
+use crate::lists::queue_selection::{Filter, FilterQuery, Row, indexes, sort};
 use crate::model::Table;
+use crate::model::clients::{Consumer, RecentPublisher};
 use crate::model::topology::{Binding, Queue};
+use crate::openapi::{self, Output};
 use axum::Json;
 use axum::extract::{Path, Query, State};
-use axum::response::NoContent;
+use axum::response::{IntoResponse, NoContent, Response};
 use fairlead_amqp_0_9_1::translate::{Declared, declared_queue};
 use fairlead_engine::administration::Command;
 use fairlead_engine::operations::Operation;
-use fairlead_engine::report::QueueReport;
+use fairlead_engine::report::{QueueIndex, QueueReport};
 use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::settings::Destination;
 use schemars::JsonSchema;
 use serde::Serialize;
+use std::sync::Arc;
 use tracing::info;
+
+/// A list of queues, which has more filters than other lists.
+pub(crate) struct Queues(List<Queue>);
+
+impl IntoResponse for Queues {
+    fn into_response(self) -> Response {
+        self.0.into_response()
+    }
+}
+
+impl Output for Queues {
+    fn describe(operation: &mut openapi::Operation<'_>) {
+        List::<Queue>::describe(operation);
+        operation.query::<FilterQuery>();
+    }
+}
 
 /// Lists all queues, or those of one virtual host.
 pub(crate) async fn all(
@@ -31,9 +52,10 @@ pub(crate) async fn all(
     visible: Visible,
     paging: Paging,
     Query(statistics): Query<StatisticsQuery>,
-) -> Answer<List<Queue>> {
+    filter: Filter,
+) -> Answer<Queues> {
     refresh_figures(&state).await;
-    list(&state, &paging, &statistics, &visible.of(state.source.queues(), |queue| &queue.vhost))
+    list(&state, &paging, &statistics, &filter, &indexes(&state, &visible))
 }
 
 /// Lists all queues: RabbitMQ has this address because its usual list has fewer fields. A virtual host with
@@ -43,23 +65,34 @@ pub(crate) async fn detailed(
     visible: Visible,
     paging: Paging,
     Query(statistics): Query<StatisticsQuery>,
-) -> Answer<List<Queue>> {
+    filter: Filter,
+) -> Answer<Queues> {
     refresh_figures(&state).await;
-    let mut queues = visible.of(state.source.queues(), |queue| &queue.vhost);
+    let mut indexes = indexes(&state, &visible);
     if check_vhost(&state, "detailed").is_ok() {
-        queues.retain(|queue| &*queue.vhost == "detailed");
+        indexes.retain(|index| &**index.vhost() == "detailed");
     }
-    list(&state, &paging, &statistics, &queues)
+    list(&state, &paging, &statistics, &filter, &indexes)
 }
 
 fn list(
     state: &AppState,
     paging: &Paging,
     statistics: &StatisticsQuery,
-    queues: &[QueueReport],
-) -> Answer<List<Queue>> {
-    let builder = QueueBuilder::new(state, statistics.parse()?);
-    paging.sampled_list(queues, |queue| &queue.name, |queue, sampling| builder.queue(queue, sampling))
+    filter: &Filter,
+    indexes: &[Arc<QueueIndex>],
+) -> Answer<Queues> {
+    let (statistics, findings) = (statistics.parse()?, state.findings.current());
+    let all = indexes.iter().flat_map(|index| index.queues().iter().map(move |queue| Row { index, queue }));
+    let rows: Vec<_> = all.filter(|row| filter.takes(*row, &findings)).collect();
+    let selection = Selection {
+        total_count: indexes.iter().map(|index| index.queues().len()).sum(),
+        sort: &|column, items| sort(&rows, (&findings, statistics), column, items),
+    };
+    let builder = QueueBuilder::new(state, statistics, &findings);
+    paging
+        .selected_list(&rows, &selection, |row| row.name(), |row, sampling| builder.queue(*row, sampling))
+        .map(Queues)
 }
 
 fn find(state: &AppState, vhost: String, name: String) -> Result<QueueReport, Fault> {
@@ -73,12 +106,25 @@ pub(crate) async fn one(
     Path((vhost, name)): Path<(String, String)>,
     paging: Paging,
     Query(statistics): Query<StatisticsQuery>,
+    visible: Visible,
 ) -> Answer<One<Queue>> {
     refresh_figures(&state).await;
-    let queue = find(&state, vhost, name)?;
+    let index = state.source.queue_index(&vhost).ok_or_else(|| Fault::NoVirtualHost(vhost.clone()))?;
+    let Some(queue) = index.queue(&name) else { return Err(Fault::NoQueue { vhost, name }) };
     let consumers = clients::consumers(&state).await;
-    let builder = QueueBuilder::new(&state, statistics.parse()?);
-    paging.one(|sampling| builder.queue_with_consumers(&queue, &consumers, sampling))
+    let own = consumers.iter().filter(|it| *it.vhost == vhost && *it.queue == name);
+    let publishers = visible.of_user(
+        state.source.publishers(&vhost, &name).into_iter().map(|it| (vhost.clone(), it)).collect(),
+        |(vhost, it)| (vhost, &it.user),
+    );
+    let findings = state.findings.current();
+    let builder = QueueBuilder::new(&state, statistics.parse()?, &findings);
+    paging.one(|sampling| Queue {
+        consumer_details: Some(own.map(|it| Consumer::new(it, &it.node)).collect()),
+        recent_publishers: Some(publishers.iter().map(|(_, it)| RecentPublisher::new(it)).collect()),
+        effective_settings: Some(settings::effective(index.topology(), queue.record())),
+        ..builder.queue(Row { index: &index, queue: &queue }, sampling)
+    })
 }
 
 /// A queue declaration, with the arguments of AMQP 0-9-1.

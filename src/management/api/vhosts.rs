@@ -17,30 +17,8 @@ use axum::extract::{Path, State};
 use axum::http::Method;
 use axum::response::NoContent;
 use fairlead_engine::administration::{Command, VirtualHostReport};
-use fairlead_engine::report::QueueReport;
 use fairlead_kernel::settings::QueueKind;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
-use std::collections::HashMap;
-
-/// The numbers of messages in all queues of a virtual host.
-#[derive(Clone, Copy, Debug, Default)]
-struct Messages {
-    /// Messages that are ready for delivery.
-    ready: u64,
-    /// Messages that were delivered and are not acknowledged yet.
-    unacknowledged: u64,
-}
-
-/// Counts the messages of each virtual host that has queues.
-fn messages(queues: &[QueueReport]) -> HashMap<&str, Messages> {
-    let mut sums: HashMap<&str, Messages> = HashMap::new();
-    for queue in queues {
-        let sum = sums.entry(&queue.vhost).or_default();
-        sum.ready += queue.ready;
-        sum.unacknowledged += queue.unacknowledged;
-    }
-    sums
-}
 
 /// Lists all virtual hosts.
 pub(crate) async fn all(
@@ -49,15 +27,8 @@ pub(crate) async fn all(
     paging: Paging,
 ) -> Answer<List<VirtualHost>> {
     refresh_figures(&state).await;
-    let queues = state.source.queues();
-    let messages = messages(&queues);
     let hosts = visible.of(state.administration.virtual_hosts(), |host| &host.name);
-    let of = |name: &str| messages.get(name).copied().unwrap_or_default();
-    paging.sampled_list(
-        &hosts,
-        |host| &host.name,
-        |host, sampling| build(&state, host, of(&host.name), sampling),
-    )
+    paging.sampled_list(&hosts, |host| &host.name, |host, sampling| build(&state, host, sampling))
 }
 
 /// Shows one virtual host.
@@ -69,15 +40,15 @@ pub(crate) async fn one(
     let found = state.administration.virtual_hosts().into_iter().find(|host| *host.name == *name);
     let host = found.ok_or(Fault::NoVirtualHost(name))?;
     refresh_figures(&state).await;
-    let queues = state.source.queues();
-    let messages = messages(&queues).get(&*host.name).copied().unwrap_or_default();
-    paging.one(|sampling| build(&state, &host, messages, sampling))
+    paging.one(|sampling| build(&state, &host, sampling))
 }
 
-fn build(state: &AppState, host: &VirtualHostReport, messages: Messages, sampling: &Sampling) -> VirtualHost {
+fn build(state: &AppState, host: &VirtualHostReport, sampling: &Sampling) -> VirtualHost {
     let histories = state.samples.host(&host.name);
     let mut figures = Figures::new(sampling, histories.messages.newest(), &histories.messages);
-    figures.set_lengths(messages.ready, messages.unacknowledged);
+    let index = state.source.queue_index(&host.name);
+    let queues = || index.iter().flat_map(|index| index.queues());
+    figures.set_lengths(queues().map(|it| it.ready()).sum(), queues().map(|it| it.unacknowledged()).sum());
     let bytes = Figures::new(sampling, histories.bytes.newest(), &histories.bytes);
     let (recv_oct, recv_oct_details) = bytes.get(Kind::Data, &[0]);
     let (send_oct, send_oct_details) = bytes.get(Kind::Data, &[1]);

@@ -73,8 +73,11 @@ pub(super) fn export(
     export.bindings =
         Serialised::all(bindings.map(|one| ExportedBinding { vhost: named(&one.vhost), ..binding(&one) }))?;
     let policies = administration.policies().into_iter().filter(|one| is_wanted(&one.vhost));
-    export.policies =
-        Serialised::all(policies.map(|one| Policy { vhost: named(&one.vhost), ..Policy::new(&one) }))?;
+    export.policies = Serialised::all(policies.map(|one| Policy {
+        vhost: named(&one.vhost),
+        source: None,
+        ..Policy::new(&one)
+    }))?;
     export.parameters = host_parameters(administration, &is_wanted)?;
     if vhost.is_none() {
         export.vhosts = Some(Serialised::all(hosts.iter().map(host))?);

@@ -1,5 +1,35 @@
-//! Read-only queries that explain the state of the broker.
+//! Read-only routes that explain how a broker is set up and what a change would do.
+//!
+//! - `topology`: a bounded graph of a virtual host, built from the `links` between its objects.
+//! - `explain`: the steps of a route.
+//! - `search`: finds objects of any kind by name.
+//! - `preview`: the effect that a policy would have.
+//! - `settings`: the settings in effect for a queue, with their sources.
+
+pub(crate) mod explain;
+mod links;
+mod preview;
+mod search;
+pub(crate) mod settings;
+mod topology;
 
 use crate::openapi::Routes;
 
-pub(crate) fn add(_routes: &mut Routes) {}
+pub(crate) fn add(routes: &mut Routes) {
+    routes.get(
+        &["/api/topology/{vhost}"],
+        topology::show,
+        "Show how exchanges, queues and consumers are connected",
+    );
+    routes.get(&["/api/search"], search::search, "Find objects of any kind by name");
+    routes.post(
+        &["/api/policies/{vhost}/{name}/preview"],
+        preview::policy,
+        "Show what a policy would change",
+    );
+    routes.post(
+        &["/api/operator-policies/{vhost}/{name}/preview"],
+        preview::operator_policy,
+        "Show what an operator policy would change",
+    );
+}

@@ -1,14 +1,14 @@
 //! The kinds of finding: how serious each is, when it is reported, and what to do about it.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// How long a symptom must last before a warning, and how long an event stays reported, in seconds.
 pub(super) const MINUTE: u64 = 60;
 const HOUR: u64 = 3600;
 
 /// What is wrong.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(inline)]
 pub(crate) enum Code {
@@ -21,6 +21,7 @@ pub(crate) enum Code {
     DeadLettersLost,
     NoConsumers,
     ConsumersStalled,
+    ConsumerStuck,
     FallingBehind,
     Redeliveries,
     BridgeStopped,
@@ -100,6 +101,9 @@ impl Code {
             }
             Code::ConsumersStalled => {
                 "Check whether the consumers hang or forget to acknowledge. Closing their connections requeues the messages."
+            }
+            Code::ConsumerStuck => {
+                "Check whether the consumer hangs or forgets to acknowledge. Closing its connection requeues the messages."
             }
             Code::FallingBehind => "Add consumers, raise their prefetch, or slow down the publishers.",
             Code::Redeliveries => {

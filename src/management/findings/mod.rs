@@ -3,17 +3,25 @@
 //! A task collects symptoms in rounds, so a request only reads the result, and all clients agree.
 //!
 //! - `scan`: compares all queues and exchanges with the previous round, by the rules of `queues` and `dead_letters`.
+//! - `consumers`: single consumers that are stuck.
 //! - `nodes`: the symptoms of nodes and bridges.
 //! - `tracker`: decides when symptoms become findings, by the timings of `kinds`.
+//! - `published`: the result, indexed by object.
 
+mod consumers;
 mod dead_letters;
 mod kinds;
 mod nodes;
+mod published;
 mod queues;
 mod scan;
 #[cfg(test)]
 mod tests;
 mod tracker;
+
+pub(crate) use kinds::{Code, Severity};
+pub(crate) use published::{Published, QueueFinding};
+pub(crate) use tracker::Finding;
 
 use crate::access::{Caller, Visible};
 use crate::answers::Answer;
@@ -21,7 +29,7 @@ use crate::api::pages::{List, Paging};
 use crate::{AppState, Listeners};
 use axum::extract::State;
 use fairlead_bridge::service::Observed;
-use kinds::Code;
+use fairlead_engine::report::ConsumerReport;
 use rustix::time::{ClockId, clock_gettime};
 use scan::Scan;
 use std::sync::Arc;
@@ -30,7 +38,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
-use tracker::{Finding, Object, Tracker};
+use tracker::{Object, Tracker};
 
 /// The shortest time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -42,13 +50,20 @@ const QUIET_SCANS: u8 = 2;
 
 /// The findings of the last round.
 #[derive(Clone, Default)]
-pub(crate) struct Findings(watch::Sender<Arc<Vec<Finding>>>);
+pub(crate) struct Findings(watch::Sender<Arc<Published>>);
+
+impl Findings {
+    pub(crate) fn current(&self) -> Arc<Published> {
+        Arc::clone(&self.0.borrow())
+    }
+}
 
 /// What one round leaves for the next.
 #[derive(Default)]
 struct Rounds {
     tracker: Tracker,
     losses: nodes::Losses,
+    consumers: consumers::FullConsumers,
     scan: Option<Scan>,
     fingerprint: u64,
     quiet_scans: u8,
@@ -57,7 +72,13 @@ struct Rounds {
 }
 
 impl Rounds {
-    fn run(&mut self, state: &AppState, listeners: &Listeners, bridges: &[Observed]) {
+    fn run(
+        &mut self,
+        state: &AppState,
+        listeners: &Listeners,
+        bridges: &[Observed],
+        full: &[ConsumerReport],
+    ) {
         let now = state.broker.clock().now().0 / 1_000_000;
         let seconds = (now.saturating_sub(std::mem::replace(&mut self.last, now)) + 500) / 1000;
         let is_quiet = std::mem::replace(&mut self.fingerprint, scan::fingerprint(state)) == self.fingerprint;
@@ -74,9 +95,11 @@ impl Rounds {
             now / 1000,
         )));
         symptoms.extend(bridges.iter().filter_map(nodes::of_bridge));
+        let full = full.iter().map(|it| (it, scan.acknowledged(&it.vhost, &it.queue)));
+        symptoms.extend(self.consumers.symptoms(now, full));
         self.tracker.update(now, symptoms);
         self.scan = Some(scan);
-        state.findings.0.send_replace(Arc::new(self.tracker.findings().cloned().collect()));
+        state.findings.0.send_replace(Arc::new(Published::new(self.tracker.findings().cloned().collect())));
     }
 }
 
@@ -96,11 +119,14 @@ pub(crate) fn start(state: AppState, listeners: Listeners) {
                 state.broker.joined().await;
             }
             let bridges = state.options.bridges.observe().await;
+            // An idle cluster is not asked.
+            let is_needed = rounds.scan.as_ref().is_some_and(Scan::has_shared_work);
+            let full = if is_needed { state.source.full_consumers() } else { Vec::new() };
             let (state, listeners) = (state.clone(), listeners.clone());
             // A round over very many queues would hold up the connections of this thread.
             let round = spawn_blocking(move || {
                 let began = cpu_time();
-                rounds.run(&state, &listeners, &bridges);
+                rounds.run(&state, &listeners, &bridges, &full);
                 (rounds, cpu_time().saturating_sub(began))
             });
             let Ok((done, cost)) = round.await else { return };
@@ -117,13 +143,13 @@ pub(crate) async fn all(
     visible: Visible,
     paging: Paging,
 ) -> Answer<List<Finding>> {
-    let (findings, sees_all) = (Arc::clone(&state.findings.0.borrow()), caller.check_sees_all().is_ok());
+    let (findings, sees_all) = (state.findings.current(), caller.check_sees_all().is_ok());
     let is_visible = |object: &Object| object.vhost.as_deref().is_some_and(|vhost| visible.includes(vhost));
     let is_shown = |it: &&Finding| match it.object.vhost {
         Some(_) => is_visible(&it.object),
         None => sees_all || matches!(it.code, Code::MemoryAlarm | Code::DiskAlarm | Code::NoMajority),
     };
-    let shown: Vec<_> = findings.iter().filter(is_shown).collect();
+    let shown: Vec<_> = findings.all.iter().filter(is_shown).collect();
     paging.list(
         &shown,
         |it| &it.object.name,

@@ -79,6 +79,16 @@ impl Scan {
         scan
     }
 
+    /// Whether one consumer could be stuck while another one works.
+    pub(super) fn has_shared_work(&self) -> bool {
+        self.queues.values().any(|it| it.consumers > 1 && it.unacknowledged > 0)
+    }
+
+    /// The number of acknowledgements of a queue.
+    pub(super) fn acknowledged(&self, vhost: &Arc<str>, queue: &Arc<str>) -> u64 {
+        self.queues.get(&(Arc::clone(vhost), Arc::clone(queue))).map_or(0, |it| it.acknowledged)
+    }
+
     fn add_queues(
         &mut self,
         state: &AppState,

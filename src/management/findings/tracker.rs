@@ -33,8 +33,8 @@ impl Object {
 /// A problem that the broker has found.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub(crate) struct Finding {
-    pub(super) code: Code,
-    pub(super) severity: Severity,
+    pub(crate) code: Code,
+    pub(crate) severity: Severity,
     pub(super) object: Object,
     /// When the problem was first seen, in milliseconds since 1970.
     pub(super) since: u64,

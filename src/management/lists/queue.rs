@@ -1,10 +1,11 @@
 //! Builds the response type of a queue. Queue lists are the longest and the most requested, so policies and consumers
 //! are looked up once per request, and a typical queue needs no allocation.
 
+use super::queue_selection::Row;
 use super::rates::{Figures, Kind, Sampling};
 use crate::api::pages::Statistics;
-use crate::cluster::clients::OnNode;
-use crate::model::clients::{Consumer, Owner};
+use crate::findings::{Published, QueueFinding};
+use crate::model::clients::Owner;
 use crate::model::policies::PolicyDefinition;
 use crate::model::topology::{Queue, QueueArguments};
 use crate::{AppState, cluster};
@@ -12,6 +13,7 @@ use fairlead_engine::administration::PolicyReport;
 use fairlead_engine::cluster::GroupReport;
 use fairlead_engine::report::{ConsumerReport, QueueReport};
 use fairlead_kernel::settings::QueueKind;
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -44,7 +46,8 @@ impl Location {
 
 /// The data that all queues of a response share.
 pub(crate) struct QueueBuilder<'a> {
-    node: &'a Arc<str>,
+    state: &'a AppState,
+    findings: &'a Published,
     /// Whether each of the other nodes is up.
     others: BTreeMap<String, bool>,
     groups: BTreeMap<u8, Location>,
@@ -52,18 +55,15 @@ pub(crate) struct QueueBuilder<'a> {
     policies: HashMap<Key, PolicyDefinition>,
     operator_policies: HashMap<Key, PolicyDefinition>,
     no_policy: PolicyDefinition,
-    consumers: HashMap<Key, Vec<ConsumerReport>>,
+    /// The active consumers that are alone in being served by their queues.
+    sole_consumers: OnceCell<HashMap<Key, ConsumerReport>>,
 }
 
 impl<'a> QueueBuilder<'a> {
-    pub(crate) fn new(state: &'a AppState, statistics: Statistics) -> Self {
-        let mut consumers: HashMap<Key, Vec<_>> = HashMap::new();
-        for consumer in state.source.consumers() {
-            let key = (Arc::clone(&consumer.vhost), Arc::clone(&consumer.queue));
-            consumers.entry(key).or_insert_with(|| Vec::with_capacity(1)).push(consumer);
-        }
+    pub(crate) fn new(state: &'a AppState, statistics: Statistics, findings: &'a Published) -> Self {
         QueueBuilder {
-            node: &state.options.node,
+            state,
+            findings,
             others: cluster::other_nodes(state),
             groups: cluster::groups(state)
                 .iter()
@@ -73,17 +73,23 @@ impl<'a> QueueBuilder<'a> {
             policies: definitions(state.administration.policies()),
             operator_policies: definitions(state.administration.operator_policies()),
             no_policy: PolicyDefinition::default(),
-            consumers,
+            sole_consumers: OnceCell::new(),
         }
     }
 
-    fn consumers(&self, queue: &QueueReport) -> &[ConsumerReport] {
-        self.consumers.get(&(Arc::clone(&queue.vhost), Arc::clone(&queue.name))).map_or(&[], Vec::as_slice)
+    fn sole_consumer(&self, queue: &QueueReport) -> Option<&ConsumerReport> {
+        let find = || {
+            let consumers = self.state.source.consumers_where(|it, _| it.is_served_alone()).into_iter();
+            consumers.map(|it| ((Arc::clone(&it.vhost), Arc::clone(&it.queue)), it)).collect()
+        };
+        let all = (queue.consumers > 0).then(|| self.sole_consumers.get_or_init(find))?;
+        all.get(&(Arc::clone(&queue.vhost), Arc::clone(&queue.name)))
     }
 
     /// A queue as an item of a list.
-    pub(crate) fn queue(&self, report: &QueueReport, sampling: &Sampling) -> Queue {
-        let mut queue = self.settings(report);
+    pub(crate) fn queue(&self, row: Row<'_>, sampling: &Sampling) -> Queue {
+        let report = &self.state.source.indexed_queue(row.queue);
+        let mut queue = self.settings(row, report);
         match self.statistics {
             Statistics::Nothing => {}
             Statistics::Lengths => {
@@ -91,31 +97,22 @@ impl<'a> QueueBuilder<'a> {
                 queue.messages_ready = Some(report.ready);
                 queue.messages_unacknowledged = Some(report.unacknowledged);
             }
-            Statistics::All => self.add_statistics(&mut queue, report, sampling),
+            Statistics::All => {
+                self.add_statistics(&mut queue, report, sampling);
+                queue.oldest_ready_since = Some(row.queue.oldest_ready_since());
+            }
         }
         queue
-    }
-
-    /// A queue with those of `consumers` that are its own.
-    pub(crate) fn queue_with_consumers(
-        &self,
-        report: &QueueReport,
-        consumers: &[OnNode<ConsumerReport>],
-        sampling: &Sampling,
-    ) -> Queue {
-        let own = consumers.iter().filter(|one| one.vhost == report.vhost && one.queue == report.name);
-        Queue {
-            consumer_details: Some(own.map(|one| Consumer::new(one, &one.node)).collect()),
-            ..self.queue(report, sampling)
-        }
     }
 
     fn location(&self, report: &QueueReport) -> Location {
         if let Some(location) = report.group.and_then(|group| self.groups.get(&group)) {
             return location.clone();
         }
-        let node =
-            report.node.as_deref().map_or_else(|| Arc::clone(self.node), |it| cluster::full_name(it).into());
+        let node = report
+            .node
+            .as_deref()
+            .map_or_else(|| Arc::clone(&self.state.options.node), |it| cluster::full_name(it).into());
         let is_up = report.node.is_none() || self.others.get(&*node) == Some(&true);
         // A quorum queue that is not replicated has its owner node as the only member.
         let only = (report.settings.kind == QueueKind::Quorum).then(|| Arc::clone(&node));
@@ -128,7 +125,7 @@ impl<'a> QueueBuilder<'a> {
         }
     }
 
-    fn settings(&self, report: &QueueReport) -> Queue {
+    fn settings(&self, row: Row<'_>, report: &QueueReport) -> Queue {
         let settings = &report.settings;
         let Location { node, is_up, leader, members, online } = self.location(report);
         Queue {
@@ -166,6 +163,11 @@ impl<'a> QueueBuilder<'a> {
             single_active_consumer_tag: None,
             message_stats: None,
             consumer_details: None,
+            finding: row.findings(self.findings).next().map(QueueFinding::new),
+            dead_letter_sources: row.index.dead_letter_sources(row.queue).to_vec(),
+            oldest_ready_since: None,
+            effective_settings: None,
+            recent_publishers: None,
         }
     }
 
@@ -202,7 +204,7 @@ impl<'a> QueueBuilder<'a> {
         queue.messages_dlx = Some(report.leaving);
         queue.memory = Some(report.memory);
         queue.consumers = Some(report.consumers);
-        let active = self.consumers(report).iter().find(|one| one.active).map(|one| &one.settings);
+        let active = self.sole_consumer(report).map(|one| &one.settings);
         queue.exclusive_consumer_tag = Some(active.filter(|one| one.exclusive).map(|one| one.tag.clone()));
         let single = active.filter(|_| report.settings.single_active_consumer);
         queue.single_active_consumer_tag = Some(single.map(|one| one.tag.clone()));

@@ -1,4 +1,4 @@
-//! Lists the queues that a message would reach.
+//! Lists the queues that a message would reach, and explains its route.
 
 use super::properties::Properties;
 use super::publish::checked;
@@ -9,6 +9,7 @@ use crate::access::Manager;
 use crate::answers::Fault;
 use crate::api::exchanges::name_of;
 use crate::api::fields::{Body, Fields, FromFields};
+use crate::diagnostics::explain::{self, RouteStep};
 use crate::model::Table;
 use axum::Json;
 use axum::extract::{Path, State};
@@ -22,14 +23,18 @@ pub(crate) struct Route {
     routing_key: String,
     #[schemars(rename = "headers", with = "Option<Table>")]
     head: Vec<u8>,
+    /// Also return the exchanges that the message passes.
+    #[serde(default)]
+    explain: bool,
 }
 
 impl FromFields for Route {
     fn read(fields: &Fields) -> Result<Self, Fault> {
-        check_names(fields, &["routing_key", "headers"])?;
+        check_names(fields, &["routing_key", "headers", "explain"])?;
         Ok(Route {
             routing_key: fields.text("routing_key")?.unwrap_or_default(),
             head: Properties::read(fields)?.encode()?,
+            explain: fields.flag("explain")?,
         })
     }
 }
@@ -38,6 +43,9 @@ impl FromFields for Route {
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Reached {
     queues: Vec<String>,
+    /// Only with `explain`. At most 100 exchanges, nearest first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    steps: Option<Vec<RouteStep>>,
 }
 
 /// Lists the queues that a message with this key and these headers would reach.
@@ -47,8 +55,16 @@ pub(crate) async fn route(
     Path((vhost, name)): Path<(String, String)>,
     body: Body<Route>,
 ) -> Result<Json<Reached>, Failure> {
-    let (exchange, Route { routing_key: key, head }) = (name_of(name), body.parse()?);
+    let (exchange, Route { routing_key: key, head, explain }) = (name_of(name), body.parse()?);
     let session = Session::open(&state, &manager, vhost)?;
-    let queues = session.connection.queries().queues_reached(&checked(&exchange, &key, &head, &[])?)?;
-    Ok(Json(Reached { queues }))
+    // Comparing very many bindings would hold up the connections of this thread.
+    let task = tokio::task::spawn_blocking(move || {
+        // One more step reveals that the route continues.
+        let (publish, max_steps) =
+            (checked(&exchange, &key, &head, &[])?, if explain { explain::MAX_STEPS + 1 } else { 0 });
+        let (queues, steps) =
+            session.connection.queries().explain_route(&publish, max_steps, explain::MAX_BINDINGS)?;
+        Ok(Json(Reached { queues, steps: explain.then(|| explain::describe(&steps)).transpose()? }))
+    });
+    task.await.map_err(|_| Fault::Ending)?
 }

@@ -5,7 +5,7 @@ use super::statistics::LazyDetails;
 use crate::cluster::clients::OnNode;
 use crate::lists::rates::{Figures, Kind};
 use crate::to_json;
-use fairlead_engine::report::{ChannelReport, ConnectionReport, ConsumerReport};
+use fairlead_engine::report::{ChannelReport, ConnectionReport, ConsumerReport, PublisherReport};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -171,6 +171,43 @@ pub(crate) struct Consumer {
     /// Milliseconds, or 0 if there is no timeout.
     consumer_timeout: u64,
     arguments: Table,
+    /// This and the following fields are omitted for the consumers of other nodes before cluster format 8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    messages_unacknowledged: Option<u64>,
+    /// The number of deliveries that the consumer has acknowledged.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ack: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ack_details: Option<AckRate>,
+    /// Milliseconds since 1970.
+    #[schemars(extend("nullable" = true))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_ack_at: Option<Option<u64>>,
+}
+
+/// A consumer has a rate, but no samples.
+#[derive(Serialize, JsonSchema)]
+struct AckRate {
+    /// Acknowledgements per second over the last 5 s.
+    rate: f64,
+}
+
+/// A connection that has published to a queue in the last 10 minutes. It may have closed since.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct RecentPublisher {
+    connection: String,
+    user: String,
+    /// The name that the client has given itself.
+    client_name: Option<String>,
+    /// Milliseconds since 1970. It is up to 5 s before the last publish.
+    last_at: u64,
+}
+
+impl RecentPublisher {
+    pub(crate) fn new(report: &PublisherReport) -> RecentPublisher {
+        let PublisherReport { connection, user, client_name, last_at } = report.clone();
+        RecentPublisher { connection, user, client_name, last_at }
+    }
 }
 
 /// A reference to a queue.
@@ -211,6 +248,10 @@ impl Consumer {
             activity_status: if report.active { Activity::Up } else { Activity::Waiting },
             consumer_timeout: report.timeout.unwrap_or(0),
             arguments: to_json::map(&settings.arguments),
+            messages_unacknowledged: report.settlements.map(|it| it.unacknowledged),
+            ack: report.settlements.map(|it| it.acknowledged),
+            ack_details: report.settlements.map(|it| AckRate { rate: f64::from(it.per_minute) / 60.0 }),
+            last_ack_at: report.settlements.map(|it| it.last_at),
         }
     }
 }

@@ -37,6 +37,10 @@ pub(crate) struct Policy {
     pub(crate) apply_to: &'static str,
     pub(crate) definition: PolicyDefinition,
     pub(crate) priority: i32,
+    /// Whether a configuration file or the API has set the policy. Omitted in definitions.
+    #[schemars(extend("enum" = ["file", "api"]))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) source: Option<&'static str>,
 }
 
 impl Policy {
@@ -49,8 +53,38 @@ impl Policy {
             apply_to: word_of(&AppliesTo::NAMES, &policy.applies_to).unwrap_or_default(),
             definition: PolicyDefinition::new(policy),
             priority: policy.priority,
+            source: Some(if report.of_configuration { "file" } else { "api" }),
         }
     }
+}
+
+/// The policy keys of limits. A limit that is not set is null.
+pub(crate) fn limit_keys(limits: &Limits) -> [(&'static str, Value); 9] {
+    let Limits {
+        max_messages,
+        max_bytes,
+        overflow,
+        message_ttl,
+        expires,
+        dead_letter_exchange,
+        dead_letter_key,
+        delivery_limit,
+        consumer_timeout,
+        // These are in `other_keys`.
+        dead_letters_at_least_once: _,
+        requeue_at_tail: _,
+    } = limits;
+    [
+        ("max-length", json!(max_messages)),
+        ("max-length-bytes", json!(max_bytes)),
+        ("overflow", json!(overflow.as_ref().and_then(|overflow| word_of(&OVERFLOWS, overflow)))),
+        ("message-ttl", json!(message_ttl)),
+        ("expires", json!(expires)),
+        ("dead-letter-exchange", json!(dead_letter_exchange)),
+        ("dead-letter-routing-key", json!(dead_letter_key)),
+        ("delivery-limit", json!(delivery_limit)),
+        ("consumer-timeout", json!(consumer_timeout)),
+    ]
 }
 
 /// The keys that a policy sets. This is a map because some of RabbitMQ's keys are stored without being interpreted.
@@ -59,35 +93,9 @@ pub(crate) struct PolicyDefinition(Arc<Table>);
 
 impl PolicyDefinition {
     pub(crate) fn new(policy: &topology::PolicyDefinition) -> PolicyDefinition {
-        let Limits {
-            max_messages,
-            max_bytes,
-            overflow,
-            message_ttl,
-            expires,
-            dead_letter_exchange,
-            dead_letter_key,
-            delivery_limit,
-            consumer_timeout,
-            // These are in `other_keys`.
-            dead_letters_at_least_once: _,
-            requeue_at_tail: _,
-        } = &policy.limits;
-        let keys = [
-            ("max-length", json!(max_messages)),
-            ("max-length-bytes", json!(max_bytes)),
-            ("overflow", json!(overflow.as_ref().and_then(|overflow| word_of(&OVERFLOWS, overflow)))),
-            ("message-ttl", json!(message_ttl)),
-            ("expires", json!(expires)),
-            ("dead-letter-exchange", json!(dead_letter_exchange)),
-            ("dead-letter-routing-key", json!(dead_letter_key)),
-            ("delivery-limit", json!(delivery_limit)),
-            ("consumer-timeout", json!(consumer_timeout)),
-            (ALTERNATE, json!(policy.alternate)),
-        ];
-
-        let set = keys
+        let set = limit_keys(&policy.limits)
             .into_iter()
+            .chain([(ALTERNATE, json!(policy.alternate))])
             .filter(|(_, value)| !value.is_null())
             .map(|(key, value)| (key.to_owned(), value));
         let others = policy.other_keys.iter().map(|(key, value)| (key.clone(), to_json::value(value)));

@@ -1,10 +1,12 @@
 //! Virtual hosts, queues, exchanges and bindings.
 
 use super::Table;
-use super::clients::{Consumer, Owner};
+use super::clients::{Consumer, Owner, RecentPublisher};
 use super::policies::PolicyDefinition;
 use super::statistics::{LazyDetails, MessageStats, QueueTotals};
 use crate::api::bindings::properties_key;
+use crate::diagnostics::settings::EffectiveSetting;
+use crate::findings::QueueFinding;
 use crate::to_json;
 use fairlead_engine::report::BindingReport;
 use fairlead_kernel::settings::{Destination, QueueKind, QueueSettings};
@@ -137,6 +139,20 @@ pub(crate) struct Queue {
     /// Not included in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) consumer_details: Option<Vec<Consumer>>,
+    /// The worst finding of the queue.
+    pub(crate) finding: Option<QueueFinding>,
+    /// At most 20 of the queues whose dead letters can reach this queue.
+    pub(crate) dead_letter_sources: Vec<Arc<str>>,
+    /// The time by which the oldest ready message had arrived, in milliseconds since 1970. It is updated every 5 s.
+    #[schemars(extend("nullable" = true))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) oldest_ready_since: Option<Option<u64>>,
+    /// Not included in lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) effective_settings: Option<Vec<EffectiveSetting>>,
+    /// At most 8, newest first. Not included in lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) recent_publishers: Option<Vec<RecentPublisher>>,
 }
 
 /// The arguments of a queue. They are only converted if their column is selected.

@@ -72,7 +72,7 @@ pub(crate) fn of_limits(vhost: Arc<str>, limits: &Limits) -> Parameter {
 
 /// An operator policy as a parameter.
 pub(crate) fn of_policy(report: &PolicyReport) -> Parameter {
-    let Policy { vhost, name, pattern, apply_to, definition, priority } = Policy::new(report);
+    let Policy { vhost, name, pattern, apply_to, definition, priority, source: _ } = Policy::new(report);
     let value =
         json!({ "pattern": pattern, "apply-to": apply_to, "priority": priority, "definition": definition });
     Parameter { component: Some(OPERATOR_POLICY), vhost, name, value }

@@ -1,6 +1,7 @@
 """`/api/findings` and `fairlead ctl doctor`, with real faults."""
 
 import json
+import shutil
 import subprocess
 import time
 
@@ -8,6 +9,7 @@ import pika
 import pytest
 
 from cluster.members import Members
+from support.certificates import Authority, files
 from support.client import Client
 from support.node import binary
 from support.waiting import TIMEOUT, until
@@ -66,18 +68,44 @@ def test_limits_lost_dead_letters_an_alarm_and_a_refused_file_are_reported_to_th
     until(lambda: not found(api) & {alarm, refused}, "the end of both findings", pause=0.2)
 
 
+def test_a_full_disk_an_expiring_certificate_and_an_unreadable_message_are_reported(make_node, tmp_path):
+    authority, journal = Authority(tmp_path), {"segment_size": "8 MiB"}
+    pair = authority.server(days=(-1, 13))
+    tls = {**files(pair), "amqp": "127.0.0.1:0", "http": "127.0.0.1:0"}
+    node = make_node(json.dumps({"journal": journal, "memory": {"queue": "64 KiB"}, "tls": tls}, default=str)).start()
+    api, channel, marker = Client(node), node.channel(), b"the message to damage"
+    wait_for(api, {("certificate_expires", "fairlead")})
+    renewed = authority.server(days=(-1, 15))
+    shutil.copy(renewed.key, pair.key)
+    shutil.copy(renewed.certificate, pair.certificate)
+    # The last message of a long queue is only on disk.
+    channel.queue_declare("long", durable=True)
+    for body in [b""] * 20 + [marker]:
+        channel.basic_publish("", "long", body + bytes(16 << 10), pika.BasicProperties(delivery_mode=2))
+    (segment,) = (path for path in node.folder.glob("data/journal/*.segment") if marker in path.read_bytes())
+    with open(segment, "r+b") as file:
+        file.seek(file.read().index(marker))
+        file.write(marker.upper())
+    channel.basic_consume("long", lambda *_: None, auto_ack=True)
+    full = Client(make_node(json.dumps({"journal": journal | {"stop_publishers_below": "16 TiB"}})).start())
+    wait_for(api, {("messages_unreadable", "fairlead")}, idle=channel.connection.sleep)
+    assert api.get("findings")[0]["evidence"] == {"messages": 1}
+    wait_for(full, {("disk_alarm", "fairlead")})
+    assert full.get("findings")[0]["evidence"]["limit_bytes"] == 16 << 40
+
+
 @pytest.mark.long
 def test_slow_faults_appear_within_75_seconds_and_clear_while_healthy_patterns_stay_silent(node, api):
     connection = node.connect()
     channel, is_faulty = connection.channel(), True
-    for queue in ["abandoned", "stalled", "behind", "poisoned", "work", "rpc", "graves"]:
+    for queue in ["abandoned", "stalled", "behind", "poisoned", "work", "rpc", "graves", "shared"]:
         channel.queue_declare(queue)
     channel.queue_declare("retried", arguments=dead_letters_to("wait"))
     channel.queue_declare("wait", arguments=dead_letters_to("retried", **{"x-message-ttl": 100_000}))
     channel.queue_declare("source", arguments=dead_letters_to("graves"))
     reply_to = channel.queue_declare("", exclusive=True).method.queue
     api.put("bridges/%2F/broken", **{"from": {"queue": "missing"}, "to": {"queue": "work"}})
-    held = {"stalled": [], "behind": [], "poisoned": []}
+    held = {"stalled": [], "behind": [], "poisoned": [], "shared": []}
 
     def consume(queue, handle):
         own = connection.channel()
@@ -86,23 +114,23 @@ def test_slow_faults_appear_within_75_seconds_and_clear_while_healthy_patterns_s
 
     for queue, deliveries in held.items():
         consume(queue, lambda own, tag, _, deliveries=deliveries: deliveries.append((own, tag)))
-    for queue in ["work", reply_to]:
+    for queue in ["work", "work", "shared", reply_to]:
         consume(queue, lambda own, tag, _: own.basic_ack(tag))
     consume("rpc", lambda own, tag, properties: (own.basic_publish("", properties.reply_to, b""), own.basic_ack(tag)))
     consume("retried", lambda own, tag, _: own.basic_reject(tag, requeue=False))
     channel.basic_publish("", "poisoned", b"")
 
     def work(pause):
-        for queue in ["work", "rpc", "retried", "graves", *(["abandoned", "stalled", *["behind"] * 3] if is_faulty else [])]:
+        for queue in ["work", "rpc", "retried", "graves", "shared", *(["abandoned", "stalled", *["behind"] * 3] if is_faulty else [])]:
             channel.basic_publish("", queue, b"", pika.BasicProperties(reply_to=reply_to))
         for queue, deliveries in held.items():
-            if deliveries and not (is_faulty and queue == "stalled"):
+            if deliveries and not (is_faulty and queue in ("stalled", "shared")):
                 own, tag = deliveries.pop()
                 own.basic_reject(tag) if is_faulty and queue == "poisoned" else own.basic_ack(tag)
         connection.sleep(pause)
 
     faults = {("no_consumers", "abandoned"), ("consumers_stalled", "stalled"), ("falling_behind", "behind"), ("redeliveries", "poisoned")}
-    wait_for(api, faults | {("bridge_stopped", "broken")}, deadline=75, idle=work)
+    wait_for(api, faults | {("bridge_stopped", "broken"), ("consumer_stuck", "shared")}, deadline=75, idle=work)
     is_faulty = False
     channel.queue_purge("abandoned")
     api.post("bridges/%2F/broken/pause")
@@ -122,3 +150,29 @@ def test_a_missing_node_and_its_queues_are_reported(tmp_path):
         c2.start()
         c3.start()
         wait_for(c1.api, set())
+
+
+@pytest.mark.long
+def test_every_node_reports_a_stuck_consumer_but_not_slow_ones(tmp_path):
+    with Members(tmp_path) as members:
+        c1, c2, c3 = members.started(3)
+        publisher, worker, stuck = c1.channel(), c2.channel(), c3.channel()
+        for queue in ["shared", "slow"]:
+            publisher.queue_declare(queue, durable=True)
+        for channel in [worker, stuck]:
+            channel.basic_qos(prefetch_count=1)
+        stuck.basic_consume("shared", lambda *_: None, consumer_tag="hung")
+        for queue, seconds in [("shared", 0), ("slow", 13), ("slow", 21)]:
+            worker.basic_consume(queue, lambda _, it, *__, s=seconds: worker.connection.call_later(s, lambda: worker.basic_ack(it.delivery_tag)))
+        for _ in range(30):
+            publisher.basic_publish("", "slow", b"")
+
+        def work(pause):
+            publisher.basic_publish("", "shared", b"")
+            worker.connection.sleep(pause)
+
+        for node in [c1, c2, c3]:
+            wait_for(node.api, {("consumer_stuck", "shared")}, deadline=75, idle=work)
+        assert "'hung'" in c1.queue("shared")["finding"]["summary"]
+        stuck.close()
+        wait_for(c1.api, set(), idle=work)

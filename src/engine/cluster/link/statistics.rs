@@ -4,6 +4,9 @@ use crate::queue::Figures;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+/// The position of `Figures::oldest_ready`, which follows the [`fields`]. Cluster format 8.
+const OLDEST_READY: usize = 34;
+
 /// The values in the order of [`fields`]. A reader ignores values that it does not know, and keeps those that
 /// the sender does not have.
 #[derive(Debug, Serialize, Deserialize)]
@@ -12,16 +15,22 @@ pub(crate) struct Statistics(Vec<u64>);
 
 impl Statistics {
     pub(super) fn of(figures: &Figures) -> Statistics {
-        Statistics(fields(figures).map(|field| field.load(Ordering::Relaxed)).collect())
+        let oldest_ready = figures.oldest_ready.load(Ordering::Relaxed).into();
+        Statistics(fields(figures).map(|field| field.load(Ordering::Relaxed)).chain([oldest_ready]).collect())
+    }
+
+    pub(super) fn restrict_to_seventh_format(&mut self) {
+        self.0.truncate(OLDEST_READY);
     }
 
     /// Updates the statistics of the queue's proxy.
     pub(super) fn store_in(&self, figures: &Figures) {
         fields(figures).zip(&self.0).for_each(|(field, value)| field.store(*value, Ordering::Relaxed));
+        figures.oldest_ready.store(self.0.get(OLDEST_READY).map_or(0, |it| *it as u32), Ordering::Relaxed);
     }
 }
 
-/// The statistics that other nodes receive. Add new ones at the end.
+/// The statistics that other nodes receive. Add new ones after [`OLDEST_READY`].
 fn fields(all: &Figures) -> impl Iterator<Item = &AtomicU64> {
     let Figures { unconsumed: left, rare, .. } = all;
     let held = [&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers];
@@ -58,5 +67,6 @@ mod tests {
         assert_eq!(found, Vec::from_iter(1..=33));
         assert_eq!(Statistics::of(&all).0[..33], found);
         assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34, "added by format 2");
+        assert_eq!(Statistics::of(&all).0[34..], [35], "added by format 8");
     }
 }

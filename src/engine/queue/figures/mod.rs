@@ -9,7 +9,7 @@ use crate::runtime::QueueHistory;
 use fairlead_kernel::effect::Slot;
 use fairlead_kernel::queue::{Counters, Queue, SeldomCounters, Volume};
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 const ALL_SERVED: u64 = u64::MAX;
 const NONE_SERVED: u64 = u64::MAX - 1;
@@ -24,7 +24,9 @@ pub(crate) struct Figures {
     pub(crate) unsettled_bytes: AtomicU64,
     pub(crate) consumers: AtomicU64,
     /// See [`Queue::standby_consumers`]. Other nodes do not receive this value.
-    pub(crate) standby_consumers: AtomicU64,
+    pub(crate) standby_consumers: AtomicU32,
+    /// The time by which the oldest ready message had arrived, in seconds since 1970, or 0. The sampler sets it.
+    pub(crate) oldest_ready: AtomicU32,
     pub(crate) memory: AtomicU64,
     pub(crate) published: AtomicU64,
     pub(crate) delivered: AtomicU64,
@@ -131,7 +133,7 @@ impl Figures {
         set(&self.unsettled, unsettled.messages);
         set(&self.unsettled_bytes, unsettled.bytes);
         set(&self.consumers, queue.consumers() as u64);
-        set(&self.standby_consumers, queue.standby_consumers().into());
+        self.standby_consumers.store(queue.standby_consumers(), Ordering::Relaxed);
         set(&self.memory, memory.unsigned_abs());
         set(&self.published, counters.published);
         let got = counters.got + counters.got_no_ack;
@@ -157,6 +159,13 @@ impl Figures {
         counters.redelivered.saturating_sub(redelivered_before)
     }
 
+    /// Call this under the queue's lock, which also protects the version.
+    pub(crate) fn publish_oldest_ready(&self, seconds: u32) {
+        if self.oldest_ready.swap(seconds, Ordering::Relaxed) != seconds {
+            self.version.fetch_add(1, Ordering::Release);
+        }
+    }
+
     /// A number that changes with the figures.
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
@@ -178,6 +187,11 @@ impl Figures {
             messages: recovered.messages.wrapping_add(self.published.load(Ordering::Relaxed)),
             bytes: recovered.bytes.wrapping_add(self.entered_bytes.load(Ordering::Relaxed)),
         }
+    }
+
+    /// False for a queue with a single active consumer.
+    pub(crate) fn serves_all(&self) -> bool {
+        self.served.load(Ordering::Relaxed) == ALL_SERVED
     }
 
     /// Whether the consumer in that slot is served.

@@ -1,6 +1,6 @@
 //! The consumers of a connection, and their credit.
 
-use crate::connections::ConsumerDescription;
+use crate::connections::{ConsumerCounters, ConsumerDescription};
 use crate::queue::QueueRegistry;
 use crate::queue::{Placement, QueueCell, Queues};
 use crate::runtime::events::BrokerEvent;
@@ -9,11 +9,10 @@ use crate::session::consume::leaving::stop_serving;
 use crate::session::dispatcher::Dispatcher;
 use fairlead_kernel::effect::Slot;
 use fairlead_kernel::queue::Delivered;
-use fairlead_kernel::session::Unsettled;
+use fairlead_kernel::session::{Outcome, Request, Unsettled};
 use fairlead_kernel::settings::ConsumerSettings;
 use fairlead_kernel::{ConsumerId, QueueId, SessionId, Time};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The bytes that all deliveries of a connection may occupy in its outbox. Its consumers share them.
 const TRANSFER_BYTES: usize = 4 << 20;
@@ -37,8 +36,7 @@ pub(crate) struct Consumer {
     owed: u64,
     /// Whether the consumer is detached. Its client is told after its last delivery.
     pub(super) cancelled: bool,
-    /// The number of deliveries, for operators. Only the connection's task writes it.
-    delivered: Arc<AtomicU64>,
+    counters: Arc<ConsumerCounters>,
 }
 
 impl Consumer {
@@ -62,7 +60,7 @@ impl Consumer {
     #[inline]
     pub(crate) fn count_encoded(&mut self, messages: u64, bytes: u64) {
         self.owed += bytes;
-        self.delivered.store(self.delivered.load(Ordering::Relaxed) + messages, Ordering::Relaxed);
+        self.counters.count_delivered(messages);
     }
 
     /// Returns the credit for bytes that have left the outbox to a local queue.
@@ -93,6 +91,8 @@ pub(crate) struct Subscriptions {
     has_cancelled: bool,
     /// Whether all deliveries are stopped because the connection is closing.
     is_leaving: bool,
+    /// The number of consumers and gets so far, up to 255. With only one, settlements need not be told apart.
+    sources: u8,
 }
 
 impl Subscriptions {
@@ -138,6 +138,7 @@ impl Subscriptions {
         slot: Slot,
         settings: Arc<ConsumerSettings>,
     ) {
+        self.sources = self.sources.saturating_add(1);
         let transfer_window = self.next_transfer_window();
         let consumer = Consumer {
             id,
@@ -148,7 +149,7 @@ impl Subscriptions {
             transfer_window,
             owed: 0,
             cancelled: false,
-            delivered: Arc::default(),
+            counters: Arc::default(),
         };
         self.consumers.insert(self.consumers.partition_point(|other| other.id < id), consumer);
     }
@@ -210,6 +211,32 @@ impl Subscriptions {
         }
     }
 
+    /// Counts a request's settlements for their consumers, whichever node has the queues.
+    #[inline]
+    pub(crate) fn count_settlements(&mut self, request: &Request, now: Time) {
+        match request {
+            Request::Settle { outcome, deliveries } => self.count_settled(*outcome, deliveries, now),
+            Request::Commit { settlements } => {
+                settlements
+                    .iter()
+                    .for_each(|(outcome, deliveries)| self.count_settled(*outcome, deliveries, now));
+            }
+            Request::Get { .. } => self.sources = self.sources.saturating_add(1),
+            _ => {}
+        }
+    }
+
+    fn count_settled(&self, outcome: Outcome, deliveries: &[Unsettled], now: Time) {
+        if let (1, [only]) = (self.sources, &self.consumers[..]) {
+            return only.counters.count_settled(outcome, deliveries.len() as u64, now);
+        }
+        for batch in deliveries.chunk_by(|left, right| left.consumer == right.consumer) {
+            if let Some(consumer) = batch[0].consumer.and_then(|id| self.get(id)) {
+                consumer.counters.count_settled(outcome, batch.len() as u64, now);
+            }
+        }
+    }
+
     /// The queue of a delivery, if it still exists.
     pub(crate) fn queue_of(&self, queues: &QueueRegistry, delivery: &Unsettled) -> Option<Arc<QueueCell>> {
         match delivery.consumer.and_then(|id| self.get(id)) {
@@ -238,7 +265,7 @@ impl Subscriptions {
                 vhost: Arc::clone(consumer.cell.host.name()),
                 queue: Arc::clone(&consumer.cell.name),
                 settings: Arc::clone(&consumer.settings),
-                delivered: Arc::clone(&consumer.delivered),
+                counters: Arc::clone(&consumer.counters),
                 cell: Arc::clone(&consumer.cell),
                 slot: consumer.slot,
             }

@@ -10,6 +10,7 @@ pub(crate) mod backlog;
 pub(crate) mod batch;
 pub(crate) mod confirms;
 pub(crate) mod enqueue;
+mod notes;
 pub(crate) mod route_cache;
 pub(crate) mod routing;
 
@@ -38,6 +39,7 @@ pub(crate) type RoutedTargets = Vec<(QueueId, Vec<Range<u32>>)>;
 #[derive(Debug, Default)]
 pub(super) struct Publisher {
     routes: RouteCache,
+    notes: notes::Notes,
     /// The number of the current batch.
     batches: u64,
     /// Whether the consumers of a queue have fallen behind this publisher.
@@ -49,6 +51,7 @@ pub(super) struct Publisher {
 impl Publisher {
     pub(super) fn forget_routes(&mut self) {
         self.routes = RouteCache::default();
+        self.notes = notes::Notes::default();
     }
 
     pub(super) fn take_outpaces(&mut self) -> bool {
@@ -216,6 +219,7 @@ impl Publishing<'_> {
             routed = self.place_publish(index, again, batch, scratch).then_some(&publish.message);
         }
         self.publisher.routes.end_counts();
+        self.publisher.notes.note(self.caller, &scratch.batch.groups, batch.now);
         taken
     }
 
@@ -318,6 +322,7 @@ impl Publishing<'_> {
                 .for_each(|index| self.place_in_history(index, &mut histories, batch, scratch));
             // Each queue receives the messages in the order in which they were published.
             scratch.batch.assignments.sort_by_key(|assignment| assignment.publish);
+            self.publisher.notes.note(self.caller, &scratch.batch.groups, batch.now);
         }
         Some(histories)
     }

@@ -3,6 +3,11 @@
 //! Each connection's task publishes a [`Description`]. Management reads the latest description without
 //! waiting.
 
+mod activity;
+
+pub(crate) use activity::{ConsumerCounters, PublisherName};
+pub use activity::{MAX_PUBLISHERS, Settlements, client_name};
+
 use crate::queue::QueueCell;
 use crate::runtime::outbox::Outbox;
 use crate::topology::VirtualHost;
@@ -29,6 +34,12 @@ pub struct Endpoints {
     pub local: SocketAddr,
     /// Whether the client is on this machine, with no proxy between.
     pub loopback: bool,
+}
+
+impl Endpoints {
+    pub(crate) fn name(&self) -> String {
+        format!("{} -> {}", self.peer, self.local)
+    }
 }
 
 /// A connection as its task shares it with all others.
@@ -121,8 +132,8 @@ pub struct ConsumerDescription {
     pub queue: Arc<str>,
     /// Settings that the client asked for.
     pub settings: Arc<ConsumerSettings>,
-    /// Deliveries so far. The counter goes on.
-    pub(crate) delivered: Arc<AtomicU64>,
+    /// The counters continue after the description is made.
+    pub(crate) counters: Arc<ConsumerCounters>,
     pub(crate) cell: Arc<QueueCell>,
     pub(crate) slot: Slot,
 }
@@ -133,13 +144,19 @@ impl ConsumerDescription {
     pub fn is_active(&self) -> bool {
         self.cell.figures.serves(self.slot)
     }
+
+    /// Whether this is the exclusive or the single active consumer of its queue.
+    #[must_use]
+    pub fn is_served_alone(&self) -> bool {
+        self.is_active() && (self.settings.exclusive || !self.cell.figures.serves_all())
+    }
 }
 
 impl Entry {
     /// The connection's name, `PEER:PORT -> HOST:PORT`.
     #[must_use]
     pub fn name(&self) -> String {
-        format!("{} -> {}", self.endpoints.peer, self.endpoints.local)
+        self.endpoints.name()
     }
 
     /// Count bytes that were read.
@@ -191,6 +208,7 @@ pub(crate) struct Connections {
     closing_for_memory: Mutex<Option<Arc<Entry>>>,
     /// Whether the broker is shutting down.
     draining: AtomicBool,
+    pub(crate) publishers: activity::RecentPublishers,
 }
 
 #[derive(Debug, Default)]

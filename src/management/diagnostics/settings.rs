@@ -1,0 +1,77 @@
+//! The settings in effect for a queue. The values come from the kernel, and are traced back to their sources here.
+
+use crate::model::policies::limit_keys;
+use fairlead_kernel::settings::{
+    DEAD_LETTER_STRATEGIES, DEAD_LETTER_STRATEGY, Limits, Overflow, REQUEUE_POSITION, REQUEUE_POSITIONS,
+};
+use fairlead_kernel::topology::{PolicyKind, QueueRecord, Topology};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+/// A setting that applies to a queue.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct EffectiveSetting {
+    /// The policy key, such as `max-length`.
+    name: &'static str,
+    /// A number or a string.
+    value: Value,
+    source: Source,
+}
+
+#[derive(Clone, Copy, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+enum Source {
+    Argument,
+    Policy,
+    OperatorPolicy,
+    Default,
+}
+
+fn keys(limits: &Limits) -> Vec<(&'static str, Value)> {
+    let word = |words: [&str; 2], choice: Option<bool>| json!(choice.map(|it| words[usize::from(it)]));
+    // Only the arguments of AMQP 0-10 can choose these.
+    let overflow = match limits.overflow {
+        Some(Overflow::DropLowest) => Some("ring"),
+        Some(Overflow::SelfDestruct) => Some("self-destruct"),
+        _ => None,
+    };
+    let others = [
+        ("overflow", json!(overflow)),
+        (DEAD_LETTER_STRATEGY, word(DEAD_LETTER_STRATEGIES, limits.dead_letters_at_least_once)),
+        (REQUEUE_POSITION, word(REQUEUE_POSITIONS, limits.requeue_at_tail)),
+    ];
+    limit_keys(limits).into_iter().chain(others).filter(|(_, value)| !value.is_null()).collect()
+}
+
+/// Lists what is set, and the defaults that have an effect on this queue.
+pub(crate) fn effective(topology: &Topology, queue: &QueueRecord) -> Vec<EffectiveSetting> {
+    let of_policy = |kind, name: Option<&str>| {
+        let policy = topology.policies().iter().find(|it| name.is_some_and(|name| it.is(kind, name)))?;
+        Some(keys(
+            &policy.limits.clone().with_keys(policy.other_keys.iter().map(|(key, value)| (&**key, value))),
+        ))
+    };
+    let sources = [
+        (Source::Argument, keys(&queue.settings().declared_limits())),
+        (Source::Policy, of_policy(PolicyKind::Regular, queue.policy()).unwrap_or_default()),
+        (
+            Source::OperatorPolicy,
+            of_policy(PolicyKind::Operator, queue.operator_policy()).unwrap_or_default(),
+        ),
+    ];
+    let mut limits = queue.effective_limits().clone();
+    if limits.max_messages.or(limits.max_bytes).is_some() {
+        limits.overflow.get_or_insert_default();
+    }
+    if limits.dead_letter_exchange.is_some() {
+        limits.dead_letters_at_least_once.get_or_insert_default();
+    }
+    limits.requeue_at_tail.get_or_insert_default();
+    let with_source = |key: (&'static str, Value)| {
+        let source = sources.iter().find(|(_, keys)| keys.contains(&key)).map_or(Source::Default, |it| it.0);
+        EffectiveSetting { name: key.0, value: key.1, source }
+    };
+    keys(&limits).into_iter().map(with_source).collect()
+}
