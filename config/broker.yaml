@@ -317,6 +317,8 @@ management:
   trust_loopback: true
   # If true, HTTP clients on any machine may read everything without a login. [reload]
   anonymous_reads: false
+  # If true, the HTTP and HTTPS ports serve the web console at `/`. The HTTP API does not depend on this setting.
+  console: true
   # How often the broker publishes changes to listening QMF consoles, such as qpid-tool; whole seconds, up to 1 h. With
   # 0, consoles receive data only on request. This corresponds to mgmt-pub-interval in Apache qpidd.
   publish_interval: 10 s

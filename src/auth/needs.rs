@@ -20,9 +20,12 @@ pub enum Right {
 }
 
 impl Right {
-    pub(crate) const ALL: [Right; 3] = [Right::Configure, Right::Write, Right::Read];
+    /// All rights, in the order in which their patterns are listed.
+    pub const ALL: [Right; 3] = [Right::Configure, Right::Write, Right::Read];
 
-    pub(crate) fn name(self) -> &'static str {
+    /// The name in permissions and scopes.
+    #[must_use]
+    pub fn name(self) -> &'static str {
         match self {
             Right::Configure => "configure",
             Right::Write => "write",

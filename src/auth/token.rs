@@ -76,6 +76,18 @@ impl Scope {
     }
 }
 
+/// The names that the scopes allow in a virtual host, as regular expressions for configure, write and read. `None` if no
+/// scope is for this virtual host.
+#[must_use]
+pub fn patterns_of_scopes(scopes: &[String], vhost: &str) -> Option<[String; 3]> {
+    let scopes: Vec<Scope> = scopes.iter().filter_map(|scope| Scope::in_host(scope, vhost)).collect();
+    let pattern = |right| {
+        let names = scopes.iter().filter(|scope| scope.right == right).map(|scope| scope.name.to_pattern());
+        names.collect::<Vec<_>>().join("|")
+    };
+    (!scopes.is_empty()).then(|| Right::ALL.map(pattern))
+}
+
 /// The texts between the stars of a pattern.
 #[derive(Debug)]
 struct Wildcard(Vec<String>);
@@ -85,6 +97,12 @@ impl Wildcard {
         Wildcard(
             text.split('*').map(|part| percent_decode_str(part).decode_utf8_lossy().into_owned()).collect(),
         )
+    }
+
+    fn to_pattern(&self) -> String {
+        let escape = |it: char| r"\.+*?()|[]{}^$".contains(it).then_some('\\').into_iter().chain([it]);
+        let parts: Vec<String> = self.0.iter().map(|part| part.chars().flat_map(escape).collect()).collect();
+        format!("^{}$", parts.join(".*"))
     }
 
     fn matches(&self, name: &str) -> bool {

@@ -17,6 +17,9 @@ use std::sync::{Arc, OnceLock};
 /// Describes the bridges of this broker for another node, with or without their statuses.
 pub(crate) type BridgeReporter = Box<dyn Fn(bool) -> Option<String> + Send + Sync>;
 
+/// Answers a request from the HTTP API of another node. Both the request and the response are JSON.
+pub(crate) type ApiResponder = Box<dyn Fn(&str) -> Option<String> + Send + Sync>;
+
 /// Creates the lower components in the order of their dependencies, and gives access to them.
 pub(crate) struct Services {
     runtime: Arc<Runtime>,
@@ -29,6 +32,7 @@ pub(crate) struct Services {
     coordinator: Coordinator,
     connections: Connections,
     bridge_reporter: OnceLock<BridgeReporter>,
+    api_responder: OnceLock<ApiResponder>,
 }
 
 impl std::fmt::Debug for Services {
@@ -62,7 +66,12 @@ impl Services {
             coordinator,
             connections: Connections::default(),
             bridge_reporter: OnceLock::new(),
+            api_responder: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn api_responder(&self) -> &OnceLock<ApiResponder> {
+        &self.api_responder
     }
 
     pub(crate) fn bridge_reporter(&self) -> &OnceLock<BridgeReporter> {

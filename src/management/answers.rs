@@ -126,6 +126,15 @@ pub(crate) enum Fault {
     /// There is no user with this name and this password.
     #[error("wrong user name or password")]
     LoginRefused,
+    /// The session has ended, or one of its two secrets is missing or wrong.
+    #[error("the session has ended or its cookie is missing: log in again")]
+    SessionRefused,
+    /// The node that holds the session has not responded.
+    #[error("the node that holds this session is not responding: try again")]
+    SessionUnverified,
+    /// The OS has not supplied random bytes.
+    #[error("failed to generate a session secret: {0}")]
+    Randomness(getrandom::Error),
     /// The Bearer token is not valid. The log says why.
     #[error("the token is not valid")]
     TokenRefused,
@@ -144,7 +153,9 @@ pub(crate) enum Fault {
         tags: &'static [&'static str],
     },
     /// A web page of another site made a browser send this request.
-    #[error("cross-site requests are not allowed to make changes")]
+    #[error(
+        "cross-site requests are not allowed to make changes; a proxy must pass on Host or set X-Forwarded-Host"
+    )]
     OtherSite,
     /// The path exists, but not for this method.
     #[error("method {0} is not allowed for this path")]
@@ -259,6 +270,7 @@ impl Fault {
             | Fault::LoginMalformed(_)
             | Fault::LoginRefused
             | Fault::TokenRefused
+            | Fault::SessionRefused
             | Fault::LoginNotFromThere(_) => (StatusCode::UNAUTHORIZED, "not_authorised"),
             Fault::TagNeeded { .. }
             | Fault::OtherSite
@@ -267,6 +279,7 @@ impl Fault {
             }
             Fault::Refused(Refusal::Unavailable(_))
             | Fault::Duty(DutyError::Unavailable(_))
+            | Fault::SessionUnverified
             | Fault::Move(MoveError::Unavailable(_))
             | Fault::Command(administration::Fault::Unavailable(_)) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "unavailable")
@@ -293,7 +306,7 @@ impl Fault {
             | Fault::Duty(_)
             | Fault::Move(_) => (StatusCode::CONFLICT, "conflict"),
             Fault::NotOnDisk(_) | Fault::Ending => (StatusCode::SERVICE_UNAVAILABLE, "not_on_disk"),
-            Fault::Serialise(_) | Fault::ExportUnreadable(_) => {
+            Fault::Serialise(_) | Fault::Randomness(_) | Fault::ExportUnreadable(_) => {
                 (StatusCode::INTERNAL_SERVER_ERROR, "internal_error")
             }
             Fault::TooMuchUnread => (StatusCode::SERVICE_UNAVAILABLE, "too_much_unread"),
@@ -314,7 +327,11 @@ impl IntoResponse for Fault {
         let mut answer = (code, Json(ErrorBody { error: word, reason: self.to_string() })).into_response();
         if matches!(
             self,
-            Fault::TagNeeded { .. } | Fault::OtherSite | Fault::LoginNeeded(_) | Fault::LoginNeededHere
+            Fault::TagNeeded { .. }
+                | Fault::OtherSite
+                | Fault::LoginNeeded(_)
+                | Fault::LoginNeededHere
+                | Fault::SessionRefused
         ) {
             answer.extensions_mut().insert(ToAudit(self.to_string()));
         }
@@ -323,7 +340,10 @@ impl IntoResponse for Fault {
             _ if matches!(self, Fault::TokenRefused) => {
                 Some((header::WWW_AUTHENTICATE, r#"Bearer realm="Fairlead", error="invalid_token""#))
             }
-            _ if matches!(self, Fault::NoRequestMemory) => Some((header::RETRY_AFTER, "1")),
+            _ if matches!(self, Fault::NoRequestMemory | Fault::SessionUnverified) => {
+                Some((header::RETRY_AFTER, "1"))
+            }
+            _ if matches!(self, Fault::SessionRefused) => None,
             StatusCode::UNAUTHORIZED => Some((header::WWW_AUTHENTICATE, "Basic realm=\"Fairlead\"")),
             StatusCode::TOO_MANY_REQUESTS => Some((header::RETRY_AFTER, "1")),
             _ => None,

@@ -13,11 +13,14 @@
 //! - `cluster`: the status, health and metrics of a cluster node.
 //! - `definitions`: exports and imports topology, users and settings as one file.
 //! - `diagnostics`: the topology graph, search and policy previews.
+//! - `events`: the latest lines of the audit trail.
 //! - `exports`: offers a consistent copy of the data to a backup client.
 //! - `findings`: what is wrong with the broker.
 //! - `lists`: columns, sorting, rates and samples.
 //! - `messages`: publishes, reads and moves messages.
 //! - `parameters`: parameters, the cluster name and feature flags.
+//! - `peers`: requests to the HTTP APIs of other nodes.
+//! - `sessions`: logins of browsers.
 //! - `answers`: errors and their HTTP responses.
 //! - `port`: connections, their limits, and the responses during startup.
 //! - `life`: whether the broker is about to shut down.
@@ -30,6 +33,7 @@ mod cluster;
 pub mod configuration;
 mod definitions;
 mod diagnostics;
+mod events;
 mod exports;
 mod findings;
 mod health;
@@ -41,8 +45,10 @@ mod model;
 pub mod open_files;
 mod openapi;
 mod parameters;
+mod peers;
 mod port;
 mod routes;
+mod sessions;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -51,6 +57,7 @@ mod to_json;
 pub use api::RABBITMQ_VERSION;
 pub use cluster::Cluster;
 pub use definitions::{DefinitionsError, Imported, check_definitions, definitions_text, import_at_start};
+pub use events::record_audit_event;
 pub use health::checks::Listeners;
 pub use life::Life;
 pub use metrics::MetricsError;
@@ -110,6 +117,7 @@ struct AppState {
     source: Arc<Reports>,
     administration: Arc<Administration>,
     logins: Arc<Logins>,
+    sessions: Arc<sessions::Sessions>,
     options: Options,
     snapshots: snapshot::Snapshots,
     backups: snapshot::Snapshots,
@@ -144,6 +152,7 @@ fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router
         administration: Arc::clone(broker.administration()),
         broker,
         logins: Arc::default(),
+        sessions: Arc::default(),
         options,
         snapshots: snapshot::Snapshots::default(),
         backups: snapshot::Snapshots::default(),
@@ -153,6 +162,7 @@ fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router
         large_publish_slots: messages::Slots::for_large_publishes(),
     };
     findings::start(state.clone(), listeners);
+    peers::start_responding(&state);
     let unread = UnreadBytes::default();
     let api = routes::api()
         .into_router()

@@ -1,5 +1,6 @@
 //! The routes of the HTTP port. Each entry defines both the route and its operation in the OpenAPI document.
 
+use crate::access::explain;
 use crate::api::{
     self, bindings, branches, connections, exchanges, nodes, owners, policies, queues, restrictions, users,
     vhosts,
@@ -10,7 +11,10 @@ use crate::model::access::limit_names;
 use crate::openapi::schemas::one_of;
 use crate::openapi::{self, Routes};
 use crate::parameters::{self, features, global, operator_policies};
-use crate::{bridges, cluster, configuration, definitions, exports, findings, messages, metrics, snapshot};
+use crate::{
+    bridges, cluster, configuration, definitions, diagnostics, events, exports, findings, messages, metrics,
+    sessions, snapshot,
+};
 use axum::http::StatusCode;
 use schemars::JsonSchema;
 
@@ -68,7 +72,8 @@ pub(crate) fn api() -> Routes {
         queue_routes,
         exchange_routes,
         messages::routes::add,
-        crate::diagnostics::add,
+        diagnostics::add,
+        sessions::add,
         policy_routes,
         parameter_routes,
         user_routes,
@@ -84,6 +89,7 @@ fn broker_routes(routes: &mut Routes) {
     routes.get(&["/api/openapi.json"], openapi::show, "Get this document");
     routes.get(&["/api/overview"], api::overview, "Show versions and totals");
     routes.get(&["/api/findings", "/api/findings/{vhost}"], findings::all, "List what is wrong");
+    routes.get(&["/api/events"], events::all, "List the latest audit events of all nodes, newest first");
     routes.get(&["/api/nodes"], nodes::all, "List nodes");
     routes.get(&["/api/nodes/{name}"], nodes::one, "Show a node");
     routes.get(&["/api/nodes/{name}/memory"], nodes::memory, "Show the memory usage of a node");
@@ -341,6 +347,11 @@ fn user_routes(routes: &mut Routes) {
     routes.get(paths, users::permission_of, "Show a user's permissions");
     routes.put(paths, users::permit, "Set a user's permissions");
     routes.delete(paths, users::forbid, "Revoke a user's permissions");
+    routes.post(
+        &["/api/permissions/{vhost}/{user}/check"],
+        explain::check,
+        "Show which rule allows or denies an action",
+    );
 }
 
 fn restriction_routes(routes: &mut Routes) {

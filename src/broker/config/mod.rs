@@ -166,6 +166,8 @@ pub struct Management {
     pub trust_loopback: bool,
     /// Whether HTTP clients from everywhere may read without a login.
     pub anonymous_reads: bool,
+    /// Whether the web console is served.
+    pub console: bool,
 }
 
 /// Reads the configuration: the defaults, the files that `overrides` names, and the other overrides. For a
@@ -287,6 +289,7 @@ impl Management {
             publish_interval,
             trust_loopback: section.required("trust_loopback", boolean),
             anonymous_reads: section.required("anonymous_reads", boolean),
+            console: section.required("console", boolean),
         }
     }
 }

@@ -352,6 +352,7 @@ fn accept(
         let (amqp, http) = (open_port("tls.amqp", tls.amqp)?, open_port("tls.http", tls.http)?);
         tracing::info!("Listening for TLS on TCP/TCP6 port {}", amqp.local_addr()?.port());
         tracing::info!("HTTPS listening on {}", http.local_addr()?);
+        log_console_url(current.config(), "https", http.local_addr()?);
         listeners.tls = Some(amqp.local_addr()?);
         startup.listeners.add("amqp/ssl", &amqp, Some(acceptor));
         accepting.spawn(Arc::clone(service).accept(amqp, Tls::Required(Arc::clone(acceptor))));
@@ -380,8 +381,20 @@ fn serve_http(
 ) -> Result<(JoinHandle<()>, Arc<StartupServer>), StartError> {
     let http = open_port("listeners.http", config.listeners.http)?;
     tracing::info!("HTTP listening on {}", http.local_addr()?);
-    let startup = StartupServer::new(move || Recovery { read: progress.read(), of: progress.of() });
+    log_console_url(config, "http", http.local_addr()?);
+    let startup = StartupServer::new(config.management.console, move || Recovery {
+        read: progress.read(),
+        of: progress.of(),
+    });
     Ok((tokio::spawn(fairlead_management::serve(http, Arc::clone(&startup))), startup))
+}
+
+fn log_console_url(config: &Config, scheme: &str, address: SocketAddr) {
+    if config.management.console {
+        let is_wildcard = address.ip().is_unspecified();
+        let host = if is_wildcard { format!("localhost:{}", address.port()) } else { address.to_string() };
+        tracing::info!("Web console at {scheme}://{host}/");
+    }
 }
 
 fn http_options(

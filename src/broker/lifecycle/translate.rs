@@ -177,7 +177,7 @@ pub fn detached_limits(config: &Config) -> DetachedLimits {
 
 /// Which HTTP clients need no login.
 pub fn trust(config: &Config) -> Trust {
-    let Management { trust_loopback, anonymous_reads, publish_interval: _ } = config.management;
+    let Management { trust_loopback, anonymous_reads, publish_interval: _, console: _ } = config.management;
     Trust { loopback: trust_loopback, anonymous_reads }
 }
 

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tracing_subscriber::filter::{EnvFilter, LevelFilter, ParseError};
 use tracing_subscriber::fmt::MakeWriter;
-use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{Layer, Registry, fmt, reload};
 
@@ -115,9 +115,20 @@ pub fn start(logging: &Logging) -> Result<Levels, StartError> {
     let (filter, handle) = reload::Layer::new(filter(&logging.level)?);
     let output = OUTPUT.get_or_init(Output::default);
     let lines = lines(logging.format, colours, output.clone());
-    tracing_subscriber::registry().with(filter).with(lines).try_init()?;
+    tracing_subscriber::registry().with(filter).with(lines).with(AuditEvents).try_init()?;
     output.start(io::stderr())?;
     Ok(Levels { handle, text: Arc::new(Mutex::new(logging.level.clone())) })
+}
+
+/// Keeps the latest lines of the audit trail for `/api/events`.
+struct AuditEvents;
+
+impl<S: tracing::Subscriber> Layer<S> for AuditEvents {
+    fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
+        if event.metadata().target() == "audit" {
+            fairlead_management::record_audit_event(event);
+        }
+    }
 }
 
 /// Logs why the process ends, whatever the level is, because a process must not end silently.

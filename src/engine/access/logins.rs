@@ -106,8 +106,8 @@ impl Logins {
             || self.administered_user(name).is_some()
     }
 
-    /// The user whose name a certificate or a token has proved.
-    fn known_user(&self, name: &str, transport: &Transport) -> Result<Principal, LoginFault> {
+    /// The user whose name a certificate, a token or a session has proved.
+    pub(crate) fn known_user(&self, name: &str, transport: &Transport) -> Result<Principal, LoginFault> {
         self.runtime.settings().authentication.check_origin(name, transport.loopback)?;
         if self.has_user(name) { Ok(Principal::named(name)) } else { Err(LoginFault::UnknownUser) }
     }
@@ -312,7 +312,7 @@ impl Logins {
 
 /// One of a user's passwords.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Password {
+pub(super) enum Password {
     Current,
     Previous,
 }
@@ -327,7 +327,11 @@ fn slow_candidates<'a>(user: &'a User, previous: Option<&'a PreviousPassword>) -
     ]
 }
 
-fn find_password(user: &User, previous: Option<&PreviousPassword>, password: &[u8]) -> Option<Password> {
+pub(super) fn find_password(
+    user: &User,
+    previous: Option<&PreviousPassword>,
+    password: &[u8],
+) -> Option<Password> {
     let hashes = [user.hash, previous.and_then(|previous| previous.hash)];
     let index =
         hashes.iter().position(|hash| hash.is_some_and(|hash| hash.is_of(password))).or_else(|| {

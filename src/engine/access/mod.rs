@@ -6,11 +6,15 @@
 //!
 //! - `logins`: verifies passwords, certificates and tokens
 //! - `authorization`: the permissions of a connection
+//! - `explain`: the patterns behind a decision
+//! - `stamp`: ties an HTTP session to its password
 //! - `quota`: the resource limits of a connection
 
 mod authorization;
+mod explain;
 mod logins;
 mod quota;
+mod stamp;
 
 pub(crate) use authorization::Authorization;
 pub(crate) use logins::{Logins, is_password};
@@ -34,6 +38,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 
 pub use crate::model::{DeclaredAccess, Holder, Limit, Principal};
+pub use explain::Decision;
+pub use stamp::PasswordStamp;
 
 /// The most compiled rights that are kept for the next connection.
 const COMPILED_MOST: usize = 4096;
@@ -125,7 +131,11 @@ impl AccessControl {
         if let Some(scopes) = principal.scopes() {
             return Rights::of_scopes(scopes, vhost).map(Arc::new);
         }
-        let (user, settings, administered) = (&principal.name, self.runtime.settings(), self.metadata.load());
+        self.rights_text(&principal.name, vhost).map(|text| self.compile(text))
+    }
+
+    fn rights_text(&self, user: &Arc<str>, vhost: &Arc<str>) -> Option<RightsText> {
+        let (settings, administered) = (self.runtime.settings(), self.metadata.load());
         let unrestricted = self.is_unrestricted(user)?;
         let key = (Arc::clone(vhost), Arc::clone(user));
         let patterns = match settings.access.permissions.get(&**user) {
@@ -137,7 +147,7 @@ impl AccessControl {
         let patterns = patterns.or(unrestricted.then_some(Rights::EVERYTHING))?;
         let of_file = settings.access.topics.iter().filter(|it| it.user == **user && it.vhost == **vhost);
         let topics = of_file.chain(administered.topics.get(&key).into_iter().flatten());
-        Some(self.compile((patterns.map(str::to_owned), topics.cloned().collect())))
+        Some((patterns.map(str::to_owned), topics.cloned().collect()))
     }
 
     /// Whether a permission entry or a token's scope names this virtual host for the user.

@@ -9,6 +9,7 @@
 //!   requests
 //! - `reload`: the declarations of the configuration file
 //! - `check`, `fault`: validation and errors
+//! - `http_access`: support for HTTP sessions and permission checks
 //! - `listings`: what exists
 
 use crate::store::await_with_recorded_position;
@@ -18,6 +19,7 @@ mod command;
 mod commit;
 mod decide;
 mod fault;
+mod http_access;
 mod listings;
 mod reload;
 mod topology_request;

@@ -6,7 +6,7 @@ use crate::administration::{JournalLog, MetadataLog};
 use crate::cluster::NodeAddresses;
 use crate::cluster::client::Client;
 use crate::cluster::client::mailbox::Mailbox;
-use crate::cluster::format::{FOURTH_FORMAT, SEVENTH_FORMAT};
+use crate::cluster::format::format_of_query;
 use crate::cluster::link::calls::copy_led_figures;
 use crate::cluster::link::calls::{Call, Returned};
 use crate::cluster::{Adoption, BackupError, BackupProgress, Cluster, Export, NodeSettings};
@@ -286,9 +286,9 @@ impl RemoteOperations for Clustering {
         let nodes = self.0.as_ref().map(|cluster| cluster.nodes.load_full()).unwrap_or_default();
         Box::pin(async move {
             let until = tokio::time::Instant::now() + within;
-            let needed =
-                if matches!(query, ClientQuery::Bridges { .. }) { SEVENTH_FORMAT } else { FOURTH_FORMAT };
-            let peers = nodes.node_peers().filter(|_| nodes.format >= needed);
+            let needed = format_of_query(query);
+            let peers =
+                nodes.node_peers().filter(|peer| nodes.format >= needed && query.is_for(&peer.name()));
             let calls: Vec<_> =
                 peers.map(|peer| (peer.name(), peer.call(Call::Clients(query.clone())))).collect();
             let mut answers = Vec::new();

@@ -3,6 +3,7 @@
 
 use super::Cluster;
 use crate::administration::Command;
+use crate::management::clients::ClientQuery;
 use crate::model::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
 use fairlead_kernel::refusal::Unavailable;
@@ -26,6 +27,19 @@ const SIXTH_FORMAT: u32 = 6;
 pub(crate) const SEVENTH_FORMAT: u32 = 7;
 /// The format that adds the calls and statistics that the web console needs.
 pub(crate) const EIGHTH_FORMAT: u32 = 8;
+
+/// The first format in which other nodes understand this request.
+pub(super) fn format_of_query(query: &ClientQuery) -> u32 {
+    match query {
+        ClientQuery::Connections
+        | ClientQuery::Channels
+        | ClientQuery::Consumers
+        | ClientQuery::Close { .. }
+        | ClientQuery::CloseOfUser { .. } => FOURTH_FORMAT,
+        ClientQuery::Bridges { .. } => SEVENTH_FORMAT,
+        ClientQuery::Api { .. } => EIGHTH_FORMAT,
+    }
+}
 
 fn is_new_exchange(command: &TopologyCommand) -> bool {
     matches!(command, TopologyCommand::DeclareExchange { settings, .. }

@@ -36,6 +36,13 @@ pub enum ClientQuery {
         /// Whether to include the status of each bridge.
         with_statuses: bool,
     },
+    /// Asks the HTTP API of a node about its sessions, events or resources. Cluster format 8.
+    Api {
+        /// The only node to ask, or `None` to ask all.
+        node: Option<String>,
+        /// The request as JSON.
+        request: String,
+    },
 }
 
 /// The answer to a [`ClientQuery`]. Only the list that was asked for has entries.
@@ -52,9 +59,17 @@ pub struct Clients {
     /// The report of the bridges as JSON. It is missing until they have started. Cluster format 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bridges: Option<String>,
+    /// The response of the HTTP API as JSON. It is missing until the API has started. Cluster format 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub api: Option<String>,
 }
 
 impl ClientQuery {
+    /// Whether the request is sent to the node with this name.
+    pub(crate) fn is_for(&self, name: &str) -> bool {
+        !matches!(self, ClientQuery::Api { node: Some(node), .. } if node != name)
+    }
+
     pub(crate) fn answer(&self, services: &Arc<Services>) -> Clients {
         let (reports, mut clients) = (Reports::new(Arc::clone(services)), Clients::default());
         match self {
@@ -71,6 +86,9 @@ impl ClientQuery {
             }
             ClientQuery::Bridges { with_statuses } => {
                 clients.bridges = services.bridge_reporter().get().and_then(|report| report(*with_statuses));
+            }
+            ClientQuery::Api { request, .. } => {
+                clients.api = services.api_responder().get().and_then(|respond| respond(request));
             }
         }
         clients

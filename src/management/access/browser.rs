@@ -26,7 +26,9 @@ pub(crate) fn is_cross_site(headers: &HeaderMap) -> bool {
         (Some(_), _) => true,
         (None, Some(origin)) => {
             let asked = origin.split_once("://").map(|(_, authority)| authority);
-            asked.is_none() || asked != text(headers, "host")
+            // A page of another site cannot set X-Forwarded-Host: that needs a CORS preflight, which always fails.
+            let forwarded = text(headers, "x-forwarded-host").and_then(|hosts| hosts.split(',').next());
+            asked.is_none() || ![text(headers, "host"), forwarded].contains(&asked)
         }
     }
 }
@@ -70,6 +72,8 @@ mod tests {
             (vec![host, ("origin", "http://localhost:3000")], true),
             (vec![host, ("origin", "https://page.example")], true),
             (vec![host, ("origin", "null")], true),
+            (vec![host, ("origin", "http://mq.example"), ("x-forwarded-host", "mq.example, inner")], false),
+            (vec![host, ("origin", "http://page.example"), ("x-forwarded-host", "mq.example")], true),
         ] {
             assert_eq!(is_cross_site(&headers(&given)), another, "{given:?}");
         }

@@ -27,8 +27,8 @@ const MAX_VERIFIED: usize = 10_000;
 /// The name and the password that a client sent.
 #[derive(Clone)]
 pub(super) struct Credentials {
-    name: String,
-    password: Vec<u8>,
+    pub(super) name: String,
+    pub(super) password: Vec<u8>,
 }
 
 impl Credentials {

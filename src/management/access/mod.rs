@@ -5,18 +5,23 @@
 //! parameter. Extracting one of these fails unless the client has the corresponding right.
 //!
 //! - `browser`: detects cross-site requests from browsers.
+//! - `explain`: tells an administrator which rule allows or denies an action.
 //! - `logins`: verifies passwords and tokens.
 //! - `permissions`: restricts users to their virtual hosts and their permissions.
+//! - `rights`: describes what a caller may do.
 
 mod browser;
+pub(crate) mod explain;
 mod logins;
 mod permissions;
+pub(crate) mod rights;
 
 pub(crate) use logins::Logins;
 pub(crate) use permissions::{Manager, Monitor, Visible, check_virtual_host};
 
 use crate::answers::{Fault, ToAudit};
-use crate::{AppState, Trust};
+use crate::port::names::SentUri;
+use crate::{AppState, Trust, sessions};
 use axum::extract::{ConnectInfo, FromRequestParts, Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, header};
@@ -25,6 +30,7 @@ use axum::response::{IntoResponse, Response};
 use fairlead_bridge::service::Owner;
 use fairlead_engine::access::Principal;
 use fairlead_engine::administration::Identity;
+use fairlead_engine::auth::LoginFault;
 use fairlead_engine::events::Actor;
 use fairlead_kernel::session::Transport;
 use logins::Credentials;
@@ -190,52 +196,106 @@ impl<S: Sync> FromRequestParts<S> for Operator {
     }
 }
 
+/// The address of a client, and the properties of its connection.
+#[derive(Clone)]
+pub(crate) struct Client {
+    pub(crate) peer: SocketAddr,
+    pub(crate) transport: Transport,
+}
+
+impl Client {
+    /// Checks a password by the rules of a Basic login, and that its user may use the API.
+    pub(crate) async fn check_password(
+        &self,
+        state: &AppState,
+        name: &str,
+        password: &str,
+    ) -> Result<(), Fault> {
+        let given = Credentials { name: name.to_owned(), password: password.into() };
+        let (identity, principal) =
+            state.logins.check(&state.administration, given, (self.peer, &self.transport)).await?;
+        if principal.token.is_some() {
+            return Err(Fault::Body(
+                "password is a token: send it as a Bearer token with each request".to_owned(),
+            ));
+        }
+        check_tags(&identity, &READERS)
+    }
+}
+
 /// Finds out who sent a request, and refuses clients that may not read.
 pub(crate) async fn identify(
     State(state): State<AppState>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
-    mut request: Request,
+    request: Request,
     next: Next,
-) -> Result<Response, Fault> {
-    let (method, uri) = (request.method().clone(), request.uri().clone());
-    let headers = request.headers();
-    let reads = matches!(method, Method::GET | Method::HEAD);
+) -> Response {
+    let (mut parts, body) = request.into_parts();
+    let method = parts.method.clone();
+    let uri = parts.extensions.get().map_or(&parts.uri, |SentUri(uri)| uri).clone();
     let transport =
-        request.extensions().get().cloned().unwrap_or_else(|| Transport::plain(peer.ip().is_loopback()));
-    let requester = match headers.get(header::AUTHORIZATION) {
-        _ if !reads && browser::is_cross_site(headers) => Err(Fault::OtherSite),
-        Some(given) => {
-            let (identity, principal) = state
-                .logins
-                .check(&state.administration, Credentials::read(given)?, (peer, &transport))
-                .await?;
-            Ok(Requester::User(identity, principal))
-        }
-        None => {
-            let trust = *state.options.trust.borrow();
-            match untrusted_reason(&state, trust, headers, peer) {
-                None => Ok(Requester::LocalMachine),
-                Some(why) if reads && trust.anonymous_reads => Ok(Requester::AnonymousReader(why)),
-                Some(why) => Err(Fault::LoginNeeded(why)),
-            }
-        }
-    };
+        parts.extensions.get().cloned().unwrap_or_else(|| Transport::plain(peer.ip().is_loopback()));
+    let client = Client { peer, transport };
+    let requester = authenticate(&state, &mut parts, &client).await;
     let (user, may_read) = match &requester {
-        Ok(Requester::User(identity, _)) => (identity.name.to_string(), check_tags(identity, &READERS)),
+        Ok(Some(Requester::User(identity, _))) => (identity.name.to_string(), check_tags(identity, &READERS)),
         _ => (String::new(), Ok(())),
     };
     let answer = match may_read.and(requester) {
         Ok(requester) => {
-            let local = request.extensions().get().map_or(peer, |LocalAddress(address)| *address);
-            request.extensions_mut().insert(Caller { requester, peer, local });
-            next.run(request).await
+            let local = parts.extensions.get().map_or(peer, |LocalAddress(address)| *address);
+            if let Some(requester) = requester {
+                parts.extensions.insert(Caller { requester, peer, local });
+            }
+            parts.extensions.insert(client);
+            next.run(Request::from_parts(parts, body)).await
         }
         Err(fault) => fault.into_response(),
     };
     if let Some(ToAudit(reason)) = answer.extensions().get() {
         state.logins.log_refusal(&user, peer, &format!("{method} {:.600}", uri.path()), reason);
     }
-    Ok(answer)
+    answer
+}
+
+/// Checks the credentials of a request. Returns `None` only for [`sessions::PATH`], which needs no login.
+async fn authenticate(
+    state: &AppState,
+    parts: &mut Parts,
+    client: &Client,
+) -> Result<Option<Requester>, Fault> {
+    let reads = matches!(parts.method, Method::GET | Method::HEAD);
+    let is_public = parts.uri.path() == sessions::PATH;
+    if !reads && browser::is_cross_site(&parts.headers) {
+        return Err(Fault::OtherSite);
+    }
+    // Outdated credentials must not prevent a login or a logout.
+    if is_public && !reads {
+        return Ok(None);
+    }
+    // A session takes precedence, because the header `Authorization` may be meant for a proxy.
+    let (identity, principal) = if let Some(login) = sessions::verify(state, &parts.headers).await? {
+        let resumed = state.administration.resume_login(&login.user, &client.transport);
+        parts.extensions.insert(login);
+        resumed.map_err(|fault| match fault {
+            LoginFault::UnknownUser => Fault::SessionRefused,
+            fault => Fault::LoginNotFromThere(fault),
+        })?
+    } else if let Some(given) = parts.headers.get(header::AUTHORIZATION) {
+        state
+            .logins
+            .check(&state.administration, Credentials::read(given)?, (client.peer, &client.transport))
+            .await?
+    } else {
+        let trust = *state.options.trust.borrow();
+        return match untrusted_reason(state, trust, &parts.headers, client.peer) {
+            None => Ok(Some(Requester::LocalMachine)),
+            Some(why) if reads && trust.anonymous_reads => Ok(Some(Requester::AnonymousReader(why))),
+            Some(_) if is_public => Ok(None),
+            Some(why) => Err(Fault::LoginNeeded(why)),
+        };
+    };
+    Ok(Some(Requester::User(identity, principal)))
 }
 
 /// Why this request does not count as one from this machine. `None` if it does.

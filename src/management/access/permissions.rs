@@ -2,9 +2,9 @@
 //! grant themselves any permission.
 
 use super::{ADMINISTRATOR, Caller, MANAGEMENT, MONITORING, Requester, check_tags};
-use crate::AppState;
 use crate::answers::Fault;
 use crate::api::check_vhost;
+use crate::{AppState, sessions};
 use axum::extract::{FromRequestParts, RawPathParams, Request, State};
 use axum::http::Method;
 use axum::http::request::Parts;
@@ -20,11 +20,11 @@ use std::sync::Arc;
 /// Users with one of these tags see all virtual hosts.
 const SEE_ALL: &[&str] = &[ADMINISTRATOR, MONITORING];
 /// Users with one of these tags may change queues, exchanges and bindings.
-const MANAGERS: &[&str] = &[MANAGEMENT, ADMINISTRATOR];
+pub(super) const MANAGERS: &[&str] = &[MANAGEMENT, ADMINISTRATOR];
 
 impl Caller {
     /// The user, unless one of these tags frees them from permissions.
-    fn restricted(&self, free: &'static [&'static str]) -> Option<&Principal> {
+    pub(super) fn restricted(&self, free: &'static [&'static str]) -> Option<&Principal> {
         match &self.requester {
             Requester::User(identity, principal) => check_tags(identity, free).is_err().then_some(principal),
             Requester::LocalMachine | Requester::AnonymousReader(_) => None,
@@ -33,7 +33,7 @@ impl Caller {
 
     /// The tags `policymaker` and `monitoring` include `management`, but only where the user has an explicit permission. A
     /// configured user without entries may do everything over AMQP, and may be meant as a read-only login here.
-    fn as_manager(&self, state: &AppState, vhost: &str) -> Result<Actor, Fault> {
+    pub(super) fn as_manager(&self, state: &AppState, vhost: &str) -> Result<Actor, Fault> {
         self.tagged(MANAGERS).or_else(|fault| match &self.requester {
             Requester::User(identity, principal)
                 if state.administration.has_explicit_permission(principal, &vhost.into()) =>
@@ -117,11 +117,14 @@ async fn named_host(parts: &mut Parts) -> Result<Option<String>, Fault> {
 /// Refuses every address that names a virtual host which the caller may not use.
 pub(crate) async fn check_virtual_host(
     State(state): State<AppState>,
-    caller: Caller,
     request: Request,
     next: Next,
 ) -> Result<Response, Fault> {
+    if request.uri().path() == sessions::PATH {
+        return Ok(next.run(request).await);
+    }
     let (mut parts, body) = request.into_parts();
+    let caller = Caller::of(&parts)?;
     let free = if matches!(parts.method, Method::GET | Method::HEAD) { SEE_ALL } else { &[ADMINISTRATOR] };
     if let Some(principal) = caller.restricted(free)
         && let Some(vhost) = named_host(&mut parts).await?

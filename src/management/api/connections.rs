@@ -4,10 +4,11 @@ use crate::AppState;
 use crate::access::{Caller, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::pages::{List, One, Paging};
-use crate::cluster::clients::{self, OnNode};
+use crate::cluster::clients::{self, OnNode, Scope};
 use crate::lists::rates::{Figures, Sampling};
 use crate::model::clients::{Channel, Connection, Consumer, channel_name};
 use crate::openapi::{Input, Operation};
+use crate::peers::Gathered;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{FromRequestParts, Path, Query, State};
 use axum::http::request::Parts;
@@ -26,10 +27,15 @@ const CLOSED_BY_OPERATOR: &str = "Closed via management plugin";
 pub(crate) async fn all(
     State(state): State<AppState>,
     visible: Visible,
+    mut scope: Scope,
     paging: Paging,
-) -> Answer<List<Connection>> {
-    let connections = visible.of_user(clients::connections(&state).await, |it| (&it.vhost, &it.user));
-    paging.sampled_list(&connections, |one| &one.name, |one, sampling| build(&state, one, sampling))
+) -> Answer<Gathered<List<Connection>>> {
+    let connections = visible.of_user(scope.connections(&state).await, |it| (&it.vhost, &it.user));
+    scope.respond(paging.sampled_list(
+        &connections,
+        |one| &one.name,
+        |one, sampling| build(&state, one, sampling),
+    ))
 }
 
 /// Lists the connections of a user.
@@ -37,15 +43,25 @@ pub(crate) async fn of_user(
     State(state): State<AppState>,
     visible: Visible,
     Path(name): Path<String>,
+    mut scope: Scope,
     paging: Paging,
-) -> Answer<List<Connection>> {
-    let mut connections = visible.of_user(clients::connections(&state).await, |it| (&it.vhost, &it.user));
+) -> Answer<Gathered<List<Connection>>> {
+    let mut connections = visible.of_user(scope.connections(&state).await, |it| (&it.vhost, &it.user));
     connections.retain(|connection| connection.user == name);
-    paging.sampled_list(&connections, |one| &one.name, |one, sampling| build(&state, one, sampling))
+    scope.respond(paging.sampled_list(
+        &connections,
+        |one| &one.name,
+        |one, sampling| build(&state, one, sampling),
+    ))
 }
 
-async fn find(state: &AppState, visible: &Visible, name: String) -> Result<OnNode<ConnectionReport>, Fault> {
-    let connections = visible.of_user(clients::connections(state).await, |it| (&it.vhost, &it.user));
+async fn find(
+    state: &AppState,
+    scope: &mut Scope,
+    visible: &Visible,
+    name: String,
+) -> Result<OnNode<ConnectionReport>, Fault> {
+    let connections = visible.of_user(scope.connections(state).await, |it| (&it.vhost, &it.user));
     connections.into_iter().find(|connection| connection.name == name).ok_or(Fault::NoConnection(name))
 }
 
@@ -54,10 +70,11 @@ pub(crate) async fn one(
     State(state): State<AppState>,
     visible: Visible,
     Path(name): Path<String>,
+    mut scope: Scope,
     paging: Paging,
-) -> Answer<One<Connection>> {
-    let connection = find(&state, &visible, name).await?;
-    paging.one(|sampling| build(&state, &connection, sampling))
+) -> Answer<Gathered<One<Connection>>> {
+    let connection = find(&state, &mut scope, &visible, name).await?;
+    scope.respond(paging.one(|sampling| build(&state, &connection, sampling)))
 }
 
 fn build(state: &AppState, report: &OnNode<ConnectionReport>, sampling: &Sampling) -> Connection {
@@ -70,10 +87,11 @@ fn build(state: &AppState, report: &OnNode<ConnectionReport>, sampling: &Samplin
 pub(crate) async fn channels(
     State(state): State<AppState>,
     visible: Visible,
+    mut scope: Scope,
     paging: Paging,
-) -> Answer<List<Channel>> {
-    let channels = visible.of_user(clients::channels(&state).await, |it| (&it.vhost, &it.user));
-    answer_channels(&paging, &channels)
+) -> Answer<Gathered<List<Channel>>> {
+    let channels = visible.of_user(scope.channels(&state).await, |it| (&it.vhost, &it.user));
+    scope.respond(answer_channels(&paging, &channels))
 }
 
 /// Lists the channels or sessions of a connection.
@@ -81,12 +99,13 @@ pub(crate) async fn channels_of(
     State(state): State<AppState>,
     visible: Visible,
     Path(name): Path<String>,
+    mut scope: Scope,
     paging: Paging,
-) -> Answer<List<Channel>> {
-    let connection = find(&state, &visible, name).await?;
-    let mut channels = clients::channels(&state).await;
+) -> Answer<Gathered<List<Channel>>> {
+    let connection = find(&state, &mut scope, &visible, name).await?;
+    let mut channels = scope.channels(&state).await;
     channels.retain(|channel| channel.connection == connection.name);
-    answer_channels(&paging, &channels)
+    scope.respond(answer_channels(&paging, &channels))
 }
 
 fn answer_channels(paging: &Paging, channels: &[OnNode<ChannelReport>]) -> Answer<List<Channel>> {
@@ -98,24 +117,26 @@ pub(crate) async fn channel(
     State(state): State<AppState>,
     visible: Visible,
     Path(name): Path<String>,
+    mut scope: Scope,
     paging: Paging,
-) -> Answer<One<Channel>> {
-    let channels = visible.of_user(clients::channels(&state).await, |it| (&it.vhost, &it.user));
+) -> Answer<Gathered<One<Channel>>> {
+    let channels = visible.of_user(scope.channels(&state).await, |it| (&it.vhost, &it.user));
     let found = channels.iter().find(|one| channel_name(&one.connection, one.number) == name);
     let channel = found.ok_or(Fault::NoChannel(name))?;
-    let mut consumers = clients::consumers(&state).await;
+    let mut consumers = scope.consumers(&state).await;
     consumers.retain(|one| one.channel == channel.number && one.connection == channel.connection);
-    paging.one(|_| Channel::new(channel, Some(&consumers)))
+    scope.respond(paging.one(|_| Channel::new(channel, Some(&consumers))))
 }
 
 /// Lists all consumers, or those of one virtual host's queues.
 pub(crate) async fn consumers(
     State(state): State<AppState>,
     visible: Visible,
+    mut scope: Scope,
     paging: Paging,
-) -> Answer<List<Consumer>> {
-    let consumers = visible.of(clients::consumers(&state).await, |consumer| &consumer.vhost);
-    paging.list(&consumers, |consumer| &consumer.queue, |one| Consumer::new(one, &one.node))
+) -> Answer<Gathered<List<Consumer>>> {
+    let consumers = visible.of(scope.consumers(&state).await, |consumer| &consumer.vhost);
+    scope.respond(paging.list(&consumers, |consumer| &consumer.queue, |one| Consumer::new(one, &one.node)))
 }
 
 /// The query parameters of a request that closes a connection.
@@ -156,7 +177,7 @@ pub(crate) async fn close(
     let by = match caller.permit_closing(None) {
         Ok(by) => by,
         Err(_) => {
-            let connections = clients::connections(&state).await;
+            let connections = Scope::cluster().connections(&state).await;
             caller.permit_closing(connections.iter().find(|it| it.name == name).map(|it| &*it.user))?
         }
     };

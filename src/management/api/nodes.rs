@@ -3,30 +3,48 @@
 use crate::access::Monitor;
 use crate::answers::{Answer, Fault};
 use crate::api::pages::{List, One, Paging};
+use crate::cluster::clients::Scope;
 use crate::cluster::{alarm_of, other_nodes};
 use crate::lists::rates::{Figures, Kind, Sampling};
 use crate::metrics::process;
 use crate::model::broker::{
-    ErlangMemory, Listener, LocalNode, Memory, MemoryTotals, MemoryUsage, Node, NodeMemory, NodeType,
-    NotAvailable,
+    ErlangMemory, Listener, LocalNode, Memory, MemoryTotals, MemoryUsage, Node, NodeMemory, NodeResources,
+    NodeType, NotAvailable,
 };
+use crate::peers::{self, Gathered, PeerRequest};
 use crate::{AppState, open_files};
 use axum::extract::{Path, State};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Lists all nodes, this one first.
-pub(crate) async fn all(State(state): State<AppState>, _: Monitor, paging: Paging) -> Answer<List<Node>> {
+pub(crate) async fn all(
+    State(state): State<AppState>,
+    _: Monitor,
+    scope: Scope,
+    paging: Paging,
+) -> Answer<Gathered<List<Node>>> {
+    let Gathered { value: resources, missing } = resources(&state, &scope).await;
     let others = other_nodes(&state);
     let names: Vec<&str> =
         [&*state.options.node].into_iter().chain(others.keys().map(String::as_str)).collect();
-    paging.sampled_list(
+    let value = paging.sampled_list(
         &names,
         |name| name,
         |name, sampling| match others.get(*name) {
-            Some(running) => other_node(&state, name, *running),
+            Some(running) => other_node(&state, name, *running, resources.get(*name)),
             None => this_node(&state, sampling),
         },
-    )
+    )?;
+    Ok(Gathered { value, missing })
+}
+
+async fn resources(state: &AppState, scope: &Scope) -> Gathered<BTreeMap<String, NodeResources>> {
+    if scope.is_cluster() {
+        peers::ask_all(state, &PeerRequest::Resources).await
+    } else {
+        Gathered::default()
+    }
 }
 
 fn check_node(state: &AppState, name: String) -> Result<(), Fault> {
@@ -41,7 +59,7 @@ pub(crate) async fn one(
     paging: Paging,
 ) -> Answer<One<Node>> {
     if let Some(running) = other_nodes(&state).get(&name) {
-        return paging.one(|_| other_node(&state, &name, *running));
+        return paging.one(|_| other_node(&state, &name, *running, None));
     }
     check_node(&state, name)?;
     paging.one(|sampling| this_node(&state, sampling))
@@ -71,7 +89,7 @@ pub(crate) async fn memory(
     paging.one(|_| NodeMemory { memory: Memory::Known(Box::new(usage)) })
 }
 
-fn other_node(state: &AppState, name: &str, running: bool) -> Node {
+fn other_node(state: &AppState, name: &str, running: bool, resources: Option<&NodeResources>) -> Node {
     let alarm = alarm_of(state, name);
     Node {
         name: name.into(),
@@ -80,6 +98,7 @@ fn other_node(state: &AppState, name: &str, running: bool) -> Node {
         mem_alarm: running.then(|| alarm.as_ref().is_some_and(|alarm| alarm.memory)),
         disk_free_alarm: running.then(|| alarm.as_ref().is_some_and(|alarm| alarm.disk)),
         local: None,
+        remote: resources.cloned(),
     }
 }
 
@@ -97,6 +116,7 @@ fn this_node(state: &AppState, sampling: &Sampling) -> Node {
     let (io_write_bytes, io_write_bytes_details) = figures.get(Kind::Node, &[3]);
     let (io_sync_count, io_sync_count_details) = figures.get(Kind::Node, &[4]);
     let local = LocalNode {
+        version: env!("CARGO_PKG_VERSION"),
         being_drained: state.options.life.is_leaving(),
         partitions: Vec::new(),
         enabled_plugins: Vec::new(),
@@ -130,6 +150,7 @@ fn this_node(state: &AppState, sampling: &Sampling) -> Node {
         mem_alarm: Some(overview.memory_alarm),
         disk_free_alarm: Some(overview.disk_alarm),
         local: Some(local),
+        remote: None,
     }
 }
 

@@ -124,6 +124,7 @@ pub(crate) async fn whoami(caller: Caller) -> Answer<Json<User>> {
         hashing_algorithm: None,
         limits: None,
         previous_password_expires_at: None,
+        source: None,
     }))
 }
 

@@ -1,11 +1,19 @@
 //! Lists and closes the clients of this broker, and those of the other nodes.
 
-use super::full_name;
+use super::{full_name, other_nodes};
 use crate::AppState;
 use crate::answers::Fault;
+use crate::openapi::{Input, Operation};
+use crate::peers::Gathered;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{FromRequestParts, Query};
+use axum::http::request::Parts;
 use fairlead_engine::clients::{ClientQuery, Clients};
 use fairlead_engine::report::{ChannelReport, ConnectionReport, ConsumerReport};
 use fairlead_kernel::refusal::Unavailable;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,33 +36,91 @@ impl<T> Deref for OnNode<T> {
     }
 }
 
-async fn gather<T>(state: &AppState, query: ClientQuery, list: fn(Clients) -> Vec<T>) -> Vec<OnNode<T>> {
-    let operations = state.broker.operations();
-    let mut answers = vec![(Arc::clone(&state.options.node), operations.ask_about_clients(&query))];
-    if state.options.cluster.as_ref().is_some_and(|cluster| cluster.lists_all_nodes) {
-        let others = operations.ask_other_nodes(&query, LIST_WITHIN).await;
-        answers.extend(
-            others.into_iter().filter_map(|(name, clients)| Some((full_name(&name).into(), clients?))),
-        );
+/// Selects the nodes that a response covers.
+#[derive(Default, Deserialize, JsonSchema)]
+pub(crate) struct Scope {
+    /// With `cluster`, all nodes are asked.
+    scope: Option<Extent>,
+    /// The members that have not responded during this request.
+    #[serde(skip)]
+    missing: BTreeSet<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+enum Extent {
+    Cluster,
+}
+
+impl<S: Sync> FromRequestParts<S> for Scope {
+    type Rejection = QueryRejection;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Scope, QueryRejection> {
+        Ok(Query::try_from_uri(&parts.uri)?.0)
     }
-    // Every node returns the same order, so that pages can be requested through a load balancer.
-    answers.sort_by(|left, right| left.0.cmp(&right.0));
-    let locate = |(node, clients)| {
-        list(clients).into_iter().map(move |report| OnNode { node: Arc::clone(&node), report })
-    };
-    answers.into_iter().flat_map(locate).collect()
 }
 
-pub(crate) async fn connections(state: &AppState) -> Vec<OnNode<ConnectionReport>> {
-    gather(state, ClientQuery::Connections, |clients| clients.connections).await
+impl Input for Scope {
+    fn describe(operation: &mut Operation<'_>) {
+        operation.query_last::<Scope>();
+    }
 }
 
-pub(crate) async fn channels(state: &AppState) -> Vec<OnNode<ChannelReport>> {
-    gather(state, ClientQuery::Channels, |clients| clients.channels).await
+impl Scope {
+    pub(crate) fn cluster() -> Scope {
+        Scope { scope: Some(Extent::Cluster), missing: BTreeSet::new() }
+    }
+
+    pub(crate) fn is_cluster(&self) -> bool {
+        self.scope.is_some()
+    }
+
+    /// Adds the names of the missing nodes to a response.
+    pub(crate) fn respond<T>(self, response: Result<T, Fault>) -> Result<Gathered<T>, Fault> {
+        Ok(Gathered { value: response?, missing: self.missing })
+    }
+
+    async fn gather<T>(
+        &mut self,
+        state: &AppState,
+        query: ClientQuery,
+        list: fn(Clients) -> Vec<T>,
+    ) -> Vec<OnNode<T>> {
+        let operations = state.broker.operations();
+        let mut answers = vec![(Arc::clone(&state.options.node), operations.ask_about_clients(&query))];
+        if self.is_cluster() || state.options.cluster.as_ref().is_some_and(|cluster| cluster.lists_all_nodes)
+        {
+            let others = operations.ask_other_nodes(&query, LIST_WITHIN).await;
+            answers.extend(
+                others.into_iter().filter_map(|(name, clients)| Some((full_name(&name).into(), clients?))),
+            );
+            let members = other_nodes(state).into_keys();
+            self.missing.extend(members.filter(|name| answers.iter().all(|(node, _)| **node != **name)));
+        }
+        // Every node returns the same order, so that pages can be requested through a load balancer.
+        answers.sort_by(|left, right| left.0.cmp(&right.0));
+        let locate = |(node, clients)| {
+            list(clients).into_iter().map(move |report| OnNode { node: Arc::clone(&node), report })
+        };
+        answers.into_iter().flat_map(locate).collect()
+    }
+
+    pub(crate) async fn connections(&mut self, state: &AppState) -> Vec<OnNode<ConnectionReport>> {
+        self.gather(state, ClientQuery::Connections, |clients| clients.connections).await
+    }
+
+    pub(crate) async fn channels(&mut self, state: &AppState) -> Vec<OnNode<ChannelReport>> {
+        self.gather(state, ClientQuery::Channels, |clients| clients.channels).await
+    }
+
+    pub(crate) async fn consumers(&mut self, state: &AppState) -> Vec<OnNode<ConsumerReport>> {
+        self.gather(state, ClientQuery::Consumers, |clients| clients.consumers).await
+    }
 }
 
 pub(crate) async fn consumers(state: &AppState) -> Vec<OnNode<ConsumerReport>> {
-    gather(state, ClientQuery::Consumers, |clients| clients.consumers).await
+    Scope::default().consumers(state).await
 }
 
 /// The outcome of a request that closes connections on all nodes.

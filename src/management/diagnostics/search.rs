@@ -112,7 +112,8 @@ pub(super) async fn search(
     for it in visible.of(state.options.bridges.observe().await, |it| &it.bridge.key.0) {
         ranking.offer(Kind::Bridge, Some(&it.bridge.key.0), &it.bridge.key.1, None);
     }
-    for it in visible.of_user(clients::connections(&state).await, |it| (&it.vhost, &it.user)) {
+    for it in visible.of_user(clients::Scope::cluster().connections(&state).await, |it| (&it.vhost, &it.user))
+    {
         ranking.offer(Kind::Connection, Some(&it.vhost), &it.name, client_name(&it.client_properties));
     }
     if caller.as_administrator().is_ok() {

@@ -26,6 +26,10 @@ pub(crate) struct User {
     /// When the previous password stops being valid, in seconds since 1970. It is 0 if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) previous_password_expires_at: Option<u64>,
+    /// Where the user is defined. A user from a configuration file can only be changed there.
+    #[schemars(extend("enum" = ["file", "api"]))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) source: Option<&'static str>,
 }
 
 impl User {
@@ -41,6 +45,7 @@ impl User {
             hashing_algorithm: Some(user.password_hash.map(|hash| hash.algorithm().name())),
             limits: Some(limits.get(&Holder::User(Arc::clone(&user.name))).cloned().unwrap_or_default()),
             previous_password_expires_at: Some(user.previous_password_expires_at.unwrap_or_default()),
+            source: Some(if user.of_configuration { "file" } else { "api" }),
         }
     }
 }

@@ -2,8 +2,9 @@
 
 use super::Empty;
 use super::statistics::{Churn, LazyDetails, MessageStats, QueueTotals};
+use fairlead_engine::report::Reports;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// Versions, and totals over the virtual hosts that the user can see.
@@ -95,6 +96,39 @@ pub(crate) struct Node {
     pub(crate) disk_free_alarm: Option<bool>,
     #[serde(flatten)]
     pub(crate) local: Option<LocalNode>,
+    // `LocalNode` already describes these fields.
+    #[serde(flatten)]
+    #[schemars(skip)]
+    pub(crate) remote: Option<NodeResources>,
+}
+
+/// The fields of [`LocalNode`] that a node reports to the others.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct NodeResources {
+    version: String,
+    uptime: u64,
+    mem_used: u64,
+    mem_limit: u64,
+    disk_free: Option<u64>,
+    disk_free_limit: Option<u64>,
+    sockets_used: u64,
+    sockets_total: u64,
+}
+
+impl NodeResources {
+    pub(crate) fn new(reports: &Reports) -> NodeResources {
+        let (overview, journal) = (reports.overview(), reports.journal());
+        NodeResources {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            uptime: overview.uptime_seconds * 1000,
+            mem_used: overview.memory_used,
+            mem_limit: overview.memory_limit,
+            disk_free: journal.as_ref().map(|journal| journal.free_bytes),
+            disk_free_limit: journal.as_ref().map(|journal| journal.free_mark),
+            sockets_used: overview.connections,
+            sockets_total: overview.connections_limit,
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
@@ -107,6 +141,8 @@ pub(crate) enum NodeType {
 
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct LocalNode {
+    /// The version of Fairlead.
+    pub(crate) version: &'static str,
     pub(crate) being_drained: bool,
     pub(crate) partitions: Vec<String>,
     pub(crate) enabled_plugins: Vec<String>,

@@ -11,8 +11,8 @@ pub(crate) mod schemas;
 
 pub(crate) use operation::{Input, Operation, Output};
 
-use crate::AppState;
 use crate::model::{ErrorBody, Table};
+use crate::{AppState, sessions};
 use axum::Router;
 use axum::handler::Handler;
 use axum::http::{StatusCode, header};
@@ -96,6 +96,9 @@ impl Route {
         }
         (self.describe)(&mut operation);
         let mut operation = operation.finish(path);
+        if path == sessions::PATH {
+            operation["security"] = json!([{}, { "password": [] }, { "token": [] }, { "session": [] }]);
+        }
         // Generated clients derive their class and method names from the tag and the id.
         let path = path.trim_start_matches("/api");
         let name = path.replace('{', "by_").replace('}', "").replace(['/', '-', '.'], "_");
@@ -117,18 +120,24 @@ fn document() -> Value {
             paths[path][route.method] = route.operation(path, &mut schemas);
         }
     }
-    let description =
-        "Compatible with RabbitMQ's management API. Later versions may add fields to responses.";
+    let description = "Compatible with RabbitMQ's management API. Later versions may add fields to responses. \
+        With the header `X-Fairlead-Names: prefixed`, a `~` before a name in a path is removed.";
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Fairlead", "version": env!("CARGO_PKG_VERSION"), "description": description },
-        "security": [{ "password": [] }, { "token": [] }],
+        "security": [{ "password": [] }, { "token": [] }, { "session": [] }],
         "paths": paths,
         "components": {
             "schemas": schemas.finish(),
             "securitySchemes": {
                 "password": { "type": "http", "scheme": "basic" },
                 "token": { "type": "http", "scheme": "bearer" },
+                "session": {
+                    "type": "apiKey",
+                    "in": "header",
+                    "name": sessions::HEADER,
+                    "description": "The secret from POST /api/session. The cookie of that response is also required.",
+                },
             },
         },
     })

@@ -10,7 +10,7 @@ use crate::access::{
 };
 use crate::api::pages::Paging;
 use axum::extract::{Path, Query, State};
-use axum::http::{Method, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::NoContent;
 use axum::{Extension, Json};
 use schemars::JsonSchema;
@@ -57,12 +57,13 @@ documented!(A, B, C, D, E);
 pub(crate) struct Operation<'a> {
     pub(crate) schemas: &'a mut Schemas,
     query: Vec<Value>,
+    last_query: Vec<Value>,
     object: Value,
 }
 
 impl<'a> Operation<'a> {
     pub(super) fn new(schemas: &'a mut Schemas) -> Self {
-        Operation { schemas, query: Vec::new(), object: json!({}) }
+        Operation { schemas, query: Vec::new(), last_query: Vec::new(), object: json!({}) }
     }
 
     /// Appends the fields of `T` to the query parameters.
@@ -73,6 +74,11 @@ impl<'a> Operation<'a> {
     /// Inserts the fields of `T` before the other query parameters. Generated clients may pass parameters by position.
     pub(crate) fn query_first<T: JsonSchema>(&mut self) {
         self.query.splice(..0, query_parameters(&self.schemas.request_definition::<T>()));
+    }
+
+    /// Puts the fields of `T` after all other query parameters, so that those keep their positions.
+    pub(crate) fn query_last<T: JsonSchema>(&mut self) {
+        self.last_query.extend(query_parameters(&self.schemas.request_definition::<T>()));
     }
 
     /// Sets the request body. It may be omitted if `T` has no required field.
@@ -96,6 +102,12 @@ impl<'a> Operation<'a> {
         self.object["responses"][status.as_str()]["content"] = json!({ media_type: { "schema": schema } });
     }
 
+    /// Adds an optional header to a response that is already described.
+    pub(crate) fn response_header(&mut self, status: StatusCode, name: &str, description: &str) {
+        self.object["responses"][status.as_str()]["headers"][name] =
+            json!({ "description": description, "schema": { "type": "string" } });
+    }
+
     pub(crate) fn json_response<T: JsonSchema>(&mut self, status: StatusCode) {
         let schema = self.schemas.response::<T>();
         self.response(status, "application/json", &schema);
@@ -110,7 +122,7 @@ impl<'a> Operation<'a> {
                 segments["properties"].get(name).cloned().unwrap_or_else(|| json!({ "type": "string" }));
             json!({ "name": name, "in": "path", "required": true, "schema": schema })
         });
-        self.object["parameters"] = in_path.chain(self.query).collect();
+        self.object["parameters"] = in_path.chain(self.query).chain(self.last_query).collect();
         self.object
     }
 }
@@ -126,6 +138,7 @@ fn query_parameters(group: &Value) -> Vec<Value> {
 
 impl Input for State<AppState> {}
 impl Input for Method {}
+impl Input for HeaderMap {}
 impl<T> Input for Extension<T> {}
 impl<T> Input for Option<Extension<T>> {}
 // Path parameters are taken from the path of the route.

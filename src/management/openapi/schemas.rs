@@ -74,8 +74,10 @@ impl Schemas {
         for (name, value) in &mut all {
             let Ok(schema) = <&mut Schema>::try_from(value) else { continue };
             adapt(schema);
-            if self.partial.contains(name) {
-                schema.remove("required");
+            if self.partial.contains(name)
+                && let Some(required) = schema.remove("required")
+            {
+                schema.insert("x-required-without-columns".to_owned(), required);
             }
         }
         all

@@ -1,11 +1,15 @@
 //! Accepts HTTP connections, gives each a slot and a time limit, and passes its requests to the router.
 //!
 //! - `connection_slots`: limits the number of connections.
+//! - `console`: serves the files of the web console.
+//! - `names`: removes the prefix from names in paths.
 //! - `request_body`: limits the memory used by requests.
 //! - `startup`: responds to requests while the broker is starting.
 //! - `unread`: limits the memory used by responses that clients have not read.
 
 pub(crate) mod connection_slots;
+mod console;
+pub(crate) mod names;
 pub(crate) mod request_body;
 pub(crate) mod startup;
 pub(crate) mod unread;

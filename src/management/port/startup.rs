@@ -2,14 +2,17 @@
 //!
 //! During recovery, the liveness probe succeeds and all other requests report the progress of reading the journal. After
 //! [`StartupServer::serve_broker`], all requests go to the broker's routes, including those on existing connections.
+//! The console is served from the beginning, so that it can show the progress.
 
 use super::connection_slots::AllSlots;
+use super::{console, names};
 use crate::model::ErrorBody;
 use crate::model::health::{Health, Trouble};
 use crate::{Listeners, Options, router};
 use axum::body::HttpBody;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
+use axum::middleware::{from_fn, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json, Router};
 use fairlead_engine::Broker;
@@ -30,6 +33,7 @@ pub struct Recovery {
 pub struct StartupServer {
     recovery: Box<dyn Fn() -> Recovery + Send + Sync>,
     routes: OnceLock<Router>,
+    serves_console: bool,
     /// The ports of the process, for health checks.
     pub listeners: Listeners,
     pub(crate) all_slots: AllSlots,
@@ -37,10 +41,14 @@ pub struct StartupServer {
 
 impl StartupServer {
     /// Creates a server that has no broker yet. `recovery` is called at each request.
-    pub fn new(recovery: impl Fn() -> Recovery + Send + Sync + 'static) -> Arc<StartupServer> {
+    pub fn new(
+        serves_console: bool,
+        recovery: impl Fn() -> Recovery + Send + Sync + 'static,
+    ) -> Arc<StartupServer> {
         Arc::new(StartupServer {
             recovery: Box::new(recovery),
             routes: OnceLock::new(),
+            serves_console,
             listeners: Listeners::default(),
             all_slots: AllSlots::default(),
         })
@@ -55,7 +63,11 @@ impl StartupServer {
 
     /// The router that the port serves.
     pub(crate) fn router(self: Arc<StartupServer>) -> Router {
-        Router::new().fallback(dispatch).with_state(self)
+        Router::new()
+            .fallback(dispatch)
+            .layer(from_fn(names::remove_prefixes))
+            .layer(map_response(console::add_browser_headers))
+            .with_state(self)
     }
 
     fn answer(&self, path: &str) -> Response {
@@ -80,6 +92,11 @@ fn unavailable(body: impl serde::Serialize) -> Response {
 }
 
 async fn dispatch(State(startup): State<Arc<StartupServer>>, request: Request) -> Response {
+    if startup.serves_console
+        && let Some(file) = console::respond(&request)
+    {
+        return file;
+    }
     match startup.routes.get() {
         Some(routes) => match TowerToHyperService::new(routes.clone()).call(request).await {
             Ok(answer) => answer,
@@ -99,7 +116,7 @@ mod tests {
     #[tokio::test]
     async fn a_starting_broker_reports_its_progress() {
         let check = async |recovery: Recovery, path: &str, status: u16, words: &str| {
-            let answer = StartupServer::new(move || recovery).answer(path);
+            let answer = StartupServer::new(true, move || recovery).answer(path);
             assert_eq!(answer.status(), status, "{path}");
             let body = to_bytes(answer.into_body(), 4096).await.unwrap();
             let body = String::from_utf8(body.to_vec()).unwrap();

@@ -1,0 +1,49 @@
+//! Support for the sessions and the permission check of the HTTP API.
+
+use super::{Administration, Identity};
+use crate::access::{Decision, PasswordStamp, Principal};
+use fairlead_auth::LoginFault;
+use fairlead_auth::needs::Need;
+use fairlead_kernel::session::Transport;
+use std::sync::Arc;
+
+impl Administration {
+    /// The stamp of a password, or `None` if the user does not have this password. The check takes milliseconds.
+    pub fn password_stamp(&self, user: &str, password: &[u8]) -> Option<PasswordStamp> {
+        self.services().access().password_stamp(user, password)
+    }
+
+    /// Whether the user can still log in with the password that has this stamp.
+    pub fn has_password(&self, user: &str, stamp: &PasswordStamp) -> bool {
+        self.services().access().has_password(user, stamp)
+    }
+
+    /// Returns the user of a valid session, with the current tags.
+    ///
+    /// # Errors
+    /// The user no longer exists, or could not log in with a password over this connection.
+    pub fn resume_login(
+        &self,
+        user: &str,
+        transport: &Transport,
+    ) -> Result<(Identity, Principal), LoginFault> {
+        let (settings, logins) = (self.services().settings(), self.services().logins());
+        settings.authentication.check_transport(transport)?;
+        Ok((logins.identity(user), logins.known_user(user, transport)?))
+    }
+
+    /// A user's patterns for configure, write and read. `None` if the user may not use the virtual host.
+    pub fn patterns(&self, principal: &Principal, vhost: &Arc<str>) -> Option<[String; 3]> {
+        self.services().access().patterns(principal, vhost)
+    }
+
+    /// Finds the rule that grants or denies a permission to a user's AMQP connections.
+    pub fn explain_permission(&self, user: &str, vhost: &str, need: Need<'_>) -> Decision {
+        self.services().access().explain(user, &vhost.into(), need)
+    }
+
+    /// Sets the function that answers the HTTP APIs of other nodes. It must not block. Only the first call has an effect.
+    pub fn set_api_responder(&self, respond: impl Fn(&str) -> Option<String> + Send + Sync + 'static) {
+        self.services().api_responder().get_or_init(|| Box::new(respond));
+    }
+}

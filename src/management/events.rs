@@ -1,0 +1,122 @@
+//! `/api/events`: the latest lines of the audit trail. The log subscriber of the process passes them to this module.
+
+use crate::AppState;
+use crate::access::Administrator;
+use crate::answers::Answer;
+use crate::api::pages::{List, Paging};
+use crate::peers::{self, Gathered, PeerRequest};
+use axum::extract::{Query, State};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::UNIX_EPOCH;
+use tracing::field::{Field, Visit};
+
+const MAX_EVENTS: usize = 1000;
+const MAX_VALUE_BYTES: usize = 512;
+
+/// Newest first.
+type History = Mutex<VecDeque<Arc<Line>>>;
+
+static LINES: History = Mutex::new(VecDeque::new());
+/// Refusals are also kept separately, so that the logins and declarations of a busy broker do not displace them.
+static REFUSALS: History = Mutex::new(VecDeque::new());
+
+struct Line {
+    time: u64,
+    fields: Vec<(&'static str, String)>,
+}
+
+impl Visit for Line {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        let (kept, rest) = value.split_at(value.floor_char_boundary(MAX_VALUE_BYTES));
+        self.fields.push((field.name(), if rest.is_empty() { kept.to_owned() } else { format!("{kept}…") }));
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        self.record_str(field, &format!("{value:?}"));
+    }
+}
+
+impl Line {
+    fn is_refusal(&self) -> bool {
+        self.fields.iter().any(|(name, value)| *name == "audit" && value == "refusal")
+    }
+
+    fn to_event(&self, node: &str) -> Event {
+        let mut fields: BTreeMap<_, _> =
+            self.fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
+        Event {
+            time: self.time,
+            node: node.to_owned(),
+            message: fields.remove("message").unwrap_or_default(),
+            refused: self.is_refusal(),
+            user: fields.remove("user").filter(|user| !user.is_empty()),
+            fields,
+        }
+    }
+}
+
+/// A line of the audit trail.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Event {
+    /// In milliseconds since 1970.
+    time: u64,
+    node: String,
+    message: String,
+    /// Whether a login or an operation was refused.
+    refused: bool,
+    user: Option<String>,
+    /// The other fields of the log line.
+    fields: BTreeMap<String, String>,
+}
+
+/// Selects events.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct EventQuery {
+    /// With true, only return refusals. With false, omit them.
+    refused: Option<bool>,
+}
+
+/// The current time in milliseconds since 1970.
+pub(crate) fn unix_milliseconds() -> u64 {
+    UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as u64)
+}
+
+/// Keeps a line of the audit trail for `/api/events`.
+pub fn record_audit_event(event: &tracing::Event<'_>) {
+    let mut line = Line { time: unix_milliseconds(), fields: Vec::with_capacity(event.fields().count()) };
+    event.record(&mut line);
+    let line = Arc::new(line);
+    for history in [&LINES].into_iter().chain(line.is_refusal().then_some(&REFUSALS)) {
+        let mut lines = history.lock().unwrap_or_else(PoisonError::into_inner);
+        lines.truncate(MAX_EVENTS - 1);
+        lines.push_front(Arc::clone(&line));
+    }
+}
+
+/// The events of this node, newest first.
+pub(crate) fn latest(node: &str, refused: Option<bool>) -> Vec<Event> {
+    let history = if refused == Some(true) { &REFUSALS } else { &LINES };
+    let lines = history.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let selected = lines.iter().filter(|line| refused.is_none_or(|refused| refused == line.is_refusal()));
+    selected.map(|line| line.to_event(node)).collect()
+}
+
+pub(crate) async fn all(
+    State(state): State<AppState>,
+    _: Administrator,
+    Query(EventQuery { refused }): Query<EventQuery>,
+    paging: Paging,
+) -> Answer<Gathered<List<Event>>> {
+    let Gathered { value: mut by_node, missing } =
+        peers::ask_all(&state, &PeerRequest::Events { refused }).await;
+    by_node.insert(state.options.node.to_string(), latest(&state.options.node, refused));
+    let mut events: Vec<Event> = by_node.into_values().flatten().collect();
+    events.sort_by_key(|event| Reverse(event.time));
+    events.truncate(MAX_EVENTS);
+    Ok(Gathered { value: paging.list(&events, |event| &event.message, Event::clone)?, missing })
+}

@@ -1,0 +1,157 @@
+//! `/api/session`: logs in, logs out, and describes the caller.
+
+use super::Login;
+use super::secrets::{Secrets, set_cookie};
+use crate::AppState;
+use crate::access::rights::{EffectivePermission, Rights};
+use crate::access::{Caller, Client};
+use crate::answers::{Answer, Fault};
+use crate::api::fields::{Fields, FromFields, LargeBody};
+use crate::events::unix_milliseconds;
+use crate::openapi::{Input, Operation, Output, Routes};
+use crate::parameters::global::cluster_name;
+use crate::peers::{self, PeerRequest};
+use axum::extract::State;
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse, NoContent, Response};
+use axum::{Extension, Json};
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The only path of the API that every client may use.
+pub(crate) const PATH: &str = "/api/session";
+const LIFETIME: Duration = Duration::from_hours(8);
+/// The client is not authenticated yet, so its body must fit into the request memory that every request has for free.
+const MAX_LOGIN_BYTES: usize = 16 << 10;
+
+pub(crate) fn add(routes: &mut Routes) {
+    routes.get(&[PATH], show, "Show the caller's rights, with or without a login");
+    routes.post(&[PATH], log_in, "Start a session, and set its cookie");
+    routes.delete(&[PATH], log_out, "End the caller's session");
+}
+
+/// The credentials that start a session.
+#[derive(JsonSchema)]
+struct SessionLogin {
+    username: String,
+    password: String,
+}
+
+impl FromFields for SessionLogin {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        let username = fields.needed_text("username")?;
+        if username.is_empty() {
+            return Err(Fault::Body("username is empty, expected the name of a user".to_owned()));
+        }
+        let password =
+            fields.secret("password").transpose().unwrap_or_else(|| fields.needed_text("password"))?;
+        Ok(SessionLogin { username, password })
+    }
+}
+
+impl Input for LargeBody<SessionLogin> {
+    fn describe(operation: &mut Operation<'_>) {
+        operation.body::<SessionLogin>();
+    }
+}
+
+/// A session that has been started.
+#[derive(Serialize, JsonSchema)]
+struct NewSession {
+    /// The value of the header `X-Fairlead-Session`. It is only valid together with the cookie.
+    secret: String,
+    /// In milliseconds since 1970.
+    expires_at: u64,
+}
+
+/// The caller, and what the caller may do.
+#[derive(Default, Serialize, JsonSchema)]
+struct Session {
+    /// Null without a login.
+    user: Option<Arc<str>>,
+    tags: Arc<[String]>,
+    /// Null if the caller may not read.
+    cluster_name: Option<String>,
+    /// Whether the broker is a node of a cluster. False if the caller may not read.
+    clustered: bool,
+    /// When the session ends, in milliseconds since 1970. Null for other kinds of login.
+    expires_at: Option<u64>,
+    rights: Rights,
+    /// One entry per virtual host that the caller may use, or null if permissions do not apply to the caller.
+    permissions: Option<Vec<EffectivePermission>>,
+}
+
+/// A response with an optional `Set-Cookie` header.
+struct WithCookie<T>(Option<String>, T);
+
+impl<T: IntoResponse> IntoResponse for WithCookie<T> {
+    fn into_response(self) -> Response {
+        (self.0.map(|cookie| [(header::SET_COOKIE, cookie)]), self.1).into_response()
+    }
+}
+
+impl<T: Output> Output for WithCookie<T> {
+    fn describe(operation: &mut Operation<'_>) {
+        T::describe(operation);
+    }
+}
+
+async fn show(
+    State(state): State<AppState>,
+    caller: Option<Extension<Caller>>,
+    login: Option<Extension<Login>>,
+) -> Json<Session> {
+    let Some(Extension(caller)) = caller else {
+        return Json(Session { permissions: Some(Vec::new()), ..Session::default() });
+    };
+    let identity = caller.identity().ok();
+    Json(Session {
+        user: identity.map(|identity| Arc::clone(&identity.name)),
+        tags: identity.map(|identity| Arc::clone(&identity.tags)).unwrap_or_default(),
+        cluster_name: Some(cluster_name(&state)),
+        clustered: state.options.cluster.is_some(),
+        expires_at: login.map(|login| login.expires_at),
+        rights: caller.rights(&state),
+        permissions: caller.permissions(&state),
+    })
+}
+
+async fn log_in(
+    State(state): State<AppState>,
+    Extension(client): Extension<Client>,
+    headers: HeaderMap,
+    LargeBody(body, _): LargeBody<SessionLogin>,
+) -> Answer<WithCookie<Json<NewSession>>> {
+    let json = body.read(MAX_LOGIN_BYTES, 1).await?;
+    let SessionLogin { username: user, password } = SessionLogin::read(&Fields::parse(&json)?)?;
+    client.check_password(&state, &user, &password).await?;
+    let (users, name) = (Arc::clone(&state.administration), user.clone());
+    let stamp = tokio::task::spawn_blocking(move || users.password_stamp(&name, password.as_bytes())).await;
+    let stamp = stamp.map_err(|_| Fault::Ending)?.ok_or(Fault::LoginRefused)?;
+    let secrets = Secrets::generate(&state.options.node)?;
+    let (expires_at, tls) = (unix_milliseconds() + LIFETIME.as_secs() * 1000, client.transport.encrypted);
+    tracing::info!(target: "audit", audit = "login", peer = %client.peer, user, tls, "HTTP session started");
+    state.sessions.issued().add(secrets.id(), Login { user, expires_at }, stamp);
+    let cookie = set_cookie(&headers, tls, &secrets.cookie, LIFETIME);
+    Ok(WithCookie(Some(cookie), Json(NewSession { secret: secrets.header, expires_at })))
+}
+
+async fn log_out(
+    State(state): State<AppState>,
+    Extension(client): Extension<Client>,
+    headers: HeaderMap,
+) -> Answer<WithCookie<NoContent>> {
+    // A cookie that does not belong to the header may be that of a newer login in another tab.
+    let Some(secrets) = Secrets::read(&headers) else { return Ok(WithCookie(None, NoContent)) };
+    if let Some(Login { user, .. }) = super::find(&state, &secrets).await? {
+        state.sessions.end(&secrets.id());
+        let missing = peers::ask_all::<()>(&state, &PeerRequest::EndSession(secrets.id())).await.missing;
+        if secrets.issuer().is_some_and(|issuer| missing.contains(&issuer)) {
+            return Err(Fault::SessionUnverified);
+        }
+        tracing::info!(target: "audit", audit = "login", peer = %client.peer, user, "HTTP session ended");
+    }
+    Ok(WithCookie(Some(set_cookie(&headers, client.transport.encrypted, "", Duration::ZERO)), NoContent))
+}
