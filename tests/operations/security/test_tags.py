@@ -22,6 +22,8 @@ REQUESTS = [
     ("GET", "vhosts/hidden", None, "monitoring"),
     ("GET", "vhosts/hidden/connections", None, "monitoring"),
     ("GET", "vhost-limits/hidden", None, "monitoring"),
+    ("GET", "events", None, ""),
+    ("POST", "permissions/%2F/made/check", {"action": "read", "name": "orders"}, ""),
     ("GET", "users", None, ""),
     ("GET", "users/admin", None, ""),
     ("GET", "permissions", None, ""),
@@ -108,6 +110,13 @@ def test_settings_and_connections_by_qmf(broker, connect, issuer, name, who):
     connect(Amqp091, broker, "", issuer.token(sub=name))
     target = "connection:qpid.{host}:{port}-{peer_host}:{peer_port}".format(**broker.connection_of(name))
     assert outcome(console.method, "close", target) == expected
+
+
+def test_a_token_has_rights_but_cannot_start_a_session(broker, issuer):
+    token = issuer.token(scope="fairlead.tag:management fairlead.read:%2F/shop.* fairlead.read:%2F/a fairlead.write:%2F/*")
+    _, session = broker.request("GET", "/api/session", headers=bearer(token))
+    assert session["permissions"] == [{"vhost": "/", "configure": "", "write": "^.*$", "read": r"^shop\..*$|^a$"}]
+    assert broker.request("POST", "/api/session", {"username": "administrator", "password": token})[0] == 400
 
 
 def test_loopback_without_a_login(start, connect):
