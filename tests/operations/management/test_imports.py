@@ -152,7 +152,7 @@ def test_users_as_rabbitmqs_operator_and_ansible_send_them(node, api):
     old = base64.encodebytes(b"salt" + hashlib.md5(b"salte").digest()).decode()
     api.post("definitions", users=[{"name": "e", "password_hash": old, "administrator": True}])
     assert [logs_in(node, f"{name}:{name}") for name in "abcde"] == [True, False, False, True, True]
-    assert api.get("users/a") == users["a"] | {"previous_password_expires_at": 0}
+    assert api.get("users/a") == users["a"] | {"previous_password_expires_at": 0, "source": "api"}
     assert (api.get("users/b")["password_hash"], api.get("users/e")["tags"]) == ("", ["administrator"])
 
 

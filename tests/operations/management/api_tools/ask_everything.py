@@ -59,6 +59,9 @@ BODIES = {
     "Get": {"ackmode": "ack_requeue_true"},
     "NewMark": {"owner": "it"},
     "Move": {"destination": "other"},
+    "SessionLogin": {"username": "guest", "password": "guest"},
+    "PermissionQuery": {"action": "write", "name": "it", "routing_key": "it"},
+    "Route": {"routing_key": "it", "explain": True},
 }
 SEGMENTS = {"kind": "q", "limit": "max-connections", "component": "operator_policy", "within": 1, "unit": "days", "protocol": "amqp"}
 SEGMENTS |= {"object_kind": "queues", "export": 1}
@@ -66,6 +69,8 @@ SEGMENTS |= {"object_kind": "queues", "export": 1}
 CANNOT_SUCCEED = {"DELETE /api/branches/{vhost}/{xid}", "GET /api/cluster", "POST /api/cluster/forget", "POST /api/cluster/found"}
 CANNOT_SUCCEED |= {f"POST /api/cluster/{action}" for action in ("forget/redeclare", "drain", "remove", "replicate", "resume")}
 CANNOT_SUCCEED |= {"GET /api/cluster/backup", "POST /api/cluster/backup", "POST /api/journal/exports/{export}/cut"}
+# These ignore the header Authorization.
+PUBLIC = {"POST /api/session": 200, "DELETE /api/session": 204}
 # A generated folder could be anywhere on this machine.
 NOT_GENERATED = {"POST /api/journal/snapshot", "POST /api/cluster/backup"}
 
@@ -109,11 +114,15 @@ def check(case, login=LOGIN):
 def ask_what_must_succeed(operation, segments):
     parts = {"query": {one.name: 5 for one in operation.query if one.name.endswith(("_age", "_incr"))}}
     parts["query"] |= {one.name: 0 for one in operation.query if one.name in ("file", "offset") and "{export}" in operation.path}
+    parts["query"] |= {one.name: "it" for one in operation.query if one.name == "q"}
     if body := operation.definition.raw.get("requestBody"):
         kind = body["content"]["application/json"]["schema"]["$ref"].rsplit("/", 1)[1]
         parts |= {"body": BODIES.get(kind, {}), "media_type": "application/json"}
+    if operation.path.endswith(("/body", "/edit")):
+        (message,) = ask("queues/it/it/browse", {"paged": True, "count": 1})["items"]
+        parts["body"] = {"id": message["id"]} | (BODIES["Move"] if operation.path.endswith("/edit") else {})
     case = operation.Case(path_parameters=segments, **parts)
-    assert check(case, {"Authorization": "None"}).status_code == (401 if case.path.startswith("/api/") else 200)
+    assert check(case, {"Authorization": "None"}).status_code == PUBLIC.get(operation.label, 401 if case.path.startswith("/api/") else 200)
     answer = check(case)
     assert answer.status_code < 300 or operation.label in CANNOT_SUCCEED, answer.text
     if any(one.name == "page" for one in operation.query):
