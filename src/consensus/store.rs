@@ -25,6 +25,8 @@ const STREAM: StreamId = StreamId(1);
 const FIRST: u8 = 1;
 /// The bit in the kind of a record that ends a list.
 const LAST: u8 = 2;
+/// The tag of [`Update::Snapshot`].
+const SNAPSHOT_TAG: u8 = 6;
 
 /// Options for a small journal.
 #[must_use]
@@ -62,6 +64,27 @@ codec!(enum Update {
     5 => Purge(last),
     6 => Snapshot(meta, data),
 });
+
+/// Encodes a list of updates in parts of `size` bytes. The whole list would be a second copy of the log and the snapshot,
+/// and the allocator would keep that memory.
+pub(crate) fn encode_in_parts(updates: Vec<Update>, size: usize) -> impl Iterator<Item = Vec<u8>> {
+    let mut rest = (updates.len() as u32).encode();
+    let mut pieces = updates.into_iter().flat_map(|update| match update {
+        Update::Snapshot(meta, data) => [(SNAPSHOT_TAG, (meta, data.len() as u32)).encode(), data],
+        other => [other.encode(), Bytes::new()],
+    });
+    std::iter::from_fn(move || {
+        let mut part = Vec::with_capacity(size);
+        while part.len() < size {
+            if rest.is_empty() {
+                let Some(next) = pieces.next() else { break };
+                rest = next;
+            }
+            part.extend_from_slice(&rest.split_to(rest.len().min(size - part.len())));
+        }
+        (!part.is_empty()).then_some(part)
+    })
+}
 
 #[derive(Default)]
 pub(crate) struct Contents {
@@ -340,7 +363,7 @@ impl Store {
             (contents.as_updates(), self.journal.next())
         };
         let size = self.journal.options().record_most;
-        checkpoint.stream(STREAM, from, &self.journal.live_counts(), updates.encode().chunks(size))?;
+        checkpoint.stream(STREAM, from, &self.journal.live_counts(), encode_in_parts(updates, size))?;
         self.durable(checkpoint.finish()?).await?;
         let mut contents = self.contents.lock();
         contents.durable_snapshot = contents.durable_snapshot.max(index);

@@ -13,7 +13,7 @@ use crate::raft::network::Request;
 use crate::raft::types::{
     Data, Entry, Membership, Payload, SnapshotMeta, StoredMembership, Types, Vote, log_id,
 };
-use crate::store::Update;
+use crate::store::{Update, encode_in_parts};
 use crate::{Members, Opened, Scope, Store, TokioRuntime, journal_options};
 
 fn runtime() -> Arc<TokioRuntime> {
@@ -179,4 +179,19 @@ async fn a_panic_is_fatal_and_ends_the_other_tasks() {
     scope.spawn(async { panic!("on purpose") });
     assert!(reasons.recv().await.unwrap().ends_with("on purpose"));
     assert!(other.is_aborted());
+}
+
+#[test]
+fn a_list_in_parts_has_the_bytes_of_the_whole_list() {
+    let updates = || {
+        vec![
+            Update::Entry(entry(3, 20)),
+            Update::Snapshot(meta(3), (0..50).collect()),
+            Update::Committed(None),
+        ]
+    };
+    let whole = updates().encode();
+    for size in 1..=whole.len() + 1 {
+        assert!(encode_in_parts(updates(), size).eq(whole.chunks(size)), "parts of {size} bytes");
+    }
 }

@@ -13,6 +13,7 @@
 //! - `moves`, `move_requests`: the queues that move into groups, and the requests for that
 //! - `declared`: proposals from the configuration and from administrators
 //! - `contents`: the metadata as a backup reads it
+//! - `snapshot`: the encoding and the hash of the whole metadata
 //! - `adoption`: the import of a single broker's definitions
 
 pub(super) mod adoption;
@@ -25,6 +26,7 @@ pub(super) mod layout;
 pub(super) mod move_requests;
 pub(super) mod moves;
 pub(crate) mod proposals;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 
@@ -356,29 +358,5 @@ impl Map {
         self.hosts
             .entry(Arc::clone(name))
             .or_insert_with(|| Topology::new(TopologyBounds { exchanges: 0, queues: 0, bindings: 0 }))
-    }
-
-    /// The index of the last entry, and a hash of the contents.
-    pub(crate) fn hash(&self) -> (u64, u64) {
-        (self.head.index, crc32c::crc32c(&self.snapshot()).into())
-    }
-
-    pub(super) fn snapshot(&self) -> Vec<u8> {
-        let mut changes = vec![Change::Administered(self.administered.records().collect())];
-        for (host, topology) in &self.hosts {
-            changes.push(Change::Topology(Arc::clone(host), declarations(topology.snapshot())));
-        }
-        changes.extend(
-            self.replies.iter().map(|(token, queue)| Change::ReplyAddress(token.clone(), Some(*queue))),
-        );
-        encode_named(&(&self.head, changes))
-    }
-
-    pub(super) fn restore(snapshot: &[u8]) -> Result<Map, Unreadable> {
-        let (head, changes): (Head, Vec<Change>) = rmp_serde::from_slice(snapshot)
-            .map_err(|error| Unreadable(format!("cannot decode a cluster metadata snapshot: {error}")))?;
-        let mut map = Map { head, ..Map::default() };
-        changes.iter().for_each(|change| map.change(change));
-        Ok(map)
     }
 }

@@ -124,3 +124,26 @@ fn a_binding_conflicts_with_the_implicit_deletion_of_its_exchange() {
     map.apply(20, Agreed::RunEnded(RunId(2))).unwrap();
     assert!(!propose(&mut map, basis, TopologyCommand::Bind(binding("amq.fanout", "b"))));
 }
+
+#[test]
+fn a_snapshot_has_the_bytes_of_its_changes_and_the_hash_is_their_checksum() {
+    use fairlead_kernel::settings::{Binding, MatchMode};
+    let mut map = two_runs();
+    (0..100).for_each(|number| assert!(declare(&mut map, 1, number, &number.to_string(), true)));
+    let exchange =
+        TopologyCommand::DeclareExchange { name: "x".into(), settings: Arc::new(samples().remove(0)) };
+    let binding = TopologyCommand::Bind(Binding {
+        source: "x".into(),
+        destination: Destination::Queue("7".into()),
+        key: "1".into(),
+        match_mode: MatchMode::All,
+        arguments: Vec::new(),
+    });
+    map.change(&Change::Topology("/".into(), vec![exchange, binding]));
+    let commands = declarations(map.hosts["/"].snapshot());
+    assert_eq!(commands.len(), 102);
+    let changes = vec![Change::Administered(Vec::new()), Change::Topology("/".into(), commands)];
+    let expected = encode_named(&(&map.head, changes));
+    assert_eq!(map.snapshot(), expected);
+    assert_eq!(map.hash().1, u64::from(crc32c::crc32c(&expected)));
+}
