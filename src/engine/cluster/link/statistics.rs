@@ -1,6 +1,6 @@
 //! The wire form of a queue's statistics.
 
-use crate::queue::Figures;
+use crate::queue::{Figures, RareCounters};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -16,7 +16,12 @@ pub(crate) struct Statistics(Vec<u64>);
 impl Statistics {
     pub(super) fn of(figures: &Figures) -> Statistics {
         let oldest_ready = figures.oldest_ready.load(Ordering::Relaxed).into();
-        Statistics(fields(figures).map(|field| field.load(Ordering::Relaxed)).chain([oldest_ready]).collect())
+        Statistics(
+            fields(figures, figures.rare())
+                .map(|field| field.load(Ordering::Relaxed))
+                .chain([oldest_ready])
+                .collect(),
+        )
     }
 
     pub(super) fn restrict_to_seventh_format(&mut self) {
@@ -25,14 +30,24 @@ impl Statistics {
 
     /// Updates the statistics of the queue's proxy.
     pub(super) fn store_in(&self, figures: &Figures) {
-        fields(figures).zip(&self.0).for_each(|(field, value)| field.store(*value, Ordering::Relaxed));
+        let store = |rare: &RareCounters| {
+            fields(figures, rare)
+                .zip(&self.0)
+                .for_each(|(field, value)| field.store(*value, Ordering::Relaxed));
+        };
+        // A proxy also allocates its rare counters only when it needs them.
+        let received = RareCounters::default();
+        store(&received);
+        if figures.has_rare() || !received.are_zero() {
+            store(figures.rare_for_update());
+        }
         figures.oldest_ready.store(self.0.get(OLDEST_READY).map_or(0, |it| *it as u32), Ordering::Relaxed);
     }
 }
 
 /// The statistics that other nodes receive. Add new ones after [`OLDEST_READY`].
-fn fields(all: &Figures) -> impl Iterator<Item = &AtomicU64> {
-    let Figures { unconsumed: left, rare, .. } = all;
+fn fields<'a>(all: &'a Figures, rare: &'a RareCounters) -> impl Iterator<Item = &'a AtomicU64> {
+    let left = &rare.unconsumed;
     let held = [&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers];
     let sent = [&all.published, &all.delivered, &all.to_acknowledge, &all.accepted, &all.redelivered];
     let more = [&all.memory, &all.returned, &all.entered_bytes, &left.exhausted, &left.dead_lettered];
@@ -47,12 +62,28 @@ fn fields(all: &Figures) -> impl Iterator<Item = &AtomicU64> {
 mod tests {
     use super::*;
 
+    #[test]
+    fn each_value_reaches_a_proxy_alone_and_can_return_to_zero() {
+        let zeros = Statistics::of(&Figures::default());
+        for position in 0..zeros.0.len() {
+            let (proxy, mut sent) = (Figures::default(), Statistics(zeros.0.clone()));
+            zeros.store_in(&proxy);
+            assert!(!proxy.has_rare());
+            for value in [7, 0] {
+                sent.0[position] = value;
+                sent.store_in(&proxy);
+                assert_eq!(Statistics::of(&proxy).0, sent.0);
+                assert_eq!(Statistics::of(&Figures::default()).0, zeros.0);
+            }
+        }
+    }
+
     /// `Record::Figures` sends the statistics as a bare list, so their order is part of the cluster format.
     #[test]
     fn statistics_keep_their_positions_on_a_link() {
         let all = Figures::default();
         Statistics(Vec::from_iter(1..100)).store_in(&all);
-        let (left, rare) = (&all.unconsumed, &all.rare);
+        let (left, rare) = (&all.rare().unconsumed, all.rare());
         let format_1 = [
             &[&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers][..],
             &[&all.published, &all.delivered, &all.to_acknowledge, &all.accepted, &all.redelivered],

@@ -10,6 +10,7 @@ use fairlead_kernel::effect::Slot;
 use fairlead_kernel::queue::{Counters, Queue, SeldomCounters, Volume};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{LazyLock, OnceLock};
 
 const ALL_SERVED: u64 = u64::MAX;
 const NONE_SERVED: u64 = u64::MAX - 1;
@@ -41,8 +42,8 @@ pub(crate) struct Figures {
     /// all messages that ever were in the queue.
     pub(crate) recovered: Depth,
     pub(crate) entered_bytes: AtomicU64,
-    pub(crate) unconsumed: UnconsumedCounters,
-    pub(crate) rare: RareCounters,
+    /// Allocated when the first of these counters is not 0.
+    rare: OnceLock<Box<RareCounters>>,
     /// Which consumers are served: [`ALL_SERVED`], [`NONE_SERVED`], or the slot index of the only one.
     pub(crate) served: AtomicU64,
     /// How often the figures were published.
@@ -73,6 +74,7 @@ impl Depth {
 /// Counters of what few queues do. They are published only where it has happened.
 #[derive(Debug, Default)]
 pub(crate) struct RareCounters {
+    pub(crate) unconsumed: UnconsumedCounters,
     pub(crate) replaced: AtomicU64,
     pub(crate) moved: AtomicU64,
     pub(crate) browsed: AtomicU64,
@@ -82,6 +84,29 @@ pub(crate) struct RareCounters {
 }
 
 impl RareCounters {
+    pub(crate) fn are_zero(&self) -> bool {
+        let RareCounters { unconsumed, replaced, moved, browsed, acquired, transacted_in, transacted_out } =
+            self;
+        let UnconsumedCounters { rejected, purged, refused, expired, displaced, exhausted, dead_lettered } =
+            unconsumed;
+        [
+            rejected,
+            purged,
+            refused,
+            expired,
+            displaced,
+            exhausted,
+            dead_lettered,
+            replaced,
+            moved,
+            browsed,
+            acquired,
+        ]
+        .iter()
+        .all(|counter| counter.load(Ordering::Relaxed) == 0)
+            && [transacted_in.get(), transacted_out.get()] == [Volume::default(); 2]
+    }
+
     #[cold]
     fn publish(&self, counters: &SeldomCounters) {
         self.replaced.store(counters.replaced, Ordering::Relaxed);
@@ -106,6 +131,12 @@ pub(crate) struct UnconsumedCounters {
 }
 
 impl UnconsumedCounters {
+    fn any_in(counters: &Counters) -> bool {
+        let Counters { rejected, purged, refused, expired, displaced, exhausted, dead_lettered, .. } =
+            counters;
+        (rejected | purged | refused | expired | displaced | exhausted | dead_lettered) != 0
+    }
+
     fn publish(&self, counters: &Counters) {
         let set = |figure: &AtomicU64, value: u64| figure.store(value, Ordering::Relaxed);
         set(&self.rejected, counters.rejected);
@@ -121,6 +152,24 @@ impl UnconsumedCounters {
 impl Figures {
     pub(crate) fn of_empty_queue() -> Figures {
         Figures { served: ALL_SERVED.into(), ..Figures::default() }
+    }
+
+    /// The rare counters, for reading only: queues that have none share one value.
+    pub(crate) fn rare(&self) -> &RareCounters {
+        static ZERO: LazyLock<RareCounters> = LazyLock::new(RareCounters::default);
+        match self.rare.get() {
+            Some(rare) => rare,
+            None => &ZERO,
+        }
+    }
+
+    pub(crate) fn has_rare(&self) -> bool {
+        self.rare.get().is_some()
+    }
+
+    /// Allocates the rare counters if necessary.
+    pub(crate) fn rare_for_update(&self) -> &RareCounters {
+        self.rare.get_or_init(Box::default)
     }
 
     /// Publish the queue's figures. Returns how many redeliveries are new.
@@ -143,9 +192,11 @@ impl Figures {
         set(&self.returned, counters.returned);
         self.depth.set(queue.depth());
         set(&self.entered_bytes, queue.entered_bytes());
-        self.unconsumed.publish(counters);
+        if UnconsumedCounters::any_in(counters) || self.has_rare() {
+            self.rare_for_update().unconsumed.publish(counters);
+        }
         if let Some(rare) = queue.seldom_counters() {
-            self.rare.publish(rare);
+            self.rare_for_update().publish(rare);
         }
         let redelivered_before = self.redelivered.load(Ordering::Relaxed);
         set(&self.redelivered, counters.redelivered);

@@ -96,7 +96,7 @@ impl Figures {
     /// The queue's traffic so far.
     pub(crate) fn traffic(&self) -> Traffic {
         let read = |figure: &AtomicU64| figure.load(Ordering::Relaxed);
-        let rare = &self.rare;
+        let rare = self.rare();
         Traffic {
             entered: self.total_entered(),
             depth: self.depth.get(),
@@ -104,12 +104,12 @@ impl Figures {
             transacted_out: rare.transacted_out.get(),
             acquired: (read(&self.delivered) + read(&rare.acquired)).saturating_sub(read(&rare.browsed)),
             returned: read(&self.returned),
-            expired: read(&self.unconsumed.expired),
-            displaced: read(&self.unconsumed.displaced),
+            expired: read(&rare.unconsumed.expired),
+            displaced: read(&rare.unconsumed.displaced),
             replaced: read(&rare.replaced),
-            refused: read(&self.unconsumed.refused),
-            rejected: read(&self.unconsumed.rejected),
-            purged: read(&self.unconsumed.purged),
+            refused: read(&rare.unconsumed.refused),
+            rejected: read(&rare.unconsumed.rejected),
+            purged: read(&rare.unconsumed.purged),
             moved: read(&rare.moved),
         }
     }
