@@ -66,7 +66,7 @@ impl Queue {
         });
         Snapshot {
             next: self.state.next,
-            limits: self.state.limits.clone(),
+            limits: Limits::clone(&self.state.limits),
             deleted: self.state.deleted,
             entries: entries.collect(),
             parts: self.state.parts.iter().map(|(id, part)| (*id, part.clone())).collect(),

@@ -14,6 +14,7 @@ use crate::queue::entries::stored_pages::StoredPage;
 use crate::queue::entries::volume::Volume;
 use crate::settings::Limits;
 use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
 use xxhash_rust::xxh3::Xxh3;
 
 /// What a transaction will do to this queue when it is committed.
@@ -88,6 +89,12 @@ fn bytes_of(contents: &Contents, part: &Part) -> u64 {
     part.entries.iter().map(|entry| contents.size_of(&entry.view().message)).sum()
 }
 
+/// Most queues have no limits, and these share one value.
+fn share_limits(limits: &Limits) -> Arc<Limits> {
+    static UNLIMITED: LazyLock<Arc<Limits>> = LazyLock::new(Arc::default);
+    if *limits == **UNLIMITED { Arc::clone(&UNLIMITED) } else { Arc::new(limits.clone()) }
+}
+
 /// What the log has made.
 #[derive(Debug)]
 pub(super) struct State {
@@ -95,7 +102,7 @@ pub(super) struct State {
     /// The sequence that the next entry gets, if all proposed commands are applied.
     pub(super) next: Sequence,
     /// The limits in force, including those of a policy.
-    pub(super) limits: Limits,
+    pub(super) limits: Arc<Limits>,
     pub(super) parts: OpenTransactions,
     pub(super) deleted: bool,
 }
@@ -106,7 +113,7 @@ impl State {
         State {
             contents: Contents { whole, ..Contents::default() },
             next: Sequence(1),
-            limits: limits.clone(),
+            limits: share_limits(limits),
             parts: OpenTransactions::default(),
             deleted: false,
         }
@@ -132,7 +139,7 @@ impl State {
             }
             Command::Redeliver { sequence, failures } => self.redeliver(sequence, failures),
             Command::Suspect { below } => self.suspect(below),
-            Command::Configure { limits } => self.limits.clone_from(limits),
+            Command::Configure { limits } => self.limits = share_limits(limits),
             Command::Delete => {
                 let mut released = std::mem::take(&mut self.contents.released);
                 let entered_bytes = self.contents.entered_bytes;

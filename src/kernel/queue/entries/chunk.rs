@@ -1,14 +1,15 @@
 //! Memory for the small messages of a queue.
 //!
-//! Chunks are filled from front to back, and freed when all their messages are dead. The first chunk has 4
-//! KiB, and they double up to 256 KiB, so that thousands of quiet queues use little memory. [`Chunks::trim`]
-//! makes an empty queue start small again. A dead chunk between live chunks costs only its header.
+//! Chunks are filled from front to back, and freed when all their messages are dead. The first chunk grows with
+//! its messages up to 4 KiB, so that thousands of quiet queues use little memory. Later chunks double up to 256 KiB.
+//! [`Chunks::trim`] makes an empty queue start small again. A dead chunk between live chunks costs only its header.
 
 use super::labels::Labels;
 use super::packed::{self, Lengths};
 use crate::message::MessageView;
 use std::collections::VecDeque;
 
+/// A chunk grows to this size before another one is started.
 const SMALLEST: usize = 4 * 1024;
 const LARGEST: usize = 256 * 1024;
 /// Bytes for labels that an empty chunk keeps.
@@ -120,11 +121,18 @@ impl Chunks {
         self.allocated + self.full.capacity() * size_of::<Chunk>()
     }
 
-    /// Start a new chunk, because a message of that length does not fit.
+    /// Grow the chunk or start a new one, because a message of that length does not fit.
     #[cold]
     #[inline(never)]
     fn open(&mut self, length: usize) {
-        let wanted = (self.filling.bytes.capacity() * 2).clamp(SMALLEST, LARGEST).max(length);
+        let bytes = &mut self.filling.bytes;
+        let (before, needed) = (bytes.capacity(), bytes.len() + length);
+        if needed <= SMALLEST {
+            bytes.reserve_exact(needed.next_power_of_two() - bytes.len());
+            self.allocated += bytes.capacity() - before;
+            return;
+        }
+        let wanted = (before * 2).clamp(SMALLEST, LARGEST).max(length);
         let spare = self.spare.take_if(|spare| spare.capacity() >= wanted);
         let bytes = spare.unwrap_or_else(|| {
             let bytes = Vec::with_capacity(wanted);
@@ -241,7 +249,7 @@ mod tests {
         assert_eq!(chunks.memory(), 0);
         let again = store(&mut chunks, "k", b"again");
         assert_eq!(body(&chunks, again), b"again");
-        assert_eq!(chunks.filling.bytes.capacity(), SMALLEST);
+        assert_eq!(chunks.filling.bytes.capacity(), 16);
     }
 
     #[test]

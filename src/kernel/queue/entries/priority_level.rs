@@ -391,7 +391,11 @@ impl PriorityLevel {
                 return;
             }
         }
-        let block = Block::new(if self.blocks.is_empty() { 4 } else { BLOCK_CAPACITY }, sequence);
+        if self.blocks.capacity() == 0 {
+            // A quiet queue needs only one block.
+            self.blocks.reserve_exact(1);
+        }
+        let block = Block::new(if self.blocks.is_empty() { 1 } else { BLOCK_CAPACITY }, sequence);
         self.allocated += block.entries.capacity() * size_of::<Entry>();
         self.blocks.push_back(block);
     }

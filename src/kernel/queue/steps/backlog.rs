@@ -35,7 +35,7 @@ impl Queue {
     pub fn resume(&mut self, limits: &Limits, noted: Option<Backlog>, now: Time) {
         let time_to_live = limits.message_ttl;
         let as_declared = self.state.limits.message_ttl == time_to_live;
-        if self.state.limits != *limits {
+        if *self.state.limits != *limits {
             self.apply(&Command::Configure { limits }, &[]);
         }
         match noted.filter(|noted| Some(noted.time_to_live) == time_to_live) {

@@ -13,7 +13,15 @@ use crate::settings::{ConsumerSettings, Limits, QueueSettings};
 fn an_unused_queue_takes_little_memory() {
     let settings = QueueSettings::default();
     let queue = Queue::new(QueueId(1), "q".into(), &settings, &Limits::default(), READERS, START);
-    assert!(queue.memory() < 952, "{} bytes", queue.memory());
+    assert!(queue.memory() < 824, "{} bytes", queue.memory());
+}
+
+#[test]
+fn the_first_small_message_takes_little_memory() {
+    let mut bench = Bench::with_log(&QueueSettings::default(), NoLog);
+    let empty = bench.queue.memory();
+    bench.publish(&[entry("sixteen bytes ok")]);
+    assert!(bench.queue.memory() - empty < 384, "{} bytes", bench.queue.memory() - empty);
 }
 
 #[test]
