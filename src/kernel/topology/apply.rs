@@ -4,6 +4,7 @@
 //! have changed: the changed exchange, and all exchanges that lead to it by bindings or as their alternate.
 
 use super::policy::{self, PolicyKind};
+use super::record::PolicyNames;
 use super::{
     BindingRecord, Bindings, ExchangeRecord, Policy, QueueRecord, Topology, TopologyCommand, canonical,
 };
@@ -122,13 +123,12 @@ impl Topology {
         if self.queues.contains_key(name) {
             return;
         }
-        let ([policy, operator_policy], merged) = self.queue_policy(name, settings);
+        let (policies, merged) = self.queue_policy(name, settings);
         let record = QueueRecord {
             id,
             name: Arc::clone(name),
             settings: Arc::clone(self.equal_settings_near(name, settings).unwrap_or(settings)),
-            policy,
-            operator_policy,
+            policies,
             merged,
         };
         self.queues.insert_mut(Arc::clone(name), Arc::new(record));
@@ -254,10 +254,9 @@ impl Topology {
     fn set_policies(&mut self, policies: impl IntoIterator<Item = Policy>) {
         self.policies = policy::in_order(policies);
         for queue in self.queues.values().cloned().collect::<Vec<_>>() {
-            let ([policy, operator_policy], merged) = self.queue_policy(&queue.name, &queue.settings);
-            if (&policy, &operator_policy, &merged) != (&queue.policy, &queue.operator_policy, &queue.merged)
-            {
-                let record = QueueRecord { policy, operator_policy, merged, ..(*queue).clone() };
+            let (policies, merged) = self.queue_policy(&queue.name, &queue.settings);
+            if (&policies, &merged) != (&queue.policies, &queue.merged) {
+                let record = QueueRecord { policies, merged, ..(*queue).clone() };
                 self.queues.insert_mut(Arc::clone(&queue.name), Arc::new(record));
             }
         }
@@ -302,7 +301,7 @@ impl Topology {
         &self,
         name: &str,
         settings: &QueueSettings,
-    ) -> ([Option<Arc<str>>; 2], Option<Arc<Limits>>) {
+    ) -> (Option<Box<PolicyNames>>, Option<Arc<Limits>>) {
         let found = [PolicyKind::Regular, PolicyKind::Operator].map(|kind| {
             self.policies
                 .iter()
@@ -313,7 +312,9 @@ impl Topology {
                 .with_keys(it.other_keys.iter().map(|(key, value)| (key.as_str(), value)))
         });
         let merged = (merged != settings.limits).then(|| Arc::new(merged));
-        (found.map(|policy| policy.map(|it| it.name.as_str().into())), merged)
+        let [regular, operator] = found.map(|policy| policy.map(|it| it.name.as_str().into()));
+        let has_policy = regular.is_some() || operator.is_some();
+        (has_policy.then(|| Box::new(PolicyNames { regular, operator })), merged)
     }
 
     /// The policy and the alternate in force for an exchange. The default exchange has neither.

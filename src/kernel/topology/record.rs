@@ -19,12 +19,17 @@ pub struct QueueRecord {
     pub(super) id: QueueId,
     pub(super) name: Arc<str>,
     pub(super) settings: Arc<QueueSettings>,
-    /// The name of the policy in force.
-    pub(super) policy: Option<Arc<str>>,
-    /// The name of the operator policy in force.
-    pub(super) operator_policy: Option<Arc<str>>,
+    /// The names of the policy and the operator policy in force, if there is either.
+    pub(super) policies: Option<Box<PolicyNames>>,
     /// The limits in force, if a policy changes the declared ones.
     pub(super) merged: Option<Arc<Limits>>,
+}
+
+/// The policies that apply to a queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct PolicyNames {
+    pub(super) regular: Option<Arc<str>>,
+    pub(super) operator: Option<Arc<str>>,
 }
 
 impl QueueRecord {
@@ -55,13 +60,13 @@ impl QueueRecord {
     /// The name of the operator policy in force, if any.
     #[must_use]
     pub fn operator_policy(&self) -> Option<&str> {
-        self.operator_policy.as_deref()
+        self.policies.as_ref()?.operator.as_deref()
     }
 
     /// The name of the policy in force, if any.
     #[must_use]
     pub fn policy(&self) -> Option<&str> {
-        self.policy.as_deref()
+        self.policies.as_ref()?.regular.as_deref()
     }
 
     /// Whether the queue is exclusive to another connection.
