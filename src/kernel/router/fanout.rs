@@ -1,8 +1,22 @@
-//! Fanout exchanges: every binding matches.
+//! Fanout exchanges: every binding matches, so a message visits each target once, however many bindings it has.
 
-use super::Matches;
-use crate::topology::Bindings;
+use super::multiset::Multiset;
+use super::{Matches, Target};
 
-pub(super) fn route<'t>(bindings: &'t Bindings, matches: &mut Matches<'t, '_>) {
-    bindings.iter().for_each(|binding| matches.add(&binding.target));
+/// The targets of all bindings.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Fanout(Multiset);
+
+impl Fanout {
+    pub(super) fn insert(&mut self, target: &Target) {
+        self.0.insert(target);
+    }
+
+    pub(super) fn remove(&mut self, target: &Target) {
+        self.0.remove(target);
+    }
+
+    pub(super) fn route<'t>(&'t self, matches: &mut Matches<'t, '_>) {
+        self.0.add_to(matches);
+    }
 }

@@ -1,7 +1,7 @@
 //! The exchange that a RabbitMQ federation link declares at its upstream: a fanout that drops messages which have
 //! travelled far enough, or which have come from the link's own broker.
 
-use super::{Matches, Routable, fanout};
+use super::{Matches, Routable};
 use crate::extensions::TRACE_HEADER;
 use crate::hops;
 use crate::settings::ExchangeSettings;
@@ -48,7 +48,7 @@ impl Downstream {
             && !has_been_there
             && hops::copies(trace, upstreams) < self.max_hops
         {
-            fanout::route(bindings, matches);
+            bindings.iter().for_each(|binding| matches.add(&binding.target));
         }
         matches.put_back(headers);
     }

@@ -1,8 +1,8 @@
 //! Finds the bindings of an exchange that match a message.
 //!
 //! [`Topology::route`](crate::topology::Topology::route) asks the `Router` of each exchange that a message
-//! passes. The router adds the `Target` of each matching binding to `Matches`. Direct, topic, consistent-hash
-//! and random exchanges keep an index of their bindings. Fanout and headers exchanges read all bindings.
+//! passes. The router adds the `Target` of each matching binding to `Matches`. Each type of exchange keeps its
+//! own index of the bindings.
 
 mod direct;
 mod fanout;
@@ -55,10 +55,10 @@ impl Target {
     pub(crate) const FIRST: Target = Target::Queue(QueueId(0));
 }
 
-/// The most steps for routing one message. A step is a word tried at a node of a topic exchange, or an
-/// argument compared by a headers exchange. This many steps take 20 to 100 ms. Keys that no real application
-/// has could ask for thousands of times as much (81 s were measured), and the thread would serve nobody else
-/// meanwhile.
+/// The most steps for routing one message. A step is a word tried at a node of a topic exchange, or a
+/// header looked up or an argument compared by a headers exchange. This many steps take 20 to 100 ms.
+/// Keys that no real application has could ask for thousands of times as much (81 s were measured), and the
+/// thread would serve nobody else meanwhile.
 pub const STEPS_MAX: u64 = 1_000_000;
 
 /// What routing one message has found so far.
@@ -82,6 +82,11 @@ impl Headers {
     pub(crate) fn new(mut headers: Vec<(String, Value)>) -> Headers {
         headers.sort_by(|(left, _), (right, _)| left.cmp(right));
         Headers(headers)
+    }
+
+    /// The first header of each name.
+    fn distinct(&self) -> impl Iterator<Item = &(String, Value)> {
+        self.0.chunk_by(|(left, _), (right, _)| left == right).filter_map(<[_]>::first)
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&Value> {
@@ -143,9 +148,9 @@ impl<'t, 'o> Matches<'t, 'o> {
 pub(crate) enum Router {
     Direct(direct::Direct),
     Topic(topic::Topic),
-    Fanout,
+    Fanout(fanout::Fanout),
     Federation(federation::Downstream),
-    Headers,
+    Headers(headers::HeaderIndex),
     Hash(hash::Ring),
     Random(random::Random),
     Modulus(modulus::Modulus),
@@ -157,10 +162,9 @@ impl Router {
         match settings.kind {
             ExchangeKind::Direct => Router::Direct(direct::Direct::default()),
             ExchangeKind::Topic => Router::Topic(topic::Topic::default()),
-            ExchangeKind::Fanout => {
-                federation::Downstream::of(settings).map_or(Router::Fanout, Router::Federation)
-            }
-            ExchangeKind::Headers => Router::Headers,
+            ExchangeKind::Fanout => federation::Downstream::of(settings)
+                .map_or(Router::Fanout(fanout::Fanout::default()), Router::Federation),
+            ExchangeKind::Headers => Router::Headers(headers::HeaderIndex::default()),
             ExchangeKind::ConsistentHash => Router::Hash(hash::Ring::new(settings.hash_header.as_deref())),
             ExchangeKind::Random => Router::Random(random::Random::default()),
             ExchangeKind::ModulusHash => Router::Modulus(modulus::Modulus::default()),
@@ -169,11 +173,13 @@ impl Router {
     }
 
     /// Add a binding to the index.
-    pub(crate) fn insert(&mut self, binding: &BindingRecord) {
+    pub(crate) fn insert(&mut self, binding: &Arc<BindingRecord>) {
         match self {
             Router::Direct(direct) => direct.insert(&binding.key, &binding.target),
             Router::Topic(topic) => topic.insert(&binding.key, &binding.target),
-            Router::Fanout | Router::Federation(_) | Router::Headers => {}
+            Router::Fanout(fanout) => fanout.insert(&binding.target),
+            Router::Federation(_) => {}
+            Router::Headers(index) => index.insert(binding),
             Router::Hash(ring) => ring.insert(binding),
             Router::Random(random) => random.insert(&binding.target),
             Router::Modulus(modulus) => modulus.insert(binding),
@@ -182,11 +188,13 @@ impl Router {
     }
 
     /// Remove a binding from the index.
-    pub(crate) fn remove(&mut self, binding: &BindingRecord) {
+    pub(crate) fn remove(&mut self, binding: &Arc<BindingRecord>) {
         match self {
             Router::Direct(direct) => direct.remove(&binding.key, &binding.target),
             Router::Topic(topic) => topic.remove(&binding.key, &binding.target),
-            Router::Fanout | Router::Federation(_) | Router::Headers => {}
+            Router::Fanout(fanout) => fanout.remove(&binding.target),
+            Router::Federation(_) => {}
+            Router::Headers(index) => index.remove(binding),
             Router::Hash(ring) => ring.remove(binding),
             Router::Random(random) => random.remove(&binding.target),
             Router::Modulus(modulus) => modulus.remove(binding),
@@ -205,9 +213,9 @@ impl Router {
         match self {
             Router::Direct(direct) => message.keys.iter().for_each(|key| direct.route(key, matches)),
             Router::Topic(topic) => message.keys.iter().for_each(|key| topic.route(key, matches)),
-            Router::Fanout => fanout::route(bindings, matches),
+            Router::Fanout(fanout) => fanout.route(matches),
             Router::Federation(downstream) => downstream.route(bindings, message, matches),
-            Router::Headers => headers::route(bindings, message, matches),
+            Router::Headers(index) => index.route(bindings, message, matches),
             Router::Hash(ring) => ring.route(message, matches),
             Router::Random(random) => random.route(exchange, message.seed, matches),
             Router::Modulus(modulus) => modulus.route(message, matches),

@@ -138,7 +138,8 @@ impl ExchangeRecord {
     }
 
     pub(super) fn remove(&mut self, binding: &BindingRecord) {
-        self.router.remove(binding);
+        let Some(stored) = self.bindings.get(binding) else { return };
+        self.router.remove(stored);
         self.bindings.remove_mut(binding);
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of the topology, and helpers to declare, bind and publish.
 
 mod decide;
+mod indexes;
 mod log;
 mod model;
 mod operations;
