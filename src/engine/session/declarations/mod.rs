@@ -20,6 +20,7 @@ use fairlead_kernel::session::{Reply, Request};
 use fairlead_kernel::settings::{Destination, QueueSettings};
 use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{QueueId, Refusal, SessionId, Time};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -37,7 +38,9 @@ pub(crate) enum Effect {
 #[derive(Debug, Default)]
 pub(crate) struct Declared {
     /// Queues that are deleted when the connection closes.
-    exclusive: Vec<Arc<QueueCell>>,
+    exclusive: BTreeMap<QueueId, Arc<QueueCell>>,
+    /// The length of `exclusive` at which the queues that others have deleted are removed from it.
+    prune_at: usize,
     /// Whether the last declaration that was completed on this node has changed the topology.
     has_changed: Option<bool>,
 }
@@ -48,12 +51,12 @@ impl Declared {
     }
 
     #[cfg(test)]
-    pub(crate) fn exclusive(&self) -> &Vec<Arc<QueueCell>> {
+    pub(crate) fn exclusive(&self) -> &BTreeMap<QueueId, Arc<QueueCell>> {
         &self.exclusive
     }
 
     pub(super) fn delete_exclusive(&mut self, queues: &Queues, now: Time) {
-        for cell in std::mem::take(&mut self.exclusive) {
+        for cell in std::mem::take(&mut self.exclusive).into_values() {
             // The queue may already be deleted.
             let _ = queues.delete_cell(&cell, DeleteIf::ALWAYS, None, now);
         }
@@ -258,18 +261,20 @@ impl Declarations<'_> {
     }
 
     fn add_exclusive(&mut self, cell: Option<Arc<QueueCell>>) {
-        let exclusive = &mut self.declared.exclusive;
-        if cell.is_some() && exclusive.len() == exclusive.capacity() {
-            // Drop queues that were deleted by others before the list grows.
-            exclusive.retain(|cell| self.caller.services.queues().get(cell.id()).is_some());
+        let Some(cell) = cell else { return };
+        let Declared { exclusive, prune_at, .. } = &mut *self.declared;
+        if exclusive.len() >= *prune_at {
+            exclusive.retain(|id, _| self.caller.services.queues().get(*id).is_some());
+            // Doubling keeps the average cost of a declaration constant.
+            *prune_at = 2 * exclusive.len();
         }
-        exclusive.extend(cell);
+        exclusive.insert(cell.id(), cell);
     }
 
     /// Replaces the list of exclusive queues. A cluster may commit a declaration after its request has timed
     /// out.
     pub(crate) fn set_exclusive(&mut self, cells: Vec<Arc<QueueCell>>) {
-        self.declared.exclusive = cells;
+        self.declared.exclusive = cells.into_iter().map(|cell| (cell.id(), cell)).collect();
     }
 
     pub(super) fn delete_queue(
@@ -285,7 +290,7 @@ impl Declarations<'_> {
         }
         let cell = caller.queue_for_session(session, name)?;
         let messages = caller.services.queues().delete_cell(&cell, conditions, caller.actor(), now)?;
-        self.declared.exclusive.retain(|other| other.id() != cell.id());
+        self.declared.exclusive.remove(&cell.id());
         Ok(Reply::Removed { messages })
     }
 
