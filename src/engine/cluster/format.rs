@@ -37,7 +37,7 @@ pub(super) fn format_of_query(query: &ClientQuery) -> u32 {
         | ClientQuery::Close { .. }
         | ClientQuery::CloseOfUser { .. } => FOURTH_FORMAT,
         ClientQuery::Bridges { .. } => SEVENTH_FORMAT,
-        ClientQuery::Api { .. } => EIGHTH_FORMAT,
+        ClientQuery::Api { .. } | ClientQuery::OfQueue { .. } | ClientQuery::FullConsumers => EIGHTH_FORMAT,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Questions about the clients of one broker, as values that can be sent to another node.
 
 use super::Reports;
-use super::report::{ChannelReport, ConnectionReport, ConsumerReport};
+use super::report::{ChannelReport, ConnectionReport, ConsumerReport, PublisherReport};
 use crate::connections::Entry;
 use crate::services::Services;
 use fairlead_kernel::session::{CloseReason, Event};
@@ -43,6 +43,15 @@ pub enum ClientQuery {
         /// The request as JSON.
         request: String,
     },
+    /// Lists the consumers and the recent publishers of one queue. Cluster format 8.
+    OfQueue {
+        /// The virtual host.
+        vhost: String,
+        /// The queue's name.
+        queue: String,
+    },
+    /// Lists the consumers of [`Reports::full_consumers`]. Cluster format 8.
+    FullConsumers,
 }
 
 /// The answer to a [`ClientQuery`]. Only the list that was asked for has entries.
@@ -62,6 +71,9 @@ pub struct Clients {
     /// The response of the HTTP API as JSON. It is missing until the API has started. Cluster format 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api: Option<String>,
+    /// The recent publishers of a queue. Cluster format 8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub publishers: Vec<PublisherReport>,
 }
 
 impl ClientQuery {
@@ -76,6 +88,12 @@ impl ClientQuery {
             ClientQuery::Connections => clients.connections = reports.connections(),
             ClientQuery::Channels => clients.channels = reports.channels(),
             ClientQuery::Consumers => clients.consumers = reports.consumers(),
+            ClientQuery::FullConsumers => clients.consumers = reports.full_consumers(),
+            ClientQuery::OfQueue { vhost, queue } => {
+                clients.consumers =
+                    reports.consumers_where(|it, _| *it.queue == **queue && *it.vhost == **vhost);
+                clients.publishers = reports.publishers(vhost, queue);
+            }
             ClientQuery::Close { name, reason } => {
                 clients.closed = close(services, reason, |entry| entry.name() == *name)
             }

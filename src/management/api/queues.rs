@@ -7,21 +7,22 @@ use crate::access::{Caller, Manager, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::{List, One, Paging, Selection, StatisticsQuery};
-use crate::cluster::{clients, refresh_figures};
+use crate::cluster::clients::Scope;
+use crate::cluster::refresh_figures;
 use crate::diagnostics::settings;
 use crate::lists::queue::QueueBuilder;
-use crate::lists::queue_selection::{Filter, FilterQuery, Row, indexes, sort};
+use crate::lists::queue_selection::{Filter, Row, indexes, sort};
 use crate::model::Table;
 use crate::model::clients::{Consumer, RecentPublisher};
 use crate::model::topology::{Binding, Queue};
-use crate::openapi::{self, Output};
+use crate::peers::Gathered;
 use axum::Json;
 use axum::extract::{Path, Query, State};
-use axum::response::{IntoResponse, NoContent, Response};
+use axum::response::NoContent;
 use fairlead_amqp_0_9_1::translate::{Declared, declared_queue};
 use fairlead_engine::administration::Command;
 use fairlead_engine::operations::Operation;
-use fairlead_engine::report::{QueueIndex, QueueReport};
+use fairlead_engine::report::{MAX_PUBLISHERS, QueueIndex, QueueReport};
 use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::settings::Destination;
@@ -30,22 +31,6 @@ use serde::Serialize;
 use std::sync::Arc;
 use tracing::info;
 
-/// A list of queues, which has more filters than other lists.
-pub(crate) struct Queues(List<Queue>);
-
-impl IntoResponse for Queues {
-    fn into_response(self) -> Response {
-        self.0.into_response()
-    }
-}
-
-impl Output for Queues {
-    fn describe(operation: &mut openapi::Operation<'_>) {
-        List::<Queue>::describe(operation);
-        operation.query::<FilterQuery>();
-    }
-}
-
 /// Lists all queues, or those of one virtual host.
 pub(crate) async fn all(
     State(state): State<AppState>,
@@ -53,7 +38,7 @@ pub(crate) async fn all(
     paging: Paging,
     Query(statistics): Query<StatisticsQuery>,
     filter: Filter,
-) -> Answer<Queues> {
+) -> Answer<List<Queue>> {
     refresh_figures(&state).await;
     list(&state, &paging, &statistics, &filter, &indexes(&state, &visible))
 }
@@ -66,7 +51,7 @@ pub(crate) async fn detailed(
     paging: Paging,
     Query(statistics): Query<StatisticsQuery>,
     filter: Filter,
-) -> Answer<Queues> {
+) -> Answer<List<Queue>> {
     refresh_figures(&state).await;
     let mut indexes = indexes(&state, &visible);
     if check_vhost(&state, "detailed").is_ok() {
@@ -81,7 +66,7 @@ fn list(
     statistics: &StatisticsQuery,
     filter: &Filter,
     indexes: &[Arc<QueueIndex>],
-) -> Answer<Queues> {
+) -> Answer<List<Queue>> {
     let (statistics, findings) = (statistics.parse()?, state.findings.current());
     let all = indexes.iter().flat_map(|index| index.queues().iter().map(move |queue| Row { index, queue }));
     let rows: Vec<_> = all.filter(|row| filter.takes(*row, &findings)).collect();
@@ -90,9 +75,7 @@ fn list(
         sort: &|column, items| sort(&rows, (&findings, statistics), column, items),
     };
     let builder = QueueBuilder::new(state, statistics, &findings);
-    paging
-        .selected_list(&rows, &selection, |row| row.name(), |row, sampling| builder.queue(*row, sampling))
-        .map(Queues)
+    paging.selected_list(&rows, &selection, |row| row.name(), |row, sampling| builder.queue(*row, sampling))
 }
 
 fn find(state: &AppState, vhost: String, name: String) -> Result<QueueReport, Fault> {
@@ -107,24 +90,24 @@ pub(crate) async fn one(
     paging: Paging,
     Query(statistics): Query<StatisticsQuery>,
     visible: Visible,
-) -> Answer<One<Queue>> {
+    mut scope: Scope,
+) -> Answer<Gathered<One<Queue>>> {
     refresh_figures(&state).await;
     let index = state.source.queue_index(&vhost).ok_or_else(|| Fault::NoVirtualHost(vhost.clone()))?;
     let Some(queue) = index.queue(&name) else { return Err(Fault::NoQueue { vhost, name }) };
-    let consumers = clients::consumers(&state).await;
-    let own = consumers.iter().filter(|it| *it.vhost == vhost && *it.queue == name);
-    let publishers = visible.of_user(
-        state.source.publishers(&vhost, &name).into_iter().map(|it| (vhost.clone(), it)).collect(),
-        |(vhost, it)| (vhost, &it.user),
-    );
+    let (consumers, publishers) = scope.clients_of_queue(&state, &vhost, &name).await;
+    let publishers =
+        visible.of_user(publishers.iter().map(|it| (&vhost, it)).collect(), |(vhost, it)| (vhost, &it.user));
     let findings = state.findings.current();
     let builder = QueueBuilder::new(&state, statistics.parse()?, &findings);
-    paging.one(|sampling| Queue {
-        consumer_details: Some(own.map(|it| Consumer::new(it, &it.node)).collect()),
-        recent_publishers: Some(publishers.iter().map(|(_, it)| RecentPublisher::new(it)).collect()),
+    scope.respond(paging.one(|sampling| Queue {
+        consumer_details: Some(consumers.iter().map(|it| Consumer::new(it, &it.node)).collect()),
+        recent_publishers: Some(
+            publishers.iter().take(MAX_PUBLISHERS).map(|(_, it)| RecentPublisher::new(it)).collect(),
+        ),
         effective_settings: Some(settings::effective(index.topology(), queue.record())),
         ..builder.queue(Row { index: &index, queue: &queue }, sampling)
-    })
+    }))
 }
 
 /// A queue declaration, with the arguments of AMQP 0-9-1.

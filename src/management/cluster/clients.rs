@@ -9,7 +9,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use fairlead_engine::clients::{ClientQuery, Clients};
-use fairlead_engine::report::{ChannelReport, ConnectionReport, ConsumerReport};
+use fairlead_engine::report::{ChannelReport, ConnectionReport, ConsumerReport, PublisherReport};
 use fairlead_kernel::refusal::Unavailable;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -117,10 +117,38 @@ impl Scope {
     pub(crate) async fn consumers(&mut self, state: &AppState) -> Vec<OnNode<ConsumerReport>> {
         self.gather(state, ClientQuery::Consumers, |clients| clients.consumers).await
     }
-}
 
-pub(crate) async fn consumers(state: &AppState) -> Vec<OnNode<ConsumerReport>> {
-    Scope::default().consumers(state).await
+    pub(crate) async fn full_consumers(&mut self, state: &AppState) -> Vec<ConsumerReport> {
+        let all = self.gather(state, ClientQuery::FullConsumers, |clients| clients.consumers).await;
+        all.into_iter().map(|it| it.report).collect()
+    }
+
+    /// The consumers of a queue, and its recent publishers with the newest first.
+    pub(crate) async fn clients_of_queue(
+        &mut self,
+        state: &AppState,
+        vhost: &str,
+        queue: &str,
+    ) -> (Vec<OnNode<ConsumerReport>>, Vec<PublisherReport>) {
+        let query = ClientQuery::OfQueue { vhost: vhost.to_owned(), queue: queue.to_owned() };
+        let answers = self.gather(state, query, |clients| vec![clients]).await;
+        let others_are_silent = answers.len() == 1 && !self.missing.is_empty();
+        let (mut consumers, mut publishers) = (Vec::new(), Vec::new());
+        for OnNode { node, report } in answers {
+            consumers.extend(
+                report.consumers.into_iter().map(|report| OnNode { node: Arc::clone(&node), report }),
+            );
+            publishers.extend(report.publishers);
+        }
+        if others_are_silent {
+            // Before cluster format 8, nodes can only list all their consumers.
+            self.missing.clear();
+            consumers = self.consumers(state).await;
+            consumers.retain(|it| *it.vhost == *vhost && *it.queue == *queue);
+        }
+        publishers.sort_by_key(|it| std::cmp::Reverse(it.last_at));
+        (consumers, publishers)
+    }
 }
 
 /// The outcome of a request that closes connections on all nodes.

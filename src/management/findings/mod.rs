@@ -26,6 +26,7 @@ pub(crate) use tracker::Finding;
 use crate::access::{Caller, Visible};
 use crate::answers::Answer;
 use crate::api::pages::{List, Paging};
+use crate::cluster::clients::Scope;
 use crate::{AppState, Listeners};
 use axum::extract::State;
 use fairlead_bridge::service::Observed;
@@ -121,7 +122,7 @@ pub(crate) fn start(state: AppState, listeners: Listeners) {
             let bridges = state.options.bridges.observe().await;
             // An idle cluster is not asked.
             let is_needed = rounds.scan.as_ref().is_some_and(Scan::has_shared_work);
-            let full = if is_needed { state.source.full_consumers() } else { Vec::new() };
+            let full = if is_needed { Scope::cluster().full_consumers(&state).await } else { Vec::new() };
             let (state, listeners) = (state.clone(), listeners.clone());
             // A round over very many queues would hold up the connections of this thread.
             let round = spawn_blocking(move || {

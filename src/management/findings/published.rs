@@ -4,7 +4,7 @@ use super::kinds::{Code, Severity};
 use super::tracker::Finding;
 use schemars::JsonSchema;
 use serde::Serialize;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// The worst finding of a queue.
@@ -26,15 +26,17 @@ impl QueueFinding {
 #[derive(Default)]
 pub(crate) struct Published {
     pub(super) all: Vec<Finding>,
-    /// Positions in `all`, by the name of the object.
-    by_name: HashMap<Arc<str>, Vec<usize>>,
+    /// Positions in `all`, by virtual host and name.
+    by_name: BTreeMap<Arc<str>, HashMap<Arc<str>, Vec<usize>>>,
 }
 
 impl Published {
     pub(super) fn new(all: Vec<Finding>) -> Published {
-        let mut by_name = HashMap::<_, Vec<_>>::new();
+        let mut by_name = BTreeMap::<_, HashMap<_, Vec<_>>>::new();
         for (position, finding) in all.iter().enumerate() {
-            by_name.entry(Arc::clone(&finding.object.name)).or_default().push(position);
+            let Some(vhost) = finding.object.vhost.clone() else { continue };
+            let names = by_name.entry(vhost).or_default();
+            names.entry(Arc::clone(&finding.object.name)).or_default().push(position);
         }
         Published { all, by_name }
     }
@@ -46,7 +48,7 @@ impl Published {
         vhost: &'a str,
         name: &'a str,
     ) -> impl Iterator<Item = &'a Finding> {
-        let named = self.by_name.get(name).into_iter().flatten().map(|position| &self.all[*position]);
-        named.filter(move |it| it.object.kind == kind && it.object.vhost.as_deref() == Some(vhost))
+        let positions = self.by_name.get(vhost).and_then(|names| names.get(name)).into_iter().flatten();
+        positions.map(|position| &self.all[*position]).filter(move |it| it.object.kind == kind)
     }
 }

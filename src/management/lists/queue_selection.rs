@@ -5,8 +5,8 @@ use crate::access::Visible;
 use crate::answers::Fault;
 use crate::api::pages::{Statistics, flag};
 use crate::findings::{Code, Finding, Published};
-use crate::openapi::Input;
 use crate::openapi::schemas::one_of;
+use crate::openapi::{Input, Operation};
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use fairlead_engine::report::{IndexedQueue, QueueIndex};
@@ -52,7 +52,7 @@ impl<'a> Row<'a> {
 /// Selects queues.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(rename = "QueueFilter")]
-pub(crate) struct FilterQuery {
+struct FilterQuery {
     /// Only return queues that have a finding with this code, or with `any` code.
     finding: Option<String>,
     /// Only return queues of this type.
@@ -76,8 +76,11 @@ pub(crate) struct Filter {
     dead_letters: bool,
 }
 
-// The response describes the parameters, so that they follow those that generated clients pass by position.
-impl Input for Filter {}
+impl Input for Filter {
+    fn describe(operation: &mut Operation<'_>) {
+        operation.query_last::<FilterQuery>();
+    }
+}
 
 impl<S: Sync> FromRequestParts<S> for Filter {
     type Rejection = Fault;

@@ -52,6 +52,7 @@ documented!(A, B);
 documented!(A, B, C);
 documented!(A, B, C, D);
 documented!(A, B, C, D, E);
+documented!(A, B, C, D, E, F);
 
 /// An operation that is being described.
 pub(crate) struct Operation<'a> {
