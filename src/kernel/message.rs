@@ -94,6 +94,17 @@ impl MessageView<'_> {
         })
     }
 
+    /// The queue that last dead-lettered the message, and the reason.
+    #[must_use]
+    pub fn latest_death(&self, readers: &HeadReaders) -> Option<(Box<str>, DeathReason)> {
+        if let Some(death) = self.overlay.and_then(|overlay| overlay.deaths.first()) {
+            return Some((death.queue.clone(), death.reason));
+        }
+        // A dead letter that a client has published again has its history in its headers.
+        let death = readers.of(self.origin).history(self.head).deaths.into_iter().next()?;
+        Some((death.queue, death.reason))
+    }
+
     /// The message with a header that the broker adds. It replaces a header of the same name.
     #[must_use]
     pub fn with_header(&self, name: &str, value: HeaderValue) -> Arc<Message> {
@@ -195,6 +206,23 @@ pub enum DeathReason {
     DeliveryLimit,
 }
 
+impl DeathReason {
+    /// Every reason.
+    pub const ALL: [DeathReason; 4] =
+        [DeathReason::Expired, DeathReason::Rejected, DeathReason::Displaced, DeathReason::DeliveryLimit];
+
+    /// The name of the reason in the `x-death` header.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            DeathReason::Expired => "expired",
+            DeathReason::Rejected => "rejected",
+            DeathReason::Displaced => "maxlen",
+            DeathReason::DeliveryLimit => "delivery_limit",
+        }
+    }
+}
+
 /// One item of a dead-letter history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Death {
@@ -224,6 +252,25 @@ pub struct History {
     pub first_death: Option<(Box<str>, DeathReason, Box<str>)>,
 }
 
+/// An operator's changes to a head.
+#[derive(Clone, Debug, Default)]
+pub struct HeadEdit {
+    /// Headers to add or replace. Their names have at most 255 bytes.
+    pub set: Vec<(String, Value)>,
+    /// The names of headers to remove.
+    pub remove: Vec<String>,
+    /// The length of the new body in bytes, if the body is replaced.
+    pub body_length: Option<u64>,
+}
+
+impl HeadEdit {
+    /// Whether the header with this name is set or removed.
+    #[must_use]
+    pub fn changes(&self, name: &str) -> bool {
+        self.set.iter().map(|(name, _)| name).chain(&self.remove).any(|changed| changed == name)
+    }
+}
+
 /// Reads properties from an encoded head. Each adapter has a reader, which is found by [`Origin`]. So a
 /// stored message of any protocol can be read.
 pub trait HeadReader: Send + Sync {
@@ -251,6 +298,10 @@ pub trait HeadReader: Send + Sync {
     }
     /// A copy of the head with one more string header. `None` if the head cannot be read.
     fn with_text_header(&self, _head: &[u8], _name: &str, _text: &str) -> Option<Vec<u8>> {
+        None
+    }
+    /// A copy of the head with these changes and no others. `None` if the head cannot be read.
+    fn edited(&self, _head: &[u8], _edit: &HeadEdit) -> Option<Vec<u8>> {
         None
     }
     /// All properties that other protocols know too.

@@ -218,7 +218,7 @@ pub(crate) enum Fault {
     TooLargeForMemory(usize),
     /// A cursor is not one of this queue since the broker started.
     #[error(
-        "the cursor in 'after' is invalid for this queue or predates a broker restart: start again without it"
+        "an id, 'after' or 'until' is invalid for this queue, or predates a restart or failover: browse the queue again"
     )]
     StaleCursor,
     /// A response type has a form that JSON cannot represent. This is a bug.

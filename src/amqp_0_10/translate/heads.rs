@@ -9,7 +9,7 @@ use crate::spec::message::{DeliveryMode, DeliveryProperties, MessageProperties};
 use bytes::Bytes;
 use fairlead_kernel::extensions::TRACE_HEADER;
 use fairlead_kernel::ids::Origin;
-use fairlead_kernel::message::{HeadReaders, HeaderValue, MessageView};
+use fairlead_kernel::message::{HeadEdit, HeadReaders, HeaderValue, MessageView};
 use fairlead_kernel::properties::CommonProperties;
 use fairlead_kernel::{HeadReader, Value};
 
@@ -102,6 +102,10 @@ impl HeadReader for Heads {
         super::text_header(head, name)
     }
 
+    fn edited(&self, head: &[u8], edit: &HeadEdit) -> Option<Vec<u8>> {
+        super::text_headers::edited(head, edit)
+    }
+
     fn with_text_header(&self, head: &[u8], name: &str, text: &str) -> Option<Vec<u8>> {
         super::with_text_header(head, name, text)
     }
@@ -184,7 +188,7 @@ pub fn without_trace(head: &[u8]) -> Option<Vec<u8>> {
 
 /// Added to the header segment of a message without a body, not even an empty one. No peer can send such a
 /// struct.
-const NO_BODY: [u8; 6] = [0, 0, 0, 2, 0, 0];
+pub(super) const NO_BODY: [u8; 6] = [0, 0, 0, 2, 0, 0];
 
 /// The header segment of a message without a body.
 pub(crate) fn without_body(header: &[u8]) -> Bytes {

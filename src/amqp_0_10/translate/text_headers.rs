@@ -1,11 +1,12 @@
-//! Finds and adds a string header in a header segment. All other headers keep their bytes.
+//! Finds, adds and edits headers in a header segment. All other headers keep their bytes.
 
-use super::heads::{message_properties, structs};
+use super::heads::{NO_BODY, message_properties, structs};
 use super::values::put_value;
 use crate::codec::writer::{put_str8, put_struct32};
-use crate::codec::{Map, Value as Field, map_of};
+use crate::codec::{Map, Reader, Value as Field, map_of};
 use crate::spec::message::{DeliveryProperties, MessageProperties};
 use fairlead_kernel::Value;
+use fairlead_kernel::message::HeadEdit;
 
 /// The text of a header, as a part of `head`. It is empty if the header has another type.
 #[must_use]
@@ -29,11 +30,46 @@ pub fn with_text_header(head: &[u8], name: &str, text: &str) -> Option<Vec<u8>> 
         // The entries follow their count.
         out.extend_from_slice(given.content().get(size_of::<u32>()..).unwrap_or_default());
     });
+    let application_headers = Some(Map::from_content(&headers));
+    Some(with_properties(head, &MessageProperties { application_headers, ..properties }))
+}
+
+/// See [`fairlead_kernel::HeadReader::edited`].
+pub(super) fn edited(head: &[u8], edit: &HeadEdit) -> Option<Vec<u8>> {
+    let mut properties = message_properties(head);
+    let mut reader = Reader::new(properties.application_headers.unwrap_or_default().content());
+    let mut kept = Vec::new();
+    for _ in 0..reader.uint32().unwrap_or(0) {
+        // Entries are copied as bytes, because kernel values lack some of this protocol's types.
+        let (entry, name, code) = (reader.rest(), reader.str8().ok()?, reader.uint8().ok()?);
+        Field::read(code, &mut reader).ok()?;
+        if !edit.changes(name) {
+            kept.push(&entry[..entry.len() - reader.rest().len()]);
+        }
+    }
+    let headers = map_of(kept.len() + edit.set.len(), |out| {
+        kept.iter().for_each(|entry| out.extend_from_slice(entry));
+        for (name, value) in &edit.set {
+            put_str8(out, name);
+            put_value(out, value);
+        }
+    });
+    properties.application_headers = Some(Map::from_content(&headers));
+    properties.content_length = properties.content_length.map(|old| edit.body_length.unwrap_or(old));
+    let mut out = with_properties(head, &properties);
+    let is_marked = structs(head).map_while(Result::ok).last().is_some_and(|last| last.code == 0);
+    if is_marked && edit.body_length.is_some() && out.ends_with(&NO_BODY) {
+        out.truncate(out.len() - NO_BODY.len());
+    }
+    Some(out)
+}
+
+fn with_properties(head: &[u8], properties: &MessageProperties<'_>) -> Vec<u8> {
     let others = || structs(head).map_while(Result::ok).filter(|it| it.code != MessageProperties::CODE);
     let mut out = Vec::new();
     others().filter(|it| it.code == DeliveryProperties::CODE).for_each(|it| put_struct32(&mut out, it));
-    MessageProperties { application_headers: Some(Map::from_content(&headers)), ..properties }.put(&mut out);
+    properties.put(&mut out);
     // The mark of a message without a body has to stay last.
     others().filter(|it| it.code != DeliveryProperties::CODE).for_each(|it| put_struct32(&mut out, it));
-    Some(out)
+    out
 }

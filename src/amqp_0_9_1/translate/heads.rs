@@ -8,7 +8,7 @@ use crate::codec::{Table, Value as Field};
 use crate::connection::incoming::batch::HeadFacts;
 use crate::error::Fault;
 use crate::spec::BasicProperties;
-use fairlead_kernel::message::History;
+use fairlead_kernel::message::{HeadEdit, History};
 use fairlead_kernel::properties::CommonProperties;
 use fairlead_kernel::settings::EXPIRY_MAX;
 use fairlead_kernel::{HeadReader, Value};
@@ -45,6 +45,10 @@ pub static HEAD_READER: Heads = Heads;
 impl HeadReader for Heads {
     fn text_header<'a>(&self, head: &'a [u8], name: &str) -> Option<&'a [u8]> {
         super::text_header(head, name)
+    }
+
+    fn edited(&self, head: &[u8], edit: &HeadEdit) -> Option<Vec<u8>> {
+        super::text_headers::edited(head, edit)
     }
 
     fn with_text_header(&self, head: &[u8], name: &str, text: &str) -> Option<Vec<u8>> {

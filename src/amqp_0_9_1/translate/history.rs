@@ -1,7 +1,6 @@
 //! Reads the dead-letter history that a publisher has sent. Consumers that republish a message to retry it
 //! later use this history to count their attempts.
 
-use super::overlay::reason_name;
 use crate::codec::{Table, Value as Field};
 use fairlead_kernel::ids::Time;
 use fairlead_kernel::message::{Death, DeathReason, History};
@@ -13,9 +12,6 @@ const DEATHS_MAX: usize = 64;
 
 /// At most this many routing keys of a record are kept. Consumers that count by them look at the first one.
 const KEYS_MAX: usize = 16;
-
-const REASONS: [DeathReason; 4] =
-    [DeathReason::Expired, DeathReason::Rejected, DeathReason::Displaced, DeathReason::DeliveryLimit];
 
 /// Reads the records from headers, in the form in which they are delivered. Incomplete ones are left out.
 pub(super) fn history_of(headers: Table<'_>) -> History {
@@ -58,7 +54,7 @@ fn text(table: Table<'_>, name: &str) -> Option<Box<str>> {
 
 fn reason(table: Table<'_>, name: &str) -> Option<DeathReason> {
     let given = table.get(name)?;
-    REASONS.into_iter().find(|reason| given.as_str() == Some(reason_name(*reason)))
+    DeathReason::ALL.into_iter().find(|reason| given.as_str() == Some(reason.name()))
 }
 
 #[cfg(test)]
@@ -86,7 +82,7 @@ mod tests {
     #[test]
     fn deaths_are_read_as_they_are_written() {
         let deaths: Vec<Death> =
-            (1..).zip(REASONS).map(|(count, reason)| make_death("q", reason, count)).collect();
+            (1..).zip(DeathReason::ALL).map(|(count, reason)| make_death("q", reason, count)).collect();
         let first_death = Some(("first".into(), DeathReason::Rejected, "e".into()));
         let history = History { deaths, first_death };
         let History { deaths, first_death } = history.clone();

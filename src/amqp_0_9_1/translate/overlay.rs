@@ -96,12 +96,12 @@ fn headers(given: Option<Table<'_>>, overlay: &Overlay, delivery_count: Option<u
 fn put_marks(headers: &mut TableWriter, which: &str, queue: &str, reason: DeathReason, exchange: &str) {
     headers.put_str(&format!("x-{which}-death-exchange"), exchange);
     headers.put_str(&format!("x-{which}-death-queue"), queue);
-    headers.put_str(&format!("x-{which}-death-reason"), reason_name(reason));
+    headers.put_str(&format!("x-{which}-death-reason"), reason.name());
 }
 
 fn put_death(table: &mut TableWriter, death: &Death) {
     table.put_i64("count", i64::try_from(death.count).unwrap_or(i64::MAX));
-    table.put_str("reason", reason_name(death.reason));
+    table.put_str("reason", death.reason.name());
     table.put_str("queue", &death.queue);
     table.put_timestamp("time", death.time.seconds());
     table.put_str("exchange", &death.exchange);
@@ -112,14 +112,5 @@ fn put_death(table: &mut TableWriter, death: &Death) {
     });
     if let Some(expiry) = death.original_expiry {
         table.put_str("original-expiration", &expiry.to_string());
-    }
-}
-
-pub(super) fn reason_name(reason: DeathReason) -> &'static str {
-    match reason {
-        DeathReason::Expired => "expired",
-        DeathReason::Rejected => "rejected",
-        DeathReason::Displaced => "maxlen",
-        DeathReason::DeliveryLimit => "delivery_limit",
     }
 }

@@ -6,6 +6,7 @@ use crate::administration::{JournalLog, MetadataLog};
 use crate::cluster::NodeAddresses;
 use crate::cluster::client::Client;
 use crate::cluster::client::mailbox::Mailbox;
+use crate::cluster::format::EIGHTH_FORMAT;
 use crate::cluster::format::format_of_query;
 use crate::cluster::link::calls::copy_led_figures;
 use crate::cluster::link::calls::{Call, Returned};
@@ -14,6 +15,7 @@ use crate::cluster::{Duty, DutyError, GroupReport, MemberReport, MoveError, Move
 use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
 use crate::management::operations::{Operation, RemoteOperations};
+use crate::management::search::{Discard, Found, Search};
 use crate::queue::{NoRemoteQueues, Owner, QueueCell, RemoteQueues};
 use crate::runtime::BoxFuture;
 use crate::services::Services;
@@ -256,6 +258,11 @@ impl Clustering {
         }
     }
 
+    fn check_searches_possible(&self) -> Result<(), Unavailable> {
+        let is_possible = self.0.as_ref().is_some_and(|cluster| cluster.nodes.load().format >= EIGHTH_FORMAT);
+        is_possible.then_some(()).ok_or_else(|| Unavailable::Format("this request about messages".to_owned()))
+    }
+
     async fn call(&self, owner: Owner, call: Call) -> Result<Returned, Refusal> {
         let peer = self.0.as_ref().ok_or(Unavailable::NotJoined)?.nodes.load().peer(owner.place)?;
         peer.call(call).await
@@ -276,6 +283,20 @@ impl RemoteOperations for Clustering {
     fn groups<'a>(&'a self, owner: Owner, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>> {
         let call = Call::Groups(queue.host.name().to_string(), queue.name.to_string());
         Box::pin(async move { self.call(owner, call).await.ok()?.groups })
+    }
+
+    fn search(&self, owner: Owner, search: Search) -> BoxFuture<'_, Result<Found, Refusal>> {
+        Box::pin(async move {
+            self.check_searches_possible()?;
+            Ok(*self.call(owner, Call::Search(search.into())).await?.found.ok_or(Unavailable::Leader)?)
+        })
+    }
+
+    fn discard(&self, owner: Owner, discard: Discard) -> BoxFuture<'_, Result<u64, Refusal>> {
+        Box::pin(async move {
+            self.check_searches_possible()?;
+            Ok(self.call(owner, Call::Discard(discard.into())).await?.messages)
+        })
     }
 
     fn ask_other_nodes<'a>(

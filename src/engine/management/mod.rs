@@ -8,7 +8,7 @@
 //! - `details`: details of one virtual host, for AMQP 0-10 management
 //! - `operations`, `selection`: operators' actions, such as purging and moving selected messages
 //! - `clients`: lists and closes the connections of a broker, also for other nodes
-//! - `scan`: browsing a queue without changing it
+//! - `search`: finds messages in a queue without changing it, and discards them
 
 mod ages;
 pub mod clients;
@@ -18,9 +18,8 @@ pub mod operations;
 mod published;
 pub mod report;
 pub mod samples;
-mod scan;
+pub mod search;
 mod selection;
 
 pub(crate) use published::Reports;
-pub use scan::Scan;
 pub(crate) use selection::LocalOperations;

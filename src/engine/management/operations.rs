@@ -3,19 +3,22 @@
 
 use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
+use crate::management::search::{Discard, Found, Search};
 use crate::management::selection::LocalOperations;
 use crate::queue::{Owner, Placement, QueueCell};
 use crate::runtime::BoxFuture;
 use crate::runtime::counters::Counter;
 use crate::services::Services;
+use crate::session::Connection;
 use crate::store::{PendingWrite, Snapshot, SnapshotError};
 use crate::transaction::BranchReport;
 use fairlead_kernel::branch::BranchFault;
 use fairlead_kernel::branch::Xid;
+use fairlead_kernel::refusal::Unavailable;
 use std::time::Duration;
 
 use fairlead_kernel::settings::Destination;
-use fairlead_kernel::{Refusal, Value};
+use fairlead_kernel::{QueueId, Refusal, Value};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::Arc;
@@ -44,6 +47,10 @@ pub(crate) trait RemoteOperations: Send + Sync {
     ) -> BoxFuture<'a, Result<u64, Refusal>>;
 
     fn groups<'a>(&'a self, owner: Owner, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>>;
+
+    fn search(&self, owner: Owner, search: Search) -> BoxFuture<'_, Result<Found, Refusal>>;
+
+    fn discard(&self, owner: Owner, discard: Discard) -> BoxFuture<'_, Result<u64, Refusal>>;
 
     /// See [`Operations::ask_other_nodes`].
     fn ask_other_nodes<'a>(
@@ -93,6 +100,51 @@ impl Operations {
             Placement::Remote(owner) => {
                 Ok(Operated::new(self.remote.operate(owner, &cell, operation).await?, None, None))
             }
+        }
+    }
+
+    /// The id of a queue that a connection may search.
+    ///
+    /// # Errors
+    /// The queue does not exist, or is exclusive to another connection.
+    pub fn searchable(connection: &Connection, queue: &str) -> Result<QueueId, Refusal> {
+        Ok(connection.caller().queue(queue)?.id())
+    }
+
+    /// Executes a search on the node that owns or leads its queue.
+    ///
+    /// # Errors
+    /// The queue is deleted or unavailable, or it is on another node and the cluster format is below 8.
+    pub async fn search(&self, search: Search) -> Result<Found, Refusal> {
+        if let Some(owner) = self.owner_of(search.queue) {
+            // Even the leader's node calls the group, so that the search follows the node's earlier settlements.
+            match self.remote.search(owner, search.clone()).await {
+                Err(Refusal::Unavailable(Unavailable::Format(_)))
+                    if self.services.queues().led().get(search.queue).is_some() => {}
+                result => return result,
+            }
+        }
+        search.run(Arc::clone(&self.services)).await
+    }
+
+    /// Drops messages that a search has found. Returns their number when the result is on disk.
+    ///
+    /// # Errors
+    /// See [`Operations::search`].
+    pub async fn discard(&self, discard: Discard) -> Result<u64, Refusal> {
+        if let Some(owner) = self.owner_of(discard.epoch.queue) {
+            return self.remote.discard(owner, discard).await;
+        }
+        let mut operated = discard.run(&self.services)?;
+        std::future::poll_fn(|context| operated.poll_on_disk(context))
+            .await
+            .map_err(|_| Refusal::ShuttingDown)
+    }
+
+    fn owner_of(&self, queue: QueueId) -> Option<Owner> {
+        match self.services.queues().get(queue)?.placement() {
+            Placement::Local => None,
+            Placement::Remote(owner) => Some(owner),
         }
     }
 

@@ -196,12 +196,27 @@ impl Pager<'_> {
         deliveries: &[Sequence],
         now: Time,
     ) -> Vec<Sequence> {
+        self.with_loaded(cell, deliveries, now, |q| q.queue.reclaim(holder, deliveries))
+    }
+
+    /// Takes a step with these entries and their messages in memory. This blocks while they are read.
+    pub(crate) fn with_loaded<R>(
+        &self,
+        cell: &Arc<QueueCell>,
+        deliveries: &[Sequence],
+        now: Time,
+        step: impl FnOnce(&mut LockedQueue<'_>) -> R,
+    ) -> R {
         let (mut ids, mut lost) = (Vec::new(), Vec::new());
         deliveries.iter().for_each(|sequence| push_sequence(&mut ids, *sequence));
         // This is a single step, because the end of a step may page out entries that are not acquired yet.
-        let refused = self.queues.step(cell, now, |q| {
+        let result = self.queues.step(cell, now, |q| {
             // The queue meets an unreadable page again when it needs the page itself.
-            let _ = q.queue.load_touched_pages(&ids, false, |page| q.turn.log.read_page(page));
+            if q.queue.page_touched(&ids, false).is_some() {
+                let _ = run_blocking(|| {
+                    q.queue.load_touched_pages(&ids, false, |page| q.turn.log.read_page(page))
+                });
+            }
             let fetches = q.queue.stored_among(deliveries);
             if !fetches.is_empty() {
                 let name = (&**cell.host.name(), &*cell.name);
@@ -209,12 +224,12 @@ impl Pager<'_> {
                     self.store.read_messages(name, &fetches, |messages| q.queue.restore_messages(messages))
                 });
             }
-            q.queue.reclaim(holder, deliveries)
+            step(q)
         });
         if !lost.is_empty() {
             self.continue_without(cell, &lost, now);
         }
-        refused
+        result
     }
 
     /// Give a recovered queue its messages, if it cannot work without them. It takes no other step yet.

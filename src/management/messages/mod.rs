@@ -4,9 +4,16 @@
 //! - `publish`: publishes a message.
 //! - `route`: reports which queues a message would reach.
 //! - `read`: gets and browses messages.
-//! - `transfer`: moves messages, and retries dead letters.
-//! - `properties`: converts message properties to and from JSON.
+//! - `inspect`: downloads bodies, and counts dead letters.
+//! - `transfer`: moves and discards messages, and retries dead letters.
+//! - `edit`: replaces a message by an edited copy.
+//! - `filters`, `finder`: select messages in a queue of any node.
+//! - `properties`, `typed`: convert message properties to and from JSON.
 
+mod edit;
+mod filters;
+mod finder;
+mod inspect;
 mod properties;
 pub(crate) mod publish;
 pub(crate) mod read;
@@ -14,6 +21,7 @@ mod route;
 pub(crate) mod routes;
 mod session;
 pub(crate) mod transfer;
+mod typed;
 
 use crate::AppState;
 use crate::access::Manager;
@@ -48,6 +56,9 @@ pub(crate) enum Failure {
     /// The same request may succeed later.
     #[error("{0}")]
     Unavailable(String),
+    /// An id does not name a message in the required state.
+    #[error("the message is no longer available: it was delivered, removed or has expired")]
+    NoMessage,
 }
 
 impl From<Refusal> for Failure {
@@ -68,6 +79,10 @@ impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         match self {
             Failure::Request(fault) => fault.into_response(),
+            Failure::NoMessage => {
+                let body = ErrorBody { error: "not_found", reason: self.to_string() };
+                (StatusCode::NOT_FOUND, Json(body)).into_response()
+            }
             Failure::Unavailable(reason) => {
                 let body = ErrorBody { error: "unavailable", reason };
                 (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response()
@@ -95,6 +110,20 @@ impl Slots {
 
     pub(crate) fn for_large_publishes() -> Slots {
         Slots::new(2, "publishing large messages")
+    }
+
+    /// Does work in a slot. The work continues if the client disconnects, because a search would otherwise outlive
+    /// its slot, and a transfer that ends between a publish and its confirm would duplicate messages.
+    async fn run<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, Failure>> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let slot = self.take().await?;
+        let task = tokio::spawn(async move {
+            let _slot = slot;
+            work.await
+        });
+        task.await.map_err(|_| Fault::Ending)?
     }
 
     async fn take(&self) -> Result<OwnedSemaphorePermit, Failure> {

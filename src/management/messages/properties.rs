@@ -1,23 +1,27 @@
 //! Converts AMQP 0-9-1 message properties to and from JSON, using RabbitMQ's field names.
 
+use super::typed;
 use crate::answers::Fault;
 use crate::api::fields::{Fields, FromFields};
 use crate::model::Table;
 use crate::to_json;
 use fairlead_amqp_0_9_1::codec::TableWriter;
 use fairlead_amqp_0_9_1::spec::BasicProperties;
-use fairlead_amqp_0_9_1::translate::{HEAD_READER, put_value};
-use fairlead_kernel::HeadReader;
+use fairlead_amqp_0_9_1::translate::{HEAD_READER, put_value, table_of, to_value};
+use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::{HeadReader, MessageView, Origin};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// Most bytes of all properties. They have to fit into one frame.
-const HEAD_BYTES: usize = 64 << 10;
+pub(super) const HEAD_BYTES: usize = 64 << 10;
 
 /// The message properties of AMQP 0-9-1.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Properties {
+    /// If the request has `typed`, each value is a `TypedValue`.
     #[schemars(with = "Option<Table>")]
     #[serde(skip_serializing_if = "Option::is_none")]
     headers: Option<Fields>,
@@ -96,9 +100,9 @@ impl FromFields for Properties {
 
 impl Properties {
     /// Encodes the properties for a content header frame.
-    pub(super) fn encode(self) -> Result<Vec<u8>, Fault> {
+    pub(super) fn encode(self, is_typed: bool) -> Result<Vec<u8>, Fault> {
         let (has_headers, mut table) = (self.headers.is_some(), TableWriter::new());
-        let headers = self.headers.unwrap_or_default().to_table()?;
+        let headers = typed::read_headers(&self.headers.unwrap_or_default(), is_typed)?;
         headers.iter().for_each(|(name, value)| put_value(&mut table, name, value));
         let properties = BasicProperties {
             headers: has_headers.then(|| table.as_table()),
@@ -124,6 +128,26 @@ impl Properties {
                 Err(Fault::Body(format!("properties have {length} bytes, expected at most {HEAD_BYTES}")))
             }
         }
+    }
+
+    /// Like [`Properties::decode`], with typed headers. `head` is what a consumer would get of `message`.
+    pub(super) fn decode_typed(head: &[u8], message: &MessageView<'_>, readers: &HeadReaders) -> Properties {
+        let (mut properties, mut headers) = (Properties::decode(head), HEAD_READER.headers(head));
+        if message.origin != Origin::Amqp091 {
+            // The translation to AMQP 0-9-1 has replaced the types that this protocol lacks.
+            let mut own = BTreeMap::from_iter(readers.of(message.origin).headers(message.head));
+            for (name, value) in &mut headers {
+                let is_source = |own: &fairlead_kernel::Value| {
+                    table_of(&[(String::new(), own.clone())]).as_table().get("").map(to_value).as_ref()
+                        == Some(&*value)
+                };
+                if let Some(own) = own.remove(name).filter(is_source) {
+                    *value = own;
+                }
+            }
+        }
+        properties.headers = properties.headers.map(|_| typed::table_to_json(&headers).into());
+        properties
     }
 
     /// The properties that are set in an encoded content header.

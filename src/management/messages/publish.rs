@@ -21,9 +21,13 @@ use fairlead_kernel::message;
 use fairlead_kernel::session::Publish;
 use schemars::JsonSchema;
 use serde::Serialize;
+use tokio::sync::OwnedSemaphorePermit;
 
 /// The largest request to publish, in bytes. It holds the largest payload that `get` shows, in base64.
 const REQUEST_BYTES: usize = 12 << 20;
+
+pub(super) const PAYLOAD_ENCODINGS: [(&str, PayloadEncoding); 2] =
+    [("string", PayloadEncoding::String), ("base64", PayloadEncoding::Base64)];
 
 /// A message to publish.
 #[derive(JsonSchema)]
@@ -34,16 +38,20 @@ pub(crate) struct NewMessage {
     head: Vec<u8>,
     payload: String,
     payload_encoding: Option<PayloadEncoding>,
+    /// The values of the headers are typed values.
+    #[serde(default, rename = "typed")]
+    _typed: bool,
 }
 
 impl FromFields for NewMessage {
     fn read(fields: &Fields) -> Result<Self, Fault> {
-        let encodings = [("string", PayloadEncoding::String), ("base64", PayloadEncoding::Base64)];
+        let is_typed = fields.flag("typed")?;
         Ok(NewMessage {
             routing_key: fields.needed_text("routing_key")?,
-            head: Properties::read(&fields.object("properties")?)?.encode()?,
+            head: Properties::read(&fields.object("properties")?)?.encode(is_typed)?,
+            _typed: is_typed,
             payload: fields.needed_text("payload")?,
-            payload_encoding: fields.choice("payload_encoding", &encodings)?,
+            payload_encoding: fields.choice("payload_encoding", &PAYLOAD_ENCODINGS)?,
         })
     }
 }
@@ -61,7 +69,25 @@ pub(crate) struct Published {
     routed: bool,
 }
 
-fn decode_payload(payload: String, encoding: Option<PayloadEncoding>, most: u64) -> Result<Vec<u8>, Fault> {
+/// Reads a request with a payload. A large request also gets a slot.
+pub(super) async fn read_large<T: FromFields>(
+    state: &AppState,
+    body: LargeBody<T>,
+) -> Result<(T, Option<OwnedSemaphorePermit>), Failure> {
+    let (slot, most) = if body.0.announced_bytes() > BODY_BYTES {
+        (Some(state.large_publish_slots.take().await?), REQUEST_BYTES)
+    } else {
+        (None, BODY_BYTES)
+    };
+    // The parsed JSON is dropped here. It can be much larger than its text, and the wait for the confirm can be long.
+    Ok((T::read(&Fields::read(&body.0, most).await?)?, slot))
+}
+
+pub(super) fn decode_payload(
+    payload: String,
+    encoding: Option<PayloadEncoding>,
+    most: u64,
+) -> Result<Vec<u8>, Fault> {
     let mut body = payload.into_bytes();
     if encoding == Some(PayloadEncoding::Base64) {
         body.retain(|byte| !byte.is_ascii_whitespace());
@@ -95,15 +121,8 @@ pub(crate) async fn publish(
     Path((vhost, name)): Path<(String, String)>,
     body: LargeBody<NewMessage>,
 ) -> Result<Json<Published>, Failure> {
-    let is_large = body.0.announced_bytes() > BODY_BYTES;
-    let (_slot, most) = if is_large {
-        (Some(state.large_publish_slots.take().await?), REQUEST_BYTES)
-    } else {
-        (None, BODY_BYTES)
-    };
-    // The parsed JSON is dropped here. It can be much larger than its text, and the wait for the confirm can be long.
-    let message = NewMessage::read(&Fields::read(&body.0, most).await?)?;
-    let (exchange, NewMessage { routing_key: key, head, payload, payload_encoding }) =
+    let (message, _slot) = read_large(&state, body).await?;
+    let (exchange, NewMessage { routing_key: key, head, payload, payload_encoding, .. }) =
         (name_of(name), message);
     let body = decode_payload(payload, payload_encoding, state.options.configuration.message_size())?;
     let publish = checked(&exchange, &key, &head, &body)?;

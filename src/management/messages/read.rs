@@ -1,11 +1,12 @@
 //! Reads messages. `get` takes them from the queue as a consumer does, and `browse` leaves the queue unchanged.
 
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use super::filters::{Filters, encode_id};
+use super::finder::{Finder, PAGE_TIME};
 use super::properties::Properties;
-use super::session::{Received, Session};
-use super::{Failure, PayloadEncoding, QueueRequest, check_names, selector};
+use super::session::{BATCH_MESSAGES, Received, Session};
+use super::{Failure, PayloadEncoding, QueueRequest};
 use crate::answers::Fault;
 use crate::api::fields::{Fields, FromFields};
 use crate::model::Serialised;
@@ -14,26 +15,22 @@ use axum::Json;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use fairlead_amqp_0_9_1::translate::shown_head;
-use fairlead_engine::auth::needs::Right;
-use fairlead_engine::{Broker, Scan};
-use fairlead_kernel::Sequence;
+use fairlead_engine::Broker;
+use fairlead_engine::search::Collect;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::Cursor;
-use fairlead_kernel::selector::Selector;
-use fairlead_kernel::session::{Outcome, Unsettled};
-use fairlead_kernel::settings::QueueKind;
+use fairlead_kernel::queue::EntryState;
+use fairlead_kernel::session::Outcome;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 
 /// Most messages of an answer.
 const MESSAGES: u64 = 10_000;
 /// An answer ends with the message that brings it to this many bytes. No payload in it is larger.
-const ANSWER_BYTES: usize = 8 << 20;
+pub(super) const ANSWER_BYTES: usize = 8 << 20;
 /// The same for whole bodies. Those that are cut short were in memory all the same.
 const READ_BYTES: usize = 64 << 20;
 
-/// How long a browse searches for one page, and for a whole answer.
-const PAGE_TIME: Duration = Duration::from_secs(1);
+/// How long a browse without pages searches.
 const SCAN_TIME: Duration = Duration::from_secs(25);
 
 /// What a get does with its messages. To look at one is no failed delivery, or looking could dead-letter it.
@@ -45,6 +42,13 @@ const ACK_MODES: [(&str, Outcome); 4] = [
 ];
 
 const ENCODINGS: [(&str, bool); 2] = [("auto", false), ("base64", true)];
+
+const STATES: [(&str, EntryState); 2] =
+    [("ready", EntryState::Ready), ("unacknowledged", EntryState::Unacknowledged)];
+
+fn state_schema(_: &mut SchemaGenerator) -> Schema {
+    one_of(STATES.map(|(name, _)| name))
+}
 
 fn ack_mode_schema(_: &mut SchemaGenerator) -> Schema {
     one_of(ACK_MODES.map(|(name, _)| name))
@@ -66,6 +70,9 @@ struct ListingOptions {
     #[serde(rename = "encoding", default)]
     #[schemars(schema_with = "encoding_schema")]
     always_base64: Option<bool>,
+    /// Return each header as a `TypedValue`.
+    #[serde(default)]
+    typed: bool,
 }
 
 impl FromFields for ListingOptions {
@@ -74,6 +81,7 @@ impl FromFields for ListingOptions {
             count: fields.integer("count", 0, i64::MAX)?.map_or(1, i64::unsigned_abs).min(MESSAGES),
             truncate: fields.integer("truncate", 0, i64::MAX)?.map_or(usize::MAX, |bytes| bytes as usize),
             always_base64: fields.choice("encoding", &ENCODINGS)?,
+            typed: fields.flag("typed")?,
         })
     }
 }
@@ -105,24 +113,27 @@ impl FromFields for Get {
 pub(crate) struct Browse {
     #[serde(flatten)]
     options: ListingOptions,
-    /// A JMS message selector.
-    #[schemars(with = "Option<String>")]
-    selector: Option<Selector>,
+    #[serde(flatten)]
+    filters: Filters,
     /// Return a page after searching for at most one second.
     #[serde(default)]
     paged: bool,
-    /// The value of `next` in the previous page.
-    after: Option<String>,
+    /// The default is `ready`.
+    #[serde(default)]
+    #[schemars(schema_with = "state_schema")]
+    state: Option<EntryState>,
 }
 
 impl FromFields for Browse {
     fn read(fields: &Fields) -> Result<Self, Fault> {
-        check_names(fields, &["count", "selector", "encoding", "truncate", "paged", "after"])?;
         Ok(Browse {
+            filters: Filters::read_among(
+                fields,
+                &["count", "encoding", "truncate", "typed", "paged", "state"],
+            )?,
             options: ListingOptions::read(fields)?,
-            selector: selector(fields)?,
             paged: fields.flag("paged")?,
-            after: fields.text("after")?,
+            state: fields.choice("state", &STATES)?,
         })
     }
 }
@@ -131,6 +142,9 @@ impl FromFields for Browse {
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "Message")]
 pub(crate) struct ShownMessage {
+    /// Identifies the message until its queue's node restarts or its leader changes. Only `browse` returns it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
     exchange: String,
     routing_key: String,
     redelivered: bool,
@@ -153,6 +167,8 @@ pub(crate) struct MessagePage {
     next: Option<String>,
     /// The number of messages that were examined.
     scanned: u64,
+    /// A filter that excludes the messages that arrive after this page.
+    until: String,
 }
 
 /// A page if the request has `paged`, and otherwise a list.
@@ -189,9 +205,9 @@ impl Listing {
         if has_room { self.options.count - self.count() } else { 0 }
     }
 
-    fn add(&mut self, broker: &Broker, received: &Received, remaining: u64) -> Result<(), Fault> {
+    fn add(&mut self, broker: &Broker, received: &Received, id: Option<String>) -> Result<(), Fault> {
         let message = Message::view(&received.message);
-        let length = message.body.len();
+        let length = received.body_bytes;
         if length.min(self.options.truncate) > ANSWER_BYTES {
             return Err(Fault::Body(format!(
                 "a message of {length} bytes is too large to return: set truncate to at most {ANSWER_BYTES}"
@@ -212,8 +228,13 @@ impl Listing {
             exchange: message.exchange.to_owned(),
             routing_key: message.routing_key.to_owned(),
             redelivered: received.redelivered,
-            message_count: remaining,
-            properties: Properties::decode(&head),
+            id,
+            message_count: received.remaining,
+            properties: if self.options.typed {
+                Properties::decode_typed(&head, &message, broker.readers())
+            } else {
+                Properties::decode(&head)
+            },
             payload_bytes: length,
             payload,
             payload_encoding,
@@ -235,110 +256,59 @@ pub(crate) async fn get(request: QueueRequest<Get>) -> Result<Json<Messages>, Fa
     while listing.room() > 0
         && let Some(received) = session.get(&queue).await?
     {
-        listing.add(&session.broker, &received, received.remaining)?;
+        listing.add(&session.broker, &received, None)?;
     }
     session.settle(outcome, |_| true);
     session.audit(if outcome == Outcome::Returned { "read" } else { "taken" }, &queue, None, listing.count());
     Ok(Json(listing.messages))
 }
 
-/// Shows ready messages. They stay ready, and are not marked as redelivered.
+/// Shows messages. They keep their state, and are not marked as redelivered.
 pub(crate) async fn browse(request: QueueRequest<Browse>) -> Result<Json<Browsed>, Failure> {
     let QueueRequest { state, manager, vhost, queue, body } = request;
-    let Browse { options, selector, paged: is_paged, after } = body;
+    let session = Session::open(&state, &manager, vhost)?;
+    state.reading_slots.run(list(session, queue, body)).await.map(Json)
+}
+
+async fn list(mut session: Session, queue: String, request: Browse) -> Result<Browsed, Failure> {
+    let Browse { options, filters, paged: is_paged, state } = request;
+    let collect = Collect::Messages { offset: 0, length: options.truncate.min(ANSWER_BYTES) };
+    let time = if is_paged { PAGE_TIME } else { SCAN_TIME };
+    let mut finder = Finder::open(&session, &queue, (filters, state.unwrap_or_default()), collect, time)?;
+    finder.begin(&mut session, is_paged).await?;
     let mut listing = Listing::new(options);
-    let slot = state.reading_slots.take().await?;
-    let mut session = Session::open(&state, &manager, vhost)?;
-    session.connection.caller().permit(&[Right::Read.queue(&queue)])?;
-    let Some(mut scan) = Scan::open(&session.connection, &queue, selector.clone())? else {
-        if is_paged || after.is_some() {
-            return Err(Fault::Body(
-                "the fields 'paged' and 'after' are only supported on the node that owns the queue"
-                    .to_owned(),
-            )
-            .into());
+    while listing.room() > 0 && !finder.has_ended {
+        for received in finder.messages(&mut session, listing.room().min(BATCH_MESSAGES)).await? {
+            if listing.room() == 0 {
+                received.position.inspect(|position| finder.rewind(*position));
+                break;
+            }
+            let id = finder
+                .search
+                .epoch
+                .zip(received.position)
+                .map(|(epoch, position)| encode_id(epoch, position));
+            listing.add(&session.broker, &received, id)?;
         }
-        browse_on_other_node(&mut session, &queue, selector, &mut listing).await?;
-        session.audit("read", &queue, None, listing.count());
-        return Ok(Json(Browsed::List(listing.messages)));
-    };
-    // Sequences of messages that are not stored begin anew with the process.
-    let scope = format!("{:x}.{:x}", session.broker.clock().started().0, scan.queue().0.0);
-    if let Some(after) = after {
-        scan.seek(parse_cursor(&after, &scope).ok_or(Fault::StaleCursor)?);
+        if !finder.has_time() {
+            break;
+        }
     }
-    let (broker, limit) = (Arc::clone(&session.broker), if is_paged { PAGE_TIME } else { SCAN_TIME });
-    let work = move || {
-        let _slot = slot;
-        fill(&mut listing, &mut scan, &broker, limit).map(|next| (listing, next, scan.scanned))
-    };
-    let (listing, next, scanned) = tokio::task::spawn_blocking(work).await.map_err(|_| Fault::Ending)??;
     session.audit("read", &queue, None, listing.count());
     if is_paged {
-        let next = next.map(|Cursor { level, sequence }| format!("{scope}.{level:x}.{:x}", sequence.0));
-        return Ok(Json(Browsed::Page(MessagePage { items: listing.messages, next, scanned })));
+        let (next, until) = (finder.next(false), finder.until());
+        return Ok(Browsed::Page(MessagePage {
+            items: listing.messages,
+            next,
+            scanned: finder.scanned,
+            until,
+        }));
     }
-    if next.is_some() && listing.room() > 0 {
+    if !finder.has_ended && listing.room() > 0 {
         return Err(Failure::Unavailable(format!(
             "searching the queue took more than {} s: read it in pages with 'paged' and 'after'",
-            limit.as_secs()
+            time.as_secs()
         )));
     }
-    Ok(Json(Browsed::List(listing.messages)))
-}
-
-fn parse_cursor(text: &str, scope: &str) -> Option<Cursor> {
-    let (level, sequence) = text.strip_prefix(scope)?.strip_prefix('.')?.split_once('.')?;
-    Some(Cursor {
-        level: u8::from_str_radix(level, 16).ok()?,
-        sequence: Sequence(u64::from_str_radix(sequence, 16).ok()?),
-    })
-}
-
-/// Adds messages until the listing is full or the time is over. Returns where to go on, unless the queue has ended.
-fn fill(
-    listing: &mut Listing,
-    scan: &mut Scan,
-    broker: &Broker,
-    limit: Duration,
-) -> Result<Option<Cursor>, Fault> {
-    let (began, (queue, kind, ready)) = (Instant::now(), scan.queue());
-    while listing.room() > 0 && began.elapsed() < limit {
-        let Some(selected) = scan.step() else { return Ok(None) };
-        for (seen, message) in selected {
-            if listing.room() == 0 {
-                return Ok(Some(seen.cursor));
-            }
-            let received = Received {
-                message,
-                delivery: Unsettled { queue, sequence: seen.cursor.sequence, consumer: None },
-                redelivered: seen.redelivered,
-                delivery_count: (kind == QueueKind::Quorum).then_some(seen.delivery_count),
-                remaining: ready,
-            };
-            listing.add(broker, &received, ready)?;
-        }
-    }
-    Ok(Some(scan.cursor))
-}
-
-/// A queue of another node is read through a browsing consumer.
-async fn browse_on_other_node(
-    session: &mut Session,
-    queue: &str,
-    selector: Option<Selector>,
-    listing: &mut Listing,
-) -> Result<(), Failure> {
-    let ready = session.begin_browsing(queue, selector).await?;
-    loop {
-        let batch = session.browse(listing.room()).await?;
-        if batch.is_empty() {
-            return Ok(());
-        }
-        for received in batch {
-            if listing.room() > 0 {
-                listing.add(&session.broker, &received, ready)?;
-            }
-        }
-    }
+    Ok(Browsed::List(listing.messages))
 }

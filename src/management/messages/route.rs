@@ -26,14 +26,19 @@ pub(crate) struct Route {
     /// Also return the exchanges that the message passes.
     #[serde(default)]
     explain: bool,
+    /// The values of the headers are typed values.
+    #[serde(default, rename = "typed")]
+    _typed: bool,
 }
 
 impl FromFields for Route {
     fn read(fields: &Fields) -> Result<Self, Fault> {
-        check_names(fields, &["routing_key", "headers", "explain"])?;
+        check_names(fields, &["routing_key", "headers", "explain", "typed"])?;
+        let is_typed = fields.flag("typed")?;
         Ok(Route {
             routing_key: fields.text("routing_key")?.unwrap_or_default(),
-            head: Properties::read(fields)?.encode()?,
+            head: Properties::read(fields)?.encode(is_typed)?,
+            _typed: is_typed,
             explain: fields.flag("explain")?,
         })
     }
@@ -55,7 +60,7 @@ pub(crate) async fn route(
     Path((vhost, name)): Path<(String, String)>,
     body: Body<Route>,
 ) -> Result<Json<Reached>, Failure> {
-    let (exchange, Route { routing_key: key, head, explain }) = (name_of(name), body.parse()?);
+    let (exchange, Route { routing_key: key, head, explain, .. }) = (name_of(name), body.parse()?);
     let session = Session::open(&state, &manager, vhost)?;
     // Comparing very many bindings would hold up the connections of this thread.
     let task = tokio::task::spawn_blocking(move || {

@@ -1,6 +1,6 @@
 //! The routes that access messages. They use POST, so that a link or a page of another site cannot trigger them.
 
-use super::{publish, read, route, transfer};
+use super::{edit, inspect, publish, read, route, transfer};
 use crate::openapi::Routes;
 use axum::http::StatusCode;
 
@@ -15,10 +15,30 @@ pub(crate) fn add(routes: &mut Routes) {
     routes
         .post(&["/api/queues/{vhost}/{name}/browse"], read::browse, "Read messages without affecting them")
         .may_fail_with(StatusCode::CONFLICT);
-    routes.post(&["/api/queues/{vhost}/{name}/move"], transfer::move_to, "Move messages to another queue");
-    routes.post(
-        &["/api/queues/{vhost}/{name}/retry"],
-        transfer::retry,
-        "Return dead letters to the queues that dead-lettered them",
-    );
+    routes
+        .post(&["/api/queues/{vhost}/{name}/move"], transfer::move_to, "Move messages to another queue")
+        .may_fail_with(StatusCode::CONFLICT);
+    routes
+        .post(
+            &["/api/queues/{vhost}/{name}/retry"],
+            transfer::retry,
+            "Return dead letters to the queues that dead-lettered them",
+        )
+        .may_fail_with(StatusCode::CONFLICT);
+    routes
+        .post(&["/api/queues/{vhost}/{name}/discard"], transfer::discard, "Delete selected messages")
+        .may_fail_with(StatusCode::CONFLICT);
+    routes
+        .post(&["/api/queues/{vhost}/{name}/edit"], edit::edit, "Replace a message by an edited copy")
+        .may_fail_with(StatusCode::CONFLICT);
+    routes
+        .post(&["/api/queues/{vhost}/{name}/body"], inspect::body, "Download the body of a message")
+        .may_fail_with(StatusCode::CONFLICT);
+    routes
+        .post(
+            &["/api/queues/{vhost}/{name}/summary"],
+            inspect::summary,
+            "Count messages by their latest death",
+        )
+        .may_fail_with(StatusCode::CONFLICT);
 }

@@ -9,13 +9,15 @@ use crate::access::Manager;
 use crate::answers::Fault;
 use fairlead_engine::auth::needs::Right;
 use fairlead_engine::events::Actor;
+use fairlead_engine::search::{Discard, Found, FoundMessage, Search};
 use fairlead_engine::{Broker, Connection};
 use fairlead_kernel::message::Message;
+use fairlead_kernel::queue::Cursor;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::selector::Selector;
 use fairlead_kernel::session::{CloseReason, Event, Outcome, Publish, Reply, Request, SessionEnd, Unsettled};
 use fairlead_kernel::settings::ConsumerSettings;
-use fairlead_kernel::{ConsumerId, Refusal, SessionId, Time};
+use fairlead_kernel::{ConsumerId, QueueId, Refusal, SessionId, Time};
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::ops::ControlFlow;
@@ -26,12 +28,12 @@ use tokio::time::{Instant, timeout_at};
 pub(super) const SESSION: SessionId = SessionId(1);
 const BROWSER: ConsumerId = ConsumerId(1);
 /// Most messages and bytes that are browsed in one step.
-const BATCH_MESSAGES: u64 = 500;
+pub(super) const BATCH_MESSAGES: u64 = 500;
 const BATCH_BYTES: u64 = 4 << 20;
 /// How long a request may wait for the engine in all.
 const PATIENCE: Duration = Duration::from_secs(25);
 
-/// A message that the engine has delivered.
+/// A message that the engine has delivered, or that a search has found.
 pub(super) struct Received {
     pub(super) message: Arc<Message>,
     pub(super) delivery: Unsettled,
@@ -40,6 +42,26 @@ pub(super) struct Received {
     pub(super) delivery_count: Option<u16>,
     /// For a get: the ready messages behind this one.
     pub(super) remaining: u64,
+    /// Where a search has found the message.
+    pub(super) position: Option<Cursor>,
+    /// The length of the whole body. A search may return only a part of it.
+    pub(super) body_bytes: usize,
+}
+
+impl Received {
+    pub(super) fn from_search(found: FoundMessage, queue: QueueId, ready: u64) -> Received {
+        let FoundMessage { position, message, body_bytes, redelivered, delivery_count } = found;
+        let delivery = Unsettled { queue, sequence: position.sequence, consumer: None };
+        Received {
+            message,
+            delivery,
+            redelivered,
+            delivery_count,
+            remaining: ready,
+            position: Some(position),
+            body_bytes,
+        }
+    }
 }
 
 /// What became of some publishes.
@@ -118,6 +140,8 @@ impl Session {
                 redelivered: it.redelivered,
                 delivery_count: it.tell_delivery_count.then_some(it.delivery_count),
                 remaining: it.remaining,
+                position: None,
+                body_bytes: it.message.body.len(),
             });
             ControlFlow::Continue(())
         });
@@ -144,6 +168,18 @@ impl Session {
             }
         }
         Ok(self.received.pop())
+    }
+
+    pub(super) async fn search(&mut self, search: Search) -> Result<Found, Failure> {
+        // Without a consumer, nothing else notices that the connection was closed, for example with its user's deletion.
+        self.connection.next_urgent().map(check).transpose()?;
+        let found = tokio::time::timeout(PATIENCE, self.broker.operations().search(search)).await;
+        Ok(found.map_err(|_| too_late("the queue did not respond"))??)
+    }
+
+    pub(super) async fn discard(&mut self, discard: Discard) -> Result<u64, Failure> {
+        let count = timeout_at(self.deadline, self.broker.operations().discard(discard)).await;
+        Ok(count.map_err(|_| too_late("the queue did not respond"))??)
     }
 
     /// Begins to browse a queue. Returns how many messages are ready in it.

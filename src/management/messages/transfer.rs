@@ -1,49 +1,62 @@
-//! Moves messages to another queue, or returns dead letters to the queues that dead-lettered them.
+//! Moves messages to another queue, returns dead letters to the queues that dead-lettered them, or discards messages.
 //!
-//! Each batch is browsed, acquired and published. A message is only removed from the source after the destination has
+//! Each batch is found, acquired and published. A message is only removed from the source after the destination has
 //! confirmed it. After a crash, a message may therefore be in both queues, but it is never lost.
 
-use super::session::{Received, SESSION, Session};
-use super::{Failure, QueueRequest, check_names, selector};
-use crate::AppState;
+use super::filters::Filters;
+use super::finder::{Finder, PAGE_TIME, WHOLE_MESSAGES};
+use super::session::{BATCH_MESSAGES, Received, SESSION, Session};
+use super::{Failure, QueueRequest};
 use crate::answers::Fault;
 use crate::api::fields::{Fields, FromFields};
 use axum::Json;
 use fairlead_engine::auth::needs::Right;
+use fairlead_engine::search::{self, Collect, Discarded, Found, Search};
 use fairlead_kernel::MessageView;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::Volume;
-use fairlead_kernel::selector::Selector;
+use fairlead_kernel::queue::{Cursor, EntryState, Volume};
 use fairlead_kernel::session::{Outcome, Publish};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// No batch begins after this time, so that the last one can be confirmed within the session's.
 const TIME: Duration = Duration::from_secs(15);
-/// A request stops when it has skipped this many bytes. The queue has read them into memory.
+/// A request stops when its browsing consumer has skipped this many bytes. The queue has read them into memory.
 const SKIPPED_BYTES: usize = 64 << 20;
+/// The most messages that are discarded in one step of their queue.
+const DISCARD_BATCH: u64 = 4096;
 
 /// The result of moving messages.
 #[derive(Default, Serialize, JsonSchema)]
 #[schemars(rename = "Moved")]
 pub(crate) struct Report {
-    moved: u64,
+    /// The number of transferred or discarded messages.
+    pub(super) moved: u64,
     /// Messages that have no destination queue, or that a consumer took first.
     skipped: u64,
     /// Why the request ended early.
     stopped: Option<String>,
+    /// Only with `paged`: the value of `after` for the next request, or null when the work is complete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>", extend("nullable" = true))]
+    next: Option<serde_json::Value>,
 }
 
-struct Transfer {
-    session: Session,
-    source: String,
-    /// `None` sends each message to where it died.
-    destination: Option<String>,
-    selects: bool,
+/// What happens to the selected messages.
+enum Action {
+    Move(String),
+    Retry,
+    Discard,
+}
+
+/// A request that takes messages from a queue.
+pub(super) struct Transfer {
+    pub(super) session: Session,
+    finder: Finder,
     skipped_bytes: usize,
-    report: Report,
+    pub(super) report: Report,
 }
 
 /// The messages to move, and their destination.
@@ -57,8 +70,8 @@ pub(crate) struct Move {
 
 impl FromFields for Move {
     fn read(fields: &Fields) -> Result<Self, Fault> {
-        check_names(fields, &["destination", "count", "selector"])?;
-        Ok(Move { destination: fields.needed_text("destination")?, selection: Selection::read(fields)? })
+        let selection = Selection::read(fields, &["destination"])?;
+        Ok(Move { destination: fields.needed_text("destination")?, selection })
     }
 }
 
@@ -71,8 +84,7 @@ pub(crate) struct Retry {
 
 impl FromFields for Retry {
     fn read(fields: &Fields) -> Result<Self, Fault> {
-        check_names(fields, &["count", "selector"])?;
-        Ok(Retry { selection: Selection::read(fields)? })
+        Ok(Retry { selection: Selection::read(fields, &[])? })
     }
 }
 
@@ -81,17 +93,33 @@ struct Selection {
     /// The maximum number of messages. The default is all.
     #[schemars(with = "Option<i64>")]
     count: u64,
-    /// A JMS message selector.
-    #[schemars(with = "Option<String>")]
-    selector: Option<Selector>,
+    /// Work for about one second, and return `next`.
+    #[serde(default)]
+    paged: bool,
+    #[serde(flatten)]
+    filters: Filters,
 }
 
-impl FromFields for Selection {
-    fn read(fields: &Fields) -> Result<Self, Fault> {
+impl Selection {
+    fn read(fields: &Fields, others: &[&str]) -> Result<Self, Fault> {
         Ok(Selection {
+            filters: Filters::read_among(fields, &[others, &["count", "paged"]].concat())?,
             count: fields.integer("count", 1, i64::MAX)?.map_or(u64::MAX, i64::unsigned_abs),
-            selector: selector(fields)?,
+            paged: fields.flag("paged")?,
         })
+    }
+}
+
+/// The messages to delete.
+#[derive(JsonSchema)]
+pub(crate) struct Discard {
+    #[serde(flatten)]
+    selection: Selection,
+}
+
+impl FromFields for Discard {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        Ok(Discard { selection: Selection::read(fields, &[])? })
     }
 }
 
@@ -103,40 +131,62 @@ pub(crate) async fn move_to(request: QueueRequest<Move>) -> Result<Json<Report>,
             Fault::Body("destination is the source queue, expected a different queue".to_owned()).into()
         );
     }
-    run(&state, Session::open(&state, &manager, vhost)?, queue, Some(destination), selection).await
+    let session = Session::open(&state, &manager, vhost)?;
+    state.reading_slots.run(run(session, queue, Action::Move(destination), selection)).await
 }
 
 /// Moves dead letters to the queues that last dead-lettered them.
 pub(crate) async fn retry(request: QueueRequest<Retry>) -> Result<Json<Report>, Failure> {
     let QueueRequest { state, manager, vhost, queue, body: Retry { selection } } = request;
-    run(&state, Session::open(&state, &manager, vhost)?, queue, None, selection).await
+    state
+        .reading_slots
+        .run(run(Session::open(&state, &manager, vhost)?, queue, Action::Retry, selection))
+        .await
+}
+
+/// Deletes ready messages without dead-lettering them.
+pub(crate) async fn discard(request: QueueRequest<Discard>) -> Result<Json<Report>, Failure> {
+    let QueueRequest { state, manager, vhost, queue, body: Discard { selection } } = request;
+    state
+        .reading_slots
+        .run(run(Session::open(&state, &manager, vhost)?, queue, Action::Discard, selection))
+        .await
 }
 
 async fn run(
-    state: &AppState,
     mut session: Session,
     source: String,
-    destination: Option<String>,
-    Selection { count, selector }: Selection,
+    action: Action,
+    selection: Selection,
 ) -> Result<Json<Report>, Failure> {
-    session.connection.caller().permit(&[Right::Write.exchange("")])?;
-    if let Some(destination) = &destination {
-        room(&session, destination)?;
+    let Selection { count, paged: is_paged, filters } = selection;
+    let (done, destination, collect) = match &action {
+        Action::Move(destination) => ("moved", Some(destination.as_str()), WHOLE_MESSAGES),
+        Action::Retry => ("retried", None, WHOLE_MESSAGES),
+        Action::Discard => ("discarded", None, Collect::Sequences),
+    };
+    let time = if is_paged { PAGE_TIME } else { TIME };
+    let mut finder = Finder::open(&session, &source, (filters, EntryState::Ready), collect, time)?;
+    if let Action::Discard = action {
+        finder.verify(&mut session).await?;
+    } else {
+        session.connection.caller().permit(&[Right::Write.exchange("")])?;
+        destination.map(|destination| room(&session, destination)).transpose()?;
+        finder.begin(&mut session, is_paged).await?;
     }
-    let (slot, selects) = (state.reading_slots.take().await?, selector.is_some());
-    let ready = session.begin_browsing(&source, selector).await?;
-    let mut transfer =
-        Transfer { session, source, destination, selects, skipped_bytes: 0, report: Report::default() };
-    // A task of its own goes on if the client goes away. To end between publish and confirm would double a batch.
-    let task = tokio::spawn(async move {
-        let stopped = transfer.all(count, ready).await.err().map(|failure| failure.to_string());
-        let Transfer { session, source, destination, report, .. } = transfer;
-        let done = if destination.is_some() { "moved" } else { "retried" };
-        session.audit(done, &source, destination.as_deref(), report.moved);
-        drop(slot);
-        Json(Report { stopped, ..report })
-    });
-    Ok(task.await.map_err(|_| Fault::Ending)?)
+    let mut transfer = Transfer::new(session, finder);
+    let mut stopped = transfer.all(&action, count).await.err().map(|failure| failure.to_string());
+    let Transfer { session, finder, report, .. } = transfer;
+    session.audit(done, &source, destination, report.moved);
+    let is_complete = finder.has_ended || report.moved >= count;
+    if !is_paged && !is_complete && stopped.is_none() {
+        stopped = Some(format!(
+            "the time limit of {} s was reached: repeat the request to move the remaining messages",
+            TIME.as_secs()
+        ));
+    }
+    let next = is_paged.then(|| finder.next(true).filter(|_| !is_complete).into());
+    Ok(Json(Report { stopped, next, ..report }))
 }
 
 /// How much a queue takes without dropping anything.
@@ -150,62 +200,94 @@ fn room(session: &Session, queue: &str) -> Result<Volume, Failure> {
 }
 
 impl Transfer {
-    /// Moves `count` messages at most, and looks at no more than were `ready` at the beginning.
-    async fn all(&mut self, count: u64, mut ready: u64) -> Result<(), Failure> {
-        let began = Instant::now();
+    pub(super) fn new(session: Session, finder: Finder) -> Transfer {
+        Transfer { session, finder, skipped_bytes: 0, report: Report::default() }
+    }
+
+    /// Works until it has taken `count` messages, the queue has ended or the time is over.
+    async fn all(&mut self, action: &Action, count: u64) -> Result<(), Failure> {
+        if let (Action::Discard, u64::MAX) = (action, count) {
+            self.discard_in_bulk().await?;
+        }
         loop {
-            let batch = self.session.browse(ready.min(count - self.report.moved)).await?;
-            if batch.is_empty() {
+            let (from, left) = (self.finder.search.from, count - self.report.moved);
+            let result = match action {
+                Action::Move(destination) => self.move_batch(Some(destination), left).await,
+                Action::Retry => self.move_batch(None, left).await,
+                Action::Discard => self.discard_batch(left).await,
+            };
+            result.inspect_err(|_| self.finder.rewind(from))?;
+            if self.finder.has_ended || self.report.moved >= count || !self.finder.has_time() {
                 return Ok(());
             }
-            if began.elapsed() > TIME {
-                return Err(Failure::Unavailable(format!(
-                    "the time limit of {} s was reached: repeat the request to move the remaining messages",
-                    TIME.as_secs()
-                )));
-            }
-            if self.skipped_bytes > SKIPPED_BYTES {
-                return Err(Failure::Unavailable(
-                    "too many messages were skipped: use a selector".to_owned(),
-                ));
-            }
-            ready = ready.saturating_sub(batch.len() as u64);
-            let mut by_queue = BTreeMap::<String, Vec<Received>>::new();
-            for received in batch {
-                if let Some(queue) = self.destination_of(&received.message) {
-                    by_queue.entry(queue).or_default().push(received);
-                } else {
-                    self.report.skipped += 1;
-                    self.skipped_bytes +=
-                        received.message.head.len() + Message::view(&received.message).body.len();
-                }
-            }
-            for (queue, messages) in by_queue {
-                self.send(&queue, messages).await?;
-            }
-            tokio::task::yield_now().await;
         }
     }
 
-    fn destination_of(&self, message: &Message) -> Option<String> {
-        let death = message.overlay.as_ref().and_then(|overlay| overlay.deaths.first());
-        // With a selector, the number of ready messages does not keep out those that were sent and have died again.
-        if self.selects && death.is_some() && message.publisher == self.session.connection.id() {
+    /// Without a filter, stored pages are dropped unread.
+    async fn discard_in_bulk(&mut self) -> Result<(), Failure> {
+        let Search { epoch, from, filter, .. } = &self.finder.search;
+        let takes_all = *from == Cursor::START && filter.ids.is_none() && !filter.reads_messages();
+        if let Some((epoch, until)) = epoch.zip(filter.until).filter(|_| takes_all) {
+            self.report.moved +=
+                self.session.discard(search::Discard { epoch, messages: Discarded::Below(until) }).await?;
+        }
+        Ok(())
+    }
+
+    async fn discard_batch(&mut self, count: u64) -> Result<(), Failure> {
+        let Found { epoch, sequences, .. } =
+            self.finder.find(&mut self.session, count.min(DISCARD_BATCH)).await?;
+        let wanted = sequences.len() as u64;
+        if wanted == 0 {
+            return Ok(());
+        }
+        let dropped =
+            self.session.discard(search::Discard { epoch, messages: Discarded::Listed(sequences) }).await?;
+        self.report.moved += dropped;
+        if dropped < wanted {
+            self.finder.verify(&mut self.session).await?;
+            self.report.skipped += wanted - dropped;
+        }
+        Ok(())
+    }
+
+    /// Without a `destination`, each message goes to the queue that last dead-lettered it.
+    async fn move_batch(&mut self, destination: Option<&str>, count: u64) -> Result<(), Failure> {
+        if self.skipped_bytes > SKIPPED_BYTES {
+            return Err(Failure::Unavailable("too many messages were skipped: use a selector".to_owned()));
+        }
+        let mut by_queue = BTreeMap::<String, Vec<Received>>::new();
+        for received in self.finder.messages(&mut self.session, count.min(BATCH_MESSAGES)).await? {
+            if let Some(queue) = self.destination_of(&received, destination) {
+                by_queue.entry(queue).or_default().push(received);
+                continue;
+            }
+            self.report.skipped += 1;
+            if received.position.is_none() {
+                self.skipped_bytes += received.message.head.len() + received.body_bytes;
+            }
+        }
+        for (queue, messages) in by_queue {
+            self.send(&queue, messages).await?;
+        }
+        Ok(())
+    }
+
+    fn destination_of(&self, received: &Received, destination: Option<&str>) -> Option<String> {
+        let message = Message::view(&received.message);
+        // A browsing consumer, unlike a search, also sees the messages that this request has sent and that died again.
+        if received.position.is_none() && message.publisher == self.session.connection.id() {
             return None;
         }
-        if self.destination.is_some() {
-            return self.destination.clone();
+        if let Some(destination) = destination {
+            return Some(destination.to_owned());
         }
-        // A dead letter that a client has published again has its history in its headers.
-        let of_head = || {
-            self.session.broker.readers().of(message.origin).history(&message.head).deaths.into_iter().next()
-        };
-        let queue = String::from(death.cloned().or_else(of_head)?.queue);
-        (queue != self.source && room(&self.session, &queue).is_ok()).then_some(queue)
+        let queue = String::from(message.latest_death(self.session.broker.readers())?.0);
+        (queue != self.finder.queue && room(&self.session, &queue).is_ok()).then_some(queue)
     }
 
     /// Moves browsed messages to one queue, as far as it has room.
-    async fn send(&mut self, queue: &str, mut messages: Vec<Received>) -> Result<(), Failure> {
+    pub(super) async fn send(&mut self, queue: &str, mut messages: Vec<Received>) -> Result<(), Failure> {
         self.session.broker.figures_caught_up().await;
         let (room, readers) = (room(&self.session, queue)?, *self.session.broker.readers());
         let (wanted, mut taken) = (messages.len(), Volume::default());
@@ -216,6 +298,10 @@ impl Transfer {
         });
         let fitting = messages.len();
         let messages = self.session.acquire(messages).await?;
+        if self.session.broker.is_node() {
+            // If the queue's node has restarted since the search, these sequences may belong to other messages.
+            self.finder.verify(&mut self.session).await?;
+        }
         self.report.skipped += (fitting - messages.len()) as u64;
         let mut publishes: Vec<_> = messages.iter().map(|it| publish_to(&self.session, queue, it)).collect();
         let published = self.session.publish(&mut publishes).await?;

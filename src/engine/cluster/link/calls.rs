@@ -10,6 +10,8 @@ use crate::management::LocalOperations;
 use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
 use crate::management::operations::{Operated, Operation};
+use crate::management::search::{Discard, Found, Search};
+use crate::runtime::BoxFuture;
 use crate::services::Services;
 use fairlead_kernel::{QueueId, Refusal, Time};
 use serde::{Deserialize, Serialize};
@@ -41,6 +43,10 @@ pub(crate) enum Call {
     Copy(Box<CopyStep>),
     /// Succeeds if the receiver has sent all its work for this closing queue. Cluster format 5.
     Flush(QueueId),
+    /// Cluster format 8.
+    Search(Box<Search>),
+    /// Cluster format 8.
+    Discard(Box<Discard>),
 }
 
 /// The result of a call.
@@ -54,6 +60,8 @@ pub(crate) struct Returned {
     pub(crate) clients: Option<Box<Clients>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<Box<Result<BackupProgress, String>>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) found: Option<Box<Found>>,
 }
 
 impl Returned {
@@ -64,7 +72,10 @@ impl Returned {
 
 /// Operations whose results wait for the disk, with the numbers of their calls.
 #[derive(Default)]
-pub(in crate::cluster) struct PendingReturns(Vec<(u64, Operated)>);
+pub(in crate::cluster) struct PendingReturns {
+    operations: Vec<(u64, Operated)>,
+    searches: Vec<(u64, BoxFuture<'static, Result<Found, Refusal>>)>,
+}
 
 impl PendingReturns {
     pub(in crate::cluster) fn call(
@@ -89,6 +100,15 @@ impl PendingReturns {
                     Err(refusal) => Err(refusal),
                 }
             }
+            Call::Search(search) => {
+                self.searches.push((number, Box::pin(search.run(Arc::clone(services)))));
+                peer.wake_with(|_| ());
+                return;
+            }
+            Call::Discard(discard) => match discard.run(services) {
+                Ok(operated) => return self.add(peer, number, operated),
+                Err(refusal) => Err(refusal),
+            },
             Call::Barrier => Ok(Returned::default()),
             Call::Clients(query) => {
                 Ok(Returned { clients: Some(Box::new(query.answer(services))), ..Returned::default() })
@@ -100,12 +120,18 @@ impl PendingReturns {
     }
 
     pub(in crate::cluster) fn add(&mut self, peer: &Peer, number: u64, result: Operated) {
-        self.0.push((number, result));
+        self.operations.push((number, result));
         peer.wake_with(|_| ());
     }
 
     pub(in crate::cluster) fn poll(&mut self, peer: &Peer, context: &mut Context<'_>) {
-        self.0.retain_mut(|(number, operated)| {
+        self.searches.retain_mut(|(number, search)| {
+            let Poll::Ready(result) = search.as_mut().poll(context) else { return true };
+            let result = result.map(|found| Returned { found: Some(Box::new(found)), ..Returned::default() });
+            peer.send(Record::Return(*number, result));
+            false
+        });
+        self.operations.retain_mut(|(number, operated)| {
             let Poll::Ready(result) = operated.poll_on_disk(context) else { return true };
             let result = result.map(|messages| Returned { messages, ..Returned::default() });
             peer.send(Record::Return(*number, result.map_err(|_| Refusal::ShuttingDown)));

@@ -236,7 +236,13 @@ impl Consuming<'_> {
         for of_queue in deliveries.chunk_by(|left, right| left.queue == right.queue) {
             let asked: Vec<Sequence> = of_queue.iter().map(|delivery| delivery.sequence).collect();
             let cell = self.subscriptions.queue_of(self.caller.registry(), &of_queue[0]);
-            let acquired = cell.and_then(|cell| queues.step(&cell, now, |q| q.queue.acquire(&asked)).ok());
+            let acquired = cell.and_then(|cell| match queues.pager() {
+                // A search, unlike a browsing consumer, leaves the messages that it finds on disk.
+                Some(pager) if of_queue[0].consumer.is_none() => {
+                    pager.with_loaded(&cell, &asked, now, |q| q.queue.acquire(&asked)).ok()
+                }
+                _ => queues.step(&cell, now, |q| q.queue.acquire(&asked)).ok(),
+            });
             let mut acquired = acquired.unwrap_or_default().into_iter().peekable();
             // The reply keeps the order of the request. The highest bit marks a browser's sequence.
             sequences

@@ -88,7 +88,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         deserialize_f64 visit_f64 |n| f64::from(n) + 0.5,
     }
 
-    serde::forward_to_deserialize_any!(i128 char bytes byte_buf unit_struct identifier ignored_any);
+    serde::forward_to_deserialize_any!(i128 char bytes unit_struct identifier ignored_any);
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
         Err(Error::custom(format!("no sample for the type of field `{}`", self.field)))
@@ -107,6 +107,10 @@ impl<'de> Deserializer<'de> for &mut Sampler {
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         self.deserialize_str(visitor)
+    }
+
+    fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_bytes(self.field.as_bytes())
     }
 
     fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {

@@ -1,17 +1,20 @@
-//! A read-only walk over the ready entries, in the order of delivery. Unlike a browser it changes nothing: stored pages and
+//! A read-only walk over the entries, in the order of delivery. Unlike a browser it changes nothing: stored pages and
 //! messages stay in the store, and the caller reads them.
 
 use super::contents::EntryIndex;
+use super::entry::{ACQUIRED, Entry, ExpiryCheck, LEAVING};
 use crate::ids::{Sequence, Time};
 use crate::message::Message;
 use crate::queue::{Queue, STEP_LIMIT};
+use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// A step ends when its entries have this many bytes.
 const STEP_BYTES: u64 = 4 << 20;
 
 /// A position in a queue: the walk goes on at this sequence of this priority level, and then with the lower levels.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
     /// The number of the level.
     pub level: u8,
@@ -30,7 +33,42 @@ impl Cursor {
     }
 }
 
-/// A ready entry.
+/// The order of the walk.
+impl Ord for Cursor {
+    fn cmp(&self, other: &Cursor) -> Ordering {
+        other.level.cmp(&self.level).then(self.sequence.cmp(&other.sequence))
+    }
+}
+
+impl PartialOrd for Cursor {
+    fn partial_cmp(&self, other: &Cursor) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+/// The entries that a walk shows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EntryState {
+    /// Entries that wait for a consumer.
+    #[default]
+    Ready,
+    /// Entries that are delivered and not settled.
+    Unacknowledged,
+    /// Entries of both kinds.
+    Either,
+}
+
+impl EntryState {
+    fn includes(self, entry: &Entry, expiry: ExpiryCheck) -> bool {
+        if entry.is_ready() {
+            self != EntryState::Unacknowledged && !entry.expired_before(expiry)
+        } else {
+            self != EntryState::Ready && entry.is_live() && entry.has(ACQUIRED) && !entry.has(LEAVING)
+        }
+    }
+}
+
+/// An entry that a walk has found.
 #[derive(Clone, Debug)]
 pub struct Seen {
     /// The entry's position in the queue.
@@ -50,7 +88,7 @@ pub struct Seen {
 /// What follows a cursor.
 #[derive(Clone, Debug)]
 pub enum Ahead {
-    /// These ready entries, perhaps none, and the position behind them.
+    /// These entries, perhaps none, and the position behind them.
     Entries(Vec<Seen>, Cursor),
     /// The entries of a stored page, as far as the cursor has not passed them.
     Page {
@@ -70,7 +108,7 @@ pub enum Ahead {
 impl Queue {
     /// Looks at what follows the cursor, in one bounded step.
     #[must_use]
-    pub fn look_ahead(&self, cursor: Cursor, now: Time) -> Ahead {
+    pub fn look_ahead(&self, cursor: Cursor, state: EntryState, now: Time) -> Ahead {
         let contents = &self.state.contents;
         for (level_index, level) in
             contents.levels.iter().enumerate().filter(|(_, it)| it.number <= cursor.level)
@@ -81,6 +119,7 @@ impl Queue {
             let pages = &contents.stored_pages;
             if let (1, Some(page)) =
                 (level_index, pages.get(pages.partition_point(|page| page.last < sequence)))
+                && state != EntryState::Unacknowledged
             {
                 return Ahead::Page {
                     position: page.page,
@@ -90,13 +129,13 @@ impl Queue {
                 };
             }
             if let Some(place) = level.find_from(sequence) {
-                return self.entries_from(EntryIndex { level_index, place }, from, now);
+                return self.entries_from(EntryIndex { level_index, place }, from, state, now);
             }
         }
         Ahead::End
     }
 
-    fn entries_from(&self, first: EntryIndex, mut cursor: Cursor, now: Time) -> Ahead {
+    fn entries_from(&self, first: EntryIndex, mut cursor: Cursor, state: EntryState, now: Time) -> Ahead {
         let (contents, expiry) = (&self.state.contents, self.expiry_check(now));
         let level = &contents.levels[first.level_index];
         let (mut seen, mut bytes, mut next) = (Vec::new(), 0, Some(first.place));
@@ -104,7 +143,7 @@ impl Queue {
             let Some(place) = next.filter(|_| bytes < STEP_BYTES) else { break };
             let entry = level.at(place);
             let at = Cursor { sequence: entry.sequence, ..cursor };
-            if entry.is_ready() && !entry.expired_before(expiry) {
+            if state.includes(entry, expiry) {
                 bytes += u64::from(entry.size);
                 seen.push(Seen {
                     cursor: at,

@@ -43,7 +43,7 @@ impl DeferredRequests {
             Record::ToGuest(_, ToGuest::Request { request, .. }) => {
                 queue_of(request).is_some() || matches!(request, Request::Flush { .. })
             }
-            other => matches!(other, Record::Call(_, Call::Operate(..))),
+            other => matches!(other, Record::Call(_, Call::Operate(..) | Call::Search(_) | Call::Discard(_))),
         };
         if !waits {
             return Some(record);

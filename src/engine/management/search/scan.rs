@@ -1,15 +1,14 @@
-//! Reads the ready messages of a queue without an effect on it. Messages on disk are read for the scan only, so the queue's
+//! Reads the messages of a queue without an effect on it. Messages on disk are read for the scan only, so the queue's
 //! memory stays as it is.
 
+use super::Filter;
 use crate::queue::QueueCell;
 use crate::services::Services;
-use crate::session::Connection;
 use fairlead_kernel::effect::Fetch;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::{Ahead, Cursor, SavedMessage, Seen};
-use fairlead_kernel::selector::{MessageProperties, Selector};
-use fairlead_kernel::settings::QueueKind;
-use fairlead_kernel::{MessageView, QueueId, Refusal, Sequence};
+use fairlead_kernel::selector::MessageProperties;
+use fairlead_kernel::{MessageView, Sequence};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -18,11 +17,10 @@ const BATCH_ENTRIES: usize = 256;
 const BATCH_BYTES: u64 = 4 << 20;
 
 /// A scan over one queue of this node.
-#[derive(Debug)]
-pub struct Scan {
-    services: Arc<Services>,
-    cell: Arc<QueueCell>,
-    selector: Option<Selector>,
+pub(super) struct Scan<'a> {
+    services: &'a Services,
+    cell: &'a QueueCell,
+    filter: &'a Filter,
     /// Entries that were found and not examined yet, with the sizes of those from stored pages.
     pending: VecDeque<(Seen, u32)>,
     /// The position behind the pending entries.
@@ -30,49 +28,22 @@ pub struct Scan {
     /// Messages that arrive during the scan are not shown, so that it ends.
     until: Sequence,
     /// The position behind the last examined entry.
-    pub cursor: Cursor,
-    /// The number of examined entries.
-    pub scanned: u64,
+    pub(super) cursor: Cursor,
 }
 
-impl Scan {
-    /// Begins a scan with the rights of a connection. `None` if another node owns or leads the queue.
-    ///
-    /// # Errors
-    /// The queue does not exist, or belongs to another connection.
-    pub fn open(
-        connection: &Connection,
-        queue: &str,
-        selector: Option<Selector>,
-    ) -> Result<Option<Scan>, Refusal> {
-        let cell = connection.caller().queue(queue)?;
-        let services = connection.caller().shared_services();
-        let cell = services.queues().led().get(cell.id()).unwrap_or(cell);
-        Ok(cell.is_local().then(|| Scan {
-            services,
-            until: cell.with_log(|queue, _| queue.next_sequence()),
-            cell,
-            selector,
-            pending: VecDeque::new(),
-            ahead: Cursor::START,
-            cursor: Cursor::START,
-            scanned: 0,
-        }))
+impl<'a> Scan<'a> {
+    pub(super) fn new(
+        services: &'a Services,
+        cell: &'a QueueCell,
+        filter: &'a Filter,
+        from: Cursor,
+        until: Sequence,
+    ) -> Scan<'a> {
+        Scan { services, cell, filter, pending: VecDeque::new(), ahead: from, until, cursor: from }
     }
 
-    /// Continues an earlier scan. Call this before the first step.
-    pub fn seek(&mut self, cursor: Cursor) {
-        (self.ahead, self.cursor) = (cursor, cursor);
-    }
-
-    /// The queue's id, its type and the number of its ready messages.
-    #[must_use]
-    pub fn queue(&self) -> (QueueId, QueueKind, u64) {
-        self.cell.with_log(|queue, _| (queue.id(), queue.kind(), queue.ready().messages))
-    }
-
-    /// Examines some entries, and returns the selected ones with their messages. `None` at the end. This may read the disk.
-    pub fn step(&mut self) -> Option<Vec<(Seen, Arc<Message>)>> {
+    /// The next entries, all of one priority level. `None` at the end. This may read the disk.
+    pub(super) fn next_batch(&mut self) -> Option<Vec<Seen>> {
         if self.pending.is_empty() && !self.look_ahead() {
             return None;
         }
@@ -83,11 +54,11 @@ impl Scan {
         }
         let batch: Vec<Seen> = self.pending.drain(..count).map(|(seen, _)| seen).collect();
         self.cursor = self.pending.front().map_or(self.ahead, |(seen, _)| seen.cursor);
-        self.scanned += batch.len() as u64;
-        Some(self.select(batch))
+        Some(batch)
     }
 
-    fn select(&self, mut batch: Vec<Seen>) -> Vec<(Seen, Arc<Message>)> {
+    /// The entries of a batch that pass the filter, with their messages. This may read the disk.
+    pub(super) fn select(&self, mut batch: Vec<Seen>) -> Vec<(Seen, Arc<Message>)> {
         let selects = |seen: &Seen, message: MessageView<'_>| {
             let properties = MessageProperties {
                 message,
@@ -95,7 +66,7 @@ impl Scan {
                 redelivered: seen.redelivered,
                 expires: seen.expires,
             };
-            self.selector.as_ref().is_none_or(|selector| selector.selects(&properties, &mut 0))
+            self.filter.selects(&properties)
         };
         let stored = batch.iter().filter(|seen| seen.message.is_none());
         let fetches: Vec<_> = stored
@@ -120,8 +91,13 @@ impl Scan {
 
     /// Finds the next entries. Returns false at the end of the queue.
     fn look_ahead(&mut self) -> bool {
+        let ids = self.filter.ids.as_ref();
+        if let Some(ids) = ids {
+            let Some(next) = ids.range(self.ahead..).next() else { return false };
+            self.ahead = *next;
+        }
         let now = self.services.clock().now();
-        match self.cell.with_log(|queue, _| queue.look_ahead(self.ahead, now)) {
+        match self.cell.with_log(|queue, _| queue.look_ahead(self.ahead, self.filter.state, now)) {
             Ahead::End => return false,
             Ahead::Entries(entries, ahead) => {
                 self.pending.extend(entries.into_iter().map(|seen| (seen, 0)));
@@ -145,7 +121,9 @@ impl Scan {
                 }
             }
         }
-        self.pending.retain(|(seen, _)| seen.cursor.sequence < self.until);
+        self.pending.retain(|(seen, _)| {
+            seen.cursor.sequence < self.until && ids.is_none_or(|ids| ids.contains(&seen.cursor))
+        });
         if self.ahead.sequence >= self.until {
             // The rest of this level came later.
             self.ahead.sequence = Sequence(u64::MAX);

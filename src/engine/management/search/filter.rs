@@ -1,0 +1,128 @@
+//! Decides which messages a search finds.
+
+use fairlead_kernel::Sequence;
+use fairlead_kernel::message::{Body, DeathReason, HeaderValue, Overlay};
+use fairlead_kernel::queue::{Cursor, EntryState};
+use fairlead_kernel::selector::{MessageProperties, Operand, Properties, Selector};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// Conditions that must all hold for a message.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Filter {
+    /// The state of its entry.
+    pub state: EntryState,
+    /// Its position is one of these.
+    pub ids: Option<BTreeSet<Cursor>>,
+    /// Its sequence is lower than this one.
+    pub until: Option<Sequence>,
+    /// A selector, which also sees the headers that the broker adds to a delivery.
+    pub selector: Option<Selector>,
+    /// Its routing key.
+    pub routing_key: Option<String>,
+    /// A part of its body.
+    pub body_contains: Option<String>,
+    /// The queue of its latest death.
+    pub died_in: Option<String>,
+    /// The reason of its latest death.
+    pub reason: Option<DeathReason>,
+}
+
+impl Filter {
+    /// Whether a condition depends on the contents of a message.
+    #[must_use]
+    pub fn reads_messages(&self) -> bool {
+        self.selector.is_some()
+            || self.routing_key.is_some()
+            || self.body_contains.is_some()
+            || self.needs_death()
+    }
+
+    fn needs_death(&self) -> bool {
+        self.died_in.is_some() || self.reason.is_some()
+    }
+
+    pub(super) fn selects(&self, properties: &MessageProperties<'_>) -> bool {
+        let message = &properties.message;
+        let is_wanted = |(queue, reason): (Box<str>, DeathReason)| {
+            self.died_in.as_deref().is_none_or(|it| *it == *queue)
+                && self.reason.is_none_or(|it| it == reason)
+        };
+        self.routing_key.as_ref().is_none_or(|key| key == message.routing_key)
+            && (!self.needs_death() || message.latest_death(properties.readers).is_some_and(is_wanted))
+            && self
+                .selector
+                .as_ref()
+                .is_none_or(|selector| selector.selects(&AsDelivered(properties), &mut 0))
+            && self.body_contains.as_ref().is_none_or(|text| body_contains(message.body, text))
+    }
+}
+
+/// The properties of a message as an operator sees them.
+struct AsDelivered<'a>(&'a MessageProperties<'a>);
+
+impl Properties for AsDelivered<'_> {
+    fn effort(&self) -> usize {
+        self.0.effort()
+    }
+
+    fn property(&self, name: &str) -> Option<Operand<'_>> {
+        self.0
+            .message
+            .overlay
+            .and_then(|overlay| added_header(overlay, name))
+            .or_else(|| self.0.property(name))
+    }
+}
+
+fn added_header<'a>(overlay: &'a Overlay, name: &str) -> Option<Operand<'a>> {
+    let (first, last) = (overlay.first_death.as_ref(), overlay.deaths.first());
+    let text: &str = match name {
+        "x-first-death-queue" => &first?.0,
+        "x-first-death-reason" => first?.1.name(),
+        "x-first-death-exchange" => &first?.2,
+        "x-last-death-queue" => &last?.queue,
+        "x-last-death-reason" => last?.reason.name(),
+        "x-last-death-exchange" => &last?.exchange,
+        _ => match &overlay.headers.iter().find(|(header, _)| **header == *name)?.1 {
+            HeaderValue::Number(number) => return i64::try_from(*number).ok().map(Operand::Exact),
+            HeaderValue::Text(text) => text,
+        },
+    };
+    Some(Operand::Text(text.into()))
+}
+
+fn body_contains(body: Body<'_>, text: &str) -> bool {
+    // A match is valid UTF-8, and the search in strings takes linear time.
+    let contains = |bytes: &[u8]| bytes.utf8_chunks().any(|chunk| chunk.valid().contains(text));
+    let segments = match body {
+        Body::Slice(slice) => return contains(slice),
+        Body::Segments(segments) => segments,
+    };
+    // The bytes around the start of a segment, for matches that span segments.
+    let mut seam = Vec::new();
+    segments.iter().any(|segment| {
+        let (start, rest) = segment.split_at(segment.len().min(text.len()));
+        seam.extend_from_slice(start);
+        let is_found = contains(&seam) || contains(segment);
+        seam.extend_from_slice(&rest[rest.len().saturating_sub(text.len())..]);
+        seam.drain(..seam.len().saturating_sub(text.len()));
+        is_found
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+
+    #[test]
+    fn text_is_found_across_segments_of_any_size() {
+        let body = [b"\xff\xc3 some ", "grüne".as_bytes(), b"\x80 bytes"].concat();
+        for size in 1..=body.len() {
+            let segments: Vec<_> = body.chunks(size).map(Bytes::copy_from_slice).collect();
+            assert!(body_contains(Body::Segments(&segments), "grüne"), "{size}");
+            assert!(!body_contains(Body::Segments(&segments), "ne b"), "{size}");
+        }
+    }
+}
