@@ -64,6 +64,33 @@ const MADE: [(&str, &str, &str); 25] = [
     ("POST /api/bridges/v/s/pause", "/api/bridges/VHOST/NAME/pause", ""),
 ];
 
+/// The requests of the web console, in the form of [`MADE`].
+const CONSOLE: [(&str, &str, &str); 11] = [
+    ("POST /api/session", "/api/session", r#"{"username":"u","password":"secret"}"#),
+    ("GET /api/session", "/api/session", ""),
+    ("DELETE /api/session", "/api/session", ""),
+    ("GET /api/events", "/api/events", ""),
+    ("GET /api/search?q=q", "/api/search?q=TEXT", ""),
+    ("GET /api/topology/v", "/api/topology/VHOST", ""),
+    (
+        "POST /api/permissions/v/u/check",
+        "/api/permissions/VHOST/USER/check",
+        r#"{"action":"read","name":"q"}"#,
+    ),
+    (
+        "POST /api/policies/v/n/preview",
+        "/api/policies/VHOST/NAME/preview",
+        r#"{"pattern":"^q","definition":{"max-length":1},"priority":1}"#,
+    ),
+    (
+        "POST /api/operator-policies/v/n/preview",
+        "/api/operator-policies/VHOST/NAME/preview",
+        r#"{"pattern":"^q","definition":{"max-length":1},"priority":1}"#,
+    ),
+    ("POST /api/queues/v/q/summary", "/api/queues/VHOST/NAME/summary", "{}"),
+    ("POST /api/queues/v/q/discard", "/api/queues/VHOST/NAME/discard", r#"{"count":1}"#),
+];
+
 const READ: [(&str, &str); 32] = [
     ("/api/bridges/v/b", "/api/bridges/VHOST/NAME"),
     ("/api/shovels/vhost/v/s", "/api/shovels/vhost/VHOST/NAME"),
@@ -119,7 +146,7 @@ pub fn make_read_and_delete(asked: &mut Asked) {
         let (method, _) = request.split_once(' ').unwrap();
         asked.remember(method, name, (200..300).contains(&answer.status), &answer.body);
     };
-    for (request, name, body) in MADE {
+    for (request, name, body) in MADE.into_iter().chain(CONSOLE) {
         ask(request, name, body);
     }
     for (address, name) in READ {

@@ -11,7 +11,7 @@ use std::net::TcpStream;
 use ureq::Agent;
 
 /// What has members of its users' own.
-const FREE: [&str; 4] = ["cluster_state", "arguments", "client_properties", "definition"];
+const FREE: [&str; 5] = ["cluster_state", "arguments", "client_properties", "definition", "fields"];
 /// The branch that [`prepare_a_branch`] makes.
 const BRANCH: &str = "1:67:62";
 
