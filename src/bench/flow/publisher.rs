@@ -18,13 +18,18 @@ pub struct Batches {
 impl Batches {
     /// Publishes with each of `keys` in turn. All keys have the same length.
     pub fn new(wire: &Wire, exchange: &str, keys: &[String], body_size: usize) -> Self {
-        let body = vec![b'.'; body_size];
         let templates: Vec<_> =
             keys.iter().map(|key| wire.template((exchange, key), false, body_size)).collect();
+        Self::from_templates(&templates, body_size)
+    }
+
+    /// Publishes each of `templates` in turn.
+    pub fn from_templates(templates: &[Template], body_size: usize) -> Self {
+        let body = vec![b'.'; body_size];
         let each = templates.first().map_or(1, Template::encoded_size);
         let count = (BATCH / each).max(1);
         let mut cycle = templates.iter().cycle();
-        let encoded = (0..keys.len().div_ceil(count)).map(|_| {
+        let encoded = (0..templates.len().div_ceil(count)).map(|_| {
             let mut batch = Vec::with_capacity(count * each);
             for template in cycle.by_ref().take(count) {
                 template.encode(&body, &mut batch);

@@ -5,6 +5,7 @@ use super::objects::{Objects, with_objects};
 use super::persistent::Storage;
 use super::watch::within;
 use crate::error::Error;
+use crate::machine::signals::interruptible;
 use crate::measure::{Metric, Sample, Stopwatch};
 use crate::settings::Settings;
 use crate::target::Target;
@@ -59,6 +60,30 @@ pub async fn run(
         Ok(sample)
     })
     .await
+}
+
+/// Measures how many queues per second are deleted when their exclusive owner closes its connection.
+pub async fn close_owner(
+    count: usize,
+    target: &Target,
+    settings: &Settings,
+    report: Report<'_>,
+) -> Result<Sample, Error> {
+    let failed = |source| target.failed(source);
+    let work = async {
+        report("declaring");
+        let mut owner = target.connect(0).await?;
+        for _ in 0..count {
+            owner.declare_queue(1, &Queue { exclusive: true, ..Queue::default() }).await.map_err(failed)?;
+        }
+        report("closing");
+        let (stopwatch, mut sample) = (Stopwatch::start(target.process)?, Sample::default());
+        // The broker deletes the queues before it confirms the close.
+        owner.close().await.map_err(failed)?;
+        stopwatch.finish_as(Metric::OperationsPerSecond, count as u64, &mut sample)?;
+        Ok(sample)
+    };
+    interruptible(within(settings.at_most, &target.name, work)).await
 }
 
 /// Who calls, with what the next call needs.

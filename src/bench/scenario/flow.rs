@@ -8,8 +8,10 @@ use crate::flow::{Acknowledge, Batches, Lane, Progress, consume, publish};
 use crate::measure::{Metric, Sample, Stopwatch};
 use crate::settings::Settings;
 use crate::target::Target;
-use crate::wire::Credit;
-use fairlead_client::Connection;
+use crate::wire::{Credit, Template};
+use fairlead_amqp_0_9_1::codec::TableWriter;
+use fairlead_amqp_0_9_1::spec::{BasicProperties, basic, queue};
+use fairlead_client::{Connection, PublishTemplate};
 use std::rc::Rc;
 
 /// Who publishes and consumes what.
@@ -29,6 +31,10 @@ enum Routing {
     Shared(usize),
     /// One publisher, a topic exchange with so many bindings, ten queues, one consumer each.
     Topic(usize),
+    /// Like `Topic`, with a headers exchange.
+    Headers(usize),
+    /// One publisher, a fanout exchange with so many bindings to one queue, one consumer.
+    FanOutBindings(usize),
 }
 
 /// Queues of [`Routing::Topic`].
@@ -58,6 +64,26 @@ impl Shape {
         Self { routing: Routing::Topic(bindings), body_size }
     }
 
+    /// One publisher to a headers exchange with `bindings`.
+    pub const fn headers(bindings: usize, body_size: usize) -> Self {
+        Self { routing: Routing::Headers(bindings), body_size }
+    }
+
+    /// One publisher to a fanout exchange with `bindings` to one queue.
+    pub const fn fan_out_bindings(bindings: usize, body_size: usize) -> Self {
+        Self { routing: Routing::FanOutBindings(bindings), body_size }
+    }
+
+    /// Whether its messages have headers, which are encoded only for AMQP 0-9-1.
+    pub const fn has_headers(self) -> bool {
+        matches!(self.routing, Routing::Headers(_))
+    }
+
+    /// Whether it is run if no scenario is named. Brokers that scan their bindings need minutes for the others.
+    pub const fn usual(self) -> bool {
+        !matches!(self.routing, Routing::Headers(_) | Routing::FanOutBindings(_))
+    }
+
     /// Whether the relay can do it: it neither routes nor distributes.
     pub const fn relayed(self) -> bool {
         matches!(self.routing, Routing::Pairs(_) | Routing::FanOut(_))
@@ -66,10 +92,15 @@ impl Shape {
 
 /// One publisher with what it publishes, and the queues of its consumers.
 struct Plan {
-    exchange: String,
-    keys: Vec<String>,
+    messages: Messages,
     queues: Vec<String>,
     progress: Progress,
+}
+
+/// The messages that a publisher sends in turn.
+enum Messages {
+    Keyed { exchange: String, keys: Vec<String> },
+    Encoded(Vec<Template>),
 }
 
 /// Runs one round.
@@ -99,8 +130,7 @@ async fn declare(
     objects: &mut Objects,
 ) -> Result<Vec<Plan>, fairlead_client::Error> {
     let plan = |exchange: &str, keys: Vec<String>, queues: Vec<String>, progress: Progress| Plan {
-        exchange: exchange.to_owned(),
-        keys,
+        messages: Messages::Keyed { exchange: exchange.to_owned(), keys },
         queues,
         progress,
     };
@@ -136,7 +166,49 @@ async fn declare(
             let keys = (0..TOPIC_KEYS).map(|key| topic_key(key * bindings / TOPIC_KEYS)).collect();
             Ok(vec![plan(&exchange, keys, queues, Progress::Sum)])
         }
+        Routing::Headers(bindings) => {
+            Ok(vec![declare_headers(bindings, shape.body_size, control, objects).await?])
+        }
+        Routing::FanOutBindings(bindings) => {
+            let queues = objects.queues(control, 1).await?;
+            let exchange = objects.exchange(control, "fanout", false).await?;
+            for number in 0..bindings {
+                control.bind_no_wait(1, &queues[0], &exchange, &topic_key(number)).await?;
+            }
+            control.inspect_queue(1, &queues[0]).await?;
+            // A single routing key would measure the broker's cache of routes.
+            Ok(vec![plan(&exchange, (0..TOPIC_KEYS).map(topic_key).collect(), queues, Progress::Sum)])
+        }
     }
+}
+
+/// Each binding has one argument that all bindings share, and one with a value of its own.
+async fn declare_headers(
+    bindings: usize,
+    body_size: usize,
+    control: &mut Connection,
+    objects: &mut Objects,
+) -> Result<Plan, fairlead_client::Error> {
+    let queues = objects.queues(control, TOPIC_QUEUES).await?;
+    let exchange = &objects.exchange(control, "headers", false).await?;
+    let (spacing, mut templates) = (bindings.div_ceil(TOPIC_KEYS), Vec::new());
+    for number in 0..bindings {
+        let mut table = TableWriter::new();
+        table.put_str("kind", "price");
+        table.put_str("stock", &format!("{number:05}"));
+        let (queue, arguments) = (&queues[number / spacing % TOPIC_QUEUES], table.as_table());
+        control
+            .send(1, &queue::Bind { queue, exchange, arguments, no_wait: true, ..queue::Bind::default() })
+            .await?;
+        if number.is_multiple_of(spacing) {
+            let publish = basic::Publish { exchange, ..basic::Publish::default() };
+            let properties = BasicProperties { headers: Some(arguments), ..BasicProperties::default() };
+            let template = PublishTemplate::new(1, &publish, &properties, body_size, control.frame_max());
+            templates.push(Template::Amqp091(template));
+        }
+    }
+    control.inspect_queue(1, &queues[0]).await?;
+    Ok(Plan { messages: Messages::Encoded(templates), queues, progress: Progress::Sum })
 }
 
 /// Of each three bindings one is exact, one has a `*` and one a `#`; each matches one key of [`topic_key`].
@@ -173,7 +245,10 @@ async fn start(
         tasks.spawn_local(async move { consume(&mut wire, &lane, number, acknowledge).await });
     }
     let mut wire = target.for_publishers().wire(0).await?;
-    let batches = Batches::new(&wire, &plan.exchange, &plan.keys, body_size);
+    let batches = match &plan.messages {
+        Messages::Keyed { exchange, keys } => Batches::new(&wire, exchange, keys, body_size),
+        Messages::Encoded(templates) => Batches::from_templates(templates, body_size),
+    };
     let publishing = Rc::clone(&lane);
     tasks.spawn_local(async move { publish(&mut wire, &publishing, &batches).await });
     Ok(lane)

@@ -1,4 +1,4 @@
-//! Memory use of idle objects: connections with one channel, and unused queues.
+//! Memory use of idle objects: connections with one channel, unused queues, and queues with one message.
 
 use super::Report;
 use super::objects::with_objects;
@@ -7,6 +7,7 @@ use crate::machine::raise_open_files;
 use crate::measure::{Metric, Sample};
 use crate::settings::Settings;
 use crate::target::Target;
+use crate::wire::publish_template;
 use fairlead_client::Connection;
 use std::time::Duration;
 
@@ -17,6 +18,11 @@ pub enum What {
     Connections,
     /// Queues without messages, consumers or bindings of their own.
     Queues,
+    /// The first small message of each queue.
+    FirstMessages {
+        /// The multiple of the usual number of queues.
+        scale: usize,
+    },
 }
 
 /// Open files that the generator needs beside its connections.
@@ -57,7 +63,39 @@ pub async fn run(
             })
             .await
         }
+        What::FirstMessages { scale } => {
+            with_objects(target, async |objects| {
+                report("declaring");
+                let count = settings.queues as usize * scale;
+                let mut connection = target.connect(0).await?;
+                let queues =
+                    objects.queues(&mut connection, count).await.map_err(|source| target.failed(source))?;
+                tokio::time::sleep(SETTLE).await;
+                let empty = Baseline::take(target)?;
+                report("publishing");
+                publish_to_each(&mut connection, &queues).await.map_err(|source| target.failed(source))?;
+                empty.sample(count as u64, target)
+            })
+            .await
+        }
     }
+}
+
+/// Publishes 16 bytes to each queue. Small batches keep the broker's buffers out of the measurement.
+async fn publish_to_each(
+    connection: &mut Connection,
+    queues: &[String],
+) -> Result<(), fairlead_client::Error> {
+    let body = [b'.'; 16];
+    for batch in queues.chunks(100) {
+        let mut frames = Vec::new();
+        for queue in batch {
+            publish_template(connection, ("", queue), false, body.len()).encode(&body, &mut frames);
+        }
+        connection.write(&frames).await?;
+        connection.inspect_queue(1, &batch[batch.len() - 1]).await?;
+    }
+    Ok(())
 }
 
 async fn open(count: usize, target: &Target, report: Report<'_>) -> Result<Vec<Connection>, Error> {

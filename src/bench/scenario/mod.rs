@@ -45,6 +45,7 @@ enum Work {
     Queue(work_queue::Shape),
     Crowd(crowd::Shape),
     Calls(calls::What),
+    CloseOwner { scale: usize },
     Latency,
     Logins,
     Shovel,
@@ -92,6 +93,8 @@ scenarios! {
     "start", StartMilliseconds, Work::Start, "time from process start to the ready line; memory when empty (--binary only)";
     "idle-connections", BytesEach, Work::Idle(idle::What::Connections), "10,000 connections with one channel: bytes each";
     "idle-queues", BytesEach, Work::Idle(idle::What::Queues), "10,000 queues never used: bytes each";
+    "first-message", BytesEach, Work::Idle(idle::What::FirstMessages { scale: 1 }), "one message of 16 B in each of 10,000 queues: bytes each";
+    "first-message-10x", BytesEach, Work::Idle(idle::What::FirstMessages { scale: 10 }), "the same with ten times as many queues (only when named)";
     "queued-messages", BytesEach, Work::Stored { body_size: 16, share: 1 }, "1,000,000 queued messages of 16 B: bytes each";
     "backlog", BytesEach, Work::Stored { body_size: 1024, share: 2 }, "memory while a backlog of 500,000 messages of 1 KB grows";
     "1x1-16b", MessagesPerSecond, Work::Flow(flow::Shape::pairs(1, 16)), "1 publisher, 1 queue, 1 consumer, 16 B";
@@ -101,6 +104,10 @@ scenarios! {
     "10x10-16b", MessagesPerSecond, Work::Flow(flow::Shape::pairs(10, 16)), "10 publishers, 10 queues, 10 consumers, 16 B";
     "fan-out-10", MessagesPerSecond, Work::Flow(flow::Shape::fan_out(10, 16)), "1 publisher, fanout to 10 queues and consumers, 16 B; messages out";
     "topic-10000", MessagesPerSecond, Work::Flow(flow::Shape::topic(10_000, 16)), "topic exchange with 10,000 bindings, 1,000 keys in turn, 16 B";
+    "headers-10000", MessagesPerSecond, Work::Flow(flow::Shape::headers(10_000, 16)), "headers exchange with 10,000 bindings, 1,000 values in turn, 16 B (only when named)";
+    "headers-100000", MessagesPerSecond, Work::Flow(flow::Shape::headers(100_000, 16)), "the same with 100,000 bindings";
+    "fanout-bindings-10000", MessagesPerSecond, Work::Flow(flow::Shape::fan_out_bindings(10_000, 16)), "fanout exchange with 10,000 bindings to one queue, 16 B (only when named)";
+    "fanout-bindings-100000", MessagesPerSecond, Work::Flow(flow::Shape::fan_out_bindings(100_000, 16)), "the same with 100,000 bindings";
     "fairness-queues", SlowestShare, Work::Flow(flow::Shape::pairs(10, 16)), "ten equal publishers and consumers: ratio of slowest to fastest consumer";
     "fairness-shared", SlowestShare, Work::Flow(flow::Shape::shared(10, 16)), "ten equal consumers of one queue: ratio of slowest to fastest";
     "persistent-1", MessagesPerSecond, persistent(1, 1), "persistent 1 KB to a durable queue, each confirm awaited; share of the disk's limit";
@@ -127,6 +134,8 @@ scenarios! {
     "bind-durable", OperationsPerSecond, Work::Calls(calls::What::Bindings { durable: true }), "the same, durable queue and exchange";
     "declare", OperationsPerSecond, Work::Calls(calls::What::Queues { durable: false }), "queues declared and deleted again, one at a time (only when named)";
     "declare-durable", OperationsPerSecond, Work::Calls(calls::What::Queues { durable: true }), "the same, durable queues";
+    "close-owner", OperationsPerSecond, Work::CloseOwner { scale: 1 }, "a connection with 10,000 exclusive queues closes: queues deleted (only when named)";
+    "close-owner-10x", OperationsPerSecond, Work::CloseOwner { scale: 10 }, "the same with ten times as many queues";
     "shovel", MessagesPerSecond, Work::Shovel, "a shovel pulls 200,000 persistent messages of 1 KB from a second broker; share of a direct publisher (only when named)";
     "large-message", BodyCopies, Work::Large { queues: 1 }, "a message of 1 GiB in and out (only when named: brokers' limits are lower)";
     "large-message-10", BodyCopies, Work::Large { queues: 10 }, "the same to ten queues";
@@ -170,14 +179,17 @@ impl Scenario {
     fn usual(&self) -> bool {
         match self.work {
             Work::Persistent(shape) => !shape.quorum,
+            Work::Flow(shape) => shape.usual(),
+            Work::Idle(idle::What::FirstMessages { scale }) => scale == 1,
             Work::Queue(_)
             | Work::Crowd(_)
             | Work::Calls(_)
+            | Work::CloseOwner { .. }
             | Work::Logins
             | Work::Shovel
             | Work::Large { .. }
             | Work::Restart(_) => false,
-            Work::Flow(_) | Work::Latency | Work::Idle(_) | Work::Stored { .. } | Work::Start => true,
+            Work::Latency | Work::Idle(_) | Work::Stored { .. } | Work::Start => true,
         }
     }
 
@@ -186,6 +198,9 @@ impl Scenario {
         let Source { place, protocol, second, replicated } = source;
         if *replicated {
             return matches!(self.work, Work::Persistent(_));
+        }
+        if matches!(self.work, Work::Flow(shape) if shape.has_headers()) && *protocol != Protocol::Amqp091 {
+            return false;
         }
         if second.is_some() {
             return matches!(self.work, Work::Flow(_) | Work::Latency);
@@ -203,6 +218,7 @@ impl Scenario {
             Work::Queue(_)
             | Work::Crowd(_)
             | Work::Calls(_)
+            | Work::CloseOwner { .. }
             | Work::Idle(_)
             | Work::Stored { .. }
             | Work::Large { .. } => usual && !matches!(place, Place::Relay),
@@ -228,6 +244,7 @@ impl Scenario {
             | Work::Queue(_)
             | Work::Crowd(_)
             | Work::Calls(_)
+            | Work::CloseOwner { .. }
             | Work::Logins
             | Work::Shovel
             | Work::Latency => false,
@@ -256,6 +273,7 @@ impl Scenario {
             | Work::Queue(_)
             | Work::Crowd(_)
             | Work::Calls(_)
+            | Work::CloseOwner { .. }
             | Work::Logins
             | Work::Shovel
             | Work::Latency
@@ -276,6 +294,9 @@ impl Scenario {
             Work::Queue(shape) => work_queue::run(shape, target, settings, report).await,
             Work::Crowd(shape) => crowd::run(shape, target, settings, report).await,
             Work::Calls(what) => calls::run(what, target, settings, report).await,
+            Work::CloseOwner { scale } => {
+                calls::close_owner(settings.queues as usize * scale, target, settings, report).await
+            }
             Work::Latency => latency::run(target, settings, report).await,
             Work::Logins => latency::logins::run(target, settings, report).await,
             Work::Idle(what) => idle::run(what, target, settings, report).await,

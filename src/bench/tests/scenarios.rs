@@ -61,6 +61,13 @@ fn calls_are_counted() {
 }
 
 #[test]
+fn the_costs_of_many_bindings_and_queues_are_measured() {
+    check("headers-10000", &[], &["messages_per_second"]);
+    check("first-message", &["--queues", "2000"], &["bytes_each"]);
+    check("close-owner", &["--queues", "200"], &["operations_per_second"]);
+}
+
+#[test]
 fn the_relay_serves_calls_and_crowds_too() {
     for scenario in ["open-close", "bind-durable", "crowd", "crowd-durable"] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead-bench"));
