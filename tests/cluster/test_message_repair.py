@@ -91,3 +91,12 @@ def test_ids_are_stale_after_a_failover_and_after_the_owner_restarts(trio, api, 
     start(leader)
     together(*trio)
     check(f"{replicated}.local")
+
+
+def test_a_purge_in_several_steps_counts_stored_pages_once(members):
+    nodes = members.planned(3)
+    for node in nodes:
+        node.settings["memory"] = {"queue": "1 MiB"}
+    first = together(*start(*nodes))[0]
+    fill(first, "long", 30_000)
+    assert first.channel().queue_purge("long").method.message_count == 30_000

@@ -25,6 +25,8 @@ pub(super) struct Proposals {
     immediate: VecDeque<(Sequence, Time)>,
     /// The first sequence of the stored page that was last found unreadable.
     lost_page: Option<Sequence>,
+    /// The last sequence of the last stored page that a purge has dropped.
+    purged_pages: Option<Sequence>,
 }
 
 /// The part of a transaction as it will be when all proposed commands are applied.
@@ -68,6 +70,11 @@ impl Queue {
     pub(super) fn first_page_is_lost(&self) -> bool {
         let lost = self.proposals.as_ref().and_then(|proposals| proposals.lost_page);
         lost.is_some() && lost == self.stored_pages().next().map(|page| page.first)
+    }
+
+    /// Whether a proposed purge already drops the stored page that ends with this sequence.
+    pub(super) fn page_is_purged(&self, last: Sequence) -> bool {
+        self.proposals.as_ref().is_some_and(|proposals| Some(last) <= proposals.purged_pages)
     }
 
     /// The limits once all proposed commands are applied.
@@ -125,6 +132,11 @@ impl Queue {
             && self.state.contents.stored_pages.front().is_some_and(|page| page.first == range.first)
         {
             proposals.lost_page = Some(range.first);
+        }
+        if let Command::Drop { ids: [.., range], reason: DropReason::Purged } = command
+            && self.state.contents.stored_pages.iter().rev().any(|page| page.last == range.last)
+        {
+            proposals.purged_pages = Some(range.last);
         }
         if let Command::Configure { limits } = command {
             proposals.limits = Some(Limits::clone(limits));

@@ -66,12 +66,9 @@ fn drop_below(services: &Services, cell: &Arc<QueueCell>, until: Sequence) -> u6
     }
     let mut total = 0;
     loop {
-        let dropped = services.queues().step(cell, services.clock().now(), |q| {
-            // A replicated queue keeps the pages of the first step until that step is committed.
-            let pages = q.queue.stored_pages().filter(|page| total > 0 && page.last < until);
-            let counted: u64 = pages.map(|page| page.messages).sum();
-            q.queue.purge(until, &mut q.turn).unwrap_or(0).saturating_sub(counted)
-        });
+        let dropped = services
+            .queues()
+            .step(cell, services.clock().now(), |q| q.queue.purge(until, &mut q.turn).unwrap_or(0));
         if dropped == 0 {
             return total;
         }

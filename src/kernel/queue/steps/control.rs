@@ -185,7 +185,9 @@ impl Queue {
         }
         for stored_page in self.stored_pages().filter(|stored_page| stored_page.last < before) {
             ids.push(SequenceRange { first: stored_page.first, last: stored_page.last });
-            purged += stored_page.messages;
+            if !self.page_is_purged(stored_page.last) {
+                purged += stored_page.messages;
+            }
         }
         if !ids.is_empty() {
             self.commit(&Command::Drop { ids: &ids, reason: DropReason::Purged }, turn);
