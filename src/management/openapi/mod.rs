@@ -14,6 +14,7 @@ pub(crate) use operation::{Input, Operation, Output};
 use crate::model::{ErrorBody, Table};
 use crate::{AppState, sessions};
 use axum::Router;
+use axum::extract::Request;
 use axum::handler::Handler;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -21,7 +22,8 @@ use axum::routing::{self, MethodRouter};
 use operation::Documented;
 use schemas::Schemas;
 use serde_json::{Value, json};
-use std::sync::LazyLock;
+use std::pin::Pin;
+use std::sync::{Arc, LazyLock};
 
 /// The error statuses that any route under `/api` can return.
 const COMMON_ERRORS: [StatusCode; 6] = [
@@ -52,6 +54,20 @@ pub(crate) struct Route {
     extra_error: Option<StatusCode>,
 }
 
+type Responding = Pin<Box<dyn Future<Output = Response> + Send>>;
+
+/// A handler without its type, so that the router's generic code is compiled once instead of once per route.
+#[derive(Clone)]
+struct Erased(Arc<dyn Fn(Request, AppState) -> Responding + Send + Sync>);
+
+impl Handler<(), AppState> for Erased {
+    type Future = Responding;
+
+    fn call(self, request: Request, state: AppState) -> Responding {
+        (self.0)(request, state)
+    }
+}
+
 macro_rules! methods {
     ($($method:ident),*) => {$(
         /// Routes this method to `handler`, and adds one operation per path to the document.
@@ -61,7 +77,8 @@ macro_rules! methods {
             T: 'static,
         {
             let route = Route { method: stringify!($method), paths, summary, describe: H::describe, extra_error: None };
-            self.add(route, &routing::$method(handler))
+            let erased = Erased(Arc::new(move |request, state| Box::pin(handler.clone().call(request, state))));
+            self.add(route, &routing::$method(erased))
         }
     )*};
 }
