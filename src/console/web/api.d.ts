@@ -116,11 +116,19 @@ export interface BridgeTarget {
 
 export interface Browse {
   after?: string;
+  body_contains?: string;
   count?: number;
+  died_in?: string;
   encoding?: "auto" | "base64";
+  ids?: string[];
   paged?: boolean;
+  reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
+  routing_key?: string;
   selector?: string;
+  state?: "ready" | "unacknowledged";
   truncate?: number;
+  typed?: boolean;
+  until?: string;
 }
 
 export interface Channel {
@@ -282,6 +290,12 @@ export interface Consumer {
   queue: QueueName;
 }
 
+export interface DeathGroup {
+  count: number;
+  died_in: string | null;
+  reason: string | null;
+}
+
 export interface Definitions {
   bindings: ExportedBinding[];
   exchanges: ExportedExchange[];
@@ -309,9 +323,41 @@ export interface Details {
   samples?: Sample[];
 }
 
+export interface Discard {
+  after?: string;
+  body_contains?: string;
+  count?: number;
+  died_in?: string;
+  ids?: string[];
+  paged?: boolean;
+  reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
+  routing_key?: string;
+  selector?: string;
+  until?: string;
+}
+
+export interface Download {
+  id: string;
+  offset?: number;
+}
+
 export interface DryRun {
   dry_run?: boolean;
   start_bridges?: boolean;
+}
+
+export interface Edit {
+  destination?: string;
+  headers?: Record<string, TypedValue | unknown>;
+  id: string;
+  payload?: string;
+  payload_encoding?: "string" | "base64";
+  remove_headers?: string[];
+  typed?: boolean;
+}
+
+export interface Edited {
+  destination: string;
 }
 
 export interface EffectivePermission {
@@ -510,6 +556,7 @@ export interface Get {
   count?: number;
   encoding?: "auto" | "base64";
   truncate?: number;
+  typed?: boolean;
 }
 
 export interface Group {
@@ -627,6 +674,7 @@ export interface MemoryUsage {
 
 export interface Message {
   exchange: string;
+  id?: string;
   message_count: number;
   payload: string;
   payload_bytes: number;
@@ -640,6 +688,7 @@ export interface MessagePage {
   items: Message[];
   next: string | null;
   scanned: number;
+  until: string;
 }
 
 export interface MessageStats {
@@ -676,6 +725,13 @@ export interface MessageStats {
   return_unroutable_details?: Details;
 }
 
+export interface MessageSummary {
+  groups: DeathGroup[];
+  next: string | null;
+  scanned: number;
+  until: string;
+}
+
 export interface Metadata {
   default_queue_type?: "classic" | "quorum";
   description: string;
@@ -689,13 +745,22 @@ export interface MetadataHash {
 }
 
 export interface Move {
+  after?: string;
+  body_contains?: string;
   count?: number;
   destination: string;
+  died_in?: string;
+  ids?: string[];
+  paged?: boolean;
+  reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
+  routing_key?: string;
   selector?: string;
+  until?: string;
 }
 
 export interface Moved {
   moved: number;
+  next?: string | null;
   skipped: number;
   stopped: string | null;
 }
@@ -975,6 +1040,7 @@ export interface Publish {
   payload_encoding?: "string" | "base64";
   properties?: Properties;
   routing_key: string;
+  typed?: boolean;
 }
 
 export interface Published {
@@ -1125,8 +1191,16 @@ export interface Retention {
 }
 
 export interface Retry {
+  after?: string;
+  body_contains?: string;
   count?: number;
+  died_in?: string;
+  ids?: string[];
+  paged?: boolean;
+  reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
+  routing_key?: string;
   selector?: string;
+  until?: string;
 }
 
 export interface Rights {
@@ -1144,6 +1218,7 @@ export interface Route {
   explain?: boolean;
   headers?: Record<string, unknown>;
   routing_key?: string;
+  typed?: boolean;
 }
 
 export interface RouteBinding {
@@ -1245,6 +1320,17 @@ export interface Statistics {
   enable_queue_totals?: boolean;
 }
 
+export interface Summarise {
+  after?: string;
+  body_contains?: string;
+  died_in?: string;
+  ids?: string[];
+  reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
+  routing_key?: string;
+  selector?: string;
+  until?: string;
+}
+
 export interface TopicPermission {
   exchange: string;
   read: string;
@@ -1276,9 +1362,19 @@ export interface TopologyNode {
   type: string | null;
 }
 
+export interface Traffic {
+  message_stats: MessageStats;
+  queue_totals: QueueTotals;
+}
+
 export interface Trouble {
   detail: string;
   reason: string;
+}
+
+export interface TypedValue {
+  type: "void" | "bool" | "i8" | "u8" | "i16" | "u16" | "i32" | "u32" | "i64" | "u64" | "f32" | "f64" | "decimal" | "timestamp" | "string" | "bytes" | "array" | "table";
+  value: unknown;
 }
 
 export interface User {
@@ -1289,6 +1385,7 @@ export interface User {
   previous_password_expires_at?: number;
   source?: "file" | "api";
   tags: string[];
+  unrestricted?: boolean;
 }
 
 export interface UserNames {

@@ -162,7 +162,7 @@ impl AccessControl {
     }
 
     /// Whether a user may do everything where no permission is set. `None` if there is no such user.
-    fn is_unrestricted(&self, user: &str) -> Option<bool> {
+    pub(crate) fn is_unrestricted(&self, user: &str) -> Option<bool> {
         let settings = self.runtime.settings();
         if settings.authentication.users.contains_key(user) {
             return Some(!settings.access.permissions.contains_key(user));

@@ -40,6 +40,8 @@ pub struct UserReport {
     pub previous_password_expires_at: Option<u64>,
     /// Whether a configuration file names the user, who can be changed only there.
     pub of_configuration: bool,
+    /// Whether the user may do everything in a virtual host for which it has no permission entry.
+    pub unrestricted: bool,
 }
 
 /// A policy with its virtual host.
@@ -68,13 +70,22 @@ pub(super) fn users(services: &Services) -> Vec<UserReport> {
     let settings = services.settings();
     let of_file = &settings.authentication.users;
     let with_guest = settings.authentication.built_in_guest;
+    let is_unrestricted = |name: &str| services.access().is_unrestricted(name) == Some(true);
     let declared = of_file.iter().map(|(name, user)| {
         let password_hash = match user.secret {
             Secret::Hash(hash) => Some(hash),
             Secret::Password(_) => None,
         };
+        let unrestricted = is_unrestricted(name);
         let (name, tags) = (name.as_str().into(), user.tags.clone().into());
-        UserReport { name, tags, password_hash, previous_password_expires_at: None, of_configuration: true }
+        UserReport {
+            name,
+            tags,
+            password_hash,
+            previous_password_expires_at: None,
+            of_configuration: true,
+            unrestricted,
+        }
     });
     let administered = services.metadata().load();
     let made = administered
@@ -87,6 +98,7 @@ pub(super) fn users(services: &Services) -> Vec<UserReport> {
         password_hash: password_hash(user),
         previous_password_expires_at: user.previous_password(services.clock().now()).map(|it| it.expires_at),
         of_configuration: false,
+        unrestricted: is_unrestricted(name),
     });
     let mut reports: Vec<UserReport> = declared.chain(made).collect();
     reports.sort_by(|left, right| left.name.cmp(&right.name));

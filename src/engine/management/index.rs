@@ -20,9 +20,12 @@ use std::sync::{Arc, OnceLock};
 const RETENTION: u64 = 10_000;
 const MAX_DEAD_LETTER_SOURCES: usize = 20;
 
-/// The index of each virtual host, with the time of its last use. Rank: leaf.
+/// An index with the time of its last use.
+type Cached = (Arc<QueueIndex>, Time);
+
+/// The index of each virtual host. Rank: leaf.
 #[derive(Default)]
-pub(super) struct Indexes(Mutex<BTreeMap<Arc<str>, (Arc<QueueIndex>, Time)>>);
+pub(super) struct Indexes(Mutex<BTreeMap<Arc<str>, Cached>>);
 
 impl Indexes {
     pub(super) fn free_unused(&self, now: Time) {

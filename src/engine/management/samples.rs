@@ -65,6 +65,8 @@ fn growth<const N: usize>(before: [u64; N], now: [u64; N]) -> [u64; N] {
 pub struct HostHistories {
     /// Sums over its queues, except that published messages are those that came to its exchanges.
     pub messages: QueueHistory,
+    /// Sums over its queues, including those of other nodes.
+    pub queues: QueueHistory,
     /// Sums over its connections.
     pub bytes: FlowHistory,
 }
@@ -72,7 +74,9 @@ pub struct HostHistories {
 #[derive(Debug, Default)]
 struct Host {
     histories: HostHistories,
-    messages: [u64; 7],
+    queues: [u64; 7],
+    /// The messages that came to its exchanges.
+    published: u64,
     bytes: [u64; 2],
     /// Only exchanges that have had traffic.
     exchanges: BTreeMap<Arc<str>, FlowHistory>,
@@ -179,8 +183,7 @@ impl Kept {
                     // The exchange was deleted and declared again.
                     *history = History::default();
                 }
-                let [_, _, published, ..] = &mut kept.messages;
-                *published += self.of_exchanges.record(history, round, now).iter().sum::<u64>();
+                kept.published += self.of_exchanges.record(history, round, now).iter().sum::<u64>();
             }
             kept.exchanges.retain(|_, history| history.last_tick() == round.tick);
         }
@@ -188,7 +191,7 @@ impl Kept {
 
     fn sample_queues(&mut self, services: &Services, round: Round) {
         self.of_queues.divide(QUEUE_BYTES);
-        self.hosts.values_mut().for_each(|host| host.messages[..2].fill(0));
+        self.hosts.values_mut().for_each(|host| host.queues[..2].fill(0));
         if round.tick.is_multiple_of(CLEANUP_TICKS) {
             self.ages.remove_deleted(&services.queues().load());
         }
@@ -216,12 +219,12 @@ impl Kept {
                 running.inspect(|cell| self.ages.update(cell, seconds));
             }
             let mut part = growth(before, now);
-            // Lengths count as they are, and publishes were counted at the exchanges.
-            part[..3].copy_from_slice(&[now[0], now[1], 0]);
+            // Lengths count as they are.
+            part[..2].copy_from_slice(&now[..2]);
             if part != [0; 7]
                 && let Some(host) = self.hosts.get_mut(cell.host.name())
             {
-                add(&mut host.messages, part);
+                add(&mut host.queues, part);
             }
         }
     }
@@ -252,9 +255,13 @@ impl Kept {
         self.of_hosts.divide(OTHER_BYTES);
         let mut lengths = [0; 2];
         for host in self.hosts.values_mut() {
-            self.of_hosts.record(&mut host.histories.messages, round, host.messages);
+            let mut messages = host.queues;
+            let [_, _, published, ..] = &mut messages;
+            *published = host.published;
+            self.of_hosts.record(&mut host.histories.messages, round, messages);
+            self.of_hosts.record(&mut host.histories.queues, round, host.queues);
             self.of_hosts.record(&mut host.histories.bytes, round, host.bytes);
-            add(&mut lengths, [host.messages[0], host.messages[1]]);
+            add(&mut lengths, [host.queues[0], host.queues[1]]);
         }
         self.broker.lengths.record(round, lengths, MOST_BYTES);
         let counters = std::array::from_fn(|number| services.counters().get(Counter::ALL[number]));

@@ -125,6 +125,7 @@ pub(crate) async fn whoami(caller: Caller) -> Answer<Json<User>> {
         limits: None,
         previous_password_expires_at: None,
         source: None,
+        unrestricted: None,
     }))
 }
 

@@ -1,6 +1,7 @@
 //! Read-only routes that explain how a broker is set up and what a change would do.
 //!
 //! - `topology`: a bounded graph of a virtual host, built from the `links` between its objects.
+//! - `traffic`: sums over the queues of all nodes.
 //! - `explain`: the steps of a route.
 //! - `search`: finds objects of any kind by name.
 //! - `preview`: the effect that a policy would have.
@@ -12,6 +13,7 @@ mod preview;
 mod search;
 pub(crate) mod settings;
 mod topology;
+mod traffic;
 
 use crate::openapi::Routes;
 
@@ -21,6 +23,7 @@ pub(crate) fn add(routes: &mut Routes) {
         topology::show,
         "Show how exchanges, queues and consumers are connected",
     );
+    routes.get(&["/api/traffic", "/api/traffic/{vhost}"], traffic::show, "Show the sums over all queues");
     routes.get(&["/api/search"], search::search, "Find objects of any kind by name");
     routes.post(
         &["/api/policies/{vhost}/{name}/preview"],

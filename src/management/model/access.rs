@@ -30,6 +30,9 @@ pub(crate) struct User {
     #[schemars(extend("enum" = ["file", "api"]))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<&'static str>,
+    /// Present if the user may do everything in a virtual host for which it has no permission entry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unrestricted: Option<bool>,
 }
 
 impl User {
@@ -46,6 +49,7 @@ impl User {
             limits: Some(limits.get(&Holder::User(Arc::clone(&user.name))).cloned().unwrap_or_default()),
             previous_password_expires_at: Some(user.previous_password_expires_at.unwrap_or_default()),
             source: Some(if user.of_configuration { "file" } else { "api" }),
+            unrestricted: user.unrestricted.then_some(true),
         }
     }
 }

@@ -65,12 +65,13 @@ const MADE: [(&str, &str, &str); 25] = [
 ];
 
 /// The requests of the web console, in the form of [`MADE`].
-const CONSOLE: [(&str, &str, &str); 11] = [
+const CONSOLE: [(&str, &str, &str); 12] = [
     ("POST /api/session", "/api/session", r#"{"username":"u","password":"secret"}"#),
     ("GET /api/session", "/api/session", ""),
     ("DELETE /api/session", "/api/session", ""),
     ("GET /api/events", "/api/events", ""),
     ("GET /api/search?q=q", "/api/search?q=TEXT", ""),
+    ("GET /api/traffic/v", "/api/traffic/VHOST", ""),
     ("GET /api/topology/v", "/api/topology/VHOST", ""),
     (
         "POST /api/permissions/v/u/check",
