@@ -1,0 +1,110 @@
+// The login, and what it allows. The broker enforces all rules; these checks only explain them in advance.
+
+import { apiEvents, get, post, remove, SECRET_KEY, send, TOKEN_KEY } from './api.js';
+import { redraw } from './dom.js';
+import { polling, refreshAll } from './poll.js';
+
+/** @typedef {keyof Api.Session['rights']} Right */
+
+export const session = {
+  /** @type {Api.Session | undefined} */
+  current: undefined,
+  /** Whether the user has asked for the login form. */
+  wantsLogin: false,
+  /** The virtual hosts that the user can see. @type {string[]} */
+  vhosts: [],
+};
+
+export const LOGIN_NEEDED = 'Log in to do this.';
+
+/** @type {Partial<Record<Right, string>>} */
+const TAGS = {
+  monitor: 'monitoring or administrator',
+  policies: 'policymaker or administrator',
+  maintain: 'administrator',
+  administer: 'administrator',
+};
+
+/** @param {Right} right */
+export const can = (right) => session.current?.rights[right] ?? false;
+
+/** Why the user may not perform an action that needs `right`, or an empty string. @param {Right} right */
+export function lacks(right) {
+  if (!session.current?.user) return LOGIN_NEEDED;
+  return can(right) ? '' : `This needs the tag ${TAGS[right] ?? 'management'}.`;
+}
+
+/**
+ * Why the user's permissions do not cover an object, or an empty string.
+ * @param {'configure' | 'write' | 'read'} action @param {{vhost: string, name: string}} object
+ */
+export function forbids(action, { vhost, name }) {
+  const permissions = session.current?.permissions;
+  if (lacks('manage') || !permissions) return lacks('manage');
+  const pattern = permissions.find((permission) => permission.vhost === vhost)?.[action];
+  return pattern && mayMatch(pattern, name || 'amq.default')
+    ? ''
+    : `You do not have the ${action} permission for this name.`;
+}
+
+/** Patterns with variables or with syntax that browsers lack are left to the broker. @param {string} pattern @param {string} name */
+function mayMatch(pattern, name) {
+  try {
+    return new RegExp(pattern, 'u').test(name);
+  } catch {
+    return true;
+  }
+}
+
+function forgetCredentials() {
+  localStorage.removeItem(SECRET_KEY);
+  sessionStorage.removeItem(TOKEN_KEY);
+}
+
+/** Continues with new credentials. The page keeps its state unless another user was logged in. */
+async function resume() {
+  /** @type {Api.Session} */
+  const current = await send(get('session'));
+  if (session.current?.user && session.current.user !== current.user) return location.reload();
+  session.current = current;
+  session.wantsLogin = polling.suspended = false;
+  refreshAll();
+  redraw();
+}
+
+/** @param {string} username @param {string} password */
+export async function logIn(username, password) {
+  forgetCredentials();
+  /** @type {Api.NewSession} */
+  const created = await send(post('session', { username, password }));
+  localStorage.setItem(SECRET_KEY, created.secret);
+  await resume();
+}
+
+/** @param {string} token */
+export async function logInWithToken(token) {
+  if (!/^[!-~]+$/.test(token)) throw new Error('A token has only printable ASCII characters and no spaces.');
+  sessionStorage.setItem(TOKEN_KEY, token);
+  await resume();
+}
+
+export async function logOut() {
+  // Without its secret the session is unusable, even if the broker cannot be reached.
+  await send(remove('session')).catch(() => {});
+  forgetCredentials();
+  location.reload();
+}
+
+apiEvents.addEventListener('unauthorised', () => {
+  forgetCredentials();
+  polling.suspended = true;
+  redraw();
+});
+
+// Tabs share one session. One that has ended must not reload a tab, which may hold an unfinished edit.
+addEventListener('storage', ({ key, newValue }) => {
+  if (key !== SECRET_KEY || sessionStorage.getItem(TOKEN_KEY)) return;
+  polling.suspended = true;
+  redraw();
+  if (newValue) resume().catch(redraw);
+});

@@ -1,0 +1,112 @@
+// The list of users, and their dialog.
+
+import { path, put } from '../../lib/api.js';
+import { h } from '../../lib/dom.js';
+import { pairs } from '../../lib/format.js';
+import { Poll } from '../../lib/poll.js';
+import { param } from '../../lib/router.js';
+import { session } from '../../lib/session.js';
+import { confirmDeletion, openAction } from '../../ui/dialog.js';
+import { Form } from '../../ui/form.js';
+import { button, callout, card, code, editButtons, fileTag, muted, named } from '../../ui/parts.js';
+import { nameFilter, pagedTable, pageQuery } from '../../ui/table.js';
+import { limitFields, USER_LIMITS } from './limits.js';
+
+const TAGS = new Map(
+  Object.entries({
+    management: 'management: uses the console in its own virtual hosts',
+    policymaker: 'policymaker: also sets policies and bridges',
+    monitoring: 'monitoring: sees all queues, clients and nodes',
+    administrator: 'administrator: may do everything',
+  }),
+);
+
+/** @param {Api.User} [user] */
+const isOwn = (user) => user?.name === session.current?.user;
+
+/** @param {Api.User} [user] */
+export function editUser(user) {
+  const form = new Form({ name: user?.name ?? '', password: '' });
+  const { values } = form;
+  const names = [...new Set([...TAGS.keys(), ...(user?.tags ?? [])])];
+  const tags = new Form(Object.fromEntries(names.map((tag) => [tag, user?.tags.includes(tag) ? 'on' : ''])));
+  const limits = limitFields(USER_LIMITS, user?.limits);
+  openAction({
+    title: user ? `Edit user ${user.name}` : 'Add user',
+    form,
+    createsOnly: !user,
+    content: () => [
+      !user && form.input('name', 'Name', { required: true }),
+      form.input('password', 'Password', {
+        type: 'password',
+        autocomplete: 'new-password',
+        hint: user
+          ? 'Leave this empty to keep the password.'
+          : 'Without a password, the user needs a certificate to log in.',
+      }),
+      h(
+        'fieldset',
+        {},
+        h('legend', {}, 'Tags'),
+        names.map((tag) => tags.checkbox(tag, TAGS.get(tag) ?? tag)),
+      ),
+      isOwn(user) &&
+        !tags.values.administrator &&
+        callout('warning', 'This is your own user. You will lose access to this page.'),
+      limits.view(),
+    ],
+    submit: 'Save user',
+    requests: () => {
+      const change = put(path`users/${values.name}`, {
+        password: values.password || (user ? undefined : ''),
+        tags: names.filter((tag) => tags.values[tag]),
+      });
+      const others = limits.requests(path`user-limits/${values.name}`);
+      // A new password ends the user's own session, so it is sent last.
+      return user ? [...others, change] : [change, ...others];
+    },
+    success: user ? 'Saved the user.' : 'Added the user. Grant it access under Permissions.',
+  });
+}
+
+/** @param {Api.User} user */
+const deleteUser = (user) =>
+  confirmDeletion(
+    'user',
+    user.name,
+    path`users/${user.name}`,
+    [isOwn(user) && 'This is your own user. ', 'Its permissions are deleted, and its connections are closed.'],
+    { confirmation: isOwn(user) ? user.name : undefined },
+  );
+
+/** @param {AbortSignal} lifetime */
+export function usersTab(lifetime) {
+  /** @type {Poll<import('../../lib/api.js').Paged<Api.User>>} */
+  const users = new Poll(lifetime, () => !param('tab') && `users${pageQuery({ columns: 'name,tags,limits,source' })}`);
+  return () =>
+    card(
+      'Users',
+      pagedTable(users, {
+        label: 'Users',
+        key: ({ name }) => name,
+        empty: 'There are no users.',
+        columns: [
+          { title: 'Name', kind: 'main', cell: (user) => [named(user.name), fileTag(user)] },
+          { title: 'Tags', cell: ({ tags }) => tags.join(', ') || muted('–') },
+          { title: 'Limits', cell: ({ limits }) => code(pairs(limits ?? {})) },
+          {
+            title: 'Actions',
+            kind: 'actions',
+            cell: (user) =>
+              editButtons(
+                user,
+                () => editUser(user),
+                () => deleteUser(user),
+              ),
+          },
+        ],
+      }),
+      nameFilter('Filter users'),
+      button('Add user', () => editUser(), { kind: 'primary' }),
+    );
+}

@@ -1,0 +1,194 @@
+// Bridges to other brokers, including shovels and federation links.
+
+import { path, post, put, send } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { Poll } from '../lib/poll.js';
+import { param, setParams } from '../lib/router.js';
+import { lacks, session } from '../lib/session.js';
+import { labelOf } from '../lib/text.js';
+import { confirmDeletion, openAction } from '../ui/dialog.js';
+import { Form, fields } from '../ui/form.js';
+import { report } from '../ui/notices.js';
+import { defaultVhost, inVhost, keyOf, objectLink, shortNodeName, vhostTag } from '../ui/objects.js';
+import {
+  amount,
+  button,
+  callout,
+  caption,
+  card,
+  facts,
+  heading,
+  named,
+  panel,
+  placeholder,
+  preformatted,
+  row,
+  status,
+} from '../ui/parts.js';
+import { nameFilter, numeric, pagedTable, pageQuery } from '../ui/table.js';
+
+/** @type {Record<Api.Bridge['state'], import('../ui/parts.js').Tone>} */
+const TONES = {
+  starting: 'idle',
+  running: 'ok',
+  idle: 'ok',
+  blocked: 'warning',
+  retrying: 'warning',
+  paused: 'idle',
+  finished: 'ok',
+};
+const ORIGINS = {
+  api: 'the HTTP API',
+  file: 'the configuration file',
+  shovel: 'a shovel parameter',
+  federation: 'a federation policy',
+  qpid: 'qpid-route',
+};
+
+/** @param {import('../ui/objects.js').Named} bridge */
+const urlOf = ({ vhost, name }) => path`bridges/${vhost}/${name}`;
+
+/** The fields of one end of a new bridge. @param {'Source' | 'Target'} side */
+function bridgeEnd(side) {
+  const form = new Form({ kind: 'queue', name: '', key: '', url: '', user: '', password: '', declare: '' });
+  const view = () =>
+    h(
+      'fieldset.stack',
+      {},
+      h('legend', {}, side),
+      fields(
+        form.select('kind', 'Kind', ['queue', 'exchange']),
+        form.input('name', `${side} name`, { required: true }),
+      ),
+      form.values.kind === 'queue'
+        ? form.checkbox('declare', 'Create the queue if it is missing')
+        : form.input('key', side === 'Source' ? 'Binding key' : 'Routing key', {
+            placeholder: side === 'Source' ? '#' : "Each message's own key",
+          }),
+      form.input('url', 'Broker URL', { placeholder: 'amqps://host/vhost', hint: 'Leave this empty for this broker.' }),
+      form.values.url &&
+        fields(
+          form.input('user', 'User'),
+          form.input('password', 'Password', { type: 'password', autocomplete: 'new-password' }),
+        ),
+    );
+  const value = () => {
+    const { kind, name, key, url, user, password, declare } = form.values;
+    const routing = side === 'Source' ? { keys: [key || '#'] } : { key: key || undefined };
+    return {
+      [kind]: name,
+      ...(kind === 'queue' ? { declare: !!declare } : routing),
+      ...(url && { remote: { urls: [url.trim()], ...(user && { user, password }) } }),
+    };
+  };
+  return { view, value };
+}
+
+export function addBridge() {
+  const form = new Form({ name: '', vhost: defaultVhost() });
+  const [source, target] = [bridgeEnd('Source'), bridgeEnd('Target')];
+  openAction({
+    title: 'Add bridge',
+    form,
+    isWide: true,
+    createsOnly: true,
+    content: () => [
+      fields(form.input('name', 'Name', { required: true }), form.select('vhost', 'Virtual host', session.vhosts)),
+      h('div.columns.nodes', {}, source.view(), target.view()),
+      caption('A bridge moves the messages of a queue, and copies those of an exchange.'),
+    ],
+    submit: 'Add bridge',
+    requests: () => [put(urlOf(form.values), { from: source.value(), to: target.value() })],
+    success: 'Added the bridge.',
+  });
+}
+
+/** @param {Api.Bridge} bridge */
+function detail(bridge) {
+  const { vhost, name, origin } = bridge;
+  const denied = lacks('policies');
+  const control = (/** @type {string} */ verb, /** @type {string} */ past) =>
+    button(labelOf(verb), () => report(send(post(`${urlOf(bridge)}/${verb}`)), `${past} the bridge.`), { denied });
+  const deletionUrl =
+    origin === 'api' ? urlOf(bridge) : origin === 'shovel' ? path`parameters/shovel/${vhost}/${name}` : '';
+  return panel(
+    'Bridge',
+    keyOf(bridge),
+    () => setParams({ bridge: null }),
+    row(
+      bridge.paused ? control('resume', 'Resumed') : control('pause', 'Paused'),
+      control('restart', 'Restarted'),
+      button(
+        'Delete',
+        () =>
+          confirmDeletion(
+            'bridge',
+            name,
+            deletionUrl,
+            'Its buffer queue, if it has one, is deleted with the copies in it.',
+          ),
+        { kind: 'danger', denied: deletionUrl ? denied : `This bridge is defined by ${ORIGINS[origin]}.` },
+      ),
+    ),
+    bridge.error && callout('warning', bridge.error),
+    facts([
+      ['Name', named(name)],
+      ['Defined by', ORIGINS[origin]],
+      ['Owner', bridge.owner],
+      ['Node', bridge.node && shortNodeName(bridge.node)],
+      ['Unconfirmed', amount(bridge.unconfirmed)],
+      ['Dropped copies', amount(bridge.dropped)],
+      ['Failures', amount(bridge.failures)],
+      ['Parked in', bridge.parked > 0 && objectLink('queue', { vhost, name: `bridge.${name}.parked` })],
+    ]),
+    h('h3', {}, 'Definition'),
+    preformatted('Definition', JSON.stringify(bridge.definition, null, 2)),
+  );
+}
+
+/** @type {import('../shell/pages.js').Page} */
+export function page({ lifetime }) {
+  /** @type {Poll<import('../lib/api.js').Paged<Api.Bridge>>} */
+  const bridges = new Poll(lifetime, () => inVhost('bridges') + pageQuery());
+  const isSelected = (/** @type {Api.Bridge} */ bridge) => keyOf(bridge) === param('bridge');
+  return () => [
+    heading(
+      'Bridges',
+      'Links that move or copy messages between brokers, including shovels and federation.',
+      button('Add bridge', addBridge, { kind: 'primary', denied: lacks('policies') }),
+    ),
+    row(nameFilter('Filter bridges')),
+    card(
+      '',
+      pagedTable(bridges, {
+        label: 'Bridges',
+        key: keyOf,
+        isSelected,
+        empty: placeholder(
+          'bridge',
+          'There are no bridges',
+          'A bridge connects this broker with another Fairlead, RabbitMQ or Qpid.',
+        ),
+        columns: [
+          { title: 'Status', sort: 'state', cell: ({ state }) => status(TONES[state], labelOf(state)) },
+          {
+            title: 'Name',
+            kind: 'main',
+            sort: 'name',
+            cell: (bridge) => [
+              button(named(bridge.name), () => setParams({ bridge: keyOf(bridge) }), { kind: 'link' }),
+              vhostTag(bridge),
+              bridge.error && caption(bridge.error),
+            ],
+          },
+          { title: 'Source', cell: ({ source }) => named(source ?? '') },
+          { title: 'Target', cell: ({ target }) => named(target ?? '') },
+          numeric('Backlog', ({ backlog }) => amount(backlog), 'backlog'),
+          numeric('Forwarded', ({ forwarded }) => amount(forwarded), 'forwarded'),
+          numeric('Parked', ({ parked }) => amount(parked), 'parked'),
+        ],
+      }),
+    ),
+    bridges.data?.items.filter(isSelected).map(detail),
+  ];
+}

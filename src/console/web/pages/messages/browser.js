@@ -1,0 +1,158 @@
+// Lists and searches the messages of a queue, without affecting them.
+
+import { h } from '../../lib/dom.js';
+import { number, plural } from '../../lib/format.js';
+import { param, setParams } from '../../lib/router.js';
+import { forbids } from '../../lib/session.js';
+import { Form, fields, formElement } from '../../ui/form.js';
+import { queueUrl } from '../../ui/objects.js';
+import { button, card, muted, noPermission, placeholder } from '../../ui/parts.js';
+import { noMatches, selectionColumn, table } from '../../ui/table.js';
+import { deathsOf, messageColumns, preview } from './content.js';
+import { messageDetail, transferButtons } from './detail.js';
+import { Scan } from './scan.js';
+
+const PER_PAGE = 50;
+const LISTED_BYTES = 2048;
+const FILTERS = ['body_contains', 'routing_key', 'selector', 'state', 'died_in', 'reason'];
+
+/** @returns {import('./scan.js').Filters} */
+const currentFilters = () => Object.fromEntries(FILTERS.filter(param).map((name) => [name, param(name)]));
+const searchValues = () => ({
+  body_contains: param('body_contains'),
+  routing_key: param('routing_key'),
+  selector: param('selector'),
+  state: param('state'),
+});
+/** @param {Api.MessagePage[]} pages */
+const messagesOf = (pages) => pages.flatMap((page) => page.items);
+/** @param {Api.Message} message */
+const idOf = (message) => message.id ?? '';
+
+/** @param {Form<keyof ReturnType<typeof searchValues>>} form @param {() => void} search */
+const searchForm = (form, search) =>
+  formElement(
+    search,
+    fields(
+      form.input('body_contains', 'Body contains'),
+      form.input('routing_key', 'Routing key'),
+      form.input('selector', 'Selector', { placeholder: "region = 'EU'" }),
+      form.select('state', 'State', [
+        ['', 'Ready'],
+        ['unacknowledged', 'Unacknowledged'],
+      ]),
+      h('button', {}, 'Search'),
+    ),
+  );
+
+/** @param {AbortSignal} lifetime @param {import('../../ui/objects.js').Named} queue @param {() => void} [onReload] */
+export function messageBrowser(lifetime, queue, onReload) {
+  const form = new Form(searchValues());
+  /** @type {Set<string>} */
+  const selection = new Set();
+  /** @type {Scan<Api.MessagePage>} */
+  let scan;
+  /** The cursors of the pages up to the shown one, without the first. @type {string[]} */
+  let cursors = [];
+  /** @type {{id: string, view: () => import('../../lib/dom.js').Child} | undefined} */
+  let opened;
+  let loadedFilters = '';
+
+  /** @param {string[]} wanted */
+  function load(wanted) {
+    const request = { paged: true, typed: true, truncate: LISTED_BYTES, after: wanted.at(-1), ...currentFilters() };
+    scan?.stop();
+    scan = new Scan(
+      lifetime,
+      `${queueUrl(queue)}/browse`,
+      (pages) => messagesOf(pages).length < PER_PAGE && { ...request, count: PER_PAGE - messagesOf(pages).length },
+    );
+    [cursors, opened] = [wanted, undefined];
+    selection.clear();
+    void scan.run();
+  }
+
+  function reload() {
+    loadedFilters = '';
+    onReload?.();
+  }
+
+  function search() {
+    loadedFilters = '';
+    setParams(form.values);
+  }
+
+  /** @param {Api.Message} message */
+  function open(message) {
+    const close = () => {
+      opened = undefined;
+    };
+    opened = {
+      id: idOf(message),
+      view: messageDetail(lifetime, queue, message, { state: currentFilters().state, close, changed: reload }),
+    };
+  }
+
+  /** @param {number} count */
+  function pager(count) {
+    const [next, first] = [scan.isDone && scan.pages.at(-1)?.next, cursors.length * PER_PAGE];
+    return (
+      (count > 0 || first > 0) &&
+      h(
+        'div.pager',
+        {},
+        muted(count && (next || first) ? `${number(first + 1)}–${number(first + count)}` : plural(count, 'message')),
+        first > 0 && button('Previous', () => load(cursors.slice(0, -1))),
+        next && button('Next', () => load([...cursors, next])),
+      )
+    );
+  }
+
+  function view() {
+    if (forbids('read', queue)) return card('', noPermission(forbids('read', queue)));
+    const filters = currentFilters();
+    if (loadedFilters !== JSON.stringify(filters)) {
+      loadedFilters = JSON.stringify(filters);
+      form.values = searchValues();
+      load([]);
+    }
+    const messages = messagesOf(scan.pages);
+    const [canRetry, isFiltered] = [messages.some((message) => deathsOf(message).length), loadedFilters !== '{}'];
+    const suffix = selection.size ? `${selection.size} selected` : isFiltered ? 'matching' : 'all';
+    const list = table(messages, {
+      label: 'Messages',
+      key: idOf,
+      isSelected: (message) => message.id === opened?.id,
+      columns: [
+        !filters.state && selectionColumn(messages, selection, idOf, preview),
+        ...messageColumns(open, canRetry),
+      ],
+      empty:
+        scan.isComplete &&
+        (isFiltered
+          ? noMatches()
+          : placeholder(
+              'queue',
+              'There are no ready messages',
+              'Messages that consumers hold have the state Unacknowledged.',
+            )),
+    });
+    return [
+      card(
+        'Messages',
+        [searchForm(form, search), scan.view(), list, pager(messages.length)],
+        button('Refresh', reload, { kind: 'quiet' }),
+        messages.length > 0 &&
+          !filters.state &&
+          transferButtons(queue, selection.size ? { ids: [...selection] } : filters, {
+            canRetry,
+            suffix,
+            changed: reload,
+          }),
+      ),
+      opened?.view(),
+    ];
+  }
+
+  return { view, reload };
+}

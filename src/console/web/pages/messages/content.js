@@ -1,0 +1,157 @@
+// Shows the body, the history, the headers and the properties of a message.
+
+import { bytesOf, hexDump, indentJson, isJson, textOf } from '../../lib/body.js';
+import { h } from '../../lib/dom.js';
+import { bytes, dateTime, plain, plural } from '../../lib/format.js';
+import { labelOf, shorten } from '../../lib/text.js';
+import { objectLink } from '../../ui/objects.js';
+import { button, caption, code, facts, muted, preformatted, row } from '../../ui/parts.js';
+import { numeric } from '../../ui/table.js';
+
+/** @import {Child} from '../../lib/dom.js' */
+/** @typedef {Record<string, Api.TypedValue>} TypedTable */
+
+/** How much of a body is shown, and can be edited. */
+export const SHOWN_BYTES = 64 * 1024;
+
+/** @param {Api.Message} message */
+export const headersOf = (message) => /** @type {TypedTable} */ (message.properties.headers ?? {});
+/** @param {Api.TypedValue} [typed] */
+const itemsOf = (typed) => (typed?.type === 'array' ? /** @type {Api.TypedValue[]} */ (typed.value) : []);
+/** @param {Api.TypedValue} typed */
+const tableOf = (typed) => (typed.type === 'table' ? /** @type {TypedTable} */ (typed.value) : {});
+
+const REASONS = new Map(Object.entries({ maxlen: 'Queue full', delivery_limit: 'Too many deliveries' }));
+/** @param {string} reason */
+export const reasonTitle = (reason) => REASONS.get(reason) ?? labelOf(reason);
+
+/** The entries of `x-death`, newest first. A publisher can put anything into that header. @param {Api.Message} message */
+export function deathsOf(message) {
+  const entries = itemsOf(headersOf(message)['x-death'])
+    .map(tableOf)
+    .filter((entry) => entry.queue?.type === 'string');
+  return entries.map(({ queue, reason, count, time }) => ({
+    queue: String(queue.value),
+    reason: reasonTitle(plain(reason?.value ?? 'failed')),
+    count: Number(plain(count?.value ?? 1)),
+    time: 1000 * Number(plain(time?.value)),
+  }));
+}
+
+/** @type {WeakMap<Api.Message, {data: Uint8Array, isTruncated: boolean, text: string | null}>} */
+const decoded = new WeakMap();
+
+/** The body, decoded once. Its `text` is null if it is binary. @param {Api.Message} message */
+export function bodyOf(message) {
+  let body = decoded.get(message);
+  if (!body) {
+    const data = bytesOf(message);
+    const isTruncated = data.length < message.payload_bytes;
+    body = { data, isTruncated, text: textOf(data, isTruncated) };
+    decoded.set(message, body);
+  }
+  return body;
+}
+
+/** @param {Api.Message} message */
+export function preview(message) {
+  const { text } = bodyOf(message);
+  return text === null ? '(binary)' : shorten(text, 120).replace(/\s+/g, ' ').trim() || '(empty)';
+}
+
+/** @param {(message: Api.Message) => unknown} open @param {boolean} withDeaths @returns {(import('../../ui/table.js').Column<Api.Message> | false)[]} */
+export const messageColumns = (open, withDeaths) => [
+  {
+    title: 'Body',
+    kind: 'main',
+    cell: (message) => button(code(preview(message)), () => open(message), { kind: 'link preview' }),
+  },
+  { title: 'Routing key', cell: (message) => code(shorten(message.routing_key, 32)) },
+  withDeaths && { title: 'Reason', cell: (message) => shorten(deathsOf(message)[0]?.reason ?? '', 24) },
+  numeric('Size', (message) => bytes(message.payload_bytes)),
+];
+
+/** @param {Api.TypedValue} typed @returns {Child} */
+function typedValue(typed) {
+  const { type, value } = typed;
+  if (type === 'array' || type === 'table') {
+    return h(
+      'details',
+      {},
+      h('summary', {}, type),
+      typedFacts(Object.entries(type === 'array' ? itemsOf(typed) : tableOf(typed))),
+    );
+  }
+  return [code(plain(value)), h('span.tag', {}, type), type === 'timestamp' && caption(dateTime(1000 * Number(value)))];
+}
+
+/** @param {[string, Api.TypedValue][]} entries */
+const typedFacts = (entries) => facts(entries.map(([name, value]) => [code(name), typedValue(value)]));
+
+/** @param {Api.Message} message @param {string} vhost */
+function metadata(message, vhost) {
+  const { headers: _, delivery_mode, timestamp, ...properties } = message.properties;
+  const [deaths, headers] = [deathsOf(message), Object.entries(headersOf(message))];
+  /** @type {[string, Child][]} */
+  const others = Object.entries(properties).map(([name, value]) => [labelOf(name), code(plain(value))]);
+  return [
+    deaths.length > 0 && [
+      h('h3', {}, 'Failures'),
+      h(
+        'ol.timeline',
+        {},
+        deaths.map(({ queue, reason, count, time }) =>
+          h(
+            'li',
+            {},
+            h('strong', {}, reason),
+            ' in ',
+            objectLink('queue', { vhost, name: queue }),
+            caption(`${dateTime(time)} · ${plural(count, 'time')}`),
+          ),
+        ),
+      ),
+    ],
+    h('h3', {}, 'Properties'),
+    facts([
+      ['Exchange', objectLink('exchange', { vhost, name: message.exchange })],
+      ['Routing key', code(message.routing_key)],
+      ['Persistent', delivery_mode === 2 ? 'Yes' : 'No'],
+      ['Redelivered', message.redelivered && 'Yes'],
+      ['Timestamp', timestamp !== undefined && [code(String(timestamp)), caption(dateTime(1000 * Number(timestamp)))]],
+      ...others,
+    ]),
+    headers.length > 0 && [h('h3', {}, 'Headers'), typedFacts(headers)],
+  ];
+}
+
+/** Returns the view of a message. @param {Api.Message} message @param {string} vhost */
+export function messageContent(message, vhost) {
+  const { data, isTruncated, text } = bodyOf(message);
+  const formats = new Map();
+  if (text !== null && !isTruncated && isJson(text)) formats.set('JSON', indentJson(text));
+  if (text !== null) formats.set('Text', text);
+  formats.set('Hex', hexDump(data));
+  let [format] = formats.keys();
+  return () => [
+    h(
+      'div.card-title',
+      {},
+      h('h3', {}, 'Body ', muted(bytes(message.payload_bytes))),
+      row(
+        [...formats.keys()].map((name) =>
+          button(
+            name,
+            () => {
+              format = name;
+            },
+            { kind: 'quiet', pressed: name === format },
+          ),
+        ),
+      ),
+    ),
+    preformatted('Body', formats.get(format) || muted('(empty)')),
+    isTruncated && caption(`Only the first ${bytes(SHOWN_BYTES)} are shown.`),
+    metadata(message, vhost),
+  ];
+}

@@ -1,0 +1,136 @@
+// Retries, moves or deletes messages: counts them, asks, and then repeats bounded requests.
+
+import { post, send } from '../../lib/api.js';
+import { h, redraw } from '../../lib/dom.js';
+import { number, pairs, plural } from '../../lib/format.js';
+import { openAction } from '../../ui/dialog.js';
+import { Form } from '../../ui/form.js';
+import { queueUrl, suggestNames } from '../../ui/objects.js';
+import { caption, code, commaList } from '../../ui/parts.js';
+import { Scan } from './scan.js';
+
+/** @import {Named} from '../../ui/objects.js' */
+/** @import {Filters} from './scan.js' */
+
+export const OPERATIONS = {
+  retry: {
+    verb: 'Retry',
+    past: 'Retried',
+    effect:
+      'Each dead letter returns to the queue in which it failed, and is removed here only after that queue has confirmed it.',
+  },
+  move: {
+    verb: 'Move',
+    past: 'Moved',
+    effect: 'Each message is removed here only after the destination has confirmed it.',
+  },
+  discard: {
+    verb: 'Delete',
+    past: 'Deleted',
+    effect: 'The messages are deleted permanently, and are not dead-lettered.',
+  },
+};
+
+/** @typedef {keyof typeof OPERATIONS} Operation */
+
+/** Counts the messages that exist now, and notes where they end. @param {AbortSignal} lifetime @param {Named} queue @param {Filters} filters */
+function census(lifetime, queue, filters) {
+  if (Object.keys(filters).length) {
+    /** @type {Scan<Api.MessageSummary>} */
+    const scan = new Scan(lifetime, `${queueUrl(queue)}/summary`, () => filters);
+    return {
+      scan,
+      count: () => scan.pages.flatMap((page) => page.groups).reduce((sum, group) => sum + group.count, 0),
+    };
+  }
+  // Without a filter, the first message tells the length of the queue.
+  /** @type {Scan<Api.MessagePage>} */
+  const scan = new Scan(
+    lifetime,
+    `${queueUrl(queue)}/browse`,
+    (pages) => !pages.at(-1)?.items.length && { paged: true, truncate: 1 },
+  );
+  return { scan, count: () => scan.pages.at(-1)?.items[0]?.message_count ?? 0 };
+}
+
+/** @param {Operation} operation @param {Named[]} queues @param {Filters} filters @param {() => void} changed */
+export async function openTransfer(operation, queues, filters, changed) {
+  const { verb, past, effect } = OPERATIONS[operation];
+  const lifetime = new AbortController();
+  const form = new Form({ destination: '' });
+  const suggestions = suggestNames(
+    lifetime.signal,
+    () => operation === 'move' && ['queues', queues[0].vhost, form.values.destination],
+  );
+  const parts = queues.map((queue) => ({ queue, ...census(lifetime.signal, queue, filters) }));
+  const total = () => parts.reduce((sum, part) => sum + part.count(), 0);
+  const uncounted = () => parts.find(({ scan }) => !scan.isDone);
+  let [moved, skipped, hasStarted] = [0, 0, false];
+
+  /** @param {(typeof parts)[number]} part @param {object} [more] */
+  const request = ({ queue, scan }, more) =>
+    post(`${queueUrl(queue)}/${operation}`, {
+      ...filters,
+      until: scan.pages[0]?.until,
+      ...(operation === 'move' && form.values),
+      ...more,
+    });
+
+  /** @param {AbortSignal} stop */
+  async function run(stop) {
+    [skipped, hasStarted] = [0, true];
+    for (const part of parts) {
+      // A request is never aborted, because its count would be lost.
+      for (let /** @type {string | null | undefined} */ after; after !== null && !stop.aborted; ) {
+        /** @type {Api.Moved} */
+        const result = await send(request(part, { paged: true, after }));
+        moved += result.moved;
+        skipped += result.skipped;
+        if (result.stopped) throw new Error(`Stopped early: ${result.stopped}`);
+        after = result.next ?? null;
+        redraw();
+      }
+    }
+    const left = skipped
+      ? ` Skipped ${number(skipped)} that a consumer took first${operation === 'retry' ? ' or that have no queue to return to' : ''}.`
+      : '';
+    return `${stop.aborted ? 'Stopped. ' : ''}${past} ${plural(moved, 'message')}.${left}`;
+  }
+
+  const { ids, ...conditions } = filters;
+  lifetime.signal.addEventListener('abort', () => hasStarted && changed());
+  openAction({
+    title: `${verb} messages`,
+    form,
+    lifetime,
+    run,
+    canStop: true,
+    isDestructive: operation === 'discard',
+    content: () => [
+      h(
+        'p',
+        {},
+        `This applies to ${ids ? 'the selected' : 'the ready'} messages in `,
+        commaList(queues.map(({ name }) => code(name))),
+        pairs(conditions) && [' that match ', code(pairs(conditions))],
+        '.',
+        !ids && ' Messages that arrive from now on are not affected.',
+      ),
+      h('p.muted', {}, effect),
+      operation === 'move' &&
+        form.input('destination', 'Destination queue', { required: true, suggestions: suggestions() }),
+      uncounted()?.scan.view(),
+      hasStarted &&
+        h(
+          'div',
+          {},
+          h('progress', { 'aria-label': 'Progress', max: total(), value: moved + skipped }),
+          caption(`${past} ${number(moved)} of ${number(total())}`),
+        ),
+    ],
+    isReady: () => !uncounted() && total() > 0,
+    submit: () => (uncounted() ? 'Counting…' : `${verb} ${plural(Math.max(total() - moved, 0), 'message')}`),
+    requests: () => parts.map((part) => request(part)),
+  });
+  for (const { scan } of parts) await scan.run();
+}

@@ -1,0 +1,51 @@
+// Says in a sentence or two why a queue is growing, or that it is not.
+
+import { duration, plural, rate } from '../../lib/format.js';
+import { rateOf } from '../../lib/series.js';
+
+/** The messages that still fit under the queue's limits. @param {Api.Queue} queue */
+function capacityLeft({ effective_settings, messages_ready = 0, message_bytes_ready = 0 }) {
+  const limit = (/** @type {string} */ name) =>
+    Number(effective_settings?.find((setting) => setting.name === name)?.value ?? Infinity);
+  const averageBytes = Math.max(message_bytes_ready / messages_ready, 1);
+  return Math.min(
+    limit('max-length') - messages_ready,
+    (limit('max-length-bytes') - message_bytes_ready) / averageBytes,
+  );
+}
+
+/** @param {Api.Queue} queue */
+function trend(queue) {
+  const [growth, left] = [rateOf(queue.messages_ready_details), capacityLeft(queue)];
+  if (left < 1) return 'the queue is at its limit';
+  if (growth < 0) return `the backlog clears in ${duration((1000 * (queue.messages_ready ?? 0)) / -growth)}`;
+  if (growth === 0) return `the backlog is steady at ${plural(queue.messages_ready ?? 0, 'message')}`;
+  return Number.isFinite(left)
+    ? `the limit is reached in ${duration((1000 * left) / growth)}`
+    : `the backlog grows by ${rate(growth)}`;
+}
+
+/** @param {Api.Queue} queue */
+function cause(queue) {
+  if (!queue.consumers)
+    return queue.dead_letter_sources?.length ? 'Dead letters wait here.' : 'The queue has no consumers.';
+  if (rateOf(queue.message_stats?.deliver_get_details) > 0) {
+    return rateOf(queue.messages_ready_details) > 0 ? 'The consumers are slower than the publishers.' : '';
+  }
+  return queue.messages_unacknowledged
+    ? `The consumers hold ${plural(queue.messages_unacknowledged, 'unacknowledged message')} and take no more.`
+    : 'The consumers are not taking messages.';
+}
+
+/** @param {Api.Queue} queue */
+export function diagnose(queue) {
+  if (queue.state === 'down')
+    return 'The queue is unavailable, because its node or a majority of its replicas is down.';
+  const [incoming, outgoing] = [
+    rateOf(queue.message_stats?.publish_details),
+    rateOf(queue.message_stats?.deliver_get_details),
+  ];
+  const flow = `In ${rate(incoming)}, out ${rate(outgoing)}`;
+  if (queue.messages_ready) return `${flow}; ${trend(queue)}. ${cause(queue)}`.trim();
+  return incoming || outgoing || queue.messages ? `${flow}; no message is waiting.` : 'The queue is empty and idle.';
+}

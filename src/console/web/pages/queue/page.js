@@ -1,0 +1,198 @@
+// One queue: its diagnosis, messages, consumers, bindings and settings.
+
+import { path, post } from '../../lib/api.js';
+import { h } from '../../lib/dom.js';
+import { age, bytes, pairs, plain } from '../../lib/format.js';
+import { EVERY, Poll } from '../../lib/poll.js';
+import { go, href, param, queryString } from '../../lib/router.js';
+import { forbids, lacks, session } from '../../lib/session.js';
+import { labelOf } from '../../lib/text.js';
+import { rangeFilter, rangeQuery, trafficCharts } from '../../ui/chart.js';
+import { openAction } from '../../ui/dialog.js';
+import { findingList } from '../../ui/findings.js';
+import { graph } from '../../ui/graph.js';
+import { keyOf, objectHref, objectLink, queueUrl, shortNodeName } from '../../ui/objects.js';
+import {
+  amount,
+  button,
+  card,
+  code,
+  commaList,
+  facts,
+  heading,
+  loaded,
+  muted,
+  named,
+  row,
+  status,
+  tabs,
+  totals,
+} from '../../ui/parts.js';
+import { numeric, slicedTable, table } from '../../ui/table.js';
+import { bindingsTab } from '../exchange/bindings.js';
+import { publishToQueue } from '../exchange/draft.js';
+import { messageBrowser } from '../messages/browser.js';
+import { openTransfer } from '../messages/transfer.js';
+import { deleteQueues } from './actions.js';
+import { consumerLayout } from './consumers.js';
+import { diagnose } from './diagnosis.js';
+
+/** @param {Api.Queue} queue */
+const publishers = (queue) =>
+  table(queue.recent_publishers ?? [], {
+    label: 'Recent publishers',
+    key: ({ connection }) => connection,
+    empty: 'No client has published recently.',
+    columns: [
+      {
+        title: 'Client',
+        kind: 'main',
+        cell: ({ client_name, connection }) =>
+          h('a', { href: objectHref('connection', { name: connection }) }, named(client_name ?? connection)),
+      },
+      { title: 'User', cell: ({ user }) => named(user) },
+      numeric('Last message', ({ last_at }) => `${age(last_at)} ago`),
+    ],
+  });
+
+/** @param {Api.Queue} queue */
+function storage(queue) {
+  const isReplicated = queue.group !== undefined;
+  const replica = (/** @type {string} */ node) =>
+    queue.online?.includes(node)
+      ? status('ok', shortNodeName(node), node === queue.leader && ' (leader)')
+      : status('critical', `${shortNodeName(node)} (offline)`);
+  const replicate = () =>
+    openAction({
+      title: 'Replicate queue',
+      submit: 'Replicate queue',
+      success: 'The queue is being replicated.',
+      content: () =>
+        h('p', {}, 'The messages are copied to other nodes while clients keep working. This cannot be undone.'),
+      requests: () => [post('cluster/replicate', { vhost: queue.vhost, queues: [queue.name] })],
+    });
+  const sources = queue.dead_letter_sources ?? [];
+  return card(
+    'Storage',
+    facts([
+      isReplicated ? ['Replicas', row(queue.members?.map(replica))] : ['Node', shortNodeName(queue.node)],
+      ['Message bodies', amount(queue.message_bytes, bytes)],
+      ['Memory', amount(queue.memory, bytes)],
+      ['Dead letters in transit', !!queue.messages_dlx && amount(queue.messages_dlx)],
+      [
+        'Dead letters from',
+        sources.length > 0 && commaList(sources.map((name) => objectLink('queue', { ...queue, name }))),
+      ],
+    ]),
+    session.current?.clustered &&
+      !isReplicated &&
+      queue.durable &&
+      !queue.exclusive &&
+      button('Replicate', replicate, { denied: lacks('administer') }),
+  );
+}
+
+/** @param {Api.Queue} queue @param {Poll<Api.Topology>} topology */
+function summary(queue, topology) {
+  const { vhost } = queue;
+  const centre = `queue:${queue.name}`;
+  const note = h('a', { href: href(['topology'], { vhost, around: centre }) }, 'Show more');
+  return [
+    totals([
+      ['Ready', amount(queue.messages_ready)],
+      ['Unacknowledged', amount(queue.messages_unacknowledged)],
+      ['Oldest message', amount(queue.oldest_ready_since, age)],
+      ['Consumers', amount(queue.consumers)],
+    ]),
+    trafficCharts(queue.message_stats, queue),
+    loaded(topology, (data) =>
+      graph('Flow', data, { centre, note, link: ({ kind, name }) => objectHref(kind, { vhost, name }) }),
+    ),
+    h('div.columns', {}, card('Recent publishers', publishers(queue)), storage(queue)),
+  ];
+}
+
+/** @param {Api.Queue} queue */
+function settings(queue) {
+  const sourceOf = (/** @type {string} */ source) => {
+    const name = { policy: queue.policy, operator_policy: queue.operator_policy }[source];
+    return source === 'default'
+      ? muted('Default')
+      : [labelOf(source), ' ', name && objectLink('policy', { ...queue, name })];
+  };
+  return [
+    card(
+      'Settings in effect',
+      table(queue.effective_settings ?? [], {
+        label: 'Settings in effect',
+        empty: 'The queue has no limits.',
+        columns: [
+          { title: 'Setting', kind: 'main', cell: ({ name }) => code(name) },
+          { title: 'Value', cell: ({ value }) => (value === null ? muted('None') : code(plain(value) || '""')) },
+          { title: 'Source', cell: ({ source }) => sourceOf(source) },
+        ],
+      }),
+    ),
+    card(
+      'Declaration',
+      facts([
+        ['Type', queue.type],
+        ['Durable', queue.durable ? 'Yes' : 'No'],
+        ['Auto-delete', queue.auto_delete ? 'Yes' : 'No'],
+        ['Exclusive to', queue.owner_pid_details && objectLink('connection', queue.owner_pid_details)],
+        ['Arguments', code(pairs(queue.arguments))],
+      ]),
+    ),
+  ];
+}
+
+/** @type {import('../../shell/pages.js').Page} */
+export function page({ lifetime, object, findings }) {
+  /** @type {Poll<Api.Queue>} */
+  const poll = new Poll(
+    lifetime,
+    () => queueUrl(object) + queryString({ ...rangeQuery(), scope: param('tab') === 'consumers' && 'cluster' }),
+    EVERY.object,
+  );
+  /** @type {Poll<Api.Topology>} */
+  const topology = new Poll(
+    lifetime,
+    () => !param('tab') && path`topology/${object.vhost}` + queryString({ around: `queue:${object.name}`, hops: 1 }),
+  );
+  const browser = messageBrowser(lifetime, object);
+  const bindings = bindingsTab(lifetime, 'queue', object);
+  const actions = () => [
+    !param('tab') && rangeFilter(),
+    button('Publish', () => publishToQueue(object, browser.reload), {
+      denied: forbids('write', { ...object, name: '' }),
+    }),
+    button('Purge', () => openTransfer('discard', [object], {}, browser.reload), { denied: forbids('read', object) }),
+    button('Delete', () => deleteQueues([object], () => go(href(['queues']))), {
+      kind: 'danger',
+      denied: forbids('configure', object),
+    }),
+  ];
+  return () => {
+    const own =
+      findings.data?.items.filter(
+        ({ object: { kind, vhost, name } }) =>
+          kind === 'queue' && keyOf({ vhost: vhost ?? '', name }) === keyOf(object),
+      ) ?? [];
+    return [
+      heading(named(object.name), ['Queue in virtual host ', named(object.vhost)], poll.data && actions()),
+      loaded(poll, (queue) => [
+        card('', [
+          h('p.diagnosis', {}, diagnose(queue)),
+          own.length ? findingList(own) : queue.finding && status(queue.finding.severity, queue.finding.summary),
+        ]),
+        tabs({
+          summary: () => summary(queue, topology),
+          messages: browser.view,
+          consumers: () => card('', slicedTable(queue.consumer_details ?? [], consumerLayout('queue'))),
+          bindings,
+          settings: () => settings(queue),
+        }),
+      ]),
+    ];
+  };
+}

@@ -1,0 +1,127 @@
+// The list of queues. Those with findings come first.
+
+import { age, plural, rate } from '../lib/format.js';
+import { Poll } from '../lib/poll.js';
+import { param } from '../lib/router.js';
+import { rateOf } from '../lib/series.js';
+import { forbids, lacks, session } from '../lib/session.js';
+import { readyWithTrend, SPARKLINE_QUERY } from '../ui/chart.js';
+import { findingTitle } from '../ui/findings.js';
+import { inVhost, keyOf, objectLink, vhostTag } from '../ui/objects.js';
+import { amount, button, card, heading, placeholder, row, status } from '../ui/parts.js';
+import { choiceFilter, nameFilter, noMatches, numeric, pagedTable, pageQuery, selectionColumn } from '../ui/table.js';
+import { openTransfer } from './messages/transfer.js';
+import { addQueue, deleteQueues } from './queue/actions.js';
+
+/** @type {Api.Finding['code'][]} */
+const FINDINGS = [
+  'queue_down',
+  'no_consumers',
+  'consumers_stalled',
+  'consumer_stuck',
+  'falling_behind',
+  'redeliveries',
+  'limit_refuses',
+  'limit_drops',
+  'dead_letters',
+  'dead_letter_exchange',
+];
+const FIELDS =
+  'name,vhost,finding,messages_ready,messages_ready_details,messages_unacknowledged,oldest_ready_since,message_stats.publish_details,message_stats.deliver_get_details,consumers';
+
+/** @type {import('../ui/table.js').Column<Api.Queue>[]} */
+const COLUMNS = [
+  {
+    title: 'Status',
+    sort: 'finding',
+    cell: ({ finding }) => (finding ? status(finding.severity, findingTitle(finding.code)) : status('ok', 'OK')),
+  },
+  { title: 'Name', kind: 'main', sort: 'name', cell: (queue) => [objectLink('queue', queue), vhostTag(queue)] },
+  numeric('Ready', readyWithTrend, 'messages_ready'),
+  numeric('Unacked', (queue) => amount(queue.messages_unacknowledged), 'messages_unacknowledged'),
+  numeric('Oldest', (queue) => amount(queue.oldest_ready_since, age), 'oldest_ready_since'),
+  numeric(
+    'In',
+    (queue) => amount(rateOf(queue.message_stats?.publish_details), rate),
+    'message_stats.publish_details.rate',
+  ),
+  numeric(
+    'Out',
+    (queue) => amount(rateOf(queue.message_stats?.deliver_get_details), rate),
+    'message_stats.deliver_get_details.rate',
+  ),
+  numeric('Consumers', (queue) => amount(queue.consumers), 'consumers'),
+];
+
+function filters() {
+  /** @type {[string, string][]} */
+  const findings = FINDINGS.map((code) => [code, findingTitle(code)]);
+  /** @type {[string, string][]} */
+  const types = session.current?.clustered
+    ? [
+        ['replicated', 'Replicated'],
+        ['local', 'Local'],
+      ]
+    : [];
+  return [
+    nameFilter('Filter queues'),
+    choiceFilter('Finding', 'finding', [['', 'Any status'], ['any', 'With a finding'], ...findings]),
+    choiceFilter('Queue type', 'type', [['', 'Any type'], ['classic', 'Classic'], ['quorum', 'Quorum'], ...types]),
+  ];
+}
+
+/** @param {Api.Queue[]} queues @param {() => void} done */
+function bulkActions(queues, done) {
+  const denied = (/** @type {'read' | 'configure'} */ action) =>
+    queues.map((queue) => forbids(action, queue)).find(Boolean);
+  const count = plural(queues.length, 'queue');
+  return [
+    button(`Purge ${count}`, () => openTransfer('discard', queues, {}, done), { denied: denied('read') }),
+    button(`Delete ${count}`, () => deleteQueues(queues, done), { kind: 'danger', denied: denied('configure') }),
+  ];
+}
+
+/** @type {import('../shell/pages.js').Page} */
+export function page({ lifetime }) {
+  /** @type {Poll<import('../lib/api.js').Paged<Api.Queue>>} */
+  const queues = new Poll(
+    lifetime,
+    () =>
+      inVhost('queues') +
+      pageQuery({
+        sort: 'finding',
+        finding: param('finding'),
+        type: param('type'),
+        columns: FIELDS,
+        ...SPARKLINE_QUERY,
+      }),
+  );
+  /** @type {Set<string>} */
+  const selection = new Set();
+  return () => {
+    const items = queues.data?.items ?? [];
+    // An action never includes a selected queue that a filter has hidden.
+    const selected = items.filter((queue) => selection.has(keyOf(queue)));
+    return [
+      heading(
+        'Queues',
+        plural(queues.data?.filtered_count ?? 0, 'queue'),
+        button('Add queue', addQueue, { kind: 'primary', denied: lacks('manage') }),
+      ),
+      row(filters(), selected.length > 0 && bulkActions(selected, () => selection.clear())),
+      card(
+        '',
+        pagedTable(queues, {
+          label: 'Queues',
+          key: keyOf,
+          isSelected: (queue) => selected.includes(queue),
+          columns: [selectionColumn(items, selection, keyOf, ({ name }) => name), ...COLUMNS],
+          empty:
+            param('finding') || param('type')
+              ? noMatches()
+              : placeholder('queue', 'There are no queues yet', 'Queues appear here when a client declares them.'),
+        }),
+      ),
+    ];
+  };
+}

@@ -1,0 +1,3 @@
+// Makes the generated types available to every module as `Api.Queue` and so on.
+export * from './api.js';
+export as namespace Api;
