@@ -105,6 +105,7 @@ const JMS_CASES: Suite = pytest("jms", "protocols/amqp_0_10/jms/test_jms.py::tes
 pub static ALL: &[Suite] = &[
     Suite::new("rust", Runner::Cargo, &[(Core, &[TestBuild])]).stage(Stage::Alone),
     QPID_PYTHON,
+    pytest("console", "console", &[(Extended, &[Python, QpidPython, Browser])]),
     pytest("differential", "protocols/differential", &[(Long, &[Python, RabbitMq])]),
     pytest("security", "operations/security", &[(Extended, &[Python, QpidPython, Jms, Spring, Node, Go])]),
     pytest(

@@ -57,6 +57,11 @@ const NODE: Need = Need {
             && works("npm", &["-v"])
     },
 };
+const CHROMIUM: Need = Need {
+    name: "Chromium, as chromium",
+    packages: &["chromium", "fonts-dejavu-core"],
+    is_there: || works("chromium", &["--version"]),
+};
 const PHP: Need = Need {
     name: "PHP with php-amqplib",
     packages: &["php-cli", "php-amqplib"],
@@ -79,6 +84,8 @@ const MICROMAMBA: Need = Need {
     is_there: || works("micromamba", &["--version"]),
 };
 
+/// The version of axe-core, which checks the accessibility of the console.
+const AXE: &str = "4.14.1";
 /// The version of Spring AMQP.
 const SPRING: &str = "4.2.0";
 /// Apache Qpid's JMS client: the last one over AMQP 0-10, and that of MRG-M 2.
@@ -131,6 +138,8 @@ pub enum Tool {
     Spring,
     /// Node.js with amqplib.
     Node,
+    /// Chromium, Playwright and axe-core.
+    Browser,
     /// Go with amqp091-go.
     Go,
     /// aio-pika, Celery, nameko, oslo.messaging, php-amqplib, Watermill and rabbit-hole.
@@ -209,14 +218,7 @@ impl Tool {
                 need(&JAVA_17, logs)?;
                 installer.archives("spring", SPRING, "tests/clients/libraries/spring/pom.xml")
             }
-            Tool::Node => {
-                need(&NODE, logs)?;
-                installer.run(
-                    Command::new("npm")
-                        .args(["ci", "--no-audit", "--no-fund"])
-                        .current_dir(clients.join("javascript")),
-                )
-            }
+            Tool::Node => installer.node_modules(&clients.join("javascript")),
             Tool::Go => {
                 need(&GO, logs)?;
                 // This fills Go's build cache, so that no compiler runs beside the tests.
@@ -224,6 +226,7 @@ impl Tool {
                     Command::new("go").args(["test", "-run=^$", "./..."]).current_dir(clients.join("go")),
                 )
             }
+            Tool::Browser => installer.browser(),
             Tool::Libraries => installer.libraries(),
             // They have an environment of their own, because they install plugins for pytest.
             Tool::ApiTools => {
@@ -258,6 +261,7 @@ pub fn variables(root: &Path) -> Vec<(&'static str, PathBuf)> {
     let at = |name: &str| directory(root, name);
     vec![
         ("API_TOOLS", at("api-tools/bin/python")),
+        ("AXE", at("axe").join(AXE).join("node_modules/axe-core/axe.min.js")),
         ("DEBIAN_RABBITMQ", at("debian-rabbitmq")),
         ("DEBIAN_ROOT", at("debian-root").join(DEBIAN).join("root.tar")),
         ("EARLIER_FAIRLEAD", at("earlier-release").join(EARLIER_RELEASE).join("fairlead")),
@@ -267,6 +271,7 @@ pub fn variables(root: &Path) -> Vec<(&'static str, PathBuf)> {
         ("FAIRLEAD_IMAGES", root.join("target/image")),
         ("HELM_4", helm_directory(root).join("helm")),
         ("LIBRARIES", at("libraries")),
+        ("PLAYWRIGHT", at("playwright")),
         ("PROMETHEUS", at("prometheus/usr/bin/prometheus")),
         ("PROMTOOL", at("prometheus/usr/bin/promtool")),
         ("PYTHON_2", python_2().into()),
@@ -375,6 +380,19 @@ impl Installer<'_> {
                     .arg(format!("-DoutputDirectory={}", directory.display())),
             )
         })
+    }
+
+    fn node_modules(&self, project: &Path) -> Result<(), MachineError> {
+        need(&NODE, self.logs)?;
+        self.run(Command::new("npm").args(["ci", "--no-audit", "--no-fund"]).current_dir(project))
+    }
+
+    fn browser(&self) -> Result<(), MachineError> {
+        need(&CHROMIUM, self.logs)?;
+        need(&NODE, self.logs)?;
+        // Playwright is large, so it stays out of the environment that the core tier installs.
+        self.packages(&python(self.root), "playwright", "tests/console/requirements.txt")?;
+        self.script("axe", AXE)
     }
 
     fn libraries(&self) -> Result<(), MachineError> {

@@ -1,0 +1,125 @@
+"""Browsing, editing, retrying, moving and deleting messages."""
+
+import random
+import re
+
+import pika
+
+from console import shop
+from console.browser import expect
+from support.waiting import until
+
+FIXED = shop.order(2)[0].replace("EURO", "EUR")
+
+
+def ready(node, *queues):
+    return [node.queue(name)["messages_ready"] for name in queues]
+
+
+def test_a_dead_letter_is_fixed_in_six_actions_by_keyboard(node, console):
+    shop.set_up(node)
+    keyboard = console.page.keyboard
+
+    def activate(role, name):
+        target = console.role(role, name)
+        until(lambda: target.evaluate("it => it === document.activeElement") or keyboard.press("Tab"), f"the focus on {name}")
+        keyboard.press("Enter")
+
+    activate("link", "Dead letters")
+    expect(console.role("table", "Dead-letter queues")).to_be_visible()
+    activate("link", "payments.failed")
+    activate("button", re.compile("48102"))
+    console.shows('"customer": 9007199254740993', "9007199254740993i64", "1.25decimal", "Rejected in payments.charge")
+    console.audit()
+    activate("button", "Edit and retry")
+    expect(console.field("Body")).to_be_focused()
+    keyboard.press("Control+a")
+    keyboard.insert_text(FIXED)
+    expect(console.role("deletion")).to_have_text("EURO")
+    expect(console.role("insertion")).to_have_text("EUR")
+    console.audit()
+    activate("button", "Retry edited message")
+    expect(console.rows("Messages")).to_have_count(4)
+
+    _, properties, body = node.channel().basic_get("payments.charge")
+    assert (body.decode(), properties.headers["x-edited-by"]) == (FIXED, "guest")
+    properties.headers = {name: value for name, value in properties.headers.items() if not name.startswith("x-")}
+    assert properties == shop.order(2)[1]
+
+
+def test_an_edit_keeps_line_endings_and_changes_headers(node, console):
+    channel = node.channel()
+    channel.queue_declare("q")
+    channel.basic_publish("", "q", "\ufeffone\r\ntwo\r\n", pika.BasicProperties(headers={"a": 1, "b": "x", "c": "two\nlines"}))
+    console.open("queues/%2F/q?tab=messages").click(re.compile("one two"))
+    console.click("Edit")
+    console.fill({"Body": console.field("Body").input_value().replace("two", "2"), "Value of header 1": "many"})
+    console.click("Remove header 2")
+    console.click("Send edited message")
+    expect(console.role("alert")).to_contain_text("expected")
+    console.field("Type of header 1").select_option("i64")
+    console.fill({"Value of header 1": str(2**63 - 1)})
+    console.submit("Send edited message", "Sent the edited message to q.")
+    _, properties, body = channel.basic_get("q")
+    assert (body.decode(), properties.headers) == ("\ufeffone\r\n2\r\n", {"a": 2**63 - 1, "c": "two\nlines", "x-edited-by": "guest"})
+
+
+def test_single_messages_selections_and_groups(node, console):
+    shop.set_up(node, dead_letters=6)
+    node.channel().basic_publish("", "payments.charge", "late", pika.BasicProperties(expiration="0"))
+    until(lambda: ready(node, "payments.failed") == [7])
+    console.open("dead-letters/%2F/payments.failed")
+    expect(console.rows("Causes")).to_contain_text(["Rejected6", "Expired1"])
+    console.click("Open rejected in payments.charge")
+    expect(console.rows("Messages")).to_have_count(6)
+    console.click(re.compile("48103"))
+    console.click("Delete")
+    console.submit("Delete 1 message", "Deleted 1 message.")
+    for number in ["48101", "48104"]:
+        console.role("checkbox", re.compile(number)).check()
+    console.click("Move 2 selected")
+    console.fill({"Destination queue": "nowhere"})
+    console.click("Move 2 messages")
+    expect(console.role("alert")).to_contain_text("nowhere")
+    console.fill({"Destination queue": "sms.outbound"})
+    console.submit("Move 2 messages", "Moved 2 messages.")
+    console.click("Retry rejected in payments.charge")
+    console.submit("Retry 3 messages", "Retried 3 messages.")
+    assert ready(node, "payments.failed", "sms.outbound", "payments.charge") == [1, 2, 3]
+
+
+def test_paging_and_searching_have_no_side_effects(node, console):
+    channel = node.channel()
+    channel.queue_declare("q")
+    for number in range(61):
+        channel.basic_publish("", "q", f"body {number}", pika.BasicProperties(headers={"n": number}))
+    channel.basic_get("q")
+    console.open("queues/%2F/q?tab=messages").click("Next")
+    expect(console.rows("Messages")).to_have_count(10)
+    console.click("Previous")
+    expect(console.rows("Messages")).to_have_count(50)
+    console.fill({"Selector": "n >"})
+    console.click("Search")
+    console.shows("selector")
+    console.fill({"Selector": "n > 57", "Body contains": "y 5"})
+    console.click("Search")
+    expect(console.rows("Messages").get_by_role("button")).to_have_text(["body 58", "body 59"])
+    console.fill({"Selector": "", "Body contains": ""})
+    console.field("State").select_option("unacknowledged")
+    console.click("Search")
+    expect(console.rows("Messages").get_by_role("button")).to_have_text(["body 0"])
+    method = channel.basic_get("q")[0]
+    assert (method.redelivered, method.message_count) == (False, 59)
+
+
+def test_a_binary_body_of_100_mb_is_previewed_and_downloaded(node, console):
+    body = b"\xff\x00AB" + random.randbytes(100_000_000)
+    channel = node.channel()
+    channel.queue_declare("q")
+    channel.basic_publish("", "q", body)
+    console.open("queues/%2F/q?tab=messages").click("(binary)")
+    console.shows("0000 ff 00 41 42", "Only the first 64 KiB are shown.")
+    is_equal = console.download("Download") == body
+    assert is_equal
+    console.click("Edit")
+    console.shows("It is kept unchanged.")

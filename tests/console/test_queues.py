@@ -1,0 +1,139 @@
+"""Queues, their diagnosis, and names that are awkward in a URL or on a page."""
+
+import re
+import subprocess
+
+import pika
+import pytest
+
+from console import shop
+from console.browser import encoded, expect
+from support.waiting import pump_until, until
+
+
+def test_one_click_explains_why_a_queue_is_growing(node, console):
+    shop.set_up(node)
+    with shop.traffic(node):
+        console.follow("invoices.render")
+        console.shows(re.compile(r"In [\d.]+/s, out 0/s; the limit is reached in \d+ \w+. The consumers hold 50 unacknowledged messages"))
+        expect(console.rows("Recent publishers")).to_contain_text(["checkout"])
+        console.click("Table of Backlog")
+        console.click("Table of Flow")
+        expect(console.rows("Backlog").first).to_contain_text("50")
+        console.audit()
+        console.follow("Consumers")
+        console.shows("Prefetch full", "50 of 50")
+
+
+def test_a_finding_leads_the_overview_and_the_list(node, api, console):
+    api.put("queues/%2F/healthy")
+    api.put("queues/%2F/leaky", arguments={"x-dead-letter-exchange": "missing"})
+    expect(console.role("list", "Findings")).to_contain_text("No dead-letter route · queue leaky")
+    console.audit()
+    console.follow("Queues")
+    expect(console.rows("Queues").get_by_role("link")).to_have_text(["leaky", "healthy"])
+    console.field("Finding").select_option("any")
+    expect(console.rows("Queues")).to_have_count(1)
+
+
+def test_add_publish_purge_and_delete(node, api, console):
+    console.open("queues").click("Add queue")
+    console.click("Add argument")
+    console.fill({"Name": "it's work", "Name of argument 1": "x-max-length", "Value of argument 1": "-1"})
+    console.click("Add queue")
+    expect(console.role("alert")).to_contain_text("x-max-length")
+    console.fill({"Value of argument 1": "9"})
+    console.submit("Add queue", "Added the queue.")
+    console.role("navigation", "Sections").get_by_role("link", name="Settings").click()
+    expect(console.rows("Settings in effect").filter(has_text="max-length")).to_have_text(re.compile("9Argument"))
+
+    console.click("Publish")
+    console.fill({"Body": "'$(old)'"})
+    console.click("Copy as curl")
+    command = console.field("curl command").inner_text().replace("-u 'guest'", "--noproxy '*' -fu guest:guest")
+    subprocess.run(command, shell=True, check=True, capture_output=True)
+    console.submit("Publish", "Published the message.")
+
+    def bodies():
+        return [it["payload"] for it in api.post("queues/%2F/it's%20work/browse", count=9)]
+
+    assert bodies() == ["'$(old)'"] * 2
+    console.click("Purge")
+    expect(console.role("button", "Delete 2 messages")).to_be_enabled()
+    node.channel().basic_publish("", "it's work", "new")
+    console.submit("Delete 2 messages", "Deleted 2 messages.")
+    assert bodies() == ["new"]
+
+    console.click("Delete")
+    expect(console.role("button", "Delete queue it's work and 1 message")).to_be_disabled()
+    console.fill({"Type it's work to confirm": "it's work"})
+    console.submit("Delete queue it's work and 1 message", "There are no queues yet")
+
+
+def test_selected_queues_are_purged_and_deleted_together(node, api, console):
+    channel = node.channel()
+    for name in ["old.1", "old.2", "kept"]:
+        channel.queue_declare(name)
+        channel.basic_publish("", name, "body")
+    console.open("queues").field("Select all").check()
+    console.fill({"Filter queues": "old"})
+    console.click("Purge 2 queues")
+    console.submit("Delete 2 messages", "Deleted 2 messages.")
+    console.field("Select all").check()
+    console.click("Delete 2 queues")
+    console.shows("This permanently deletes old.1, old.2.")
+    channel.basic_publish("", "old.2", "late")
+    console.click("Delete 2 queues")
+    expect(console.role("alert")).to_contain_text("old.2")
+    assert [(it["name"], it["messages"]) for it in api.get("queues")] == [("kept", 1), ("old.2", 1)]
+
+
+NAMES = {
+    **{name: name for name in ["..", ".", "a/b#?%", "~x", "<img src=x onerror=alert(1)>", "תור הזמנות", "w" * 255]},
+    "a\u202egpj\x07": "a‹U+202E›gpj‹U+0007›",
+}
+
+
+def test_awkward_names_are_text_and_reach_their_own_queue(node, api, console):
+    channel = node.channel()
+    for name in ["contents", *NAMES]:
+        channel.queue_declare(name)
+        channel.queue_bind(name, "amq.direct", name)
+        channel.basic_publish("", name, name, pika.BasicProperties(headers={name[:128]: name, "x-death": name}))
+    for page in ["topology", "exchanges/%2F/amq.direct?tab=bindings", "queues"]:
+        console.open(page).audit()
+    for shown in NAMES.values():
+        console.follow(shown)
+        console.follow("Messages")
+        console.rows("Messages").get_by_role("button").click()
+        expect(console.field("Body")).to_have_text(shown)
+        console.check_width()
+        expect(console.page.locator("main img")).to_have_count(0)
+        console.follow("Bindings")
+        console.click(re.compile("^Unbind"))
+        console.click(re.compile("^Unbind"))
+        console.shows("There are no bindings.")
+        console.click("Delete")
+        console.fill({f"Type {shown} to confirm": shown})
+        console.click(f"Delete queue {shown} and 1 message")
+        expect(console.role("heading", "Queues")).to_be_visible()
+    assert [(it["name"], it["messages"]) for it in api.get("queues")] == [("contents", 1)]
+
+
+def test_a_connection_is_inspected_and_closed_with_a_reason(node, api, console):
+    connection = node.connect(client_properties={"connection_name": "<b>worker</b>"})
+    channel = connection.channel()
+    channel.queue_declare("jobs")
+    channel.basic_consume("jobs", print, consumer_tag="first")
+    name = until(lambda: api.get("consumers"))[0]["channel_details"]["connection_name"]
+    address = name.split()[0]
+    console.open("connections").click("<b>worker</b>")
+    console.click(address)
+    console.shows("Channel 1", "first")
+    assert encoded(address) in console.page.url
+    console.audit()
+    console.click("Close connection")
+    console.fill({"Reason": "déploiement & more"})
+    console.submit(f"Close {address}", "Closed the connection.")
+    with pytest.raises(pika.exceptions.ConnectionClosedByBroker, match="déploiement & more"):
+        pump_until(connection, lambda: False)
