@@ -143,3 +143,10 @@ def test_a_tag_sees_only_what_it_may(node, api, new_tab, tag):
     expect(console.role("button", "Delete")).to_be_disabled()
     console.audit()
     console.open("queues/%2F/own?tab=messages").shows("There are no ready messages")
+
+
+def test_a_user_without_a_virtual_host_is_not_told_that_all_is_well(node, api, new_tab):
+    api.put("users/new", password="secret", tags="management")
+    console = new_tab(node.http).open().log_in("new", "secret")
+    console.shows("You have access to no virtual host.")
+    expect(console.top).not_to_contain_text("No problems found")

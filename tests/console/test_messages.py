@@ -99,6 +99,7 @@ def test_paging_and_searching_have_no_side_effects(node, console):
     console.click("Previous")
     expect(console.rows("Messages")).to_have_count(50)
     console.fill({"Selector": "n >"})
+    expect(console.role("button", "Delete all")).to_be_disabled()
     console.click("Search")
     console.shows("selector")
     console.fill({"Selector": "n > 57", "Body contains": "y 5"})

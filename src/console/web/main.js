@@ -38,7 +38,7 @@ mount(document.body, () => {
   session.vhosts = vhosts.data?.map(({ name }) => name) ?? [];
   announceCriticalFindings();
   const content = can('read')
-    ? frame(findings)
+    ? frame(findings, vhosts.data?.length === 0 && !can('monitor'))
     : h('main.alone', {}, h('h1.hidden', {}, 'Fairlead'), !polling.suspended && loaded(identity, () => null));
   const views = [content, dialogs(), loginDialog(), notices()];
   followAll();

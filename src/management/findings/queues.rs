@@ -19,6 +19,10 @@ pub(super) struct Figures {
     pub(super) dead_lettered: u64,
 }
 
+fn messages(count: u64) -> String {
+    format!("{count} {}", if count == 1 { "message" } else { "messages" })
+}
+
 impl Figures {
     pub(super) fn of(report: &QueueReport) -> Figures {
         let QueueReport {
@@ -107,7 +111,7 @@ impl Change {
         } else if consumers == 0 {
             // A client that polls with basic.get is a consumer too.
             (delivered == 0 && !self.purpose.needs_no_consumers).then(|| {
-                let summary = format!("The queue has grown to {ready} messages and has no consumers.");
+                let summary = format!("The queue has grown to {} and has no consumers.", messages(ready));
                 let mut symptom =
                     Symptom::new(Code::NoConsumers, object(), summary, &[("messages_ready", ready)]);
                 symptom.can_begin = has_grown;
@@ -115,8 +119,15 @@ impl Change {
             })
         } else if delivered == 0 {
             (unacknowledged > 0 && self.growth(|it| it.acknowledged) == 0).then(|| {
-                let summary = format!("The consumers hold {unacknowledged} messages and acknowledge none, while {ready} are waiting.");
-                let evidence = [("messages_ready", ready), ("messages_unacknowledged", unacknowledged), ("consumers", consumers)];
+                let summary = format!(
+                    "The consumers hold {} and acknowledge none, with {ready} more waiting.",
+                    messages(unacknowledged)
+                );
+                let evidence = [
+                    ("messages_ready", ready),
+                    ("messages_unacknowledged", unacknowledged),
+                    ("consumers", consumers),
+                ];
                 Symptom::new(Code::ConsumersStalled, object(), summary, &evidence)
             })
         } else {

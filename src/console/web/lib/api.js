@@ -58,6 +58,8 @@ export async function respond({ method, url, body }, signal) {
     method,
     headers,
     signal,
+    // A deletion may clean up after a tab that is closing.
+    keepalive: method === 'DELETE',
     body: body instanceof Blob ? body : JSON.stringify(body),
   }).catch(() => {
     throw new ApiError(0, 'The broker is not responding.');

@@ -45,7 +45,7 @@ function canStop({ state, problem, can_stop, stop_blocker, local_durable_queues 
   return verdict('warning', 'Stopping interrupts queues', [
     'It has ',
     h('a', { href: href(['queues'], { type: 'local' }) }, plural(local_durable_queues, 'durable queue')),
-    ' that no other node has.',
+    ' that no other node has. Transient messages in them are lost.',
   ]);
 }
 
@@ -157,8 +157,8 @@ const singleBroker = (node) =>
         'idle',
         'Stopping interrupts all clients',
         node.type === 'disc'
-          ? 'This is the only node. Persistent messages in durable queues survive a restart.'
-          : 'This is the only node, and it stores nothing on disk.',
+          ? 'This is the only node. Persistent messages in durable queues survive a restart. All other messages, and all transient queues, are lost.'
+          : 'This is the only node, and it stores nothing on disk. All messages are lost.',
       ),
       resources(node),
       facts(nodeFacts(node)),

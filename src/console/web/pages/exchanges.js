@@ -17,6 +17,9 @@ import { nameFilter, numeric, pagedTable, pageQuery } from '../ui/table.js';
 export const featuresOf = ({ durable, auto_delete, internal }) =>
   [durable ? 'Durable' : 'Transient', auto_delete && 'auto-delete', internal && 'internal'].filter(Boolean).join(', ');
 
+/** @param {{name: string}} exchange */
+export const isBuiltIn = ({ name }) => /^($|amq\.|qmf\.default\.|qpid\.management$)/.test(name);
+
 export function addExchange() {
   const lifetime = new AbortController();
   /** @type {Poll<Api.Overview>} */
@@ -33,6 +36,7 @@ export function addExchange() {
   const entries = Entries.ofJson('argument', { 'alternate-exchange': 'string' });
   openAction({
     title: 'Add exchange',
+    createsOnly: true,
     form,
     lifetime,
     content: () => [
@@ -77,6 +81,7 @@ export function page({ lifetime }) {
       pagedTable(exchanges, {
         label: 'Exchanges',
         key: keyOf,
+        isMinor: isBuiltIn,
         empty: 'You have access to no virtual host.',
         columns: [
           {

@@ -31,10 +31,14 @@ const FINDINGS_AT_FIRST = 5;
 function problems({ items, total_count }) {
   if (!items.length) return callout('ok', h('strong', {}, 'No problems found'));
   const all = !!param('all');
+  // Only the order of magnitude counts, so that growing queues do not keep changing places.
+  const weight = (/** @type {Api.Finding} */ { severity, evidence }) =>
+    severity === 'critical' ? 100 : String(Math.max(0, ...Object.values(evidence))).length;
+  const sorted = items.toSorted((left, right) => weight(right) - weight(left));
   const more = items.length < total_count ? `Show the first ${items.length}` : 'Show all';
   return card(
     `Needs attention (${number(total_count)})`,
-    findingList(all ? items : items.slice(0, FINDINGS_AT_FIRST)),
+    findingList(all ? sorted : sorted.slice(0, FINDINGS_AT_FIRST)),
     all && h('a', { href: href(['queues'], { finding: 'any' }) }, 'Queues with findings'),
     items.length > FINDINGS_AT_FIRST &&
       button(all ? 'Show fewer' : more, () => setParams({ all: !all }), { kind: 'link' }),

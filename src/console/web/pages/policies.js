@@ -45,6 +45,7 @@ const effects = ({ queues, queue_count, exchanges, exchange_count, would_drop, w
     would_drop ? 'warning' : 'ok',
     `This affects ${plural(queue_count, 'queue')} and ${plural(exchange_count, 'exchange')}. `,
     would_drop > 0 && h('strong', {}, `It would drop ${plural(would_drop, 'message')}.`),
+    would_drop > 0 && ' A queue with a dead-letter exchange sends them there.',
   ),
   would_expire > 0 &&
     callout('warning', `It shortens the time to live of ${plural(would_expire, 'message')}, which may expire at once.`),
@@ -102,7 +103,7 @@ export function editPolicy(kind, policy) {
     {
       request: ({ url, body }) => post(`${url}/preview`, body),
       view: effects,
-      label: ({ would_drop }) => would_drop > 0 && `Save and drop ${plural(would_drop, 'message')}`,
+      warning: ({ would_drop }) => would_drop > 0 && `Save and drop ${plural(would_drop, 'message')}`,
     },
   );
 }

@@ -7,7 +7,7 @@ import { go, href, param, route } from '../lib/router.js';
 import { can, logOut, session } from '../lib/session.js';
 import { visibleName } from '../lib/text.js';
 import { icon } from '../ui/icons.js';
-import { button, callout, named } from '../ui/parts.js';
+import { button, callout, card, heading, named, noPermission } from '../ui/parts.js';
 import { logo } from './login.js';
 import { currentPage, currentSection, SECTIONS, titleOf } from './pages.js';
 import { openSearch } from './search.js';
@@ -84,7 +84,7 @@ function topBar() {
 function navigation({ data }) {
   const badge =
     data?.items[0] &&
-    h('span.badge', { class: data.items[0].severity }, compact(data.total_count), h('span.hidden', {}, ' findings'));
+    h('span.badge', { class: data.items[0].severity }, compact(data.total_count), h('span.hidden', {}, ' to check'));
   // Without a login every page is listed, because logging in may open it.
   const sections = SECTIONS.filter(({ needs }) => !needs || can(needs) || !session.current?.user);
   return h(
@@ -108,8 +108,8 @@ function navigation({ data }) {
   );
 }
 
-/** @param {Findings} findings */
-export function frame(findings) {
+/** @param {Findings} findings @param {boolean} hasNoVhost Empty pages would tell such a user that all is well. */
+export function frame(findings, hasNoVhost) {
   const stale = stalePoll();
   return [
     topBar(),
@@ -124,7 +124,12 @@ export function frame(findings) {
           ` The page shows the state at ${clock(stale.updatedAt)}. `,
           button('Try again', refreshAll, { kind: 'link' }),
         ),
-      currentPage(findings),
+      hasNoVhost
+        ? [
+            heading('No access', ''),
+            card('', noPermission('You have access to no virtual host. Ask an administrator for permissions.')),
+          ]
+        : currentPage(findings),
     ),
   ];
 }

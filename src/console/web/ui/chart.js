@@ -178,7 +178,8 @@ export function readyWithTrend({ messages_ready, messages_ready_details }) {
     top,
   };
   return [
-    top > 0 &&
+    points.length > 3 &&
+      points.some(({ value }) => value < top) &&
       h('svg.sparkline', { ...STRETCHED, 'aria-hidden': 'true' }, h('path.line', { d: linePath(points, scale) })),
     h('span.trend-value', {}, amount(messages_ready)),
   ];

@@ -47,6 +47,7 @@ export function openDialog(label, lifetime, props, content) {
  * @typedef {object} Action
  * @property {string} title
  * @property {() => Child} content
+ * @property {() => Child} [footer] It stays in view above the buttons.
  * @property {string | (() => string)} submit The label of the button.
  * @property {() => Request[]} requests It may throw an error about the input.
  * @property {string} [success] The notice after all requests have succeeded.
@@ -57,7 +58,7 @@ export function openDialog(label, lifetime, props, content) {
  * @property {() => boolean} [isReady]
  * @property {string} [confirmation] A text that the user must type.
  * @property {boolean} [createsOnly] Refuses to send if the first request would replace an object.
- * @property {boolean} [isDestructive]
+ * @property {boolean | (() => boolean)} [isDestructive]
  * @property {boolean} [canStop]
  * @property {boolean} [isWide]
  * @property {AbortController} [lifetime]
@@ -65,6 +66,9 @@ export function openDialog(label, lifetime, props, content) {
 
 /** The second half of a double click must not confirm what the first half has brought up. @param {MouseEvent} event */
 const ignoreRepeat = (event) => event.detail > 1 && event.preventDefault();
+
+/** @param {string | boolean | undefined | (() => string | boolean)} option */
+const current = (option) => (typeof option === 'function' ? option() : option);
 
 /** @param {string} url */
 async function checkAbsent(url) {
@@ -125,8 +129,14 @@ export function openAction(action) {
     }
   }
 
-  // One stray Escape must not discard input. Browsers let a second one through.
-  const oncancel = (/** @type {Event} */ event) => form.isEdited && event.preventDefault();
+  /** A stray Escape must not discard input. @param {Event} event */
+  function oncancel(event) {
+    if (!form.isEdited) return;
+    event.preventDefault();
+    form.fail('Press Cancel to discard your changes.');
+  }
+
+  addEventListener('hashchange', () => !form.isEdited && !running && lifetime.abort(), { signal: lifetime.signal });
   openDialog(title, lifetime, { class: action.isWide && 'wide', oncancel }, () =>
     formElement(
       submit,
@@ -138,16 +148,17 @@ export function openAction(action) {
       h(
         'div.dialog-actions',
         {},
+        action.footer && h('div.field', {}, action.footer()),
         button('Copy as curl', copyCommand, { kind: 'link' }),
         running && action.canStop ? button('Stop', () => running?.abort()) : button('Cancel', () => lifetime.abort()),
         h(
           'button',
           {
-            class: action.isDestructive ? 'destructive' : 'primary',
+            class: current(action.isDestructive) ? 'destructive' : 'primary',
             'aria-disabled': !isReady(),
             onclick: ignoreRepeat,
           },
-          typeof action.submit === 'string' ? action.submit : action.submit(),
+          String(current(action.submit)),
         ),
       ),
     ),
@@ -172,37 +183,40 @@ export function confirmDeletion(noun, name, url, consequence, more) {
  * Opens a dialog that first shows what its request would do, and sends the request only while it is unchanged.
  * @template T
  * @param {Action & {submit: string}} action
- * @param {{request: (real: Request) => Request, view: (result: T) => Child, label?: (result: T) => string | false}} preview
+ * @param {{request: (real: Request) => Request, view: (result: T) => Child, warning?: (result: T) => string | false}} preview
+ *   A warning replaces the label of the button.
  */
 export function openWithPreview(action, preview) {
   /** @type {{request: Request, result: T} | undefined} */
   let shown;
-  const current = () => {
+  const isCurrent = () => {
     try {
       const [request] = action.requests();
       const isSameFile = !(request.body instanceof File) || request.body === shown?.request.body;
-      return isSameFile && JSON.stringify(request) === JSON.stringify(shown?.request) ? shown : undefined;
+      return isSameFile && JSON.stringify(request) === JSON.stringify(shown?.request);
     } catch {
       // Invalid input has no preview. Submitting it shows the error.
-      return undefined;
+      return false;
     }
   };
+  const warning = () => shown && isCurrent() && preview.warning?.(shown.result);
   openAction({
     ...action,
     content: () => [
       action.content(),
       shown &&
-        current() &&
+        isCurrent() &&
         h(
           'div.stack',
           { role: 'status', mounted: (element) => element.scrollIntoView({ block: 'nearest' }) },
           preview.view(shown.result),
         ),
     ],
-    submit: () => (shown && current() ? preview.label?.(shown.result) || action.submit : 'Preview'),
+    submit: () => warning() || (isCurrent() ? action.submit : 'Preview'),
+    isDestructive: () => !!warning(),
     run: async () => {
       const [request] = action.requests();
-      if (current()) return send(request).then(() => action.success);
+      if (isCurrent()) return send(request).then(() => action.success);
       shown = { request, result: await send(preview.request(request)) };
     },
   });

@@ -51,7 +51,7 @@ function findingItem(finding) {
       h(
         'p.muted',
         {},
-        action,
+        action.split('`').map((part, index) => (index % 2 ? h('code', {}, part) : part)),
         ' ',
         code === 'dead_letters' && h('a', { href: href(['dead-letters']) }, 'Inspect dead letters'),
         code === 'configuration_refused' && h('a', { href: href(['settings']) }, 'Show the configuration'),

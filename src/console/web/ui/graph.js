@@ -11,7 +11,7 @@ import { table } from './table.js';
 
 /** @typedef {{x: number, y: number}} Position */
 
-const [WIDTH, HEIGHT, GAP, ROW, MARGIN] = [164, 44, 84, 60, 8];
+const [WIDTH, HEIGHT, GAP, ROW, MARGIN] = [164, 44, 112, 60, 8];
 /** @type {Record<string, import('./icons.js').Icon>} */
 const ICONS = { exchange: 'exchange', queue: 'queue', consumer: 'client', more: 'menu' };
 
@@ -41,7 +41,7 @@ function drawEdge({ kind, label }, from, to, isLabelled) {
     h('title', {}, text),
     h('path.course', { d: `M${x1} ${y1}${course}H${x2}` }),
     h('path', { d: `M${x2 - 5} ${y2 - 4}l5 4-5 4` }),
-    isLabelled && to.x > x1 && h('text', { x: x2 - 6, y: y2 - 7, 'text-anchor': 'end' }, shorten(text, 12)),
+    isLabelled && to.x > x1 && h('text', { x: x2 - 6, y: y2 - 7, 'text-anchor': 'end' }, shorten(text, 16)),
   );
 }
 

@@ -45,7 +45,11 @@ export function objectHref(kind, { vhost, name }) {
 
 /** @param {string} kind @param {{vhost?: string | null, name: string}} object */
 export const objectLink = (kind, object) =>
-  h('a', { href: objectHref(kind, object) }, named(object.name || '(default)'));
+  h(
+    'a',
+    { href: objectHref(kind, object) },
+    named(kind === 'node' ? shortNodeName(object.name) : object.name || '(default)'),
+  );
 
 /** Names an object's virtual host where several are listed together. @param {{vhost?: string | null}} object */
 export const vhostTag = ({ vhost }) =>

@@ -26,6 +26,7 @@ import { button, loaded, muted, placeholder } from './parts.js';
  * @property {(item: T) => string} [key]
  * @property {(item: T) => boolean} [isSelected]
  * @property {(item: T) => boolean} [isNested]
+ * @property {(item: T) => boolean} [isMinor] Such rows go to the end of their page unless the user sorts.
  * @property {Child} [empty] Shown instead of a table without rows.
  */
 
@@ -82,6 +83,11 @@ function headerCell({ title, kind, sort, header }) {
 /** @template T @param {T[]} items @param {Layout<T>} layout @returns {Child} */
 export function table(items, layout) {
   if (!items.length) return typeof layout.empty === 'string' ? h('p.muted', {}, layout.empty) : layout.empty;
+  const rank = (/** @type {T} */ item) => Number(!!layout.isMinor?.(item) && !param('sort'));
+  const rows = steadyOrder(
+    items.toSorted((left, right) => rank(left) - rank(right)),
+    layout,
+  );
   const columns = layout.columns.filter((column) => column !== false);
   const line = (/** @type {T} */ item) =>
     h(
@@ -96,7 +102,7 @@ export function table(items, layout) {
       'table',
       { 'aria-label': layout.label },
       h('thead', {}, h('tr', {}, columns.map(headerCell))),
-      h('tbody', {}, steadyOrder(items, layout).map(line)),
+      h('tbody', {}, rows.map(line)),
     ),
   );
 }

@@ -65,7 +65,11 @@ export function refusalsTab(lifetime) {
           key: (event) => JSON.stringify(event),
           empty: 'Nothing has been recorded since the broker started.',
           columns: [
-            { title: 'Event', kind: 'main', cell: (event) => [event.message, caption(pairs(event.fields))] },
+            {
+              title: 'Event',
+              kind: 'main',
+              cell: ({ message, fields: { audit: _, ...details } }) => [message, caption(pairs(details))],
+            },
             { title: 'User', cell: ({ user }) => named(user ?? '') },
             { title: 'Time', kind: 'number', cell: ({ time }) => dateTime(time) },
           ],

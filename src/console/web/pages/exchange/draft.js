@@ -70,7 +70,8 @@ export class Draft {
       run: async () => {
         /** @type {Api.Published} */
         const { routed } = await send(request());
-        return routed ? 'Published the message.' : 'The message reached no queue, and was dropped.';
+        if (!routed) throw new Error('The message reached no queue, and was dropped.');
+        return 'Published the message.';
       },
     });
   }

@@ -10,7 +10,7 @@ import { chart, rangeFilter, rangeQuery } from '../../ui/chart.js';
 import { confirmDeletion } from '../../ui/dialog.js';
 import { exchangeUrl, objectLink } from '../../ui/objects.js';
 import { button, card, code, facts, heading, loaded, named, row, tabs } from '../../ui/parts.js';
-import { featuresOf } from '../exchanges.js';
+import { featuresOf, isBuiltIn } from '../exchanges.js';
 import { bindingsTab } from './bindings.js';
 import { routeTab } from './route.js';
 import { WATCHABLE_TYPES, watchTab } from './watch.js';
@@ -69,7 +69,7 @@ export function page({ lifetime, object }) {
           h('a', { href: href(['topology'], { vhost, around: `exchange:${name}` }) }, 'Show in topology'),
           button('Delete', confirm, {
             kind: 'danger',
-            denied: name.startsWith('amq.') ? 'Built-in exchanges cannot be deleted.' : forbids('configure', object),
+            denied: isBuiltIn(object) ? 'Built-in exchanges cannot be deleted.' : forbids('configure', object),
           }),
         ],
     ),

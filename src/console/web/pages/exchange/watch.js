@@ -80,6 +80,7 @@ export function watchTab(lifetime, exchange) {
   };
   lifetime.addEventListener('abort', stopIfHidden);
   addEventListener('hashchange', stopIfHidden, { signal: lifetime });
+  addEventListener('pagehide', () => isWatching && void stop(), { signal: lifetime });
   return () => {
     const added = arrivals.data?.splice(0).map((message) => ({ ...message, id: String(received++) })) ?? [];
     messages = [...added.reverse(), ...messages].slice(0, KEPT);

@@ -119,6 +119,8 @@ export function messageBrowser(lifetime, queue, onReload) {
     const messages = messagesOf(scan.pages);
     const [canRetry, isFiltered] = [messages.some((message) => deathsOf(message).length), loadedFilters !== '{}'];
     const suffix = selection.size ? `${selection.size} selected` : isFiltered ? 'matching' : 'all';
+    const isApplied = JSON.stringify(form.values) === JSON.stringify(searchValues());
+    const denied = isApplied || selection.size ? '' : 'Press Search to apply the filter first.';
     const list = table(messages, {
       label: 'Messages',
       key: idOf,
@@ -147,6 +149,7 @@ export function messageBrowser(lifetime, queue, onReload) {
           transferButtons(queue, selection.size ? { ids: [...selection] } : filters, {
             canRetry,
             suffix,
+            denied,
             changed: reload,
           }),
       ),

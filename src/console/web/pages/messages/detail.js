@@ -19,16 +19,16 @@ const forbidsMoving = (queue) => forbids('write', { ...queue, name: '' });
 /**
  * The buttons that retry, move and delete the messages that `filters` selects.
  * @param {Named} queue @param {import('./scan.js').Filters} filters
- * @param {{canRetry: boolean, changed: () => void, suffix?: string, label?: string}} options `label` is for screen readers.
+ * @param {{canRetry: boolean, changed: () => void, suffix?: string, denied?: string, label?: string}} options `label` is for screen readers.
  */
-export function transferButtons(queue, filters, { canRetry, changed, suffix = '', label }) {
+export function transferButtons(queue, filters, { canRetry, changed, suffix = '', denied, label }) {
   return /** @type {const} */ (['retry', 'move', 'discard']).map((operation) => {
     const [{ verb }, deletes] = [OPERATIONS[operation], operation === 'discard'];
     return (
       (canRetry || operation !== 'retry') &&
       button(`${verb} ${suffix}`.trim(), () => openTransfer(operation, [queue], filters, changed), {
         kind: deletes ? 'danger' : '',
-        denied: deletes ? '' : forbidsMoving(queue),
+        denied: denied || (deletes ? '' : forbidsMoving(queue)),
         label: label && `${verb} ${label}`,
       })
     );

@@ -12,6 +12,7 @@ import { queueUrl, suggestNames } from '../../ui/objects.js';
 import { callout, muted, preformatted } from '../../ui/parts.js';
 import { bodyOf, deathsOf, headersOf, SHOWN_BYTES } from './content.js';
 import { Scan } from './scan.js';
+import { NEW_KEY } from './transfer.js';
 
 /** @import {Entry} from '../../ui/entries.js' */
 /** @import {Named} from '../../ui/objects.js' */
@@ -147,10 +148,10 @@ export function editMessage(queue, message, done) {
       form.input('destination', 'Destination queue', {
         required: true,
         suggestions: suggestions(),
-        hint: 'The original is removed only after this queue has confirmed the edited message.',
+        hint: `The original is removed only after the destination queue has confirmed the message. ${NEW_KEY}`,
       }),
-      h('div.field', {}, h('h3', {}, 'Changes'), preformatted('Changes', changes())),
     ],
+    footer: () => [h('h3', {}, 'Changes'), preformatted('Changes', changes())],
     submit: () => (death && values.destination === origin ? 'Retry edited message' : 'Send edited message'),
     requests: () => [request()],
   });

@@ -12,6 +12,8 @@ import { Scan } from './scan.js';
 /** @import {Named} from '../../ui/objects.js' */
 /** @import {Filters} from './scan.js' */
 
+export const NEW_KEY = 'The routing key becomes the name of that queue.';
+
 export const OPERATIONS = {
   retry: {
     verb: 'Retry',
@@ -22,7 +24,7 @@ export const OPERATIONS = {
   move: {
     verb: 'Move',
     past: 'Moved',
-    effect: 'Each message is removed here only after the destination has confirmed it.',
+    effect: 'Each message is removed here only after the destination queue has confirmed it.',
   },
   discard: {
     verb: 'Delete',
@@ -110,13 +112,13 @@ export async function openTransfer(operation, queues, filters, changed) {
       h(
         'p',
         {},
-        `This applies to ${ids ? 'the selected' : 'the ready'} messages in `,
+        `This applies to ${ids ? 'the selected' : Object.keys(conditions).length ? 'the ready' : 'all ready'} messages in `,
         commaList(queues.map(({ name }) => code(name))),
         pairs(conditions) && [' that match ', code(pairs(conditions))],
         '.',
         !ids && ' Messages that arrive from now on are not affected.',
       ),
-      h('p.muted', {}, effect),
+      h('p.muted', {}, effect, operation !== 'discard' && ` ${NEW_KEY}`),
       operation === 'move' &&
         form.input('destination', 'Destination queue', { required: true, suggestions: suggestions() }),
       uncounted()?.scan.view(),
@@ -129,7 +131,7 @@ export async function openTransfer(operation, queues, filters, changed) {
         ),
     ],
     isReady: () => !uncounted() && total() > 0,
-    submit: () => (uncounted() ? 'Counting…' : `${verb} ${plural(Math.max(total() - moved, 0), 'message')}`),
+    submit: () => (uncounted() ? `${verb} messages` : `${verb} ${plural(Math.max(total() - moved, 0), 'message')}`),
     requests: () => parts.map((part) => request(part)),
   });
   for (const { scan } of parts) await scan.run();

@@ -28,6 +28,7 @@ export function addQueue() {
   );
   openAction({
     title: 'Add queue',
+    createsOnly: true,
     form,
     content: () => [
       fields(form.input('name', 'Name', { required: true }), form.select('vhost', 'Virtual host', session.vhosts)),

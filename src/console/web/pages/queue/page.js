@@ -161,15 +161,18 @@ export function page({ lifetime, object, findings }) {
   );
   const browser = messageBrowser(lifetime, object);
   const bindings = bindingsTab(lifetime, 'queue', object);
+  const locked = () => poll.data?.exclusive && 'Only the connection that owns an exclusive queue can do this.';
   const actions = () => [
     !param('tab') && rangeFilter(),
     button('Publish', () => publishToQueue(object, browser.reload), {
       denied: forbids('write', { ...object, name: '' }),
     }),
-    button('Purge', () => openTransfer('discard', [object], {}, browser.reload), { denied: forbids('read', object) }),
+    button('Purge', () => openTransfer('discard', [object], {}, browser.reload), {
+      denied: locked() || forbids('read', object),
+    }),
     button('Delete', () => deleteQueues([object], () => go(href(['queues']))), {
       kind: 'danger',
-      denied: forbids('configure', object),
+      denied: locked() || forbids('configure', object),
     }),
   ];
   return () => {
