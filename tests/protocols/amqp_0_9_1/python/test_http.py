@@ -323,7 +323,7 @@ def test_clients_that_ask_nothing_do_not_keep_others_out():
 @pytest.mark.parametrize(
     "path, method, code",
     [
-        ("/", "GET", 404),
+        ("/nothing.html", "GET", 404),
         ("/api/nosuch", "GET", 404),
         ("/api/queues/%2F/nosuch", "GET", 404),
         ("/api/connections/nosuch", "GET", 404),
