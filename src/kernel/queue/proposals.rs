@@ -25,8 +25,8 @@ pub(super) struct Proposals {
     immediate: VecDeque<(Sequence, Time)>,
     /// The first sequence of the stored page that was last found unreadable.
     lost_page: Option<Sequence>,
-    /// The last sequence of the last stored page that a purge has dropped.
-    purged_pages: Option<Sequence>,
+    /// The sequences of the stored pages that the last purge has dropped.
+    purged_pages: Option<SequenceRange>,
 }
 
 /// The part of a transaction as it will be when all proposed commands are applied.
@@ -72,9 +72,10 @@ impl Queue {
         lost.is_some() && lost == self.stored_pages().next().map(|page| page.first)
     }
 
-    /// Whether a proposed purge already drops the stored page that ends with this sequence.
-    pub(super) fn page_is_purged(&self, last: Sequence) -> bool {
-        self.proposals.as_ref().is_some_and(|proposals| Some(last) <= proposals.purged_pages)
+    /// Whether a proposed purge already drops this entry with its stored page. The page may have been loaded since.
+    pub(super) fn page_is_purged(&self, sequence: Sequence) -> bool {
+        let pages = self.proposals.as_ref().and_then(|proposals| proposals.purged_pages);
+        pages.is_some_and(|pages| pages.first <= sequence && sequence <= pages.last)
     }
 
     /// The limits once all proposed commands are applied.
@@ -135,8 +136,11 @@ impl Queue {
         }
         if let Command::Drop { ids: [.., range], reason: DropReason::Purged } = command
             && self.state.contents.stored_pages.iter().rev().any(|page| page.last == range.last)
+            && let Some(front) = self.state.contents.stored_pages.front()
         {
-            proposals.purged_pages = Some(range.last);
+            let earlier_step = proposals.purged_pages.filter(|pages| front.first <= pages.last);
+            let first = earlier_step.map_or(front.first, |pages| pages.first);
+            proposals.purged_pages = Some(SequenceRange { first, last: range.last });
         }
         if let Command::Configure { limits } = command {
             proposals.limits = Some(Limits::clone(limits));

@@ -178,7 +178,7 @@ impl Queue {
                     turn.effects.more = true;
                     break;
                 }
-                purged += 1;
+                purged += u64::from(!self.page_is_purged(sequence));
                 push_sequence(&mut ids, sequence);
                 self.state.contents.mark_leaving(entry_index);
             }

@@ -62,7 +62,7 @@ impl Queue {
             {
                 push_sequence(&mut ids, sequence);
                 self.state.contents.mark_leaving(entry_index);
-                purged += 1;
+                purged += u64::from(!self.page_is_purged(sequence));
             }
         }
         if !ids.is_empty() {

@@ -276,3 +276,18 @@ fn an_unreadable_page_is_not_asked_for_while_its_drop_is_proposed() {
     bench.tick();
     assert!(bench.effects.page.is_some_and(|next| next != lost.page));
 }
+
+#[test]
+fn a_page_that_is_loaded_while_its_purge_is_proposed_is_counted_once() {
+    let (mut bench, mut store) = long(130);
+    bench.log.later = Some(bench.log.commands.len());
+    let (end, pages) = (bench.queue.next_sequence(), bench.queue.stored_pages().count());
+    assert_eq!(bench.step(|queue, turn| queue.purge(end, turn)), Ok(130));
+    store.serve(&mut bench);
+    assert!(bench.queue.stored_pages().count() < pages);
+    for _ in 0..2 {
+        assert_eq!(bench.step(|queue, turn| queue.purge(end, turn)), Ok(0));
+    }
+    bench.apply_all();
+    assert!(!bench.queue.holds_anything());
+}
