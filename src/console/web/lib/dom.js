@@ -24,6 +24,7 @@ import { visible } from './text.js';
  * @typedef {Handlers & Record<string, unknown>} Props
  */
 
+const NOT_ATTRIBUTES = new Set(['key', 'mounted', 'value', 'checked']);
 const SVG = 'http://www.w3.org/2000/svg';
 /** @type {WeakMap<Element, Drawn[]>} */
 const drawnChildren = new WeakMap();
@@ -38,6 +39,7 @@ let isScheduled = false;
  * @returns {View}
  */
 export function h(selector, props = {}, ...children) {
+  if (!selector.includes('.')) return { tag: selector, props, children };
   const [tag, ...classes] = selector.split('.');
   return { tag, props: { ...props, class: [...classes, props.class].filter(Boolean).join(' ') || null }, children };
 }
@@ -106,13 +108,15 @@ function create(parent, view) {
 
 /** @param {HTMLElement} element @param {View} view @param {View} [before] */
 function update(element, view, before) {
-  const { key: _, mounted, value, checked, ...attributes } = { ...before?.props, ...view.props };
-  for (const name of Object.keys(attributes)) {
-    if (view.props[name] !== before?.props[name]) setAttribute(element, name, view.props[name]);
+  const { mounted, value, checked } = view.props;
+  for (const name in before?.props) if (!(name in view.props)) setAttribute(element, name, null);
+  for (const name in view.props) {
+    if (view.props[name] !== before?.props[name] && !NOT_ATTRIBUTES.has(name))
+      setAttribute(element, name, view.props[name]);
   }
   render(element, view.children);
   // A `select` needs its options first. Assigning an equal value to an input would move its caret.
-  const isNewValue = view.tag === 'select' || value !== before?.props.value;
+  const isNewValue = value !== undefined && (view.tag === 'select' || value !== before?.props.value);
   if (isNewValue && value !== Reflect.get(element, 'value')) Reflect.set(element, 'value', value);
   if (checked !== undefined) Reflect.set(element, 'checked', checked);
   if (!before) mounted?.(element);

@@ -29,7 +29,14 @@ export function parse(fragment) {
   };
 }
 
-export const route = () => parse(location.hash);
+let parsed = { fragment: '', route: parse('') };
+
+/** The current view. Every link of a table asks for it, so it is parsed only when it changes. */
+export function route() {
+  const fragment = location.hash;
+  if (fragment !== parsed.fragment) parsed = { fragment, route: parse(fragment) };
+  return parsed.route;
+}
 
 /** @param {string} name */
 export const param = (name) => route().query[name] ?? '';
