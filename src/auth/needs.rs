@@ -157,6 +157,14 @@ pub fn of_request(request: &Request) -> Vec<Need<'_>> {
         | Request::Branch { .. }
         | Request::OpenSession
         | Request::Rollback
+        | Request::SetCredit { .. }
+        | Request::HoldOutput { .. }
+        | Request::Modify { .. }
+        | Request::OpenTransaction
+        | Request::ReleaseName { .. }
+        | Request::RequireAmqp10
+        | Request::ClaimName { .. }
+        | Request::ListBindings { .. }
         | Request::RecoverBranches => Vec::new(),
     }
 }

@@ -165,7 +165,10 @@ impl ConnectionStatus {
             }
             _ => {}
         }
-        self.changed |= !matches!(event, Event::Confirmed { .. } | Event::Returned { .. });
+        self.changed |= !matches!(
+            event,
+            Event::Confirmed { .. } | Event::Returned { .. } | Event::Verdict { .. } | Event::Drained { .. }
+        );
         true
     }
 

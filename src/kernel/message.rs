@@ -173,7 +173,13 @@ pub struct Overlay {
     /// rejected it.
     #[serde(default)]
     pub displaced_from: Vec<Box<str>>,
+    /// Message annotations that consumers have set. They replace those with the same keys in the head.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub annotations: Annotations,
 }
+
+/// Message annotations of AMQP 1.0: each has a key and an encoded value.
+pub type Annotations = Vec<(Box<str>, Box<[u8]>)>;
 
 /// The value of a header that the broker adds.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

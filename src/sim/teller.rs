@@ -237,6 +237,8 @@ impl Teller {
             mandatory: false,
             transacted: around.bug != Bug::BranchInPieces,
             extra_keys: false,
+            due: None,
+            independent: false,
             user_id: None,
             confirm: None,
         };

@@ -39,6 +39,8 @@ impl Connection {
                 self.settlement_timed_out(session.0, milliseconds, now);
             }
             Event::Close { reason } => self.close_for(&reason, now),
+            // Only requests and publishes of AMQP 1.0 cause these.
+            Event::Verdict { .. } | Event::Drained { .. } | Event::NameLost { .. } => {}
         }
     }
 

@@ -116,6 +116,8 @@ impl PendingPublish {
             mandatory: self.mandatory,
             transacted: self.transacted,
             extra_keys: head.extra_keys,
+            due: None,
+            independent: false,
             user_id: head.user_id,
             confirm: self.confirm,
         })

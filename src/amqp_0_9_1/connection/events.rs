@@ -32,6 +32,8 @@ impl Connection {
                 self.settlement_timed_out(session.0, Overstepped { milliseconds, of_queue: true }, now)
             }
             Event::Close { reason } => self.close_for(&reason, now),
+            // Only requests and publishes of AMQP 1.0 cause these.
+            Event::Verdict { .. } | Event::Drained { .. } | Event::NameLost { .. } => {}
         }
     }
 

@@ -302,6 +302,7 @@ fn removed(reply: &Reply) -> u32 {
         | Reply::Branch(_)
         | Reply::BranchTimeout(_)
         | Reply::Branches(_)
+        | Reply::Bindings(_)
         | Reply::Empty => 0,
     }
 }

@@ -24,6 +24,8 @@ pub fn checked_publish(session: SessionId, message: MessageView<'_>) -> Result<P
         mandatory: false,
         transacted: false,
         extra_keys: facts.extra_keys,
+        due: None,
+        independent: false,
         user_id: facts.user_id,
         confirm: None,
     })

@@ -183,6 +183,8 @@ impl LocalEnd {
             mandatory: true,
             transacted: false,
             extra_keys: !reader.extra_keys(view.head, false).is_empty(),
+            due: None,
+            independent: false,
             user_id,
             confirm: Some(number),
         }
@@ -231,7 +233,11 @@ impl LocalEnd {
             engine::Event::Close { .. } | engine::Event::SettlementTimeout { .. } => {
                 return Err(Failure::other("the broker closed the connection"));
             }
-            engine::Event::Blocked { .. } | engine::Event::Unblocked => return Ok(()),
+            engine::Event::Blocked { .. }
+            | engine::Event::Unblocked
+            | engine::Event::Verdict { .. }
+            | engine::Event::Drained { .. }
+            | engine::Event::NameLost { .. } => return Ok(()),
         });
         Ok(())
     }

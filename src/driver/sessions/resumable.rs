@@ -500,6 +500,10 @@ fn with_session(event: Event, channel: SessionId) -> Event {
         Event::PublishRefused { refusal, .. } => Event::PublishRefused { session, refusal },
         Event::ConsumerCancelled { consumer, .. } => Event::ConsumerCancelled { session, consumer },
         Event::SettlementTimeout { milliseconds, .. } => Event::SettlementTimeout { session, milliseconds },
-        other @ (Event::Blocked { .. } | Event::Unblocked | Event::Close { .. }) => other,
+        Event::Verdict { number, verdict, .. } => Event::Verdict { session, number, verdict },
+        Event::Drained { consumer, .. } => Event::Drained { session, consumer },
+        other @ (Event::Blocked { .. } | Event::NameLost { .. } | Event::Unblocked | Event::Close { .. }) => {
+            other
+        }
     }
 }

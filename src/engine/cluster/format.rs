@@ -27,6 +27,8 @@ const SIXTH_FORMAT: u32 = 6;
 pub(crate) const SEVENTH_FORMAT: u32 = 7;
 /// The format that adds the calls and statistics that the web console needs.
 pub(crate) const EIGHTH_FORMAT: u32 = 8;
+/// The format that adds AMQP 1.0 and delayed messages.
+pub(crate) const NINTH_FORMAT: u32 = 9;
 
 /// The first format in which other nodes understand this request.
 pub(super) fn format_of_query(query: &ClientQuery) -> u32 {

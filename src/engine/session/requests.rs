@@ -73,6 +73,14 @@ pub(crate) fn concerns_durable_state(request: &Request) -> bool {
         | Request::Commit { .. }
         | Request::Rollback
         | Request::Branch { .. }
+        | Request::SetCredit { .. }
+        | Request::HoldOutput { .. }
+        | Request::Modify { .. }
+        | Request::OpenTransaction
+        | Request::ReleaseName { .. }
+        | Request::RequireAmqp10
+        | Request::ClaimName { .. }
+        | Request::ListBindings { .. }
         | Request::RecoverBranches => false,
     }
 }
@@ -168,6 +176,11 @@ impl Connection {
     ) -> Option<Event> {
         let done = || Event::Reply { session, result: Ok(Reply::Done) };
         match request {
+            Request::SetCredit { .. }
+            | Request::HoldOutput { .. }
+            | Request::Modify { .. }
+            | Request::OpenTransaction
+            | Request::ReleaseName { .. } => {}
             Request::OpenSession => {
                 self.sessions.open(session);
                 self.count_sessions(now);
@@ -294,6 +307,14 @@ impl Connection {
             | Request::Get { .. }
             | Request::Commit { .. }
             | Request::Branch { .. }
+            | Request::SetCredit { .. }
+            | Request::HoldOutput { .. }
+            | Request::Modify { .. }
+            | Request::OpenTransaction
+            | Request::ReleaseName { .. }
+            | Request::RequireAmqp10
+            | Request::ClaimName { .. }
+            | Request::ListBindings { .. }
             | Request::Unsubscribe { .. } => Ok(Reply::Done),
         }
     }

@@ -133,6 +133,8 @@ pub(super) fn publish<'a>(exchange: &'a str, key: &'a str, body: &'a str) -> Pub
         mandatory: false,
         transacted: false,
         extra_keys: false,
+        due: None,
+        independent: false,
         user_id: None,
         confirm: None,
     }

@@ -249,6 +249,8 @@ impl WaitingPublish {
             mandatory: self.mandatory,
             transacted: true,
             extra_keys: self.extra_keys,
+            due: None,
+            independent: false,
             user_id: None,
             confirm: None,
         }

@@ -41,6 +41,29 @@ pub enum Event {
         /// Why it could not be published.
         refusal: Refusal,
     },
+    /// An [independent](super::Publish::independent) publish has reached no queue. This comes before its confirmation.
+    Verdict {
+        /// The session.
+        session: SessionId,
+        /// The confirm number of the publish.
+        number: u64,
+        /// What has happened to the message.
+        verdict: Verdict,
+    },
+    /// A drain is complete: the consumer has received every available message that its credit allowed, and has no
+    /// credit now.
+    Drained {
+        /// The session.
+        session: SessionId,
+        /// The consumer.
+        consumer: ConsumerId,
+    },
+    /// Another connection has claimed a name with [`ClaimMode::Steal`](super::ClaimMode::Steal). The adapter must
+    /// release it.
+    NameLost {
+        /// The name.
+        name: String,
+    },
     /// The consumer is gone, together with its queue.
     ConsumerCancelled {
         /// The session.
@@ -67,6 +90,15 @@ pub enum Event {
         /// Why the broker closes the connection.
         reason: CloseReason,
     },
+}
+
+/// Why an independent publish has reached no queue.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Verdict {
+    /// No binding matches the message.
+    Unroutable,
+    /// The broker has refused the message.
+    Refused(Refusal),
 }
 
 /// Why the broker closes a connection.

@@ -13,11 +13,11 @@ mod request;
 mod transport;
 mod unsettled;
 
-pub use event::{CloseReason, Event};
+pub use event::{CloseReason, Event, Verdict};
 pub use overdue::{NoBounds, Overstepped, SettlementBounds, look_every, overstepped};
 pub use publish::{OwnedPublish, Publish};
 pub use reply::{BindingFound, QueueDescribed, Reply};
-pub use request::{Mechanism, Request, ScramHash};
+pub use request::{ClaimMode, Mechanism, Request, ScramHash};
 pub use transport::Transport;
 pub use unsettled::{Unsettled, UnsettledDeliveries};
 

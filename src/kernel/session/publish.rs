@@ -1,6 +1,6 @@
 //! Messages that clients publish.
 
-use crate::ids::SessionId;
+use crate::ids::{SessionId, Time};
 use crate::message::{Message, MessageView};
 use std::sync::Arc;
 
@@ -21,6 +21,11 @@ pub struct Publish<'a> {
     pub transacted: bool,
     /// Whether the head has extra routing keys (CC and BCC in 0-9-1). The head reader gives them.
     pub extra_keys: bool,
+    /// The time before which the message must not be delivered.
+    pub due: Option<Time>,
+    /// Whether a refusal affects only this message, and not its session. Such a publish has a `confirm` number and
+    /// is not `mandatory`. It is always confirmed, after its [`Event::Verdict`](super::Event::Verdict) if it has one.
+    pub independent: bool,
     /// The user that the head names. It must be the connection's user.
     pub user_id: Option<&'a str>,
     /// The number under which the message must be confirmed, if at all.
@@ -45,6 +50,10 @@ pub struct OwnedPublish {
     pub transacted: bool,
     /// See [`Publish::extra_keys`].
     pub extra_keys: bool,
+    /// See [`Publish::due`].
+    pub due: Option<Time>,
+    /// See [`Publish::independent`].
+    pub independent: bool,
     /// See [`Publish::user_id`].
     pub user_id: Option<Box<str>>,
     /// See [`Publish::confirm`].
@@ -63,6 +72,8 @@ impl OwnedPublish {
             mandatory: self.mandatory,
             transacted: self.transacted,
             extra_keys: self.extra_keys,
+            due: self.due,
+            independent: self.independent,
             user_id: self.user_id.as_deref(),
             confirm: self.confirm,
         }

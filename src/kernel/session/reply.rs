@@ -2,7 +2,7 @@
 
 use crate::branch::{Standing, Xid};
 use crate::ids::Sequence;
-use crate::settings::{ExchangeSettings, QueueSettings};
+use crate::settings::{Binding, ExchangeSettings, QueueSettings};
 use serde::{Deserialize, Serialize};
 
 /// The answer to a [`Request`](super::Request) that was not refused.
@@ -61,6 +61,8 @@ pub enum Reply {
     /// A Get found no message. If it finds one, the answer is a [`Delivery`](super::Delivery) without
     /// consumer.
     Empty,
+    /// The answer to [`Request::ListBindings`](super::Request::ListBindings).
+    Bindings(Vec<Binding>),
 }
 
 /// The answer to [`Request::DescribeQueue`](super::Request::DescribeQueue).

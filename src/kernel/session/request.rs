@@ -3,7 +3,8 @@
 use super::{Outcome, SessionEnd, Unsettled};
 use crate::branch::{BranchStep, Xid};
 use crate::ids::ConsumerId;
-use crate::settings::{Binding, ConsumerSettings, ExchangeSettings, QueueSettings};
+use crate::message::Annotations;
+use crate::settings::{Binding, ConsumerSettings, Destination, ExchangeSettings, QueueSettings};
 use crate::value::Value;
 use serde::{Deserialize, Serialize};
 
@@ -245,6 +246,73 @@ pub enum Request {
         /// The new token.
         secret: Vec<u8>,
     },
+    /// Set the credit of a consumer that started [without any](ConsumerSettings::granted). There is no reply.
+    SetCredit {
+        /// The consumer.
+        consumer: ConsumerId,
+        /// The number of deliveries since the subscription at which the consumer stops, in serial number
+        /// arithmetic. Deliveries that are in flight when the limit is lowered still arrive.
+        limit: u32,
+        /// Whether the credit is removed when no more messages are available. [`Event::Drained`](super::Event::Drained)
+        /// reports that, and the credit must not be set again before it.
+        drain: bool,
+    },
+    /// Say whether the adapter has to buffer a consumer's deliveries. Their bytes are not granted to the queue again
+    /// until the hold ends, which bounds the buffer. There is no reply.
+    HoldOutput {
+        /// The consumer.
+        consumer: ConsumerId,
+        /// Whether the hold begins or ends.
+        hold: bool,
+    },
+    /// Settle deliveries with the `modified` outcome of AMQP 1.0. There is no reply.
+    Modify {
+        /// The deliveries.
+        deliveries: Vec<Unsettled>,
+        /// Whether the deliveries count as failed.
+        failed: bool,
+        /// Whether the messages are dead-lettered. Without a dead-letter exchange they stay for other consumers.
+        undeliverable_here: bool,
+        /// The annotations to merge into each message.
+        annotations: Annotations,
+    },
+    /// Begin a session that only holds transactions, and is not counted or listed as a channel. It commits
+    /// deliveries of other sessions, and a refused commit returns them to their queues. There is no reply.
+    OpenTransaction,
+    /// Check that every node of the cluster can store and deliver AMQP 1.0 messages. The answer is for session 0.
+    RequireAmqp10,
+    /// Claim a name among the connections of this node, virtual host and user, until the connection ends.
+    ClaimName {
+        /// The name.
+        name: String,
+        /// What happens if another connection holds the name.
+        mode: ClaimMode,
+    },
+    /// Release a claimed name. There is no reply.
+    ReleaseName {
+        /// The name.
+        name: String,
+    },
+    /// Ask for the bindings with this source, destination and key.
+    ListBindings {
+        /// The exchange that routes.
+        source: String,
+        /// The queue or exchange that the bindings lead to.
+        destination: Destination,
+        /// The binding key.
+        key: String,
+    },
+}
+
+/// How a connection claims a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClaimMode {
+    /// The claim is refused if another connection has a sole claim.
+    Shared,
+    /// The claim is refused if another connection holds the name.
+    Sole,
+    /// The other holder is told to release the name, and the reply waits for that.
+    Steal,
 }
 
 /// A SASL mechanism.

@@ -335,6 +335,8 @@ fn publish_to<'a>(session: &Session, queue: &'a str, received: &'a Received) -> 
         mandatory: true,
         transacted: false,
         extra_keys: false,
+        due: None,
+        independent: false,
         user_id: None,
         confirm: None,
     }

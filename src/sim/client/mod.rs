@@ -163,6 +163,8 @@ pub(crate) fn send_batch(
             mandatory: false,
             transacted: false,
             extra_keys: false,
+            due: None,
+            independent: false,
             user_id: None,
             confirm: confirms[at],
         });

@@ -127,7 +127,12 @@ impl Client {
                 Ok(())
             }
             Event::Blocked { .. } | Event::Unblocked | Event::Returned { .. } => Ok(()),
-            Event::PublishRefused { .. } | Event::SettlementTimeout { .. } | Event::Close { .. } => {
+            Event::PublishRefused { .. }
+            | Event::SettlementTimeout { .. }
+            | Event::Verdict { .. }
+            | Event::Drained { .. }
+            | Event::NameLost { .. }
+            | Event::Close { .. } => {
                 Err(violated("service", format!("client {} is told {event:?}", self.number)))
             }
         }

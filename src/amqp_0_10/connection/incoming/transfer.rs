@@ -61,6 +61,8 @@ impl Connection {
             mandatory: false,
             transacted: received.transacted,
             extra_keys: false,
+            due: None,
+            independent: false,
             user_id: received.user_id,
             confirm: received.confirm,
         });
@@ -119,6 +121,8 @@ impl Connection {
             mandatory: false,
             transacted: received.transacted,
             extra_keys: false,
+            due: None,
+            independent: false,
             user_id: received.user_id.map(Into::into),
             confirm: received.confirm,
         });

@@ -142,6 +142,8 @@ impl<'a> PublishPrefix<'a> {
             mandatory: false,
             transacted: false,
             extra_keys: false,
+            due: None,
+            independent: false,
             user_id: None,
             confirm: None,
         }

@@ -169,6 +169,8 @@ impl Connection {
             mandatory: method.mandatory,
             transacted,
             extra_keys: head.facts.extra_keys,
+            due: None,
+            independent: false,
             user_id: head.facts.user_id,
             confirm,
         });

@@ -99,6 +99,8 @@ impl Connection {
             mandatory: method.mandatory,
             transacted,
             extra_keys: facts.extra_keys,
+            due: None,
+            independent: false,
             user_id: facts.user_id,
             confirm,
         })

@@ -32,6 +32,11 @@ fn usual_answer(request: &Request) -> Option<Reply> {
         Request::OpenSession
         | Request::Settle { .. }
         | Request::Grant { .. }
+        | Request::SetCredit { .. }
+        | Request::HoldOutput { .. }
+        | Request::Modify { .. }
+        | Request::OpenTransaction
+        | Request::ReleaseName { .. }
         | Request::SetSessionWindow { .. } => None,
         Request::Authenticate { user, .. } => Some(Reply::Authenticated { user: user.clone() }),
         Request::DeclareQueue { name, .. } => {
@@ -67,6 +72,9 @@ fn usual_answer(request: &Request) -> Option<Reply> {
         | Request::Commit { .. }
         | Request::Rollback
         | Request::Branch { .. }
+        | Request::RequireAmqp10
+        | Request::ClaimName { .. }
+        | Request::ListBindings { .. }
         | Request::RecoverBranches => Some(Reply::Done),
     }
 }

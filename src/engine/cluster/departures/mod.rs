@@ -102,6 +102,8 @@ pub(super) fn as_publish<'m>(entry: &NewEntry<'m>, now: Time) -> Publish<'m> {
         mandatory: false,
         transacted: false,
         extra_keys: false,
+        due: None,
+        independent: false,
         user_id: None,
         confirm: None,
     }

@@ -7,11 +7,13 @@
 use crate::cluster::link::calls::Returned;
 use crate::session::Answer;
 use fairlead_kernel::branch::{BranchFault, BranchStep, Standing, Xid};
+use fairlead_kernel::message::Annotations;
 use fairlead_kernel::refusal::{BadBinding, Bound, Difference, Resource, Unavailable};
 use fairlead_kernel::session::{
-    BindingFound, Mechanism, Outcome, QueueDescribed, Reply, Request, ScramHash, SessionEnd, Unsettled,
+    BindingFound, ClaimMode, Mechanism, Outcome, QueueDescribed, Reply, Request, ScramHash, SessionEnd,
+    Unsettled,
 };
-use fairlead_kernel::settings::{Binding, ConsumerSettings, ExchangeSettings, QueueSettings};
+use fairlead_kernel::settings::{Binding, ConsumerSettings, Destination, ExchangeSettings, QueueSettings};
 use fairlead_kernel::{ConsumerId, Refusal, Sequence, Value};
 use serde::{Deserialize, Serialize};
 
@@ -146,26 +148,80 @@ pub(in crate::cluster) enum RequestForm {
     UpdateSecret {
         secret: Vec<u8>,
     },
+    /// Cluster format 9.
+    SetCredit {
+        consumer: ConsumerId,
+        limit: u32,
+        drain: bool,
+    },
+    /// Cluster format 9.
+    Modify {
+        deliveries: Vec<Unsettled>,
+        failed: bool,
+        undeliverable_here: bool,
+        annotations: Annotations,
+    },
+    // The client's node executes the remaining requests, so they are not part of the cluster format.
+    #[serde(skip)]
+    HoldOutput {
+        consumer: ConsumerId,
+        hold: bool,
+    },
+    #[serde(skip)]
+    OpenTransaction,
+    #[serde(skip)]
+    RequireAmqp10,
+    #[serde(skip)]
+    ClaimName {
+        name: String,
+        mode: ClaimMode,
+    },
+    #[serde(skip)]
+    ReleaseName {
+        name: String,
+    },
+    #[serde(skip)]
+    ListBindings {
+        source: String,
+        destination: Destination,
+        key: String,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Reply", rename = "Reply")]
 pub(in crate::cluster) enum ReplyForm {
     Done,
-    Challenge { message: Vec<u8> },
-    Authenticated { user: String },
-    Queue { name: String, messages: u64, consumers: u32 },
-    Removed { messages: u64 },
-    Acquired { sequences: Vec<Option<Sequence>> },
+    Challenge {
+        message: Vec<u8>,
+    },
+    Authenticated {
+        user: String,
+    },
+    Queue {
+        name: String,
+        messages: u64,
+        consumers: u32,
+    },
+    Removed {
+        messages: u64,
+    },
+    Acquired {
+        sequences: Vec<Option<Sequence>>,
+    },
     QueueDescribed(Option<Box<QueueDescribed>>),
     ExchangeDescribed(Option<Box<ExchangeSettings>>),
     IsAlternate(bool),
-    Bound { created: bool },
+    Bound {
+        created: bool,
+    },
     BindingFound(BindingFound),
     Branch(Standing),
     BranchTimeout(u32),
     Branches(Vec<Xid>),
     Empty,
+    #[serde(skip)]
+    Bindings(Vec<Binding>),
 }
 
 #[derive(Serialize, Deserialize)]

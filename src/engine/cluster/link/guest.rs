@@ -225,6 +225,9 @@ impl Guest {
             | Event::Blocked { .. }
             | Event::Unblocked
             | Event::SettlementTimeout { .. }
+            | Event::Verdict { .. }
+            | Event::Drained { .. }
+            | Event::NameLost { .. }
             | Event::Close { .. } => {}
         }
     }

@@ -272,6 +272,8 @@ impl<'a> Reader<'a> {
                 mandatory,
                 transacted,
                 extra_keys,
+                due: None,
+                independent: false,
                 user_id,
                 confirm,
             });

@@ -310,9 +310,12 @@ impl Client {
                 self.closed = true;
                 Ok(())
             }
-            Event::Close { .. } | Event::PublishRefused { .. } | Event::SettlementTimeout { .. } => {
-                self.unexpected(event)
-            }
+            Event::Close { .. }
+            | Event::PublishRefused { .. }
+            | Event::SettlementTimeout { .. }
+            | Event::Verdict { .. }
+            | Event::Drained { .. }
+            | Event::NameLost { .. } => self.unexpected(event),
         }
     }
 
