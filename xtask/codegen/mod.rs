@@ -5,6 +5,7 @@
 
 mod amqp_0_10;
 mod amqp_0_9_1;
+mod amqp_1_0;
 mod output;
 mod source;
 
@@ -77,6 +78,8 @@ pub fn run(arguments: &Arguments) -> Result<(), Error> {
         &root.join("src/amqp_0_9_1/additions.xml"),
     )?;
     let of_0_10 = amqp_0_10::generate(&arguments.specs.join("0-10-qpid/amqp.0-10-qpid-errata.stripped.xml"))?;
+    let of_1_0 = amqp_1_0::generate(&arguments.specs.join("1-0"))?;
+    output::update(&root, Path::new("src/amqp_1_0/spec"), &of_1_0, arguments.check)?;
     output::update(&root, Path::new("src/amqp_0_9_1/spec"), &of_0_9_1, arguments.check)?;
     output::update(&root, Path::new("src/amqp_0_10/spec"), &of_0_10, arguments.check)
 }

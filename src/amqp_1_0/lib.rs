@@ -1,0 +1,4 @@
+//! AMQP 1.0 as a state machine over bytes. It has no socket and no clock.
+
+pub mod codec;
+pub mod spec;
