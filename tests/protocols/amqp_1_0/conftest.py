@@ -1,0 +1,70 @@
+"""Fixtures: the broker that the tests share, and Proton connections to it or to a test's own broker."""
+
+import os
+import sys
+import uuid
+from contextlib import ExitStack
+from types import SimpleNamespace
+from urllib.parse import urlsplit
+
+import pytest
+
+from support.client import Client
+from support.node import Nodes
+
+# Proton is compiled when it is installed, so it stays out of the environment of the core tier.
+if "PROTON" in os.environ:
+    sys.path.append(os.environ["PROTON"])
+
+from protocols.amqp_1_0.peer import Peer
+
+
+@pytest.fixture(scope="session")
+def broker(tmp_path_factory):
+    """The `port` and `http` address of a shared broker with the default configuration: the one at AMQP_URL, or a new one."""
+    if "AMQP_URL" in os.environ:
+        yield SimpleNamespace(port=urlsplit(os.environ["AMQP_URL"]).port, http=os.environ["FAIRLEAD_HTTP"])
+        return
+    with Nodes(tmp_path_factory.mktemp("shared")) as nodes:
+        yield nodes.make().start()
+
+
+@pytest.fixture(scope="session")
+def api(broker):
+    return Client(broker)
+
+
+@pytest.fixture
+def connect(request):
+    """Opens connections that end with the test: `connect()` to the shared broker, or `connect(node)`. See `Peer` for the keywords."""
+    with ExitStack() as peers:
+        yield lambda node=None, **options: peers.enter_context(Peer((node or request.getfixturevalue("broker")).port, **options))
+
+
+@pytest.fixture
+def peer(connect):
+    """A connection to the shared broker."""
+    return connect()
+
+
+@pytest.fixture
+def name():
+    """A name that no other test uses."""
+    return f"n{uuid.uuid4().hex[:12]}"
+
+
+@pytest.fixture
+def declare(api):
+    """Declares a durable queue on the shared broker, and returns its address. The keyword `max_length` is `x-max-length`."""
+
+    def declare(name, **arguments):
+        api.put(f"queues/%2F/{name}", durable=True, arguments={f"x-{key.replace('_', '-')}": value for key, value in arguments.items()})
+        return f"/queues/{name}"
+
+    return declare
+
+
+@pytest.fixture
+def queue(declare, name):
+    """The address of an empty durable queue called `name` on the shared broker."""
+    return declare(name)
