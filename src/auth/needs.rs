@@ -160,6 +160,7 @@ pub fn of_request(request: &Request) -> Vec<Need<'_>> {
         | Request::SetCredit { .. }
         | Request::HoldOutput { .. }
         | Request::Modify { .. }
+        | Request::KeepDeliveries { .. }
         | Request::OpenTransaction
         | Request::ReleaseName { .. }
         | Request::RequireAmqp10

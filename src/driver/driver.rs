@@ -314,7 +314,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             if let Some(traces) = &mut self.traces {
                 traces.note_request(session, &request);
             }
-            if let Request::CloseSession { .. } | Request::Settle { .. } = request {
+            if let Request::CloseSession { .. } | Request::Settle { .. } | Request::Modify { .. } = request {
                 drop(engine.execute(session, request, now));
             }
         }

@@ -104,6 +104,8 @@ pub struct Effects {
     /// Consumers that have got everything and have no credit any more. These are late answers to
     /// [`crate::queue::Queue::flush`].
     pub flushed: Vec<Attached>,
+    /// Consumers whose drain is complete: see [`crate::queue::Queue::set_credit`].
+    pub drained: Vec<Attached>,
     /// Messages that the store should read.
     pub fetches: Vec<Fetch>,
     /// The page that the store should read: see [`crate::queue::Queue::page_loaded`].
@@ -156,6 +158,7 @@ impl Effects {
         self.dead_letters.clear();
         self.cancelled.clear();
         self.flushed.clear();
+        self.drained.clear();
         self.fetches.clear();
         self.page = None;
         self.delete_me = false;

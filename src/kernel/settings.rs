@@ -287,7 +287,8 @@ pub struct ConsumerSettings {
     pub priority: i32,
     /// The most unsettled messages; `None` is no limit.
     pub window: Option<u32>,
-    /// Credit starts at zero, and only [`crate::session::Request::Grant`] gives more. There is no window.
+    /// Credit starts at zero, and [`crate::session::Request::Grant`] or [`crate::session::Request::SetCredit`] gives
+    /// more. The window applies only with the latter.
     pub granted: bool,
     /// Whether the consumer does not get what its own connection published.
     pub no_local: bool,

@@ -375,6 +375,10 @@ impl Inner {
                     Event::Reply { session: flushed.session, result: Ok(Reply::Done) },
                 ));
             }
+            for drained in effects.drained.drain(..) {
+                let event = Event::Drained { session: drained.session, consumer: drained.consumer };
+                wakers.extend(send_event(links, &drained, event));
+            }
             for gone in effects.cancelled.drain(..) {
                 wakers.extend(send_event(
                     links,

@@ -5,7 +5,7 @@
 //! is deleted. The last release notifies the connection, directly or through the journal. Only the confirms
 //! are delayed; the messages are already enqueued.
 //!
-//! This applies only to AMQP 0-10 sessions, where a broker slows a publisher down by completing transfers
+//! This applies to AMQP 0-10 and 1.0, where a broker slows a publisher down by completing transfers
 //! late. An AMQP 0-9-1 publisher would treat a late confirm as a lost message and publish it again.
 
 use crate::queue::Queues;
@@ -72,7 +72,7 @@ pub(crate) fn queues_to_wait_for(
     index: usize,
     publish: &Publish<'_>,
 ) -> Option<Vec<Arc<QueueCell>>> {
-    if over_threshold.is_empty() || publish.message.origin != Origin::Amqp010 {
+    if over_threshold.is_empty() || publish.message.origin == Origin::Amqp091 {
         return None;
     }
     let from = over_threshold.partition_point(|(at, _)| (*at as usize) < index);

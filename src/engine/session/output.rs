@@ -5,8 +5,8 @@ use crate::runtime::outbox::TakenEvents;
 use crate::session::caller::Caller;
 use crate::session::consume::subscriptions::Subscriptions;
 use crate::session::table::SessionTable;
-use fairlead_kernel::SessionId;
 use fairlead_kernel::session::{Delivery, Unsettled};
+use fairlead_kernel::{ConsumerId, SessionId};
 use std::ops::ControlFlow;
 
 /// Counts the deliveries that were encoded since the last call, for their consumers, sessions and the broker.
@@ -20,8 +20,7 @@ pub(super) fn count_encoded(
     taken.walked_runs(|run| {
         let count = u64::from(run.count);
         bytes += run.cost;
-        let Some(consumer) = run.consumer.and_then(|id| subscriptions.get_mut(id)) else { return };
-        consumer.count_encoded(count, run.cost);
+        let Some(consumer) = subscriptions.count_encoded(&run, !caller.role.is_forwarded()) else { return };
         if run.acknowledge {
             unsettled += count;
             if let (Some(session), true) = (sessions.get_mut(run.session), consumer.cell().is_local()) {
@@ -59,6 +58,15 @@ pub(super) fn unsent_deliveries(
     taken.for_each_delivery(&mut add);
     caller.outbox().for_each_delivery(&mut add);
     unsent
+}
+
+/// The number of deliveries to a consumer that are not sent yet.
+pub(super) fn count_unsent(caller: &Caller, taken: &TakenEvents, consumer: ConsumerId) -> u32 {
+    let mut count = 0;
+    let mut add = |delivery: &Delivery<'_>| count += u32::from(delivery.consumer == Some(consumer));
+    taken.for_each_delivery(&mut add);
+    caller.outbox().for_each_delivery(&mut add);
+    count
 }
 
 /// Drops all unsent deliveries, and keeps the events.

@@ -10,7 +10,7 @@ use crate::session::consume::Consuming;
 use crate::session::consume::get::get_message;
 use crate::session::consume::held_requeues::HeldRequeues;
 use crate::session::consume::settle::{Settler, count_consumed};
-use crate::session::consume::subscriptions::Subscriptions;
+use crate::session::consume::subscriptions::{Consumer, Subscriptions};
 use crate::session::declarations::{Declarations, Declared};
 use crate::session::dispatcher::Requester;
 use crate::session::login::Authenticator;
@@ -20,8 +20,9 @@ use crate::session::transactions::Transacting;
 use crate::store::with_recorded_position;
 use crate::transaction::FAILED;
 use fairlead_journal::Position;
+use fairlead_kernel::queue::Modification;
 use fairlead_kernel::session::{Event, Outcome, Reply, Request, SessionEnd, Unsettled};
-use fairlead_kernel::{Refusal, SessionId, Time};
+use fairlead_kernel::{ConsumerId, Refusal, SessionId, Time};
 use std::sync::Arc;
 
 /// The result of a request.
@@ -76,6 +77,7 @@ pub(crate) fn concerns_durable_state(request: &Request) -> bool {
         | Request::SetCredit { .. }
         | Request::HoldOutput { .. }
         | Request::Modify { .. }
+        | Request::KeepDeliveries { .. }
         | Request::OpenTransaction
         | Request::ReleaseName { .. }
         | Request::RequireAmqp10
@@ -160,6 +162,14 @@ impl Connection {
             Request::ContinueScram { response } => {
                 self.authenticator().continue_scram(session, &response, now)
             }
+            // This must not wait behind a request that another node executes.
+            Request::HoldOutput { consumer, hold } => {
+                self.subscriptions.hold_output(consumer, hold);
+                if !hold {
+                    self.subscriptions.return_credit(&self.caller, &*self.dispatcher, now);
+                }
+                None
+            }
             other => match self.caller.permit_request(&other) {
                 Ok(()) => Arc::clone(&self.dispatcher).execute(self, session, other, now),
                 Err(refusal) => Some(Event::Reply { session, result: Err(refusal) }),
@@ -176,20 +186,24 @@ impl Connection {
     ) -> Option<Event> {
         let done = || Event::Reply { session, result: Ok(Reply::Done) };
         match request {
-            Request::SetCredit { .. }
-            | Request::HoldOutput { .. }
-            | Request::Modify { .. }
-            | Request::OpenTransaction
-            | Request::ReleaseName { .. } => {}
+            Request::ReleaseName { .. } => {}
+            Request::OpenTransaction => self.sessions.open(session).is_channel = false,
             Request::OpenSession => {
                 self.sessions.open(session);
                 self.count_sessions(now);
                 self.caller.services.counters().add(Counter::SessionsOpened, 1);
             }
             Request::Settle { outcome, deliveries } => {
-                let ((), recorded) =
-                    with_recorded_position(|| self.settler().settle(session, outcome, deliveries, now));
-                self.publisher.held_confirms().wait_for(recorded);
+                self.settle_with(|settler| settler.settle(session, outcome, deliveries, now))
+            }
+            Request::Modify { deliveries, failed, undeliverable_here, ref annotations } => {
+                let modification = Modification { failed, undeliverable_here, annotations };
+                self.settle_with(|settler| settler.modify(session, modification, deliveries, now));
+            }
+            // The end of a session requeues only those deliveries of local queues that its adapter lists.
+            Request::KeepDeliveries { .. } => {}
+            Request::SetCredit { consumer, limit, drain } => {
+                self.consuming().set_credit((session, consumer), limit, drain, now)
             }
             Request::SetSessionWindow { window } => self.set_session_window(session, window, now),
             Request::Grant { consumer, messages, bytes } => {
@@ -213,19 +227,7 @@ impl Connection {
                 return (found != Ok(true))
                     .then(|| Event::Reply { session, result: found.map(|_| Reply::Empty) });
             }
-            Request::Commit { settlements } => {
-                let (result, recorded) =
-                    with_recorded_position(|| self.transacting().commit(session, settlements, now));
-                self.publisher.backlog().add(recorded);
-                // A commit that has recorded nothing may still have deleted a queue.
-                let recorded = recorded.or_else(|| self.last_change());
-                let reply = self.caller.delay_until_durable(
-                    recorded,
-                    Event::Reply { session, result: result.map(|()| Reply::Done) },
-                );
-                // The reply must follow the returned messages, which are in the outbox.
-                reply.into_iter().for_each(|reply| self.caller.send_later(reply));
-            }
+            Request::Commit { settlements } => self.commit_locally(session, settlements, now),
             Request::Branch { xid, step } => {
                 let (result, recorded) =
                     with_recorded_position(|| self.transacting().branch_step(session, &xid, step, now));
@@ -240,6 +242,33 @@ impl Connection {
             }
         }
         None
+    }
+
+    /// Applies settlements. The confirms of publishes that arrived with them wait for their records.
+    #[inline]
+    fn settle_with(&mut self, settle: impl FnOnce(&mut Settler<'_>)) {
+        let ((), recorded) = with_recorded_position(|| settle(&mut self.settler()));
+        self.publisher.held_confirms().wait_for(recorded);
+    }
+
+    fn commit_locally(&mut self, session: SessionId, settlements: Vec<(Outcome, Vec<Unsettled>)>, now: Time) {
+        let (result, recorded) =
+            with_recorded_position(|| self.transacting().commit(session, settlements, now));
+        self.publisher.backlog().add(recorded);
+        // A commit that has recorded nothing may still have deleted a queue.
+        let recorded = recorded.or_else(|| self.last_change());
+        let reply = self
+            .caller
+            .delay_until_durable(recorded, Event::Reply { session, result: result.map(|()| Reply::Done) });
+        // The reply must follow the returned messages, which are in the outbox.
+        reply.into_iter().for_each(|reply| self.caller.send_later(reply));
+    }
+
+    /// The number of deliveries to a consumer so far, including those in the outbox, in serial number arithmetic.
+    pub(crate) fn delivery_count(&mut self, id: ConsumerId) -> u32 {
+        self.count_encoded();
+        let encoded = self.subscriptions.get(id).map_or(0, Consumer::encoded);
+        encoded.wrapping_add(output::count_unsent(&self.caller, &self.taken, id))
     }
 
     fn last_change(&self) -> Option<Position> {
@@ -310,6 +339,7 @@ impl Connection {
             | Request::SetCredit { .. }
             | Request::HoldOutput { .. }
             | Request::Modify { .. }
+            | Request::KeepDeliveries { .. }
             | Request::OpenTransaction
             | Request::ReleaseName { .. }
             | Request::RequireAmqp10
@@ -344,7 +374,7 @@ impl Connection {
     }
 
     fn count_sessions(&mut self, now: Time) {
-        if let Err(reason) = self.quota.count_sessions(self.sessions.len() as u64) {
+        if let Err(reason) = self.quota.count_sessions(self.sessions.channels() as u64) {
             self.revoke_access(reason, now);
         }
     }

@@ -6,7 +6,8 @@ use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
 use crate::transaction::{BranchCell, BufferedPublishes, SessionBranches};
 use fairlead_kernel::session::Outcome;
-use fairlead_kernel::{QueueId, SessionId, Time};
+use fairlead_kernel::{ConsumerId, QueueId, SessionId, Time};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -22,8 +23,10 @@ pub(crate) struct Session {
     pub(super) unsettled: u64,
     pub(super) transaction: BufferedPublishes,
     pub(super) branches: SessionBranches,
-    /// The token of its direct reply-to address.
-    pub(super) reply_token: Option<Box<str>>,
+    /// The tokens of its direct reply-to addresses, by consumer.
+    pub(super) reply_tokens: BTreeMap<ConsumerId, Box<str>>,
+    /// False for a session that only holds transactions.
+    pub(super) is_channel: bool,
     /// Queues that no other session can consume from, declare or delete. They outlive the session unless they
     /// are auto-deleted.
     pub(super) owned: Vec<Arc<QueueCell>>,
@@ -41,7 +44,8 @@ impl Session {
             unsettled: 0,
             transaction: BufferedPublishes::default(),
             branches: SessionBranches::default(),
-            reply_token: None,
+            reply_tokens: BTreeMap::new(),
+            is_channel: true,
             owned: Vec::new(),
             ended: None,
             transactions: Transactions::default(),
@@ -76,7 +80,7 @@ impl Session {
         if let Some(ended) = &self.ended {
             ended.store(true, Ordering::Release);
         }
-        if let Some(token) = &self.reply_token {
+        for token in self.reply_tokens.values() {
             queues.remove_reply_address(token, now);
         }
         for cell in &self.owned {
@@ -85,7 +89,9 @@ impl Session {
             let _ = queues.step(cell, now, |q| q.queue.disown(&mut q.turn));
         }
         self.transaction.take(services.runtime());
-        services.counters().add(Counter::SessionsClosed, u64::from(!caller.role.is_forwarded()));
+        services
+            .counters()
+            .add(Counter::SessionsClosed, u64::from(self.is_channel && !caller.role.is_forwarded()));
     }
 }
 
@@ -128,8 +134,9 @@ impl SessionTable {
         std::mem::take(&mut self.0)
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.0.len()
+    pub(super) fn channels(&self) -> usize {
+        // Transaction sessions are numbered above the channels.
+        self.0.partition_point(|session| session.is_channel)
     }
 
     /// The branch of a distributed transaction that a session works on.

@@ -112,6 +112,9 @@ impl Queue {
             if self.consumers.get(slot).is_some_and(|consumer| !consumer.has_credit()) {
                 self.consumers.end_turn(slot.index);
             }
+        } else if let Some(slot) = holder {
+            self.consumers
+                .adjust_window(slot, -i32::try_from(deliveries.len() - refused.len()).unwrap_or(i32::MAX));
         }
         refused
     }

@@ -49,6 +49,7 @@ pub use steps::backlog::Backlog;
 pub use steps::dead_letter::kept::KeptLetter;
 pub use steps::dead_letter::waiting::RebuiltLetter;
 pub use steps::dead_letter::would_cycle;
+pub use steps::modify::Modification;
 pub use steps::selection::Moving;
 pub use turn::{Attachment, Delivered, Got, NoWindows, QueueError, QueueGone, SharedWindows, Turn};
 

@@ -43,6 +43,14 @@ pub enum Outcome {
     Returned,
 }
 
+impl Outcome {
+    /// The outcome that requeues a message as redelivered, and counts the delivery if it has `failed`.
+    #[must_use]
+    pub fn requeued(failed: bool) -> Outcome {
+        if failed { Outcome::Released { delivered: true } } else { Outcome::Returned }
+    }
+}
+
 /// How a session ended, by itself or with its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionEnd {

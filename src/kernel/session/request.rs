@@ -276,6 +276,12 @@ pub enum Request {
         /// The annotations to merge into each message.
         annotations: Annotations,
     },
+    /// Keep deliveries unsettled beyond the end of their session, because another session's transaction holds them.
+    /// There is no reply.
+    KeepDeliveries {
+        /// The deliveries.
+        deliveries: Vec<Unsettled>,
+    },
     /// Begin a session that only holds transactions, and is not counted or listed as a channel. It commits
     /// deliveries of other sessions, and a refused commit returns them to their queues. There is no reply.
     OpenTransaction,

@@ -35,6 +35,7 @@ fn usual_answer(request: &Request) -> Option<Reply> {
         | Request::SetCredit { .. }
         | Request::HoldOutput { .. }
         | Request::Modify { .. }
+        | Request::KeepDeliveries { .. }
         | Request::OpenTransaction
         | Request::ReleaseName { .. }
         | Request::SetSessionWindow { .. } => None,

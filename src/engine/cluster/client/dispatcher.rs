@@ -168,11 +168,10 @@ impl Dispatcher for Client {
         state.published_to.retain(|_, peer| !peer.has_room(connection, true, context.waker()));
         state.published_to.values().for_each(|peer| peer.report_alarm_to(connection, self.handle.outbox()));
         let has_room = |visit: &Visit| visit.peer.has_room(connection, false, context.waker());
-        if state.published_to.is_empty() && state.visits.values().all(has_room) {
-            Poll::Ready(())
-        } else {
-            Poll::Pending
-        }
+        // An AMQP 1.0 adapter stops its publishers itself during an alarm, and goes on reading settlements.
+        let may_read =
+            state.published_to.values().all(|peer| state.has_link_credit && peer.alarm().is_some());
+        if may_read && state.visits.values().all(has_room) { Poll::Ready(()) } else { Poll::Pending }
     }
 
     fn begin_leaving(&self, connection: ConnectionId) {

@@ -7,7 +7,7 @@ use crate::runtime::outbox::Outbox;
 use crate::session::Answer;
 use fairlead_kernel::effect::{DeliveryBatch, Slot};
 use fairlead_kernel::session::{CloseReason, Event, Reply};
-use fairlead_kernel::{Refusal, Sequence, SessionId};
+use fairlead_kernel::{ConsumerId, Refusal, Sequence, SessionId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,6 +29,8 @@ struct State {
     holding: BTreeSet<(Place, SessionId, Hold)>,
     /// The number of lost links to each node, if there were any. See `stale_deliveries`.
     generations: BTreeMap<Place, u16>,
+    /// The consumers whose drains other places have not completed yet.
+    draining: BTreeSet<(SessionId, ConsumerId)>,
     /// Why the connection is being closed.
     disconnected_for: Option<Refusal>,
 }
@@ -116,6 +118,26 @@ impl ClientHandle {
 
     pub(crate) fn tell(&self, event: Event) {
         self.outbox.send_and_wake(event);
+    }
+
+    pub(super) fn begin_drain(&self, session: SessionId, consumer: ConsumerId) {
+        self.state.lock().draining.insert((session, consumer));
+    }
+
+    /// Reports the end of a consumer's drain, if one is in progress.
+    pub(crate) fn end_drain(&self, session: SessionId, consumer: ConsumerId) {
+        if self.forget_drain(session, consumer) {
+            self.tell(Event::Drained { session, consumer });
+        }
+    }
+
+    /// Returns whether a drain was in progress.
+    pub(super) fn forget_drain(&self, session: SessionId, consumer: ConsumerId) -> bool {
+        self.state.lock().draining.remove(&(session, consumer))
+    }
+
+    pub(super) fn forget_drains(&self, session: SessionId) {
+        self.state.lock().draining.retain(|(other, _)| *other != session);
     }
 
     /// Records that a session has sent work of its transaction to a place.

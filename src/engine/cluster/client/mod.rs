@@ -75,6 +75,8 @@ struct State {
     has_relayed: bool,
     /// The sessions that work on a branch on another node.
     branches: BTreeMap<SessionId, (Place, Xid)>,
+    /// Whether the client speaks AMQP 1.0, where credit is absolute and can be taken from publishers.
+    has_link_credit: bool,
     /// For a guest: whether its request may create a queue.
     may_create: bool,
     /// For a guest: whether its request's queue is not here any more.

@@ -159,7 +159,8 @@ impl Client {
         let (nodes, count) = (self.cluster.nodes.load(), batch.publishes.len());
         if nodes.is_cut_off() {
             // They may have missed a queue that this node does not know.
-            lists.refused.extend(0..count as u32);
+            let routed = (0..).zip(batch.publishes).filter(|(_, it)| !(it.independent && it.transacted));
+            lists.refused.extend(routed.map(|(index, _): (u32, _)| index));
             // A nack ends an AMQP 0-10 session for good. After a lost connection, the client resends instead.
             if matches!(batch.caller.role(), Role::Client)
                 && batch.publishes.iter().any(|it| it.message.origin == Origin::Amqp010)

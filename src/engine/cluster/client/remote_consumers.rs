@@ -7,6 +7,7 @@
 use super::handle::Recipient;
 use super::mailbox::{Mailbox, Outcome};
 use super::{Asked, Client};
+use crate::cluster::owner_of;
 use crate::model::Place;
 use crate::queue::QueueCell;
 use crate::runtime::outbox::Outbox;
@@ -43,6 +44,10 @@ struct RemoteConsumer {
     phase: Phase,
     /// The credit in messages and bytes that the client has granted while the consumer was not attached.
     credit: Option<(Option<u32>, Option<u64>)>,
+    /// The delivery count up to which the client has given credit. A drain removes it.
+    limit: Option<u32>,
+    /// The deliveries before the present subscription, which the owner node does not count.
+    earlier_deliveries: u32,
 }
 
 enum Phase {
@@ -106,8 +111,8 @@ impl Client {
         let stays = topology
             .queue(&queue.name)
             .is_some_and(|it| outlives_restart(it.settings()) && !it.settings().auto_delete);
-        // Only the owner node knows how much of the granted credit is left.
-        let can_suspend = stays && !settings.granted;
+        // Only the owner node knows how much of the granted credit is left, unless that is a delivery count.
+        let can_suspend = stays && (!settings.granted || self.state.lock().has_link_credit);
         let phase = if is_suspended { Phase::Suspended { retry_at: Time(0) } } else { Phase::Attached };
         let consumers = &mut self.state.lock().consumers;
         if consumers.by_id.len() >= consumers.prune_at {
@@ -117,7 +122,17 @@ impl Client {
         let settings = settings.clone();
         consumers.by_id.insert(
             *consumer,
-            RemoteConsumer { session, queue, owner, settings, can_suspend, phase, credit: None },
+            RemoteConsumer {
+                session,
+                queue,
+                owner,
+                settings,
+                can_suspend,
+                phase,
+                credit: None,
+                limit: None,
+                earlier_deliveries: 0,
+            },
         );
         if is_suspended {
             consumers.has_detached = true;
@@ -130,7 +145,8 @@ impl Client {
         let consumers = &mut self.state.lock().consumers;
         consumers.by_id.retain(|id, _| connection.subscriptions().get(*id).is_some());
         let mut can_continue = true;
-        for consumer in consumers.by_id.values_mut().filter(|consumer| consumer.owner == owner) {
+        for (id, consumer) in consumers.by_id.iter_mut().filter(|(_, consumer)| consumer.owner == owner) {
+            self.handle.end_drain(consumer.session, *id);
             can_continue &= consumer.can_suspend || !matches!(consumer.phase, Phase::Attached);
             consumer.phase = Phase::Suspended { retry_at: Time(0) };
             consumers.has_detached = true;
@@ -138,13 +154,62 @@ impl Client {
         can_continue
     }
 
-    /// Executes a request for a consumer that is not attached. Returns false if the request is for the owner node.
-    pub(super) fn control_detached_consumer(
+    /// Executes a request for a consumer on the node of its queue.
+    pub(super) fn control_consumer(
         &self,
         connection: &mut Connection,
         id: ConsumerId,
-        asked: &Asked,
-    ) -> bool {
+        asked: Asked,
+        now: Time,
+    ) -> Option<Event> {
+        if let Request::Unsubscribe { .. } = asked.request {
+            self.handle.forget_drain(asked.session, id);
+        }
+        if self.control_detached_consumer(connection, id, &asked) {
+            return None;
+        }
+        let Some(owner) = connection.subscriptions().get(id).and_then(|it| owner_of(it.cell())) else {
+            return self.execute_here(connection, asked, now);
+        };
+        if let Request::Grant { .. } = asked.request {
+            self.tell_request(connection, owner.place, asked.session, asked.request);
+            return None;
+        }
+        self.forward_request(connection, asked, owner.place, false)
+    }
+
+    /// Passes a credit limit to the node of the consumer's queue, or keeps it until that node is back.
+    pub(super) fn set_credit(
+        &self,
+        connection: &mut Connection,
+        (session, id): (SessionId, ConsumerId),
+        mut limit: u32,
+        drain: bool,
+        now: Time,
+    ) {
+        let Some(owner) = connection.subscriptions().get(id).and_then(|it| owner_of(it.cell())) else {
+            return connection.consuming().set_credit((session, id), limit, drain, now);
+        };
+        if drain {
+            self.handle.begin_drain(session, id);
+        }
+        if let Some(consumer) = self.state.lock().consumers.by_id.get_mut(&id) {
+            consumer.limit = (!drain).then_some(limit);
+            if !matches!(consumer.phase, Phase::Attached) {
+                return self.handle.end_drain(session, id);
+            }
+            limit = limit.wrapping_sub(consumer.earlier_deliveries);
+        }
+        self.tell_request(
+            connection,
+            owner.place,
+            session,
+            Request::SetCredit { consumer: id, limit, drain },
+        );
+    }
+
+    /// Executes a request for a consumer that is not attached. Returns false if the request is for the owner node.
+    fn control_detached_consumer(&self, connection: &mut Connection, id: ConsumerId, asked: &Asked) -> bool {
         let consumers = &mut self.state.lock().consumers;
         let Some(consumer) = consumers.by_id.get_mut(&id) else { return false };
         match (&asked.request, &consumer.phase) {
@@ -232,6 +297,14 @@ impl Client {
                         subscription.set_slot(mailbox.slot.lock().take().unwrap_or(Slot::REMOTE));
                     }
                     consumer.phase = Phase::Attached;
+                    if consumer.settings.granted {
+                        consumer.earlier_deliveries = connection.delivery_count(id);
+                    }
+                    if let Some(limit) = consumer.limit.map(|it| it.wrapping_sub(consumer.earlier_deliveries))
+                    {
+                        let request = Request::SetCredit { consumer: id, limit, drain: false };
+                        self.tell_request(connection, owner, session, request);
+                    }
                     if let Some((messages, bytes)) = consumer.credit.take() {
                         self.tell_request(
                             connection,

@@ -8,7 +8,8 @@ use super::mailbox::Outcome;
 use super::moved_queues::waits_for_move;
 use super::transactions::{Needs, Reach};
 use super::{Asked, Client, Wait};
-use crate::cluster::{REQUEST_TIMEOUT, owner_of};
+use crate::cluster::REQUEST_TIMEOUT;
+use crate::cluster::format::NINTH_FORMAT;
 use crate::model::Place;
 use crate::session::{Answer, Connection};
 use crate::store::outlives_restart;
@@ -50,7 +51,11 @@ pub(super) fn follows_publishes(request: &Request) -> bool {
     names_queue(request)
         || matches!(
             request,
-            Request::Bind(_) | Request::Unbind(_) | Request::DeleteExchange { .. } | Request::Commit { .. }
+            Request::Bind(_)
+                | Request::Unbind(_)
+                | Request::DeleteExchange { .. }
+                | Request::Commit { .. }
+                | Request::SetCredit { drain: true, .. }
         )
 }
 
@@ -87,6 +92,11 @@ impl Client {
         if connection.caller().role().is_forwarded() {
             return self.execute_here(connection, asked, now);
         }
+        self.dispatch_by_kind(connection, asked, now)
+    }
+
+    /// Dispatches a client's request that names no queue.
+    fn dispatch_by_kind(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
         let session = asked.session;
         match asked.request {
             Request::Settle { outcome, deliveries } => {
@@ -96,20 +106,33 @@ impl Client {
             | Request::Grant { consumer, .. }
             | Request::TakeCredit { consumer }
             | Request::Flush { consumer } => {
-                if self.control_detached_consumer(connection, consumer, &asked) {
-                    return None;
-                }
-                if let Some(home) =
-                    connection.subscriptions().get(consumer).and_then(|consumer| owner_of(consumer.cell()))
-                {
-                    if let Request::Grant { .. } = asked.request {
-                        self.tell_request(connection, home.place, session, asked.request);
-                        return None;
-                    }
-                    return self.forward_request(connection, asked, home.place, false);
-                }
+                return self.control_consumer(connection, consumer, asked, now);
             }
-            Request::CloseSession { .. } => self.state.lock().consumers.remove_session(session),
+            Request::SetCredit { consumer, limit, drain } => {
+                self.set_credit(connection, (session, consumer), limit, drain, now);
+                return None;
+            }
+            Request::Modify { deliveries, failed, undeliverable_here, annotations } => {
+                let part = |deliveries| Request::Modify {
+                    deliveries,
+                    failed,
+                    undeliverable_here,
+                    annotations: annotations.clone(),
+                };
+                return self.split_by_node(connection, session, &deliveries, part, now);
+            }
+            Request::KeepDeliveries { deliveries } => {
+                let part = |deliveries| Request::KeepDeliveries { deliveries };
+                return self.split_by_node(connection, session, &deliveries, part, now);
+            }
+            Request::RequireAmqp10 if self.cluster.nodes.load().format < NINTH_FORMAT => {
+                return asked.reply(Err(Unavailable::Format("AMQP 1.0".to_owned()).into()));
+            }
+            Request::RequireAmqp10 => self.state.lock().has_link_credit = true,
+            Request::CloseSession { .. } => {
+                self.state.lock().consumers.remove_session(session);
+                self.handle.forget_drains(session);
+            }
             Request::SetSessionWindow { .. } => {
                 for node in self.visited_by(session) {
                     self.tell_request(connection, node, session, asked.request.clone());
@@ -347,6 +370,24 @@ impl Client {
             by_node.entry(nodes.home_of(of_queue[0].queue)).or_default().extend_from_slice(of_queue);
         }
         by_node
+    }
+
+    /// Executes a request without a reply on each node that has some of these deliveries.
+    fn split_by_node(
+        &self,
+        connection: &mut Connection,
+        session: SessionId,
+        deliveries: &[Unsettled],
+        part: impl Fn(Vec<Unsettled>) -> Request,
+        now: Time,
+    ) -> Option<Event> {
+        for (node, deliveries) in self.by_node(deliveries) {
+            match node {
+                Some(place) => self.tell_request(connection, place, session, part(deliveries)),
+                None => drop(connection.execute_locally(session, part(deliveries), now)),
+            }
+        }
+        None
     }
 
     pub(super) fn settle(

@@ -35,6 +35,10 @@ impl Client {
                 }
                 Ok(())
             }
+            Request::Modify { deliveries, .. } | Request::KeepDeliveries { deliveries } => {
+                self.retain_current(deliveries);
+                Ok(())
+            }
             Request::Commit { settlements } => {
                 for (_, deliveries) in settlements.iter_mut() {
                     if let Some(place) = self.retain_current(deliveries) {

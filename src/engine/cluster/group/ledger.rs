@@ -3,6 +3,7 @@
 
 use super::message::{ConsumerClaim, GuestClaim};
 use crate::cluster::link::guest::is_browsed;
+use crate::cluster::link::held::{self, Removal};
 use crate::cluster::link::wire::{FromGuest, Reader, Record, ToGuest};
 use crate::services::Services;
 use fairlead_cluster_api::Unreadable;
@@ -67,6 +68,15 @@ impl Ledger {
                     credit.1 = credit.1.zip(*bytes).map(|(left, more)| left.saturating_add(more));
                 }
             }
+            ToGuest::Request { request: Request::SetCredit { consumer, limit, drain }, .. } => {
+                if let Some(claim) = guest.consumers.get_mut(consumer) {
+                    let counted = claim.counted.get_or_insert_default();
+                    (counted.limit, counted.drain) = (*limit, *drain);
+                }
+            }
+            ToGuest::Request { session, request: Request::KeepDeliveries { deliveries }, .. } => {
+                held::keep(&mut guest.held, *session, deliveries)
+            }
             // A restored consumer starts with a whole transfer window.
             ToGuest::Credit(..) => {}
             ToGuest::Leave => guest.is_leaving = true,
@@ -93,7 +103,11 @@ impl Ledger {
             }
             Record::ToGuest(
                 connection,
-                ToGuest::Request { session, request: Request::Settle { deliveries, .. }, .. },
+                ToGuest::Request {
+                    session,
+                    request: Request::Settle { deliveries, .. } | Request::Modify { deliveries, .. },
+                    ..
+                },
             ) => {
                 self.let_go((*connection, *session), deliveries);
             }
@@ -107,7 +121,8 @@ impl Ledger {
         deliveries: &[Unsettled],
     ) {
         if let Some(guest) = self.guests.get_mut(&connection) {
-            deliveries.iter().for_each(|it| _ = guest.held.remove(&(session, it.queue, it.sequence)));
+            let mut removal = Removal::new(&mut guest.held, session);
+            deliveries.iter().for_each(|it| _ = removal.remove(it));
         }
     }
 
@@ -133,6 +148,7 @@ impl Ledger {
                     since: services.clock().now(),
                     credit: (Some(0), Some(0)),
                     seen: Sequence(0),
+                    counted: None,
                 };
                 guest.consumers.insert(*consumer, claim);
             }
@@ -177,6 +193,25 @@ impl Ledger {
         self.guests.get_mut(&connection).map(|guest| guest.consumers.remove(&consumer));
     }
 
+    pub(super) fn drained(&mut self, connection: ConnectionId, consumer: ConsumerId) {
+        let claim = self.guests.get_mut(&connection).and_then(|guest| guest.consumers.get_mut(&consumer));
+        if let Some(counted) = claim.and_then(|claim| claim.counted.as_mut()) {
+            (counted.limit, counted.drain) = (counted.delivered, false);
+        }
+    }
+
+    /// The responses that end all drains in progress.
+    pub(super) fn ends_of_drains(&self) -> Vec<Record> {
+        let mut responses = Vec::new();
+        for (connection, guest) in &self.guests {
+            let draining = guest.consumers.iter().filter(|(_, it)| it.counted.is_some_and(|it| it.drain));
+            responses.extend(
+                draining.map(|(id, it)| Record::FromGuest(*connection, FromGuest::Drained(it.session, *id))),
+            );
+        }
+        responses
+    }
+
     pub(super) fn delivered(
         &mut self,
         services: &Services,
@@ -193,11 +228,15 @@ impl Ledger {
                 if run.acknowledge {
                     held.insert((run.session, run.queue, delivery.sequence), run.consumer);
                 }
-                let Some(ConsumerClaim { settings, credit, seen, .. }) = &mut consumer else { return };
+                let Some(ConsumerClaim { settings, credit, seen, counted, .. }) = &mut consumer else {
+                    return;
+                };
                 if is_browsed(delivery.sequence) {
                     *seen = delivery.sequence;
                 }
-                if settings.granted {
+                if let Some(counted) = counted {
+                    counted.delivered = counted.delivered.wrapping_add(1);
+                } else if settings.granted {
                     let size = || services.readers().of(delivery.message.origin).size(&delivery.message);
                     *credit = (
                         credit.0.map(|left| left.saturating_sub(1)),
@@ -219,7 +258,12 @@ pub(super) fn expects_answer(record: &Record) -> bool {
     match record {
         Record::ToGuest(_, ToGuest::Request { request, .. }) => !matches!(
             request,
-            Request::Settle { .. } | Request::Grant { .. } | Request::SetSessionWindow { .. }
+            Request::Settle { .. }
+                | Request::Modify { .. }
+                | Request::KeepDeliveries { .. }
+                | Request::Grant { .. }
+                | Request::SetCredit { .. }
+                | Request::SetSessionWindow { .. }
         ),
         other => matches!(other, Record::Call(..)),
     }

@@ -4,6 +4,7 @@
 //! the process.
 
 use super::progress::Lags;
+use crate::cluster::link::held::HeldDeliveries;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::link::wire::Record;
 use crate::runtime::events::Actor;
@@ -69,7 +70,7 @@ pub(super) struct GuestClaim {
     pub(super) sessions: BTreeMap<SessionId, SessionClaim>,
     pub(super) consumers: BTreeMap<ConsumerId, ConsumerClaim>,
     /// The deliveries whose settlement is not committed.
-    pub(super) held: BTreeMap<(SessionId, QueueId, Sequence), Option<ConsumerId>>,
+    pub(super) held: HeldDeliveries,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -91,6 +92,18 @@ pub(super) struct ConsumerClaim {
     pub(super) credit: (Option<u32>, Option<u64>),
     /// For a browser: the last message that it has seen.
     pub(super) seen: Sequence,
+    /// Replaces `credit` if the client sets its credit as a delivery count. Cluster format 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) counted: Option<CountedCredit>,
+}
+
+/// The last `SetCredit` request of a consumer, and its progress.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct CountedCredit {
+    pub(super) limit: u32,
+    pub(super) drain: bool,
+    /// The deliveries that have reached the source. Those that were lost with a leader do not count.
+    pub(super) delivered: u32,
 }
 
 /// The way between a leader and a source.

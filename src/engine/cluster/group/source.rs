@@ -277,12 +277,19 @@ impl Source {
             // void. The deliveries that clients hold bound them.
             let waits = |it: &Outgoing| match &it.record {
                 Record::ToGuest(_, ToGuest::Request { request, .. }) => {
-                    matches!(request, Request::Settle { .. })
+                    matches!(request, Request::Settle { .. } | Request::Modify { .. })
                 }
                 Record::ToGuest(connection, ToGuest::End(_)) => holders.contains(connection),
                 _ => false,
             };
             self.give_up(node, |it| is_overdue(it) && !waits(it), now);
+            // No message is available without a leader, and clients treat an unanswered drain as a failure.
+            if now.since(detached) >= REQUEST_TIMEOUT / 2 {
+                for response in self.ledger.ends_of_drains() {
+                    // A response without messages cannot be unreadable.
+                    let _ = self.take_response(node, response, Reader::new(&[]), now);
+                }
+            }
         }
         self.return_credit(node, now);
         self.peer.with(|state| state.frames.rest());
@@ -450,6 +457,9 @@ impl Source {
             }
             Record::FromGuest(connection, FromGuest::Cancelled(_, consumer)) => {
                 self.ledger.cancelled(*connection, *consumer)
+            }
+            Record::FromGuest(connection, FromGuest::Drained(_, consumer)) => {
+                self.ledger.drained(*connection, *consumer)
             }
             Record::Return(number, _) => {
                 self.answer(

@@ -161,6 +161,10 @@ pub(in crate::cluster) enum RequestForm {
         undeliverable_here: bool,
         annotations: Annotations,
     },
+    /// Cluster format 9.
+    KeepDeliveries {
+        deliveries: Vec<Unsettled>,
+    },
     // The client's node executes the remaining requests, so they are not part of the cluster format.
     #[serde(skip)]
     HoldOutput {

@@ -4,6 +4,7 @@
 //! Like an adapter, it tracks its deliveries, so it can requeue them if the other node is lost. Its consumers
 //! regain credit when the client has taken their deliveries, so the two nodes share one window.
 
+use super::held::{self, HeldDeliveries, Removal};
 use super::wire::{FromGuest, Reader, Record, ToGuest};
 use crate::cluster::Cluster;
 use crate::cluster::client::Client;
@@ -11,10 +12,11 @@ use crate::cluster::link::peer::Peer;
 use crate::queue::QueueCell;
 use crate::services::Services;
 use crate::session::{Caller, Connection, Consumer, Role};
-use crate::transaction::SettlementsByQueue;
+use crate::transaction::{SettlementsByQueue, outcome_after};
 use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::branch::{BranchFault, BranchStep};
-use fairlead_kernel::session::{Event, Reply, Request, SessionEnd, Unsettled};
+use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::session::{Event, Outcome, Reply, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{ConnectionId, ConsumerId, QueueId, Refusal, Sequence, SessionId, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +27,7 @@ pub(in crate::cluster) struct Guest {
     client: Arc<Client>,
     peer: Arc<Peer>,
     waker: Waker,
-    held: BTreeMap<(SessionId, QueueId, Sequence), Option<ConsumerId>>,
+    held: HeldDeliveries,
     /// Sessions whose transaction lacks a publish, and why. They cannot commit.
     refused: BTreeMap<SessionId, Refusal>,
     /// For a guest of a group: the highest sequence of each queue that it has delivered since it was last asked.
@@ -120,17 +122,26 @@ impl Guest {
     }
 
     fn execute(&mut self, session: SessionId, mut request: Request, create: bool, now: Time) {
-        if let (Request::Commit { .. } | Request::Branch { .. }, Some(refusal)) =
-            (&request, self.refused.get(&session))
-        {
+        if let (Request::Branch { .. }, Some(refusal)) = (&request, self.refused.get(&session)) {
             return self.tell(FromGuest::Reply(session, Err(refusal.clone())));
         }
         let mut subscribes = None;
         match &mut request {
             Request::Subscribe { consumer, .. } => subscribes = Some(*consumer),
-            Request::Settle { deliveries, .. } => self.let_go(session, deliveries),
+            Request::Settle { deliveries, .. } | Request::Modify { deliveries, .. } => {
+                _ = self.let_go(session, deliveries)
+            }
+            Request::KeepDeliveries { deliveries } => return held::keep(&mut self.held, session, deliveries),
             Request::Commit { settlements } => {
-                settlements.iter_mut().for_each(|(_, it)| self.let_go(session, it))
+                let mut refusal = self.refused.remove(&session);
+                for (_, deliveries) in settlements.iter_mut() {
+                    if !self.let_go(session, deliveries) {
+                        refusal.get_or_insert(Unavailable::Requeued.into());
+                    }
+                }
+                if let Some(refusal) = refusal {
+                    return self.refuse_commit(session, std::mem::take(settlements), refusal, now);
+                }
             }
             Request::CloseSession { unsettled, .. } => {
                 *unsettled = self.take_held(session, session);
@@ -147,13 +158,32 @@ impl Guest {
         }
     }
 
-    /// Forget deliveries that are being settled. Those that the end of their session has returned already are taken
-    /// off the list: somebody else may have them now.
-    fn let_go(&mut self, session: SessionId, deliveries: &mut Vec<Unsettled>) {
-        // Two browsers may have the same message.
+    /// Rolls a transaction back and requeues its deliveries, so that the session can begin the next one.
+    fn refuse_commit(
+        &mut self,
+        session: SessionId,
+        settlements: Vec<(Outcome, Vec<Unsettled>)>,
+        refusal: Refusal,
+        now: Time,
+    ) {
+        let deliveries = settlements.into_iter().flat_map(|(_, deliveries)| deliveries).collect();
+        for request in [Request::Rollback, Request::Settle { outcome: outcome_after(&refusal), deliveries }] {
+            self.connection.execute_locally(session, request, now);
+        }
+        self.tell(FromGuest::Reply(session, Err(refusal)));
+    }
+
+    /// Forgets deliveries that are being settled. Those that were already requeued are taken off the list, because
+    /// another consumer may have them now. Returns false if there were any, not counting those of deleted queues.
+    fn let_go(&mut self, session: SessionId, deliveries: &mut Vec<Unsettled>) -> bool {
+        let (mut removal, mut had_all) = (Removal::new(&mut self.held, session), true);
         deliveries.retain(|it| {
-            self.held.remove(&(session, it.queue, it.sequence)).is_some() || is_browsed(it.sequence)
+            // Two browsers may have the same message.
+            let was_held = removal.remove(it) || is_browsed(it.sequence);
+            had_all &= was_held || self.connection.caller().registry().get(it.queue).is_none();
+            was_held
         });
+        had_all
     }
 
     /// Gives up deliveries that a transaction accepts. Also returns whether the guest still had them all, not counting those of deleted queues.
@@ -163,13 +193,7 @@ impl Guest {
         mut deliveries: Vec<Unsettled>,
         now: Time,
     ) -> (SettlementsByQueue, bool) {
-        let is_void = |it: &Unsettled| {
-            !self.held.contains_key(&(session, it.queue, it.sequence))
-                && !is_browsed(it.sequence)
-                && self.connection.caller().registry().get(it.queue).is_some()
-        };
-        let had_all = !deliveries.iter().any(is_void);
-        self.let_go(session, &mut deliveries);
+        let had_all = self.let_go(session, &mut deliveries);
         (self.connection.routed_transacting().take_accepted(session, deliveries, now), had_all)
     }
 
@@ -213,6 +237,7 @@ impl Guest {
             Event::ConsumerCancelled { session, consumer } => {
                 self.tell(FromGuest::Cancelled(session, consumer))
             }
+            Event::Drained { session, consumer } => self.tell(FromGuest::Drained(session, consumer)),
             Event::Returned { session, message } => {
                 self.peer.write(|writer| {
                     writer.message(&fairlead_kernel::message::Message::view(&message));
@@ -226,7 +251,6 @@ impl Guest {
             | Event::Unblocked
             | Event::SettlementTimeout { .. }
             | Event::Verdict { .. }
-            | Event::Drained { .. }
             | Event::NameLost { .. }
             | Event::Close { .. } => {}
         }

@@ -17,6 +17,7 @@ pub(crate) mod fuzzing;
 #[cfg(test)]
 mod golden;
 pub(crate) mod guest;
+pub(super) mod held;
 pub(crate) mod intake;
 pub(crate) mod peer;
 pub(crate) mod responses;

@@ -96,6 +96,7 @@ impl Responses<'_> {
             FromGuest::Cancelled(session, consumer) => {
                 client.tell(Event::ConsumerCancelled { session, consumer })
             }
+            FromGuest::Drained(session, consumer) => client.end_drain(session, consumer),
             FromGuest::Failed(why) => client.lose(place, &why),
         }
         Ok(())

@@ -120,6 +120,8 @@ pub(crate) enum FromGuest {
     Cancelled(SessionId, ConsumerId),
     /// The guest has ended for this reason.
     Failed(#[serde(with = "RefusalForm")] Refusal),
+    /// A consumer's drain is complete. Cluster format 9.
+    Drained(SessionId, ConsumerId),
 }
 
 /// Append a record. `write` writes its messages. Returns their bytes.

@@ -34,8 +34,9 @@ impl HeldRequeues {
 
     /// Whether a delivery went to an active consumer of a queue with a delivery limit.
     pub(crate) fn applies_to(subscriptions: &Subscriptions, delivery: &Unsettled) -> bool {
-        let consumer = delivery.consumer.and_then(|id| subscriptions.get(id)).filter(|it| !it.cancelled);
-        consumer.is_some_and(|consumer| {
+        let consumer = delivery.consumer.and_then(|id| subscriptions.get(id));
+        // An AMQP 1.0 client says itself whether a delivery has failed.
+        consumer.filter(|it| !it.cancelled && !it.has_credit_limit).is_some_and(|consumer| {
             let topology = consumer.cell.host.topology();
             topology
                 .queue(&consumer.cell.name)

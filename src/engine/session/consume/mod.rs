@@ -17,7 +17,7 @@ use fairlead_kernel::effect::Slot;
 use fairlead_kernel::queue::{Attachment, QueueError};
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::selector::Selector;
-use fairlead_kernel::session::{Reply, Unsettled};
+use fairlead_kernel::session::{Event, Reply, Unsettled};
 use fairlead_kernel::settings::{ConsumerSettings, Limits};
 use fairlead_kernel::{ConsumerId, Refusal, Sequence, SessionId, Time};
 use std::sync::Arc;
@@ -116,7 +116,7 @@ impl Consuming<'_> {
             now,
         )?;
         queues.add_reply_address(token, cell);
-        self.sessions.open(session).reply_token = Some(token.into());
+        self.sessions.open(session).reply_tokens.insert(id, token.into());
         Ok(Reply::Done)
     }
 
@@ -124,11 +124,13 @@ impl Consuming<'_> {
     pub(crate) fn unsubscribe(&mut self, id: ConsumerId, now: Time) {
         let Some(consumer) = self.subscriptions.get(id) else { return };
         let (caller, queues) = (self.caller, self.caller.services.queues());
-        let (session, queue) = (consumer.session, consumer.cell.id());
-        let is_last = self
-            .subscriptions
-            .of_session(session)
-            .all(|other| other.id == id || !Arc::ptr_eq(&other.cell, &consumer.cell));
+        let session = consumer.session;
+        let has_window = self.sessions.get(session).is_some_and(|session| session.window.is_some());
+        let is_last = !has_window
+            || self
+                .subscriptions
+                .of_session(session)
+                .all(|other| other.id == id || !Arc::ptr_eq(&other.cell, &consumer.cell));
         queues.step(&consumer.cell, now, |q| {
             // A deleted queue has already detached the consumer.
             let _ = q.queue.detach(consumer.slot, &mut q.turn);
@@ -139,10 +141,8 @@ impl Consuming<'_> {
         });
         consumer.emit_unsubscribed(caller);
         self.subscriptions.mark_cancelled(id);
-        let is_consumed =
-            |token: &mut Box<str>| queues.replies().get(token).is_some_and(|cell| cell.id() == queue);
         if let Some(token) =
-            self.sessions.get_mut(session).and_then(|session| session.reply_token.take_if(is_consumed))
+            self.sessions.get_mut(session).and_then(|session| session.reply_tokens.remove(&id))
         {
             queues.remove_reply_address(&token, now);
         }
@@ -190,6 +190,21 @@ impl Consuming<'_> {
     pub(crate) fn grant(&self, id: ConsumerId, credit: (Option<u32>, Option<u64>), now: Time) {
         if self.subscriptions.get(id).is_some_and(|consumer| !consumer.cancelled) {
             self.step(id, now, |q, slot| q.queue.give_credit(slot, credit, &mut q.turn));
+        }
+    }
+
+    /// Sets the delivery count at which a consumer stops. The queue reports the end of a drain.
+    pub(crate) fn set_credit(
+        &self,
+        (session, id): (SessionId, ConsumerId),
+        limit: u32,
+        drain: bool,
+        now: Time,
+    ) {
+        let is_attached = self.subscriptions.get(id).is_some_and(|consumer| !consumer.cancelled)
+            && self.step(id, now, |q, slot| q.queue.set_credit(slot, limit, drain, &mut q.turn)).is_some();
+        if drain && !is_attached {
+            self.caller.send_later(Event::Drained { session, consumer: id });
         }
     }
 

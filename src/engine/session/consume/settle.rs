@@ -7,6 +7,7 @@ use crate::session::caller::Caller;
 use crate::session::consume::subscriptions::Subscriptions;
 use crate::session::table::SessionTable;
 use crate::transaction::{FAILED, QueueSettlements, SettlementsByQueue};
+use fairlead_kernel::queue::Modification;
 use fairlead_kernel::session::{Outcome, Unsettled};
 use fairlead_kernel::{QueueId, SessionId, Time};
 use std::sync::Arc;
@@ -65,6 +66,27 @@ impl<'a> Settler<'a> {
                 .queues()
                 .step(&cell, now, |q| q.queue.settle(&delivered, outcome, &mut q.turn));
         });
+    }
+
+    /// Settles deliveries of a session as modified.
+    pub(crate) fn modify(
+        &mut self,
+        session: SessionId,
+        modification: Modification<'_>,
+        mut deliveries: Vec<Unsettled>,
+        now: Time,
+    ) {
+        let services = self.caller.services();
+        self.for_each_queue(&mut deliveries, |cell, of_queue| {
+            let delivered = self.subscriptions.with_slots(of_queue);
+            // A deleted queue has nothing left to settle.
+            if let Ok(outcome) =
+                services.queues().step(&cell, now, |q| q.queue.modify(&delivered, modification, &mut q.turn))
+            {
+                services.counters().add(Counter::for_outcome(outcome), of_queue.len() as u64);
+            }
+        });
+        self.return_window_places(session, count_consumed(&deliveries), now);
     }
 
     /// Groups a transaction's settlements by queue.

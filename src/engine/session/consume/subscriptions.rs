@@ -7,7 +7,7 @@ use crate::runtime::events::BrokerEvent;
 use crate::session::caller::Caller;
 use crate::session::consume::leaving::stop_serving;
 use crate::session::dispatcher::Dispatcher;
-use fairlead_kernel::effect::Slot;
+use fairlead_kernel::effect::{Run, Slot};
 use fairlead_kernel::queue::Delivered;
 use fairlead_kernel::session::{Outcome, Request, Unsettled};
 use fairlead_kernel::settings::ConsumerSettings;
@@ -34,6 +34,12 @@ pub(crate) struct Consumer {
     transfer_window: u32,
     /// Bytes that have left the outbox and are not returned as credit yet.
     owed: u64,
+    /// Whether the adapter buffers the deliveries, so that `owed` must not be returned yet.
+    is_held: bool,
+    /// Whether the client has set its credit as a delivery count.
+    pub(super) has_credit_limit: bool,
+    /// The number of deliveries that the adapter has taken, in serial number arithmetic.
+    encoded: u32,
     /// Whether the consumer is detached. Its client is told after its last delivery.
     pub(super) cancelled: bool,
     counters: Arc<ConsumerCounters>,
@@ -57,10 +63,13 @@ impl Consumer {
         self.settings.observer
     }
 
+    pub(crate) fn encoded(&self) -> u32 {
+        self.encoded
+    }
+
     #[inline]
-    pub(crate) fn count_encoded(&mut self, messages: u64, bytes: u64) {
-        self.owed += bytes;
-        self.counters.count_delivered(messages);
+    fn is_credit_due(&self) -> bool {
+        self.owed >= u64::from(self.transfer_window / 2) && !self.is_held
     }
 
     /// Returns the credit for bytes that have left the outbox to a local queue.
@@ -87,8 +96,10 @@ impl Consumer {
 pub(crate) struct Subscriptions {
     /// Sorted by id.
     consumers: Vec<Consumer>,
-    /// Whether some consumers may be cancelled. They are removed with their session's next reply.
-    has_cancelled: bool,
+    /// The cancelled consumers. They are removed with their session's next reply.
+    cancelled: Vec<(SessionId, ConsumerId)>,
+    /// The consumers that may have credit to return, so that idle consumers cost nothing.
+    credit_due: Vec<ConsumerId>,
     /// Whether all deliveries are stopped because the connection is closing.
     is_leaving: bool,
     /// The number of consumers and gets so far, up to 255. With only one, settlements need not be told apart.
@@ -148,6 +159,9 @@ impl Subscriptions {
             settings,
             transfer_window,
             owed: 0,
+            is_held: false,
+            has_credit_limit: false,
+            encoded: 0,
             cancelled: false,
             counters: Arc::default(),
         };
@@ -166,16 +180,19 @@ impl Subscriptions {
     pub(crate) fn mark_cancelled(&mut self, id: ConsumerId) {
         if let Some(consumer) = self.get_mut(id) {
             consumer.cancelled = true;
-            self.has_cancelled = true;
+            let session = consumer.session;
+            self.cancelled.push((session, id));
         }
     }
 
     /// Removes a session's cancelled consumers. Call this when a reply is sent, which follows their last
     /// deliveries.
     pub(crate) fn forget_cancelled(&mut self, session: SessionId) {
-        if self.has_cancelled {
-            self.consumers.retain(|consumer| !consumer.cancelled || consumer.session != session);
-            self.has_cancelled = self.consumers.iter().any(|consumer| consumer.cancelled);
+        while let Some(at) = self.cancelled.iter().position(|(other, _)| *other == session) {
+            let (_, id) = self.cancelled.swap_remove(at);
+            if self.get(id).is_some_and(|consumer| consumer.cancelled && consumer.session == session) {
+                self.forget(id);
+            }
         }
     }
 
@@ -199,10 +216,39 @@ impl Subscriptions {
         taken
     }
 
+    /// Counts deliveries that have left the outbox. With `returns_credit`, their bytes are owed to the queue.
+    #[inline]
+    pub(crate) fn count_encoded(&mut self, run: &Run, returns_credit: bool) -> Option<&Consumer> {
+        let index = self.index(run.consumer?)?;
+        let consumer = &mut self.consumers[index];
+        let was_due = consumer.is_credit_due();
+        consumer.owed += run.cost;
+        consumer.encoded = consumer.encoded.wrapping_add(run.count);
+        consumer.counters.count_delivered(run.count.into());
+        if returns_credit && !was_due && consumer.is_credit_due() {
+            self.credit_due.push(consumer.id);
+        }
+        Some(consumer)
+    }
+
+    /// Begins or ends the time in which a consumer's bytes are not returned as credit.
+    pub(crate) fn hold_output(&mut self, id: ConsumerId, hold: bool) {
+        let Some(consumer) = self.get_mut(id) else { return };
+        consumer.is_held = hold;
+        if consumer.is_credit_due() {
+            self.credit_due.push(id);
+        }
+    }
+
     /// Returns the credit for sent bytes, in portions of at least half a window.
     #[inline]
     pub(crate) fn return_credit(&mut self, caller: &Caller, dispatcher: &dyn Dispatcher, now: Time) {
-        for consumer in self.consumers.iter_mut().filter(|it| it.owed >= u64::from(it.transfer_window / 2)) {
+        for id in self.credit_due.drain(..) {
+            let index = self.consumers.binary_search_by_key(&id, |consumer| consumer.id).ok();
+            let Some(consumer) = index.map(|at| &mut self.consumers[at]).filter(|it| it.is_credit_due())
+            else {
+                continue;
+            };
             let bytes = std::mem::take(&mut consumer.owed);
             match consumer.cell.placement() {
                 Placement::Local => consumer.return_credit(caller.services.queues(), bytes, now),
@@ -220,6 +266,12 @@ impl Subscriptions {
                 settlements
                     .iter()
                     .for_each(|(outcome, deliveries)| self.count_settled(*outcome, deliveries, now));
+            }
+            Request::Modify { deliveries, failed, .. } => {
+                self.count_settled(Outcome::requeued(*failed), deliveries, now)
+            }
+            Request::SetCredit { consumer, .. } => {
+                self.get_mut(*consumer).into_iter().for_each(|it| it.has_credit_limit = true)
             }
             Request::Get { .. } => self.sources = self.sources.saturating_add(1),
             _ => {}

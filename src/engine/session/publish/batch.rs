@@ -6,9 +6,10 @@ use crate::session::caller::Caller;
 use crate::topology::VirtualHost;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::session::{Event, Publish};
+use fairlead_kernel::session::{Event, Publish, Verdict};
 use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{Refusal, SessionId, Time};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Bodies above this many bytes that go to several queues are shared by them. Of a smaller one each queue has
@@ -32,8 +33,8 @@ pub(crate) struct Batch<'b, 'p> {
     shares: Vec<(u32, Arc<Message>)>,
     /// Publishes to exchanges that remember messages, until they are placed.
     pub(super) postponed: Vec<u32>,
-    /// Sessions that a refused publish has ended, with its index.
-    ended: Vec<(SessionId, usize)>,
+    /// The indexes that each refusal covers: the rest of its session's publishes, or one independent publish.
+    ended: Vec<(SessionId, Range<usize>)>,
 }
 
 impl<'b, 'p> Batch<'b, 'p> {
@@ -63,9 +64,17 @@ impl<'b, 'p> Batch<'b, 'p> {
     }
 
     pub(crate) fn refuse(&mut self, index: usize, refusal: Refusal) {
-        let session = self.publishes[index].session;
-        self.ended.push((session, index));
-        self.events.push(Event::PublishRefused { session, refusal });
+        let Publish { session, independent, confirm, .. } = self.publishes[index];
+        let Some(number) = confirm.filter(|_| independent) else {
+            self.ended.push((session, index..usize::MAX));
+            return self.events.push(Event::PublishRefused { session, refusal });
+        };
+        match self.ended.last_mut() {
+            Some((last, indexes)) if *last == session && indexes.end == index => indexes.end += 1,
+            _ => self.ended.push((session, index..index + 1)),
+        }
+        self.events.push(Event::Verdict { session, number, verdict: Verdict::Refused(refusal) });
+        self.events.push(Event::Confirmed { session, from: number, to: number, accepted: false });
     }
 
     /// How many publishes were not refused, and come behind no refused one.
@@ -81,7 +90,7 @@ impl<'b, 'p> Batch<'b, 'p> {
             .count()
     }
 
-    /// Refuse the first publish of each session.
+    /// Refuse the first publish of each session, and every independent one.
     #[cold]
     pub(crate) fn refuse_all(&mut self, refusal: &Refusal) {
         for (index, publish) in self.publishes.iter().enumerate() {
@@ -106,10 +115,10 @@ impl<'b, 'p> Batch<'b, 'p> {
         refused.map_or(Ok(()), Err)
     }
 
-    /// Whether a refused publish had ended the session before this one. Then this publish counts as never
-    /// sent.
+    /// Whether this publish was refused, or an earlier refusal has ended its session. It then counts as never sent.
     pub(crate) fn comes_after_refusal(&self, index: usize, session: SessionId) -> bool {
-        !self.ended.is_empty() && self.ended.iter().any(|(ended, at)| *ended == session && *at <= index)
+        !self.ended.is_empty()
+            && self.ended.iter().any(|(ended, indexes)| *ended == session && indexes.contains(&index))
     }
 
     /// The publish in the form in which a queue takes it.
@@ -179,6 +188,13 @@ impl<'b, 'p> Batch<'b, 'p> {
             self.events.push(Event::Returned { session: publish.session, message });
         } else {
             self.caller.services.counters().add(Counter::UnroutableDropped, 1);
+            if let Some(number) = publish.confirm.filter(|_| publish.independent) {
+                self.events.push(Event::Verdict {
+                    session: publish.session,
+                    number,
+                    verdict: Verdict::Unroutable,
+                });
+            }
         }
     }
 }

@@ -209,7 +209,9 @@ impl Publishing<'_> {
                 continue;
             }
             if publish.transacted && !is_commit {
-                if let Err(refusal) = self.buffer(publish) {
+                if publish.independent && names_missing_queue(publish, batch) {
+                    batch.unroutable(index);
+                } else if let Err(refusal) = self.buffer(publish) {
                     batch.refuse(index, refusal);
                 }
                 continue;
@@ -360,6 +362,17 @@ impl Publishing<'_> {
             place_in_queues(index as usize, &cells, batch, scratch);
         }
     }
+}
+
+/// Whether a permitted publish is addressed to a single queue that does not exist. A transaction routes at its commit,
+/// which is too late for the verdict of a publish.
+fn names_missing_queue(publish: &Publish<'_>, batch: &Batch<'_, '_>) -> bool {
+    let key = publish.message.routing_key;
+    publish.message.exchange.is_empty()
+        && !publish.extra_keys
+        && batch.topology.queue(key).is_none()
+        && batch.caller.services.queues().replies().find(key).is_none()
+        && batch.caller.permit_publish(publish).is_ok()
 }
 
 /// Whether two messages of a batch have the same exchange and key, as the same slices. Adapters repeat equal

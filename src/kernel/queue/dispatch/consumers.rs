@@ -4,11 +4,13 @@
 //! front of the first ring and moves that consumer to the back. A consumer without credit is not in a ring,
 //! so it costs nothing.
 
+use super::credit_limit::CreditLimit;
 use super::delivery_batch::Slot;
 use crate::effect::Attached;
 use crate::ids::{ConnectionId, ConsumerId, Sequence, SessionId};
 use crate::queue::SharedWindows;
 use crate::selector::Selector;
+use std::collections::BTreeSet;
 
 /// The outbox room of a consumer that must get nothing more. No credit makes up for it.
 const CLOSED: i64 = i64::MIN / 2;
@@ -23,6 +25,8 @@ pub(crate) struct Consumer {
     pub(crate) priority: i32,
     /// Messages that the consumer may still get; `u32::MAX` is no limit.
     pub(crate) credit: u32,
+    /// What `credit` is derived from, if the client sets it as a delivery count.
+    pub(crate) limit: CreditLimit,
     /// The consumer gets credit back when it settles.
     pub(crate) windowed: bool,
     /// Bytes that the outbox still has room for. The last message may exceed it.
@@ -38,6 +42,8 @@ pub(crate) struct Consumer {
     pub(crate) observer: bool,
     /// The consumer wants only messages that this selects.
     pub(crate) selector: Option<Selector>,
+    /// The entries that the consumer has returned as undeliverable.
+    pub(crate) declined: BTreeSet<Sequence>,
     /// The session has a window of its own, over all its queues.
     pub(crate) shared_window: bool,
     /// The window of the session was full when the queue last asked.
@@ -236,6 +242,7 @@ impl Consumers {
             id: new.id,
             priority: new.priority,
             credit: if new.explicit_credit { 0 } else { new.window.unwrap_or(u32::MAX) },
+            limit: CreditLimit::new(new.window),
             windowed: new.window.is_some() && !new.explicit_credit,
             outbox_room: new.outbox_room.into(),
             byte_credit: if new.explicit_credit { 0 } else { u64::MAX },
@@ -246,6 +253,7 @@ impl Consumers {
             browse: new.browse,
             observer: new.observer,
             selector: new.selector.clone(),
+            declined: BTreeSet::new(),
             shared_window: new.shared_window,
             waiting: false,
             placed_at: 0,

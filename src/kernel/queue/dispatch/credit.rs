@@ -78,7 +78,12 @@ impl Queue {
     /// Take the credit of consumers that were to be flushed and have got everything.
     pub(crate) fn finish_flushes<L, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         for slot in self.consumers.flushing() {
-            if self.is_flushed(slot, turn) {
+            if !self.is_flushed(slot, turn) {
+                continue;
+            }
+            if self.consumers.get(slot).is_some_and(|consumer| consumer.limit.is_set()) {
+                self.end_drain(slot, turn);
+            } else {
                 self.void_credit(slot);
                 turn.effects.flushed.extend(self.consumers.end_flush(slot));
             }
@@ -86,7 +91,7 @@ impl Queue {
     }
 
     /// Whether there is nothing that a consumer could get with its credit.
-    fn is_flushed<L, W>(&mut self, slot: Slot, turn: &mut Turn<'_, L, W>) -> bool {
+    pub(super) fn is_flushed<L, W>(&mut self, slot: Slot, turn: &mut Turn<'_, L, W>) -> bool {
         let Some(consumer) = self.consumers.get(slot) else { return true };
         if !consumer.has_credit() {
             return true;

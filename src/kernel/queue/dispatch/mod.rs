@@ -6,6 +6,7 @@
 //!
 //! - `consumers.rs`: the consumers of a queue, and their round-robin order.
 //! - `credit.rs`: granting and revoking credit.
+//! - `credit_limit.rs`: credit as an absolute delivery count.
 //! - `browse.rs`: consumers that read messages without removing them.
 //! - `fairshare.rs`: priority levels that take turns.
 //! - `read_ahead.rs`: asks the store for messages before they are needed.
@@ -14,6 +15,7 @@
 pub(crate) mod browse;
 pub(crate) mod consumers;
 pub(crate) mod credit;
+mod credit_limit;
 pub(crate) mod delivery_batch;
 pub(crate) mod fairshare;
 mod read_ahead;

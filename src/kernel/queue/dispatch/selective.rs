@@ -150,7 +150,7 @@ impl Queue {
             let slot = self.consumers.slot(index);
             let Some(consumer) = self.consumers.at_mut(index) else { break };
             let local = consumer.no_local && consumer.connection == publisher;
-            let (acknowledge, selects) = (consumer.acknowledge, consumer.selector.is_some());
+            let (acknowledge, selects) = (consumer.acknowledge, consumer.is_selecting());
             let search_budget = &mut turn.effects.scratch.search_budget;
             if local
                 || owner.is_some_and(|owner| owner != slot)

@@ -29,12 +29,12 @@ use crate::selector::MessageProperties;
 const SHARE: usize = 8;
 
 impl Consumer {
-    /// Whether the consumer takes only what its selector selects.
+    /// Whether the consumer takes only some messages, because it has a selector or has declined some.
     pub(crate) fn is_selecting(&self) -> bool {
-        self.selector.is_some() && !self.browse
+        (self.selector.is_some() || !self.declined.is_empty()) && !self.browse
     }
 
-    /// Whether the consumer wants a message, by its selector and by who published the message.
+    /// Whether the consumer wants a message, by its selector, the publisher, and what it has declined.
     pub(crate) fn wants(
         &self,
         message: &MessageView<'_>,
@@ -42,7 +42,8 @@ impl Consumer {
         readers: &HeadReaders,
         search_budget: &mut SearchBudget,
     ) -> bool {
-        if self.no_local && message.publisher == self.connection {
+        if (self.no_local && message.publisher == self.connection) || self.declined.contains(&entry.sequence)
+        {
             return false;
         }
         let Some(selector) = &self.selector else { return true };

@@ -250,7 +250,9 @@ impl Queue {
     fn cancel_all<L, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         for (slot, consumer) in self.consumers.iter() {
             turn.effects.cancelled.push(consumer.attached(slot));
-            if consumer.flushing {
+            if consumer.flushing && consumer.limit.is_set() {
+                turn.effects.drained.push(consumer.attached(slot));
+            } else if consumer.flushing {
                 turn.effects.flushed.push(consumer.attached(slot));
             }
         }

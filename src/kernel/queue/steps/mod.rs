@@ -16,6 +16,7 @@ pub(crate) mod expiry;
 pub(crate) mod finish;
 pub(crate) mod get;
 pub(crate) mod limits;
+pub(crate) mod modify;
 pub(crate) mod publish;
 pub(crate) mod selection;
 pub(crate) mod settle;

@@ -187,6 +187,8 @@ impl Queue {
         {
             consumer.credit = consumer.credit.saturating_add(messages).min(u32::MAX - 1);
             self.consumers.join_ring(slot.index);
+        } else {
+            self.consumers.adjust_window(slot, i32::try_from(messages).unwrap_or(i32::MAX));
         }
     }
 

@@ -60,7 +60,11 @@ fn has_lasting_effect(record: &Record) -> bool {
         record,
         Record::Publish(_)
             | Record::Call(..)
-            | Record::ToGuest(_, ToGuest::End(_) | ToGuest::Request { request: Request::Settle { .. }, .. })
+            | Record::ToGuest(
+                _,
+                ToGuest::End(_)
+                    | ToGuest::Request { request: Request::Settle { .. } | Request::Modify { .. }, .. }
+            )
     )
 }
 

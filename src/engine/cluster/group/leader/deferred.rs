@@ -18,7 +18,8 @@ use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::Request;
 use fairlead_kernel::{ConnectionId, QueueId, SessionId, Time};
 
-/// The source sends at most one request per session, and one per operator's call, before it has an answer.
+/// The source sends at most one request per session, one drain per consumer and one request per operator's
+/// call before it has an answer.
 #[derive(Default)]
 pub(super) struct DeferredRequests(Vec<(Deferred, Time)>);
 
@@ -41,7 +42,8 @@ impl DeferredRequests {
     pub(super) fn defer(&mut self, record: Record, mark: u64, now: Time) -> Option<Record> {
         let waits = match &record {
             Record::ToGuest(_, ToGuest::Request { request, .. }) => {
-                queue_of(request).is_some() || matches!(request, Request::Flush { .. })
+                queue_of(request).is_some()
+                    || matches!(request, Request::Flush { .. } | Request::SetCredit { drain: true, .. })
             }
             other => matches!(other, Record::Call(_, Call::Operate(..) | Call::Search(_) | Call::Discard(_))),
         };

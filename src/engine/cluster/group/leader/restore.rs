@@ -106,7 +106,10 @@ fn subscribe(scope: Scope<'_>, queues: &LedQueues, guest: &mut Guest, id: Consum
     if !attached {
         return guest.tell(FromGuest::Cancelled(claim.session, id));
     }
-    if claim.settings.granted {
+    if let Some((counted, consumer)) = claim.counted.zip(connection.subscriptions().get(id)) {
+        consumer.cell().with_log(|queue, _| queue.resume_delivery_count(consumer.slot(), counted.delivered));
+        connection.consuming().set_credit((claim.session, id), counted.limit, counted.drain, scope.now);
+    } else if claim.settings.granted {
         connection.consuming().grant(id, claim.credit, scope.now);
     }
     if let Some(consumer) = connection.subscriptions().get(id).filter(|_| claim.seen.0 != 0) {
