@@ -193,7 +193,7 @@ fn answer(request: &Request) -> Option<Reply> {
 }
 
 fn connection() -> Connection {
-    let readers = HeadReaders { amqp_0_9_1: &HEAD_READER, amqp_0_10: &HEAD_READER };
+    let readers = HeadReaders::uniform(&HEAD_READER);
     let peer = Peer { connection: ConnectionId(1), loopback: true, encrypted: false, nonce: 7 };
     Connection::new(Arc::new(ConnectionConfig::default()), readers, peer, Time(0))
 }

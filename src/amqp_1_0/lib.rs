@@ -1,4 +1,5 @@
 //! AMQP 1.0 as a state machine over bytes. It has no socket and no clock.
 
 pub mod codec;
+pub mod message;
 pub mod spec;

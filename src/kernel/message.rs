@@ -4,10 +4,11 @@
 //! into its chunks, and keeps larger ones as a shared [`Message`]. Both are read as a [`MessageView`] again.
 
 use crate::ids::{ConnectionId, Origin, Time};
-use crate::properties::CommonProperties;
+use crate::properties::{BodyKind, CommonProperties};
 use crate::value::Value;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// A body: one borrowed slice, or several shared segments.
@@ -19,7 +20,17 @@ pub enum Body<'a> {
     Segments(&'a [Bytes]),
 }
 
-impl Body<'_> {
+impl<'a> Body<'a> {
+    /// The whole body. It is copied only if it has several segments.
+    #[must_use]
+    pub fn contiguous(self) -> Cow<'a, [u8]> {
+        match self {
+            Body::Slice(slice) => Cow::Borrowed(slice),
+            Body::Segments([segment]) => Cow::Borrowed(segment),
+            Body::Segments(segments) => Cow::Owned(segments.concat()),
+        }
+    }
+
     /// The length in bytes.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -103,6 +114,12 @@ impl MessageView<'_> {
         // A dead letter that a client has published again has its history in its headers.
         let death = readers.of(self.origin).history(self.head).deaths.into_iter().next()?;
         Some((death.queue, death.reason))
+    }
+
+    /// The annotations that AMQP 1.0 consumers have added, as headers for the other protocols.
+    #[must_use]
+    pub fn annotation_headers(&self, readers: &HeadReaders) -> Vec<(String, Value)> {
+        self.overlay.map(|overlay| readers.amqp_1_0.annotations(overlay)).unwrap_or_default()
     }
 
     /// The message with a header that the broker adds. It replaces a header of the same name.
@@ -265,8 +282,8 @@ pub struct HeadEdit {
     pub set: Vec<(String, Value)>,
     /// The names of headers to remove.
     pub remove: Vec<String>,
-    /// The length of the new body in bytes, if the body is replaced.
-    pub body_length: Option<u64>,
+    /// The new body, if the body is replaced. A head can contain the body's length and type.
+    pub body: Option<Bytes>,
 }
 
 impl HeadEdit {
@@ -319,6 +336,23 @@ pub trait HeadReader: Send + Sync {
             ..CommonProperties::default()
         }
     }
+    /// Whether the head may contain a signature of the message, which a changed header would invalidate.
+    fn may_be_signed(&self, _head: &[u8]) -> bool {
+        false
+    }
+    /// What the bytes of the body are.
+    fn body_kind(&self, _message: &MessageView<'_>) -> BodyKind {
+        BodyKind::Bytes
+    }
+    /// The body as a map or a list, if it is one of at most
+    /// [`MAX_STRUCTURED_BODY`](crate::properties::MAX_STRUCTURED_BODY) bytes.
+    fn structured_body(&self, _message: &MessageView<'_>) -> Option<Value> {
+        None
+    }
+    /// Decodes [`Overlay::annotations`] into headers. Only the reader of AMQP 1.0 can do so.
+    fn annotations(&self, _overlay: &Overlay) -> Vec<(String, Value)> {
+        Vec::new()
+    }
     /// Bytes that a message takes of byte credit. Its protocol defines this; the head counts too.
     fn size(&self, message: &MessageView<'_>) -> u64 {
         (message.head.len() + message.body.len()) as u64
@@ -332,6 +366,8 @@ pub struct HeadReaders {
     pub amqp_0_9_1: &'static dyn HeadReader,
     /// For [`Origin::Amqp010`].
     pub amqp_0_10: &'static dyn HeadReader,
+    /// For [`Origin::Amqp100`].
+    pub amqp_1_0: &'static dyn HeadReader,
 }
 
 impl std::fmt::Debug for HeadReaders {
@@ -341,13 +377,19 @@ impl std::fmt::Debug for HeadReaders {
 }
 
 impl HeadReaders {
-    /// The reader for messages of that protocol. AMQP 1.0 has no adapter yet, so there are no such messages;
-    /// they would be read as 0-9-1.
+    /// One reader for every origin, for programs whose messages all have the same encoding.
+    #[must_use]
+    pub const fn uniform(reader: &'static dyn HeadReader) -> HeadReaders {
+        HeadReaders { amqp_0_9_1: reader, amqp_0_10: reader, amqp_1_0: reader }
+    }
+
+    /// The reader for messages of that protocol.
     #[must_use]
     pub fn of(&self, origin: Origin) -> &'static dyn HeadReader {
         match origin {
-            Origin::Amqp091 | Origin::Amqp100 => self.amqp_0_9_1,
+            Origin::Amqp091 => self.amqp_0_9_1,
             Origin::Amqp010 => self.amqp_0_10,
+            Origin::Amqp100 => self.amqp_1_0,
         }
     }
 }

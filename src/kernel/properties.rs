@@ -7,6 +7,36 @@
 
 use crate::value::Value;
 
+/// The header that represents the `subject` of AMQP 1.0.
+pub const SUBJECT: &str = "qpid.subject";
+/// The header that represents the `group-id` of AMQP 1.0.
+pub const GROUP_ID: &str = "JMSXGroupID";
+/// The header that represents the `group-sequence` of AMQP 1.0.
+pub const GROUP_SEQUENCE: &str = "JMSXGroupSeq";
+/// The header for an AMQP 1.0 message id that is not a short string.
+pub const LONG_MESSAGE_ID: &str = "x-message-id";
+/// The header for an AMQP 1.0 correlation id that is not a short string.
+pub const LONG_CORRELATION_ID: &str = "x-correlation-id";
+/// The prefix with which [`HeadReader::header`](crate::HeadReader::header) reads the property `message_id`,
+/// `correlation_id` or `timestamp` instead of a header.
+pub const PROPERTY_PREFIX: &str = "\0property ";
+/// The [`CommonProperties::kind`] of a message whose body is [`BodyKind::Sections`].
+pub const SECTIONS_KIND: &str = "amqp-1.0";
+/// The size in bytes of the largest map or list body that is converted for another protocol. A decoded value can
+/// take 32 times as much memory as its encoding.
+pub const MAX_STRUCTURED_BODY: usize = 1 << 20;
+
+/// What the bytes of a stored body are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BodyKind {
+    /// The application's payload.
+    Bytes,
+    /// The message has no body, not even an empty one.
+    Missing,
+    /// Encoded body sections of AMQP 1.0.
+    Sections,
+}
+
 /// Properties that all protocols have.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CommonProperties {
@@ -20,6 +50,8 @@ pub struct CommonProperties {
     pub reply_to: Option<(String, String)>,
     /// The publisher's id for the message.
     pub message_id: Option<Vec<u8>>,
+    /// The same id, if the publisher gave it the type UUID.
+    pub message_uuid: Option<[u8; 16]>,
     /// The user who published the message.
     pub user_id: Option<Vec<u8>>,
     /// The application that published the message.
@@ -28,10 +60,27 @@ pub struct CommonProperties {
     pub kind: Option<String>,
     /// When the message was made, in seconds since the Unix epoch.
     pub timestamp: Option<u64>,
+    /// The same time in milliseconds, if the protocol has that precision.
+    pub timestamp_milliseconds: Option<u64>,
     /// The priority that the publisher gave.
     pub priority: Option<u8>,
     /// The time to live that the publisher gave, in milliseconds.
     pub time_to_live: Option<u64>,
     /// The application's headers in order.
     pub headers: Vec<(String, Value)>,
+}
+
+/// Formats a UUID. RFC 9562, clause 4.
+#[must_use]
+pub fn hyphenated(id: [u8; 16]) -> String {
+    let digits = format!("{:032x}", u128::from_be_bytes(id));
+    [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-")
+}
+
+/// Parses a UUID. Returns `None` unless [`hyphenated`] restores exactly this text.
+#[must_use]
+pub fn parse_uuid(text: &[u8]) -> Option<[u8; 16]> {
+    let text = std::str::from_utf8(text).ok().filter(|text| text.len() == 36)?;
+    let id = u128::from_str_radix(&text.replace('-', ""), 16).ok()?.to_be_bytes();
+    (hyphenated(id) == text).then_some(id)
 }

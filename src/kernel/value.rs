@@ -49,6 +49,12 @@ pub enum Value {
 }
 
 impl Value {
+    /// Text if the bytes are UTF-8, and otherwise bytes.
+    #[must_use]
+    pub fn text_or_bytes(bytes: Vec<u8>) -> Value {
+        String::from_utf8(bytes).map_or_else(|error| Value::Bytes(error.into_bytes()), Value::Text)
+    }
+
     /// The number, if the value is an integer that fits into 64 signed bits.
     #[must_use]
     pub fn as_integer(&self) -> Option<i64> {

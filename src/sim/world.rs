@@ -407,7 +407,7 @@ impl World {
         let queue_memory = if self.random.one_in(2) { 512 } else { 16 << 20 };
         let virtual_hosts = vec![policy::host()];
         let settings = Settings { authentication, queue_memory, virtual_hosts, ..Settings::default() };
-        match Broker::open(settings, HeadReaders { amqp_0_9_1: &Heads, amqp_0_10: &Heads }, storage) {
+        match Broker::open(settings, HeadReaders::uniform(&Heads), storage) {
             Ok(opened) => {
                 let broker = Arc::clone(&opened.broker);
                 self.trace.note(format_args!("a broker starts: {} records", opened.found.records));

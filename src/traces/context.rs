@@ -39,8 +39,12 @@ pub(crate) fn read(readers: &HeadReaders, message: &MessageView<'_>) -> Carried 
 }
 
 /// The head of `message` with `span` as the parent of what follows. `None` if the head cannot be read.
+/// A head that may be signed is returned unchanged.
 pub(crate) fn write(readers: &HeadReaders, message: &MessageView<'_>, span: &SpanContext) -> Option<Vec<u8>> {
     let reader = readers.of(message.origin);
+    if reader.may_be_signed(message.head) {
+        return Some(message.head.to_vec());
+    }
     let id = span.span_id().to_string();
     let Some(parent) = reader.text_header(message.head, PARENT) else {
         let parent = format!("00-{}-{id}-01", span.trace_id());

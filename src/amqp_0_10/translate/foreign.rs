@@ -3,12 +3,12 @@
 //! The mapping is described in docs/clients/translation.md. Properties that 0-10 does not have are put into headers,
 //! and read back from them.
 
-use super::heads::{DeliveryDetails, added, delivery_properties, message_properties, put_added};
-use super::values::{hyphenated, map_content, to_properties};
+use super::heads::{DeliveryDetails, delivery_properties, message_properties, put_added};
+use super::values::{map_content, to_properties};
 use crate::codec::Map;
 use crate::spec::message::{DeliveryMode, DeliveryPriority, DeliveryProperties, MessageProperties, ReplyTo};
 use fairlead_kernel::message::MessageView;
-use fairlead_kernel::properties::CommonProperties;
+use fairlead_kernel::properties::{BodyKind, CommonProperties, SECTIONS_KIND, hyphenated, parse_uuid};
 use fairlead_kernel::{HeadReader, Value};
 
 /// The header for a message id that is not a UUID.
@@ -27,7 +27,9 @@ pub(super) fn common(head: &[u8]) -> CommonProperties {
         let at = headers.iter().position(|(other, _)| other == name)?;
         headers.remove(at).1.as_bytes().map(<[u8]>::to_vec)
     };
-    let message_id = taken(MESSAGE_ID).or_else(|| message.message_id.map(|id| hyphenated(id).into_bytes()));
+    let message_id = taken(MESSAGE_ID);
+    let message_uuid = message.message_id.filter(|_| message_id.is_none());
+    let message_id = message_id.or_else(|| message_uuid.map(|id| hyphenated(id).into_bytes()));
     let kind = taken(KIND).map(|kind| String::from_utf8_lossy(&kind).into_owned());
     CommonProperties {
         content_type: text(message.content_type),
@@ -40,10 +42,12 @@ pub(super) fn common(head: &[u8]) -> CommonProperties {
             })
             .filter(|(exchange, key)| !exchange.is_empty() || !key.is_empty()),
         message_id,
+        message_uuid,
         user_id: bytes(message.user_id),
         app_id: bytes(message.app_id),
         kind,
         timestamp: delivery.timestamp,
+        timestamp_milliseconds: None,
         priority: delivery.priority.map(|priority| priority.0),
         time_to_live: delivery.ttl,
         headers,
@@ -54,10 +58,16 @@ pub(super) fn common(head: &[u8]) -> CommonProperties {
 pub(super) fn foreign_header(
     out: &mut Vec<u8>,
     message: &MessageView<'_>,
-    told: DeliveryDetails,
+    told: DeliveryDetails<'_>,
+    added: Vec<(String, Value)>,
     reader: &dyn HeadReader,
 ) {
     let mut common = reader.common(message.head);
+    if let Some(body) = told.converted {
+        common.content_type = Some(body.content_type.to_owned());
+    } else if reader.body_kind(message) == BodyKind::Sections {
+        common.kind = Some(SECTIONS_KIND.to_owned());
+    }
     let mode = if message.persistent { DeliveryMode::PERSISTENT } else { DeliveryMode::NON_PERSISTENT };
     let delivery = DeliveryProperties {
         redelivered: told.redelivered,
@@ -70,21 +80,23 @@ pub(super) fn foreign_header(
         ..DeliveryProperties::default()
     };
     delivery.put(out);
-    let uuid = common.message_id.as_deref().and_then(uuid_of);
+    let uuid = common.message_uuid.or_else(|| parse_uuid(common.message_id.as_deref()?));
     if let (None, Some(id)) = (uuid, common.message_id.take()) {
-        common.headers.push((MESSAGE_ID.to_owned(), text_or_bytes(id)));
+        common.headers.push((MESSAGE_ID.to_owned(), Value::text_or_bytes(id)));
     }
     if let Some(kind) = common.kind.take() {
         common.headers.push((KIND.to_owned(), Value::Text(kind)));
     }
-    put_added(&mut common.headers, added(message));
+    put_added(&mut common.headers, added);
     let headers = map_content(&common.headers);
     let reply_to = common
         .reply_to
         .as_ref()
+        // A truncated address would name another queue.
+        .filter(|(exchange, key)| exchange.len().max(key.len()) <= usize::from(u8::MAX))
         .map(|(exchange, key)| ReplyTo { exchange: Some(exchange), routing_key: Some(key) });
     let properties = MessageProperties {
-        content_length: Some(message.body.len() as u64),
+        content_length: Some(told.converted.map_or(message.body.len(), |body| body.bytes.len()) as u64),
         message_id: uuid,
         correlation_id: common.correlation_id.as_deref(),
         reply_to,
@@ -95,22 +107,6 @@ pub(super) fn foreign_header(
         application_headers: (!common.headers.is_empty()).then(|| Map::from_content(&headers)),
     };
     properties.put(out);
-}
-
-fn text_or_bytes(bytes: Vec<u8>) -> Value {
-    String::from_utf8(bytes).map_or_else(|error| Value::Bytes(error.into_bytes()), Value::Text)
-}
-
-/// Reads a UUID that is written in lower case.
-fn uuid_of(text: &[u8]) -> Option<[u8; 16]> {
-    let text = std::str::from_utf8(text).ok()?;
-    let digits: String = text.split('-').collect();
-    let mut id = [0; 16];
-    for (byte, at) in id.iter_mut().zip((0..).step_by(2)) {
-        *byte = u8::from_str_radix(digits.get(at..at + 2)?, 16).ok()?;
-    }
-    // This only accepts a text that can be restored exactly.
-    (hyphenated(id) == text).then_some(id)
 }
 
 #[cfg(test)]
@@ -154,13 +150,16 @@ mod tests {
                 app_id: Some(b"app".to_vec()),
                 kind: Some("quote".to_owned()),
                 timestamp: Some(99),
+                timestamp_milliseconds: None,
+                message_uuid: parse_uuid(id.as_bytes()),
                 priority: Some(4),
                 time_to_live: Some(60_000),
                 headers: vec![("a".to_owned(), Value::Int32(7))],
             };
             let mut header = Vec::new();
-            let told = DeliveryDetails { redelivered: true, time_to_live: given.time_to_live };
-            foreign_header(&mut header, &MessageView::EMPTY, told, &Fixed(given.clone()));
+            let told =
+                DeliveryDetails { redelivered: true, time_to_live: given.time_to_live, converted: None };
+            foreign_header(&mut header, &MessageView::EMPTY, told, Vec::new(), &Fixed(given.clone()));
             assert_eq!(common(&header), given);
             assert!(delivery_properties(&header).redelivered);
         }

@@ -1,5 +1,6 @@
 //! The header segments of messages that a bridge receives from another broker, or sends to one.
 
+use super::bodies::converted_body;
 use super::heads::{
     DeliveryDetails, delivery_properties, inspect, message_properties, put_delivered_header, structs,
 };
@@ -29,14 +30,17 @@ pub fn received_message(head: Bytes, body: Vec<Bytes>) -> Result<Message, Decode
     })
 }
 
-/// The header segment that a consumer would get, with the time to live that the publisher gave.
+/// The header segment that a consumer would get, with the time to live that the publisher gave, and the body if it
+/// differs from the stored one.
 #[must_use]
-pub fn shown_head(message: &MessageView<'_>, readers: &HeadReaders) -> Vec<u8> {
+pub fn shown_message(message: &MessageView<'_>, readers: &HeadReaders) -> (Vec<u8>, Option<Bytes>) {
     let expires = message.overlay.is_none_or(|overlay| !overlay.expiry_removed);
     let time_to_live = readers.of(message.origin).time_to_live(message.head).filter(|_| expires);
     let mut head = Vec::with_capacity(message.head.len() + 64);
-    put_delivered_header(&mut head, message, DeliveryDetails { redelivered: false, time_to_live }, readers);
-    head
+    let converted = converted_body(message, readers);
+    let details = DeliveryDetails { redelivered: false, time_to_live, converted: converted.as_ref() };
+    put_delivered_header(&mut head, message, details, readers);
+    (head, converted.map(|body| body.bytes))
 }
 
 /// A copy of a header segment for publishing with this routing key, and with the headers that `edit` leaves.

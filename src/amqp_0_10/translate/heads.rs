@@ -1,6 +1,7 @@
 //! Reads and writes header segments of messages: once when a message comes in or is delivered, and whenever a
 //! queue or exchange needs a header.
 
+use super::bodies::{ConvertedBody, structured_body};
 use super::foreign::{common, foreign_header};
 use super::values::{map_content, to_properties, to_value};
 use crate::codec::writer::put_struct32;
@@ -9,8 +10,8 @@ use crate::spec::message::{DeliveryMode, DeliveryProperties, MessageProperties};
 use bytes::Bytes;
 use fairlead_kernel::extensions::TRACE_HEADER;
 use fairlead_kernel::ids::Origin;
-use fairlead_kernel::message::{HeadEdit, HeadReaders, HeaderValue, MessageView};
-use fairlead_kernel::properties::CommonProperties;
+use fairlead_kernel::message::{HeadEdit, HeadReaders, MessageView};
+use fairlead_kernel::properties::{BodyKind, CommonProperties};
 use fairlead_kernel::{HeadReader, Value};
 
 /// The structs of a header segment, in order. They end at the first error.
@@ -138,6 +139,14 @@ impl HeadReader for Heads {
         common(head)
     }
 
+    fn body_kind(&self, message: &MessageView<'_>) -> BodyKind {
+        if is_without_body(message) { BodyKind::Missing } else { BodyKind::Bytes }
+    }
+
+    fn structured_body(&self, message: &MessageView<'_>) -> Option<Value> {
+        structured_body(message)
+    }
+
     fn size(&self, message: &MessageView<'_>) -> u64 {
         size_of(message)
     }
@@ -202,7 +211,9 @@ pub(crate) fn is_without_body(message: &MessageView<'_>) -> bool {
 
 /// What a delivery says in addition to its publisher.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct DeliveryDetails {
+pub(crate) struct DeliveryDetails<'a> {
+    /// The body that replaces the stored one.
+    pub(crate) converted: Option<&'a ConvertedBody>,
     pub(crate) redelivered: bool,
     /// The remaining time to live, in milliseconds. `None` if the message never expires, or not any more.
     pub(crate) time_to_live: Option<u64>,
@@ -212,12 +223,12 @@ pub(crate) struct DeliveryDetails {
 pub(crate) fn put_delivered_header(
     out: &mut Vec<u8>,
     message: &MessageView<'_>,
-    details: DeliveryDetails,
+    details: DeliveryDetails<'_>,
     readers: &HeadReaders,
 ) {
-    let added = added(message);
+    let added = added(message, readers);
     if message.origin != Origin::Amqp010 {
-        return foreign_header(out, message, details, readers.of(message.origin));
+        return foreign_header(out, message, details, added, readers.of(message.origin));
     }
     let mut properties = delivery_properties(message.head);
     properties.exchange = Some(message.exchange);
@@ -244,15 +255,19 @@ pub(crate) fn put_delivered_header(
 }
 
 /// The headers that the broker has added.
-pub(super) fn added<'m>(message: &MessageView<'m>) -> &'m [(Box<str>, HeaderValue)] {
-    message.overlay.map(|overlay| &*overlay.headers).unwrap_or_default()
+#[inline]
+fn added(message: &MessageView<'_>, readers: &HeadReaders) -> Vec<(String, Value)> {
+    let Some(overlay) = message.overlay else { return Vec::new() };
+    let mut added = message.annotation_headers(readers);
+    added.extend(overlay.headers.iter().map(|(name, value)| (name.to_string(), value.into())));
+    added
 }
 
 /// Writes the broker's headers, which replace those of the publisher.
-pub(super) fn put_added(headers: &mut Vec<(String, Value)>, added: &[(Box<str>, HeaderValue)]) {
+pub(super) fn put_added(headers: &mut Vec<(String, Value)>, added: Vec<(String, Value)>) {
     for (name, value) in added {
-        headers.retain(|(other, _)| **other != **name);
-        headers.push((name.to_string(), value.into()));
+        headers.retain(|(other, _)| *other != name);
+        headers.push((name, value));
     }
 }
 
@@ -287,14 +302,14 @@ mod tests {
 
     #[test]
     fn republished_and_redelivered_messages_are_marked() {
-        let readers = HeadReaders { amqp_0_9_1: &HEAD_READER, amqp_0_10: &HEAD_READER };
+        let readers = HeadReaders::uniform(&HEAD_READER);
         for (published, delivered) in [(false, false), (false, true), (true, false), (true, true)] {
             let mut head = Vec::new();
             let properties = DeliveryProperties { redelivered: published, ..DeliveryProperties::default() };
             properties.put(&mut head);
             let message = MessageView { origin: Origin::Amqp010, head: &head, ..MessageView::EMPTY };
             let mut out = Vec::new();
-            let details = DeliveryDetails { redelivered: delivered, time_to_live: None };
+            let details = DeliveryDetails { redelivered: delivered, time_to_live: None, converted: None };
             put_delivered_header(&mut out, &message, details, &readers);
             assert_eq!(delivery_properties(&out).redelivered, published || delivered);
         }

@@ -55,10 +55,11 @@ pub(super) fn edited(head: &[u8], edit: &HeadEdit) -> Option<Vec<u8>> {
         }
     });
     properties.application_headers = Some(Map::from_content(&headers));
-    properties.content_length = properties.content_length.map(|old| edit.body_length.unwrap_or(old));
+    properties.content_length =
+        properties.content_length.map(|old| edit.body.as_ref().map_or(old, |body| body.len() as u64));
     let mut out = with_properties(head, &properties);
     let is_marked = structs(head).map_while(Result::ok).last().is_some_and(|last| last.code == 0);
-    if is_marked && edit.body_length.is_some() && out.ends_with(&NO_BODY) {
+    if is_marked && edit.body.is_some() && out.ends_with(&NO_BODY) {
         out.truncate(out.len() - NO_BODY.len());
     }
     Some(out)

@@ -154,10 +154,3 @@ pub fn put_header_struct(out: &mut Vec<u8>, code: u16, put: impl FnOnce(&mut Vec
         put(out);
     });
 }
-
-/// Formats a UUID. RFC 9562, clause 4.
-#[must_use]
-pub fn hyphenated(id: [u8; 16]) -> String {
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    [&id[..4], &id[4..6], &id[6..8], &id[8..10], &id[10..]].map(hex).join("-")
-}

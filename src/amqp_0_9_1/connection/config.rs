@@ -79,7 +79,7 @@ impl Default for ConnectionConfig {
             close_timeout: Duration::from_secs(10),
             stop_patience: Duration::from_secs(1),
             stop_finish: Duration::from_secs(5),
-            readers: HeadReaders { amqp_0_9_1: &HEAD_READER, amqp_0_10: &HEAD_READER },
+            readers: HeadReaders::uniform(&HEAD_READER),
             refusal_delay: Duration::from_secs(3),
         }
     }

@@ -4,6 +4,8 @@
 //! connection; then the message would return to its queue, and disconnect the next client.
 
 use super::overlay::delivered_head;
+use crate::codec::TableWriter;
+use crate::spec::BasicProperties;
 use fairlead_kernel::message::Overlay;
 
 /// Returns the properties to deliver instead of `head`. If they are longer than `most` bytes, the records of
@@ -27,11 +29,30 @@ pub(crate) fn fitting_head(
     [1, 0].into_iter().map(shortened).find(|head| head.len() <= most).unwrap_or(whole)
 }
 
+/// Omits headers, the largest first, until the properties have at most `max_bytes`.
+pub(crate) fn without_largest_headers(head: &[u8], max_bytes: usize) -> Vec<u8> {
+    let properties = BasicProperties::decode(head).unwrap_or_default();
+    let sized =
+        |(name, value)| (TableWriter::new().put(name, value).as_table().as_bytes().len(), name, value);
+    let mut fields: Vec<_> = properties.headers.unwrap_or_default().iter().map(sized).collect();
+    fields.sort_by_key(|(size, ..)| *size);
+    let mut length = head.len();
+    while length > max_bytes
+        && let Some((size, ..)) = fields.pop()
+    {
+        length = length.saturating_sub(size);
+    }
+    let (mut headers, mut shortened) = (TableWriter::new(), Vec::new());
+    for (_, name, value) in fields {
+        headers.put(name, value);
+    }
+    BasicProperties { headers: Some(headers.as_table()), ..properties }.encode(&mut shortened);
+    shortened
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::codec::TableWriter;
-    use crate::spec::BasicProperties;
     use fairlead_kernel::ids::Time;
     use fairlead_kernel::message::{Death, DeathReason};
 

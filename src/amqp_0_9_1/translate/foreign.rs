@@ -4,8 +4,11 @@
 
 use super::values::{table_of, to_map};
 use crate::spec::BasicProperties;
-use fairlead_kernel::properties::CommonProperties;
-use fairlead_kernel::{HeadReader, MessageView};
+use fairlead_kernel::message::{HeadEdit, HeadReaders};
+use fairlead_kernel::properties::{
+    BodyKind, CommonProperties, LONG_CORRELATION_ID, LONG_MESSAGE_ID, SECTIONS_KIND,
+};
+use fairlead_kernel::{HeadReader, MessageView, Origin, Value};
 
 /// Converts 0-9-1 properties to the common form.
 pub(super) fn common(head: &[u8]) -> CommonProperties {
@@ -26,12 +29,49 @@ pub(super) fn common(head: &[u8]) -> CommonProperties {
         priority: properties.priority,
         time_to_live: super::HEAD_READER.time_to_live(head),
         headers: properties.headers.map(to_map).unwrap_or_default(),
+        ..CommonProperties::default()
     }
 }
 
-/// Returns the 0-9-1 properties of a message that came by another protocol.
-pub(crate) fn foreign_head(message: &MessageView<'_>, reader: &dyn HeadReader) -> Vec<u8> {
-    let common = reader.common(message.head);
+/// Whether AMQP 1.0 consumers have added annotations to the message.
+#[inline]
+pub(crate) fn is_annotated(message: &MessageView<'_>) -> bool {
+    message.overlay.is_some_and(|overlay| !overlay.annotations.is_empty())
+}
+
+/// Returns the 0-9-1 properties of a message of any protocol, with its annotations as headers.
+pub(crate) fn translated_head(message: &MessageView<'_>, readers: &HeadReaders) -> Vec<u8> {
+    let head = match message.origin {
+        Origin::Amqp091 => message.head.to_vec(),
+        origin => foreign_head(message, readers.of(origin)),
+    };
+    if !is_annotated(message) {
+        return head;
+    }
+    let edit = HeadEdit { set: message.annotation_headers(readers), ..HeadEdit::default() };
+    super::text_headers::edited(&head, &edit).unwrap_or(head)
+}
+
+/// Turns ids that are not short strings into headers, as RabbitMQ does.
+fn move_long_ids(common: &mut CommonProperties) {
+    for (name, id) in
+        [(LONG_MESSAGE_ID, &mut common.message_id), (LONG_CORRELATION_ID, &mut common.correlation_id)]
+    {
+        if let Some(id) = id.take_if(|id| id.len() > usize::from(u8::MAX) || str::from_utf8(id).is_err()) {
+            common.headers.retain(|(other, _)| other != name);
+            common.headers.push((name.to_owned(), Value::text_or_bytes(id)));
+        }
+    }
+}
+
+fn foreign_head(message: &MessageView<'_>, reader: &dyn HeadReader) -> Vec<u8> {
+    let mut common = reader.common(message.head);
+    if message.origin == Origin::Amqp100 {
+        move_long_ids(&mut common);
+    }
+    if reader.body_kind(message) == BodyKind::Sections {
+        common.kind = Some(SECTIONS_KIND.to_owned());
+    }
     let headers = table_of(&common.headers);
     let expiration = common.time_to_live.map(|milliseconds| milliseconds.to_string());
     let reply_to = common.reply_to.map(|(exchange, key)| match exchange.as_str() {
@@ -67,7 +107,6 @@ fn short(bytes: Option<&[u8]>) -> Option<&[u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use fairlead_kernel::Value;
 
     #[test]
     fn properties_come_back_from_common_words() {

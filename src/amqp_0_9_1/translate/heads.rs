@@ -9,19 +9,16 @@ use crate::connection::incoming::batch::HeadFacts;
 use crate::error::Fault;
 use crate::spec::BasicProperties;
 use fairlead_kernel::message::{HeadEdit, History};
-use fairlead_kernel::properties::CommonProperties;
+use fairlead_kernel::properties::{CommonProperties, PROPERTY_PREFIX};
 use fairlead_kernel::settings::EXPIRY_MAX;
 use fairlead_kernel::{HeadReader, Value};
 
-/// The prefix of a header name that means a property instead.
-const PROPERTY: &str = "\0property ";
-
-/// The properties that can be read in this way.
+/// The properties that can be read like headers.
 const PROPERTIES: [&str; 3] = ["message_id", "correlation_id", "timestamp"];
 
 /// The header name under which the kernel can read this property.
 pub(super) fn property_as_header(property: &str) -> Option<String> {
-    PROPERTIES.contains(&property).then(|| format!("{PROPERTY}{property}"))
+    PROPERTIES.contains(&property).then(|| format!("{PROPERTY_PREFIX}{property}"))
 }
 
 fn property_of(head: &[u8], property: &str) -> Option<Value> {
@@ -56,7 +53,7 @@ impl HeadReader for Heads {
     }
 
     fn header(&self, head: &[u8], name: &str) -> Option<Value> {
-        match name.strip_prefix(PROPERTY) {
+        match name.strip_prefix(PROPERTY_PREFIX) {
             Some(property) => property_of(head, property),
             None => headers_of(head)?.get(name).map(to_value),
         }

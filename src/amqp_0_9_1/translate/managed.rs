@@ -1,10 +1,10 @@
 //! Messages that management publishes or shows. They get the same checks and headers as a client's messages.
 
 use super::overlay::delivered_head;
-use super::{foreign_head, inspect};
+use super::{inspect, translated_head};
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::session::Publish;
-use fairlead_kernel::{MessageView, Origin, SessionId};
+use fairlead_kernel::{MessageView, SessionId};
 
 /// The publish that a message's head asks for, neither mandatory nor confirmed.
 ///
@@ -34,7 +34,5 @@ pub fn checked_publish(session: SessionId, message: MessageView<'_>) -> Result<P
 /// The encoded properties that a consumer would get.
 #[must_use]
 pub fn shown_head(message: &MessageView<'_>, readers: &HeadReaders, delivery_count: Option<u16>) -> Vec<u8> {
-    let foreign =
-        (message.origin != Origin::Amqp091).then(|| foreign_head(message, readers.of(message.origin)));
-    delivered_head(foreign.as_deref().unwrap_or(message.head), message.overlay, delivery_count)
+    delivered_head(&translated_head(message, readers), message.overlay, delivery_count)
 }

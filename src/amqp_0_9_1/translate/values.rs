@@ -29,7 +29,7 @@ pub fn to_value(field: Field<'_>) -> Value {
         Field::Float32(v) => Value::Float32(v),
         Field::Float64(v) => Value::Float64(v),
         Field::Decimal { scale, mantissa } => Value::Decimal { scale, mantissa },
-        Field::LongString(v) => text_or_bytes(v),
+        Field::LongString(v) => Value::text_or_bytes(v.to_vec()),
         Field::Bytes(v) => Value::Bytes(v.to_vec()),
         Field::Array(v) => Value::List(v.iter().map(to_value).collect()),
         Field::Timestamp(v) => Value::Timestamp(v),
@@ -41,11 +41,6 @@ pub fn to_value(field: Field<'_>) -> Value {
 /// The fields of a table, in order.
 pub(crate) fn to_map(table: Table<'_>) -> Vec<(String, Value)> {
     table.iter().map(|(name, field)| (name.to_owned(), to_value(field))).collect()
-}
-
-fn text_or_bytes(bytes: &[u8]) -> Value {
-    std::str::from_utf8(bytes)
-        .map_or_else(|_| Value::Bytes(bytes.to_vec()), |text| Value::Text(text.to_owned()))
 }
 
 /// Append a kernel value to a table. Unsigned 64-bit numbers beyond the signed ones, which this protocol

@@ -8,8 +8,9 @@ use fairlead_amqp_0_9_1::codec::TableWriter;
 use fairlead_amqp_0_9_1::spec::BasicProperties;
 use fairlead_amqp_0_9_1::translate::{self as amqp_0_9_1, put_value};
 use fairlead_amqp_0_10::translate as amqp_0_10;
+use fairlead_amqp_1_0::message as amqp_1_0;
 use fairlead_kernel::extensions::TRACE_HEADER;
-use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::message::{HeadEdit, HeadReaders};
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::{ConnectionId, Message, Origin, Overlay, Time, Value, hops};
 use std::sync::Arc;
@@ -88,7 +89,7 @@ impl Stamper {
         let route = &self.job.route;
         let origin = route.marks.properties.as_ref().map(|_| Origin::Amqp091).or(route.to.protocol());
         let origin = origin.unwrap_or(message.origin);
-        let head = self.flattened(message, origin);
+        let (head, body) = self.flattened(message, origin);
         let header = |name| self.readers.of(origin).header(&head, name);
         let trace = header(TRACE_HEADER);
         let trace = trace.as_ref().and_then(Value::as_bytes).map(String::from_utf8_lossy).unwrap_or_default();
@@ -125,7 +126,7 @@ impl Stamper {
         let removed_headers = if key.is_some() { &[EXTRA_KEYS][..] } else { &[] };
         let (key, properties) = (key.unwrap_or(&message.routing_key), route.marks.properties.as_deref());
         let edit = Edit { origin, exchange, key, headers, removed_headers, properties };
-        Verdict::Forward(Arc::new(self.edited(message, &head, edit)))
+        Verdict::Forward(Arc::new(self.edited(message, &head, body, edit)))
     }
 
     /// The message for the parking queue. It loses its trace and its expiry, so that it waits for an operator and can
@@ -138,7 +139,8 @@ impl Stamper {
         let (origin, key, removed_headers) =
             (message.origin, &self.job.parking_queue(), &[EXTRA_KEYS, TRACE_HEADER]);
         let edit = Edit { origin, exchange: "", key, headers, removed_headers, properties: None };
-        let parked = self.edited(message, &self.flattened(message, origin), edit);
+        let (head, body) = self.flattened(message, origin);
+        let parked = self.edited(message, &head, body, edit);
         Arc::new(Message {
             overlay: Some(Box::new(Overlay { expiry_removed: true, ..Overlay::default() })),
             ..parked
@@ -165,17 +167,21 @@ impl Stamper {
         Value::Map(fields.chain([(hops::IN_TRACE.to_owned(), Value::Boolean(true))]).collect())
     }
 
-    /// The properties in the encoding of `origin`, with what this broker has added to them.
-    fn flattened(&self, message: &Arc<Message>, origin: Origin) -> Bytes {
-        let view = Message::view(message);
-        match origin {
-            _ if origin == message.origin && message.overlay.is_none() => message.head.clone(),
-            Origin::Amqp010 => amqp_0_10::shown_head(&view, &self.readers).into(),
-            Origin::Amqp091 | Origin::Amqp100 => amqp_0_9_1::shown_head(&view, &self.readers, None).into(),
+    /// The head and the body in the encoding of `origin`, with what this broker has added to them.
+    fn flattened(&self, message: &Arc<Message>, origin: Origin) -> (Bytes, Vec<Bytes>) {
+        if origin == message.origin && message.overlay.is_none() {
+            return (message.head.clone(), message.body.clone());
         }
+        let view = Message::view(message);
+        let (head, body) = match origin {
+            Origin::Amqp091 => (amqp_0_9_1::shown_head(&view, &self.readers, None), None),
+            Origin::Amqp010 => amqp_0_10::shown_message(&view, &self.readers),
+            Origin::Amqp100 => amqp_1_0::shown_message(&view, &self.readers),
+        };
+        (head.into(), body.map_or_else(|| message.body.clone(), |body| vec![body]))
     }
 
-    fn edited(&self, message: &Message, head: &[u8], edit: Edit<'_>) -> Message {
+    fn edited(&self, message: &Message, head: &[u8], body: Vec<Bytes>, edit: Edit<'_>) -> Message {
         let trusts = self.job.route.trust_user_id;
         let is_kept = |name: &str| {
             !edit.removed_headers.contains(&name) && edit.headers.iter().all(|(it, _)| it != name)
@@ -188,7 +194,12 @@ impl Stamper {
                 });
                 (head, message.persistent)
             }
-            Origin::Amqp091 | Origin::Amqp100 => {
+            Origin::Amqp100 => {
+                let remove = edit.removed_headers.iter().map(|name| (*name).to_owned()).collect();
+                let changes = HeadEdit { set: edit.headers, remove, body: None };
+                (amqp_1_0::republished_head(head, &changes, trusts), message.persistent)
+            }
+            Origin::Amqp091 => {
                 let (mut properties, mut headers) =
                     (BasicProperties::decode(head).unwrap_or_default(), TableWriter::new());
                 for (name, value) in properties.headers.unwrap_or_default() {
@@ -208,7 +219,7 @@ impl Stamper {
                 (head, properties.delivery_mode.map_or(message.persistent, |mode| mode == 2))
             }
         };
-        let (exchange, routing_key, body) = (edit.exchange.into(), edit.key.into(), message.body.clone());
+        let (exchange, routing_key) = (edit.exchange.into(), edit.key.into());
         let publisher = ConnectionId(0);
         Message {
             origin: edit.origin,

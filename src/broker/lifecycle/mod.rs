@@ -160,6 +160,7 @@ fn hint(error: &io::Error) -> &'static str {
 const READERS: HeadReaders = HeadReaders {
     amqp_0_9_1: &fairlead_amqp_0_9_1::translate::HEAD_READER,
     amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER,
+    amqp_1_0: &fairlead_amqp_1_0::message::HEAD_READER,
 };
 
 /// Runs a broker until it is told to stop.

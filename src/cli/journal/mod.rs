@@ -24,8 +24,11 @@ use std::process::ExitCode;
 
 /// The exit code if something is damaged, or if no snapshot or merge was made.
 const DAMAGED: u8 = 1;
-pub(crate) const READERS: HeadReaders =
-    HeadReaders { amqp_0_9_1: &HEAD_READER, amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER };
+pub(crate) const READERS: HeadReaders = HeadReaders {
+    amqp_0_9_1: &HEAD_READER,
+    amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER,
+    amqp_1_0: &fairlead_amqp_1_0::message::HEAD_READER,
+};
 
 /// Inspect or copy the journal.
 #[derive(Args, Debug)]

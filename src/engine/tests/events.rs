@@ -65,7 +65,7 @@ fn crossed(messages: u64) -> BrokerEvent {
 pub(super) fn broker_by(hand: &ClockHand) -> Arc<Broker> {
     let authentication = Authentication { disabled: true, ..Authentication::default() };
     let settings = Settings { authentication, ..Settings::default() };
-    let readers = HeadReaders { amqp_0_9_1: &Pairs, amqp_0_10: &Pairs };
+    let readers = HeadReaders::uniform(&Pairs);
     let broker = Broker::assemble(
         &settings,
         (readers, Clock::simulated(hand, 1)),

@@ -96,7 +96,7 @@ pub(super) struct Client {
 }
 
 pub(super) fn broker_with(settings: Settings) -> Arc<Broker> {
-    Broker::new(settings, HeadReaders { amqp_0_9_1: &Pairs, amqp_0_10: &Pairs }).unwrap()
+    Broker::new(settings, HeadReaders::uniform(&Pairs)).unwrap()
 }
 
 /// A user of a configuration file.

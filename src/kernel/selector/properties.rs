@@ -6,7 +6,7 @@
 use super::{Operand, Properties};
 use crate::ids::Time;
 use crate::message::{HeadReaders, MessageView};
-use crate::properties::CommonProperties;
+use crate::properties::{CommonProperties, GROUP_ID, GROUP_SEQUENCE, SUBJECT};
 use crate::value::Value;
 use std::borrow::Cow;
 
@@ -15,7 +15,7 @@ const FIELD: &str = "amqp.";
 /// The prefix of identifiers in JMS.
 const ID: &str = "ID:";
 /// Headers where clients of Qpid put a message's subject or its type.
-const SUBJECTS: [&str; 2] = ["qpid.subject", "x-jms-type"];
+const SUBJECTS: [&str; 2] = [SUBJECT, "x-jms-type"];
 /// The priority of a message that has none. See JMS 1.1, 3.4.10.
 const USUAL_PRIORITY: i64 = 4;
 const MILLISECOND: u64 = 1_000_000;
@@ -81,7 +81,12 @@ impl Properties for MessageProperties<'_> {
             "JMSCorrelationID" | "amqp.correlation_id" => bytes(self.common().correlation_id),
             "JMSType" | "amqp.subject" | "amqp.jms_type" => self.subject(),
             "JMSTimestamp" | "amqp.creation_time" => {
-                self.common().timestamp.and_then(|time| i64::try_from(time).ok()).map(Operand::Exact)
+                let common = self.common();
+                common
+                    .timestamp_milliseconds
+                    .or(common.timestamp)
+                    .and_then(|time| i64::try_from(time).ok())
+                    .map(Operand::Exact)
             }
             "JMSExpiration" | "amqp.absolute_expiry_time" => {
                 i64::try_from(self.expires.0 / MILLISECOND).ok().map(Operand::Exact)
@@ -91,6 +96,9 @@ impl Properties for MessageProperties<'_> {
                 text(address(&exchange, &key))
             }
             "JMSDestination" | "amqp.to" => text(address(self.message.exchange, self.message.routing_key)),
+            "amqp.group_id" => self.header(GROUP_ID),
+            "amqp.group_sequence" => self.header(GROUP_SEQUENCE),
+            "JMSXUserID" => self.header(name).or_else(|| bytes(self.common().user_id)),
             field if field.starts_with(FIELD) => None,
             header => self.header(header),
         }

@@ -48,7 +48,7 @@ pub(crate) struct Edit {
 }
 
 fn is_maintained_by_broker(name: &str) -> bool {
-    [EDITED_BY, "x-death"].contains(&name)
+    [EDITED_BY, "x-death", "x-opt-deaths"].contains(&name)
         || name.starts_with("x-first-death-")
         || name.starts_with("x-last-death-")
 }
@@ -100,12 +100,7 @@ pub(crate) struct Edited {
     destination: String,
 }
 
-fn apply(
-    message: &mut Message,
-    changes: &HeadEdit,
-    body: Option<Vec<u8>>,
-    readers: &HeadReaders,
-) -> Result<(), Fault> {
+fn apply(message: &mut Message, changes: &HeadEdit, readers: &HeadReaders) -> Result<(), Fault> {
     let head = readers.of(message.origin).edited(&message.head, changes);
     let head = head
         .ok_or_else(|| Fault::Body("the message cannot be edited: its headers are malformed".to_owned()))?;
@@ -118,9 +113,10 @@ fn apply(
     message.head = head.into();
     if let Some(overlay) = &mut message.overlay {
         overlay.headers.retain(|(name, _)| !changes.changes(name));
+        overlay.annotations.retain(|(name, _)| !changes.changes(name));
     }
-    if let Some(body) = body {
-        message.body = vec![body.into()];
+    if let Some(body) = &changes.body {
+        message.body = vec![body.clone()];
     }
     Ok(())
 }
@@ -139,7 +135,7 @@ pub(crate) async fn edit(
     let mut changes = HeadEdit {
         set: edit.headers.unwrap_or_default(),
         remove: edit.remove_headers.unwrap_or_default(),
-        body_length: body.as_ref().map(|body| body.len() as u64),
+        body: body.map(Into::into),
     };
     changes.set.push((EDITED_BY.to_owned(), Value::Text(manager.user().0.user.to_string())));
     let mut session = Session::open(&state, &manager, vhost)?;
@@ -156,7 +152,7 @@ pub(crate) async fn edit(
                     .to_owned(),
             )
         })?;
-        apply(Arc::make_mut(&mut found.message), &changes, body, &readers)?;
+        apply(Arc::make_mut(&mut found.message), &changes, &readers)?;
         let mut transfer = Transfer::new(session, finder);
         let sent = transfer.send(&destination, vec![found]).await;
         transfer.session.audit("edited", &queue, Some(&destination), transfer.report.moved);

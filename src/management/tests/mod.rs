@@ -67,6 +67,7 @@ impl Port {
         let readers = HeadReaders {
             amqp_0_9_1: &fairlead_amqp_0_9_1::translate::HEAD_READER,
             amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER,
+            amqp_1_0: &fairlead_amqp_1_0::message::HEAD_READER,
         };
         let broker = Broker::new(Settings::default(), readers).unwrap();
         let bridges = fairlead_bridge::service::Settings { max_bridges: 10, ..Default::default() };

@@ -44,8 +44,7 @@ fn open(disk: &Disk, options: &Options, hand: &ClockHand, random: &mut Random) -
         virtual_hosts: vec![DeclaredHost { name: "/".to_owned(), queues, ..DeclaredHost::default() }],
         ..Settings::default()
     };
-    let opened =
-        Broker::open(settings, HeadReaders { amqp_0_9_1: &HEAD_READER, amqp_0_10: &HEAD_READER }, storage);
+    let opened = Broker::open(settings, HeadReaders::uniform(&HEAD_READER), storage);
     opened.map_err(|error| violated("service", format!("a broker does not start: {error}")))
 }
 

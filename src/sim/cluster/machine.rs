@@ -161,7 +161,7 @@ impl Machine {
         let queue_memory = if random.one_in(3) { 512 } else { 16 << 20 };
         let virtual_hosts = Vec::from_iter((plan.exchange == NUMBERING).then(host_with_numbering));
         let settings = Settings { authentication, queue_memory, virtual_hosts, ..Settings::default() };
-        let readers = HeadReaders { amqp_0_9_1: &Heads, amqp_0_10: &Heads };
+        let readers = HeadReaders::uniform(&Heads);
         let options = self.options(plan);
         let node = NodeSettings {
             place: plan.place.map(|node| node.to_string()),

@@ -13,10 +13,10 @@ use crate::codec::frame::{
 use crate::connection::Connection;
 use crate::session::{Sent, State};
 use crate::spec::message::{self, AcceptMode, AcquireMode};
-use crate::translate::{DeliveryDetails, is_without_body, put_delivered_header, size_of};
+use crate::translate::{DeliveryDetails, converted_body, is_without_body, put_delivered_header, size_of};
 use bytes::Bytes;
 use fairlead_kernel::ids::{Origin, SessionId, Time};
-use fairlead_kernel::message::Body;
+use fairlead_kernel::message::{Body, MessageView};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Delivery, Outcome, Request, Unsettled};
 
@@ -71,26 +71,28 @@ impl Connection {
         };
         session.outgoing.push(subscription.sends(delivery, size, now));
         let is_final = subscription.is_final();
+        let acquire =
+            if subscription.acquires { AcquireMode::PRE_ACQUIRED } else { AcquireMode::NOT_ACQUIRED };
         let command = message::Transfer {
             destination: Some(&subscription.destination),
             accept_mode: Some(if subscription.explicit { AcceptMode::EXPLICIT } else { AcceptMode::NONE }),
-            acquire_mode: Some(if subscription.acquires {
-                AcquireMode::PRE_ACQUIRED
-            } else {
-                AcquireMode::NOT_ACQUIRED
-            }),
+            acquire_mode: Some(acquire),
         };
         let time_to_live = match delivery.expires {
             // The message expires after the end of all time, so the publisher's value is delivered unchanged.
             Time(u64::MAX) => self.readers.of(message.origin).time_to_live(message.head),
             expires => left(expires, now),
         };
-        let details = DeliveryDetails { redelivered: delivery.redelivered, time_to_live };
+        let converted = converted_body(message, &self.readers);
+        let converted = converted.as_ref();
+        let body = converted.map_or(message.body, |body| Body::Segments(std::slice::from_ref(&body.bytes)));
+        let details = DeliveryDetails { redelivered: delivery.redelivered, time_to_live, converted };
         if session.replay.is_some() {
             let (mut payload, mut header) = (Vec::with_capacity(64), Vec::new());
             put_command_payload(&mut payload, false, &command);
             put_delivered_header(&mut header, message, details, &self.readers);
-            let sent = Sent { command: payload, header: Some(header), body: body_of(message) };
+            let body = body_of(&MessageView { body, ..*message });
+            let sent = Sent { command: payload, header: Some(header), body };
             return self.deliver_resumable(channel, sent, output);
         }
         let frame_max = self.frame_max;
@@ -106,7 +108,7 @@ impl Connection {
             put_built_segment(out, segment(SegmentKind::Header, last), frame_max, |out| {
                 put_delivered_header(out, message, details, &self.readers);
             });
-            if let (Body::Slice(body), false) = (message.body, bare) {
+            if let (Body::Slice(body), false) = (body, bare) {
                 put_segment(out, segment(SegmentKind::Body, LAST_SEGMENT), frame_max, body);
                 let repeatable = message.origin == Origin::Amqp010 && details.time_to_live.is_none();
                 if repeatable && body.len() <= payload_max(frame_max) {
@@ -116,7 +118,7 @@ impl Connection {
                 }
             }
         });
-        if let (Body::Segments(segments), false) = (message.body, bare) {
+        if let (Body::Segments(segments), false) = (body, bare) {
             put_body(output, segment(SegmentKind::Body, LAST_SEGMENT), frame_max, segments);
         }
     }

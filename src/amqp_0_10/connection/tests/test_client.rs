@@ -64,7 +64,7 @@ impl TestClient {
     /// A client that has received connection.start, which offered this mechanism.
     pub(super) fn begun(mechanism: SaslMechanism) -> TestClient {
         let config = ConnectionConfig { mechanisms: vec![mechanism], ..ConnectionConfig::default() };
-        let readers = HeadReaders { amqp_0_9_1: &HEAD_READER, amqp_0_10: &HEAD_READER };
+        let readers = HeadReaders::uniform(&HEAD_READER);
         let peer = Peer { connection: ConnectionId(9), loopback: true, encrypted: false, nonce: 7 };
         let connection = Connection::new(Arc::new(config), readers, peer, Time(0));
         TestClient {

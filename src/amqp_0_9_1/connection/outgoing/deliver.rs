@@ -11,7 +11,9 @@ use crate::connection::Connection;
 use crate::connection::replies::OnReply;
 use crate::connection::timers::watch_acknowledgements;
 use crate::spec::{CLASS_BASIC, FRAME_END, FRAME_METHOD, ReplyCode, basic};
-use crate::translate::{fitting_head, foreign_head, needs_rewriting};
+use crate::translate::{
+    fitting_head, is_annotated, needs_rewriting, translated_head, without_largest_headers,
+};
 use bytes::Bytes;
 use fairlead_kernel::ids::{ConsumerId, Origin, SessionId, Time};
 use fairlead_kernel::message::{Body, Message, MessageView};
@@ -23,6 +25,8 @@ use std::sync::Arc;
 const FRAMES: usize = 64;
 /// The bytes of basic.deliver's frame before its delivery tag, not counting the consumer tag.
 const TAG_BEHIND: usize = HEAD_SIZE + 4 + 1;
+/// The bytes that translated properties leave free in their frame for headers such as the delivery count.
+const ADDED_HEADER_BYTES: usize = 256;
 
 impl Connection {
     /// Encodes a delivery. If its channel cannot take it any more, the message returns to its queue. If
@@ -35,15 +39,21 @@ impl Connection {
         }
         if !delivery.alike || !self.deliver_again(delivery, now, output) {
             self.template.clear();
+            if is_annotated(&delivery.message) {
+                return self.deliver_foreign(delivery, now, output);
+            }
             self.deliver_any(delivery, now, output);
         }
     }
 
-    /// Encodes a message that came by another protocol, with its properties translated.
+    /// Encodes a message that another protocol has published or annotated, with its properties translated.
     #[cold]
     fn deliver_foreign(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
-        let reader = self.config.readers.of(delivery.message.origin);
-        let head = foreign_head(&delivery.message, reader);
+        let mut head = translated_head(&delivery.message, &self.config.readers);
+        let max_bytes = payload_max(self.frame_max) - CONTENT_HEAD_SIZE - ADDED_HEADER_BYTES;
+        if head.len() > max_bytes && delivery.message.origin == Origin::Amqp100 {
+            head = without_largest_headers(&head, max_bytes);
+        }
         let message = MessageView { origin: Origin::Amqp091, head: &head, ..delivery.message };
         self.deliver_any(&Delivery { message, ..*delivery }, now, output);
         // The next delivery may be marked as like this one, but this one was translated.

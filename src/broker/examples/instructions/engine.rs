@@ -67,7 +67,11 @@ fn broker() -> Result<Arc<Broker>, String> {
 
 /// Reads the heads of messages, as in the broker.
 pub fn readers() -> HeadReaders {
-    HeadReaders { amqp_0_9_1: &HEAD_READER, amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER }
+    HeadReaders {
+        amqp_0_9_1: &HEAD_READER,
+        amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER,
+        amqp_1_0: &fairlead_amqp_1_0::message::HEAD_READER,
+    }
 }
 
 /// Opens a connection in the engine, as if it came from this machine.

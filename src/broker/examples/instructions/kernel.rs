@@ -21,7 +21,7 @@ const NOW: Time = Time(1_700_000_000_000_000_000);
 /// Runs this many rounds. Returns the number of messages.
 pub fn run(rounds: u32) -> Result<u64, String> {
     let (_, count) = publishes();
-    let readers = HeadReaders { amqp_0_9_1: &HEAD_READER, amqp_0_10: &HEAD_READER };
+    let readers = HeadReaders::uniform(&HEAD_READER);
     let (settings, limits) = (QueueSettings::default(), Limits::default());
     let mut queue = Queue::new(QueueId(1), QUEUE.into(), &settings, &limits, readers, NOW);
     let mut effects = Effects::default();

@@ -30,7 +30,7 @@ fn open(disk: &Disk, options: Options) -> Opened {
     let fatal = Box::new(|error: &fairlead_journal::Error| panic!("{error}"));
     let storage =
         Storage { backend: Arc::new(disk.clone()), options, clock: crate::Clock::from_machine(), fatal };
-    Broker::open(settings, HeadReaders { amqp_0_9_1: &Pairs, amqp_0_10: &Pairs }, storage).unwrap()
+    Broker::open(settings, HeadReaders::uniform(&Pairs), storage).unwrap()
 }
 
 impl Opened {

@@ -22,7 +22,7 @@ fn broker_on(backend: Arc<Disk>) -> (Arc<Broker>, Writer) {
     let clock = crate::Clock::from_machine();
     let storage = Storage { backend, options, clock, fatal };
     let Opened { broker, writer, .. } =
-        Broker::open(settings, HeadReaders { amqp_0_9_1: &Pairs, amqp_0_10: &Pairs }, storage).unwrap();
+        Broker::open(settings, HeadReaders::uniform(&Pairs), storage).unwrap();
     (broker, writer)
 }
 

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 /// Bytes that a queue may hold in memory: next to nothing, so that most messages are on disk only.
 const QUEUE_MEMORY: u64 = 2000;
-const READERS: HeadReaders = HeadReaders { amqp_0_9_1: &Pairs, amqp_0_10: &Pairs };
+const READERS: HeadReaders = HeadReaders::uniform(&Pairs);
 
 fn open(disk: &Disk) -> Opened {
     try_open(disk).unwrap()

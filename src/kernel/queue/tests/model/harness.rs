@@ -42,7 +42,7 @@ impl HeadReader for TestReader {
 }
 
 pub(crate) static READER: TestReader = TestReader;
-pub(crate) const READERS: HeadReaders = HeadReaders { amqp_0_9_1: &READER, amqp_0_10: &READER };
+pub(crate) const READERS: HeadReaders = HeadReaders::uniform(&READER);
 
 /// A log that keeps commands. They are applied at once or later.
 #[derive(Debug, Default)]
