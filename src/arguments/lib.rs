@@ -6,6 +6,7 @@
 //! adapter of AMQP 0-10.
 
 pub mod compatibility;
+pub mod declare;
 
 use fairlead_kernel::Value;
 use fairlead_kernel::settings::{

@@ -1,9 +1,10 @@
 //! Translates bindings: source, destination, and how arguments are matched.
 
-use super::values::{to_map, to_value};
-use crate::codec::{Table, Value as Field};
-use crate::error::{Fault, Shown};
-use fairlead_kernel::settings::{Binding, Destination, MatchMode};
+use super::values::to_map;
+use crate::codec::Table;
+use crate::error::Fault;
+use fairlead_arguments::declare::match_mode;
+use fairlead_kernel::settings::{Binding, Destination};
 
 /// The destination of a binding.
 #[derive(Clone, Copy, Debug)]
@@ -19,6 +20,7 @@ pub(crate) fn binding(
     key: &str,
     arguments: Table<'_>,
 ) -> Result<Binding, Fault> {
+    let arguments = to_map(arguments);
     Ok(Binding {
         source: source.to_owned(),
         destination: match destination {
@@ -26,27 +28,7 @@ pub(crate) fn binding(
             ExchangeOrQueue::Exchange(name) => Destination::Exchange(name.to_owned()),
         },
         key: key.to_owned(),
-        match_mode: match_mode(arguments)?,
-        arguments: to_map(arguments),
+        match_mode: match_mode(&arguments).map_err(Fault::precondition)?,
+        arguments,
     })
-}
-
-/// Reads the argument x-match. Only headers exchanges use it, but the type of the exchange is not known here,
-/// so a wrong value is refused for any exchange.
-fn match_mode(arguments: Table<'_>) -> Result<MatchMode, Fault> {
-    match arguments.get("x-match") {
-        None | Some(Field::LongString(b"all")) => Ok(MatchMode::All),
-        Some(Field::LongString(b"any")) => Ok(MatchMode::Any),
-        Some(Field::LongString(b"all-with-x")) => Ok(MatchMode::AllWithX),
-        Some(Field::LongString(b"any-with-x")) => Ok(MatchMode::AnyWithX),
-        Some(Field::LongString(other)) => Err(Fault::precondition(format!(
-            "Invalid x-match field value <<\"{}\">>; expected all, any, all-with-x, or any-with-x",
-            String::from_utf8_lossy(other)
-        ))),
-        Some(other) => Err(Fault::precondition(format!(
-            "Invalid x-match field type {} (value {}); expected longstr",
-            other.type_name(),
-            Shown(&to_value(other))
-        ))),
-    }
 }

@@ -7,20 +7,7 @@ use crate::spec::{exchange, queue};
 use fairlead_kernel::Value;
 use fairlead_kernel::settings::{Binding, Destination, ExchangeKind, ExchangeSettings, QueueSettings};
 
-/// A queue or an exchange by name.
-#[derive(Clone, Copy, Debug)]
-pub struct Declared<'a> {
-    /// The name of the queue or exchange.
-    pub name: &'a str,
-    /// The name of the virtual host.
-    pub vhost: &'a str,
-    /// Whether it survives a restart.
-    pub durable: bool,
-    /// Whether it is deleted with its last consumer or binding.
-    pub auto_delete: bool,
-    /// The arguments, for example those with `x-`.
-    pub arguments: &'a [(String, Value)],
-}
+pub use fairlead_arguments::declare::Declared;
 
 /// Returns the settings of a queue.
 ///

@@ -13,14 +13,6 @@ use fairlead_kernel::properties::{CommonProperties, PROPERTY_PREFIX};
 use fairlead_kernel::settings::EXPIRY_MAX;
 use fairlead_kernel::{HeadReader, Value};
 
-/// The properties that can be read like headers.
-const PROPERTIES: [&str; 3] = ["message_id", "correlation_id", "timestamp"];
-
-/// The header name under which the kernel can read this property.
-pub(super) fn property_as_header(property: &str) -> Option<String> {
-    PROPERTIES.contains(&property).then(|| format!("{PROPERTY_PREFIX}{property}"))
-}
-
 fn property_of(head: &[u8], property: &str) -> Option<Value> {
     let properties = BasicProperties::decode(head).ok()?;
     let bytes = match property {

@@ -9,18 +9,7 @@ use siphasher::sip128::SipHasher24;
 use std::borrow::Cow;
 use std::fmt;
 
-/// The prefix of names that only the broker may give to queues and exchanges.
-pub const RESERVED_PREFIX: &str = "amq.";
-
-/// The pseudo-queue of direct reply-to.
-pub const REPLY_TO: &str = "amq.rabbitmq.reply-to";
-
-/// The prefix of direct-reply addresses. The generated part follows.
-pub const REPLY_TO_PREFIX: &str = "amq.rabbitmq.reply-to.";
-
-/// Exchanges that exist in every virtual host. They may be redeclared in spite of their reserved names.
-pub const PREDECLARED_EXCHANGES: [&str; 5] =
-    ["amq.direct", "amq.topic", "amq.fanout", "amq.match", "amq.headers"];
+pub use fairlead_arguments::declare::{PREDECLARED_EXCHANGES, REPLY_TO, REPLY_TO_PREFIX, RESERVED_PREFIX};
 
 /// Removes line ends from a name. RabbitMQ does this for declarations and bindings, and both ends of a
 /// binding, because programs read names from files.

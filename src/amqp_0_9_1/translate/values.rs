@@ -2,17 +2,6 @@
 
 use crate::codec::{Array, Table, TableWriter, Value as Field};
 use fairlead_kernel::Value;
-use fairlead_kernel::settings::Argument;
-
-/// The arguments of a declaration, unchanged. A redeclaration must repeat those for which `is_compared` is true.
-pub(super) fn to_arguments(table: Table<'_>, is_compared: impl Fn(&str) -> bool) -> Vec<Argument> {
-    let argument = |(name, field): (&str, _)| Argument {
-        name: name.to_owned(),
-        value: to_value(field),
-        compared: is_compared(name),
-    };
-    table.iter().map(argument).collect()
-}
 
 /// An owned value of a field.
 #[must_use]

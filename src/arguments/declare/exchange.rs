@@ -1,0 +1,89 @@
+//! Validates the type and the arguments of an exchange.
+
+use super::wording::type_name;
+use super::{Declared, as_string};
+use fairlead_kernel::Value;
+use fairlead_kernel::properties::PROPERTY_PREFIX;
+use fairlead_kernel::router::FEDERATION_MARK;
+use fairlead_kernel::settings::{Argument, ExchangeKind, ExchangeSettings};
+
+const ALTERNATE: &str = "alternate-exchange";
+const HASH_HEADER: &str = "hash-header";
+const HASH_PROPERTY: &str = "hash-property";
+/// This type is stored as a fanout exchange with [`FEDERATION_MARK`], so it needs no new format.
+const FEDERATION_TYPE: &str = "x-federation-upstream";
+
+/// The values of `hash-property`.
+const HASHED_PROPERTIES: [&str; 3] = ["message_id", "correlation_id", "timestamp"];
+
+/// The exchange types by RabbitMQ's names.
+pub const EXCHANGE_TYPES: [(&str, ExchangeKind); 8] = [
+    ("direct", ExchangeKind::Direct),
+    ("topic", ExchangeKind::Topic),
+    ("fanout", ExchangeKind::Fanout),
+    ("headers", ExchangeKind::Headers),
+    ("x-consistent-hash", ExchangeKind::ConsistentHash),
+    ("x-random", ExchangeKind::Random),
+    ("x-modulus-hash", ExchangeKind::ModulusHash),
+    ("x-jms-topic", ExchangeKind::JmsTopic),
+];
+
+/// RabbitMQ's name for the kernel's exchange type `kernel_name`.
+#[must_use]
+pub fn exchange_type_of(kernel_name: &str) -> &str {
+    EXCHANGE_TYPES.iter().find(|(_, kind)| kind.name() == kernel_name).map_or(kernel_name, |(name, _)| name)
+}
+
+/// Returns the settings of an exchange.
+///
+/// # Errors
+/// The type is unknown, or an argument is invalid.
+pub fn exchange_settings(
+    declared: &Declared<'_>,
+    type_: &str,
+    internal: bool,
+) -> Result<ExchangeSettings, String> {
+    let is_federation = type_ == FEDERATION_TYPE;
+    let type_ = if is_federation { "fanout" } else { type_ };
+    let Some(&(_, kind)) = EXCHANGE_TYPES.iter().find(|(name, _)| *name == type_) else {
+        return Err(format!("unknown exchange type '{type_}'"));
+    };
+    let mut arguments =
+        declared.stored_arguments(|name| [ALTERNATE, HASH_HEADER, HASH_PROPERTY].contains(&name));
+    if is_federation {
+        let (name, value) = FEDERATION_MARK;
+        arguments.retain(|it| it.name != name);
+        arguments.push(Argument { name: name.into(), value: Value::Text(value.into()), compared: false });
+    }
+    Ok(ExchangeSettings {
+        kind,
+        durable: declared.durable,
+        auto_delete: declared.auto_delete,
+        internal,
+        alternate: text(declared, ALTERNATE)?,
+        hash_header: hash_header(declared)?,
+        extensions: Default::default(),
+        arguments,
+    })
+}
+
+/// The header or property that a consistent-hash exchange hashes in place of the routing key.
+fn hash_header(declared: &Declared<'_>) -> Result<Option<String>, String> {
+    let header = text(declared, HASH_HEADER)?;
+    let Some(property) = text(declared, HASH_PROPERTY)? else { return Ok(header) };
+    if header.is_some() {
+        return Err("hash-header and hash-property are mutually exclusive".to_owned());
+    }
+    if !HASHED_PROPERTIES.contains(&property.as_str()) {
+        return Err(format!("Unsupported property: {property}"));
+    }
+    Ok(Some(format!("{PROPERTY_PREFIX}{property}")))
+}
+
+fn text(declared: &Declared<'_>, argument: &str) -> Result<Option<String>, String> {
+    let Some(value) = declared.argument(argument) else { return Ok(None) };
+    let (found, Declared { name, vhost, .. }) = (type_name(value), declared);
+    as_string(value).map(Some).ok_or_else(|| {
+        format!("invalid type '{found}' for arg '{argument}' in exchange '{name}' in vhost '{vhost}'")
+    })
+}

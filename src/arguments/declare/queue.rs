@@ -1,0 +1,186 @@
+//! Validates the arguments of a queue.
+
+use super::wording::type_name;
+use super::{Declared, as_string};
+use crate::{PRIORITY_MAX, QUEUE_ARGUMENTS, QueueArgument, Values, is_compared};
+use fairlead_kernel::Value;
+use fairlead_kernel::ids::ConnectionId;
+use fairlead_kernel::settings::{QueueKind, QueueSettings};
+
+/// The longest exchange name or routing key, in octets. Both are short strings in every delivery.
+const SHORT_STRING_MAX: usize = 255;
+
+/// Returns the settings of a queue.
+///
+/// # Errors
+/// An argument is invalid, or conflicts with another argument or a flag.
+pub fn queue_settings(declared: &Declared<'_>, exclusive: bool) -> Result<QueueSettings, String> {
+    let arguments = Arguments(declared);
+    let kind = arguments.kind()?;
+    if kind == QueueKind::Quorum {
+        arguments.check_quorum(exclusive)?;
+    }
+    arguments.check_combinations(kind)?;
+    let mut settings = QueueSettings {
+        durable: declared.durable,
+        auto_delete: declared.auto_delete,
+        exclusive: exclusive.then_some(ConnectionId(0)),
+        arguments: declared.stored_arguments(is_compared),
+        ..QueueSettings::default()
+    };
+    for argument in &QUEUE_ARGUMENTS {
+        arguments.store(argument, &mut settings)?;
+    }
+    Ok(settings)
+}
+
+struct Arguments<'a>(&'a Declared<'a>);
+
+impl Arguments<'_> {
+    #[cold]
+    fn invalid(&self, argument: &str, what: &str) -> String {
+        format!("invalid arg '{argument}' for queue '{}' in vhost '{}': {what}", self.0.name, self.0.vhost)
+    }
+
+    fn kind(&self) -> Result<QueueKind, String> {
+        match self.text("x-queue-type")?.as_deref() {
+            None | Some("classic" | "undefined") => Ok(QueueKind::Classic),
+            Some("quorum") => Ok(QueueKind::Quorum),
+            Some(other) => {
+                Err(self.invalid("x-queue-type", &format!("\"unsupported queue type '{other}'\"")))
+            }
+        }
+    }
+
+    /// Refuses the flags and arguments that RabbitMQ refuses for quorum queues.
+    fn check_quorum(&self, exclusive: bool) -> Result<(), String> {
+        let (queue, vhost) = (self.0.name, self.0.vhost);
+        let properties = [
+            ("auto-delete", self.0.auto_delete),
+            ("exclusive-owner", exclusive),
+            ("non-durable", !self.0.durable),
+        ];
+        if let Some((property, _)) = properties.into_iter().find(|(_, is_so)| *is_so) {
+            let text = format!("invalid property '{property}' for queue '{queue}' in vhost '{vhost}'");
+            return Err(text);
+        }
+        match ["x-max-priority", "x-queue-mode"].into_iter().find(|name| self.0.argument(name).is_some()) {
+            Some(name) => Err(format!(
+                "invalid arg '{name}' for queue '{queue}' in vhost '{vhost}' of queue type rabbit_quorum_queue"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks arguments that need another one, or exclude it.
+    fn check_combinations(&self, kind: QueueKind) -> Result<(), String> {
+        let has = |name: &str| self.0.argument(name).is_some();
+        if has("x-dead-letter-routing-key") && !has("x-dead-letter-exchange") {
+            return Err(self.invalid("x-dead-letter-routing-key", "routing_key_but_no_dlx_defined"));
+        }
+        if has("x-delivery-limit") && kind == QueueKind::Classic {
+            return Err(format!(
+                "invalid arg 'x-delivery-limit' for queue '{}' in vhost '{}' of queue type rabbit_classic_queue",
+                self.0.name, self.0.vhost
+            ));
+        }
+        if self.text("x-requeue-position")?.as_deref() == Some("tail")
+            && (has("x-last-value-key") || has("x-group-key"))
+        {
+            return Err(self.invalid(
+                "x-requeue-position",
+                "\"tail is not supported together with x-last-value-key or x-group-key\"",
+            ));
+        }
+        if has("x-last-value-key") && has("x-max-priority") {
+            return Err(self.invalid("x-max-priority", "\"not supported together with x-last-value-key\""));
+        }
+        Ok(())
+    }
+
+    /// Checks one argument, and stores its value in the settings.
+    fn store(&self, argument: &QueueArgument, settings: &mut QueueSettings) -> Result<(), String> {
+        let name = argument.name;
+        match argument.values {
+            Values::Number(least, most, set) => {
+                if let Some(number) = self.number(name, least, most)? {
+                    set(settings, number);
+                }
+            }
+            Values::Text(set) => {
+                if let Some(text) = self.text(name)? {
+                    set(settings, text);
+                }
+            }
+            Values::Name(set) => {
+                if let Some(text) = self.name(name)? {
+                    set(settings, text);
+                }
+            }
+            Values::Flag(set) => set(settings, self.flag(name)?),
+            Values::Word(words, set) => {
+                if let Some(text) = self.text(name)? {
+                    let word = words.iter().position(|word| *word == text);
+                    // RabbitMQ calls a wrong x-overflow invalid_overflow.
+                    let wrong = || format!("invalid_{}", name.trim_start_matches("x-").replace('-', "_"));
+                    set(settings, word.ok_or_else(|| self.invalid(name, &wrong()))?);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn number(&self, name: &str, minimum: i64, maximum: i64) -> Result<Option<u64>, String> {
+        let Some(field) = self.0.argument(name) else { return Ok(None) };
+        let Some(number) = field.as_integer() else {
+            return Err(self.invalid(name, &format!("\"expected integer, got {}\"", type_name(field))));
+        };
+        if number == -1 && minimum == -1 {
+            return Ok(None);
+        }
+        if number < 0 {
+            return Err(self.invalid(name, &format!("{{value_negative,{number}}}")));
+        }
+        if number < minimum {
+            return Err(self.invalid(name, &format!("{{value_zero,{number}}}")));
+        }
+        if number > maximum {
+            let problem = if maximum == PRIORITY_MAX { "max_value_exceeded" } else { "value_too_large" };
+            return Err(self.invalid(name, &format!("{{{problem},{number}}}")));
+        }
+        Ok(Some(number.unsigned_abs()))
+    }
+
+    fn text(&self, name: &str) -> Result<Option<String>, String> {
+        let Some(value) = self.0.argument(name) else { return Ok(None) };
+        as_string(value)
+            .map(Some)
+            .ok_or_else(|| self.invalid(name, &format!("{{unacceptable_type,{}}}", type_name(value))))
+    }
+
+    /// Reads the name of an exchange or a routing key. RabbitMQ has its own text for an exchange of the wrong type.
+    fn name(&self, name: &str) -> Result<Option<String>, String> {
+        match self.0.argument(name) {
+            Some(field) if as_string(field).is_none() && name == "x-dead-letter-exchange" => Err(format!(
+                "invalid type '{}' for arg '{name}' in queue '{}' in vhost '{}'",
+                type_name(field),
+                self.0.name,
+                self.0.vhost
+            )),
+            _ => match self.text(name)? {
+                Some(text) if text.len() > SHORT_STRING_MAX => {
+                    Err(self.invalid(name, "\"longer than 255 octets\""))
+                }
+                text => Ok(text),
+            },
+        }
+    }
+
+    fn flag(&self, name: &str) -> Result<bool, String> {
+        match self.0.argument(name) {
+            None => Ok(false),
+            Some(Value::Boolean(flag)) => Ok(*flag),
+            Some(other) => Err(self.invalid(name, &format!("{{unacceptable_type,{}}}", type_name(other)))),
+        }
+    }
+}
