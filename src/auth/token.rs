@@ -36,6 +36,11 @@ pub trait TokenVerifier: Send + Sync {
     /// Checks a token. This may block for one fetch of its issuer's keys. `None` if the secret is to be taken as a password.
     fn verify(&self, secret: &[u8], now: Time) -> Option<Result<Token, String>>;
 
+    /// Whether any issuer is configured.
+    fn has_issuers(&self) -> bool {
+        true
+    }
+
     /// Whether the token's issuer and audience are still accepted.
     fn trusts(&self, token: &Token) -> bool;
 

@@ -2,6 +2,7 @@
 
 use crate::failover::Failover;
 use fairlead_kernel::ids::ConnectionId;
+pub use fairlead_kernel::session::sasl::SaslMechanism;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -75,51 +76,6 @@ impl Default for ConnectionConfig {
             handshake_timeout: Duration::from_secs(10),
             close_timeout: Duration::from_secs(10),
             failover: None,
-        }
-    }
-}
-
-/// A SASL mechanism of this protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SaslMechanism {
-    /// RFC 4616.
-    Plain,
-    /// RFC 4505.
-    Anonymous,
-    /// RFC 5802, over SHA-1.
-    ScramSha1,
-    /// RFC 7677.
-    ScramSha256,
-    /// RFC 5802, over SHA-512.
-    ScramSha512,
-    /// RFC 4422, appendix A: the user of the client's certificate.
-    External,
-}
-
-impl SaslMechanism {
-    /// The mechanism's name in the protocol.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            SaslMechanism::Plain => "PLAIN",
-            SaslMechanism::Anonymous => "ANONYMOUS",
-            SaslMechanism::ScramSha1 => "SCRAM-SHA-1",
-            SaslMechanism::ScramSha256 => "SCRAM-SHA-256",
-            SaslMechanism::ScramSha512 => "SCRAM-SHA-512",
-            SaslMechanism::External => "EXTERNAL",
-        }
-    }
-
-    /// Whether somebody who reads the network traffic sees the password.
-    #[must_use]
-    pub const fn is_clear_text(self) -> bool {
-        match self {
-            SaslMechanism::Plain => true,
-            SaslMechanism::Anonymous
-            | SaslMechanism::ScramSha1
-            | SaslMechanism::ScramSha256
-            | SaslMechanism::ScramSha512
-            | SaslMechanism::External => false,
         }
     }
 }

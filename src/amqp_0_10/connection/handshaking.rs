@@ -20,7 +20,7 @@ impl Connection {
     pub(super) fn send_start(&mut self) {
         let properties = server_properties(&self.config);
         let Phase::AwaitStartOk(phase) = &self.phase else { return };
-        let names: Vec<&str> = phase.offered.iter().map(|mechanism| mechanism.name()).collect();
+        let names: Vec<&str> = phase.sasl.offered().collect();
         let (mechanisms, locales) = (array_of_str16(&names), array_of_str16(&["en_US"]));
         self.send_control(
             0,
@@ -41,21 +41,10 @@ impl Connection {
             }
             (phase, Control::ConnectionHeartbeat(_)) => self.phase = phase,
             (Phase::AwaitStartOk(phase), Control::ConnectionStartOk(control)) => {
-                match phase.start_ok(control, self.peer)? {
-                    Login::Asked(next, request) => {
-                        self.phase = Phase::AwaitLoginResult(next);
-                        self.ask(CONNECTION, request, None, OnReply::Authenticated);
-                    }
-                    Login::Silent(next) => {
-                        self.phase = Phase::AwaitSecureOk(next);
-                        self.send_control(0, &Secure { challenge: Some(&[]) });
-                    }
-                }
+                self.continue_login(phase.start_ok(control)?);
             }
             (Phase::AwaitSecureOk(phase), Control::ConnectionSecureOk(control)) => {
-                let (next, request) = phase.secure_ok(control, self.peer)?;
-                self.phase = Phase::AwaitLoginResult(next);
-                self.ask(CONNECTION, request, None, OnReply::Authenticated);
+                self.continue_login(phase.secure_ok(control)?);
             }
             (Phase::AwaitTuneOk(phase), Control::ConnectionTuneOk(control)) => {
                 let next = phase.tune_ok(control, &self.config)?;
@@ -88,9 +77,24 @@ impl Connection {
                 return;
             }
         };
-        match result {
-            Ok(Reply::Authenticated { user }) => {
-                self.phase = Phase::AwaitTuneOk(phase.authenticated(user));
+        match phase.resume(result) {
+            Ok(login) => self.continue_login(login),
+            Err(error) => self.close(error, now),
+        }
+    }
+
+    fn continue_login(&mut self, login: Login) {
+        match login {
+            Login::Asked(next, request) => {
+                self.phase = Phase::AwaitLoginResult(next);
+                self.ask(CONNECTION, request, None, OnReply::Authenticated);
+            }
+            Login::Challenged(next, challenge) => {
+                self.phase = Phase::AwaitSecureOk(next);
+                self.send_control(0, &Secure { challenge: Some(&challenge) });
+            }
+            Login::Succeeded(next) => {
+                self.phase = Phase::AwaitTuneOk(next);
                 self.send_control(
                     0,
                     &Tune {
@@ -101,12 +105,6 @@ impl Connection {
                     },
                 );
             }
-            Ok(Reply::Challenge { message }) => {
-                self.phase = Phase::AwaitSecureOk(phase.challenged());
-                self.send_control(0, &Secure { challenge: Some(&message) });
-            }
-            Err(refusal) => self.refuse_connection(CloseCode::CONNECTION_FORCED, &refusal, now),
-            Ok(_) => debug_assert!(false, "unexpected reply to Authenticate"),
         }
     }
 

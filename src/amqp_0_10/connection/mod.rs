@@ -168,7 +168,7 @@ impl Connection {
         now: Time,
     ) -> Connection {
         let mut connection = Connection {
-            phase: Phase::AwaitStartOk(AwaitStartOk::new(&config, transport)),
+            phase: Phase::AwaitStartOk(AwaitStartOk::new(&config, transport, peer)),
             opened: None,
             frame_max: config.frame_max,
             sessions: BTreeMap::new(),

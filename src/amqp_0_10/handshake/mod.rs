@@ -11,11 +11,13 @@
 //! class `connection`.
 
 use crate::codec::{map_of, put_text_entry, put_texts_entry};
-use crate::connection::{ConnectionConfig, Peer, SaslMechanism};
+use crate::connection::{ConnectionConfig, Peer};
 use crate::error::ProtocolError;
 use crate::spec::connection::{CloseCode, Open, SecureOk, StartOk, TuneOk};
 use crate::translate::to_properties;
-use fairlead_kernel::session::{Mechanism, Properties, Request, ScramHash, Transport};
+use fairlead_kernel::Refusal;
+use fairlead_kernel::session::sasl::{Profile, Sasl, SaslError, Step};
+use fairlead_kernel::session::{Properties, Reply, Request, Transport};
 
 /// The smallest frame size that a client may ask for, in bytes. The specification's MIN-MAX-FRAME-SIZE is
 /// 4096, but qpidd accepts less and its clients ask for less. Even shorter frames would consist mostly of
@@ -28,32 +30,32 @@ const FEATURES: [&str; 1] = ["qpid.jms-selector"];
 /// Phase: connection.start was sent.
 #[derive(Debug)]
 pub(crate) struct AwaitStartOk {
-    /// The mechanisms that this peer may use, best first.
-    pub(crate) offered: Vec<SaslMechanism>,
+    pub(crate) sasl: Box<Sasl>,
 }
 
 /// Phase: the engine is checking the login.
 #[derive(Debug)]
 pub(crate) struct AwaitLoginResult {
     client: Properties,
+    sasl: Box<Sasl>,
 }
 
 /// Phase: connection.secure was sent.
 #[derive(Debug)]
 pub(crate) struct AwaitSecureOk {
     client: Properties,
-    /// The mechanism that starts with the client's answer. `None` if the answer continues a login.
-    begins: Option<SaslMechanism>,
+    sasl: Box<Sasl>,
 }
 
-/// The result of connection.start-ok.
+/// The phase after a step of the SASL exchange.
 #[derive(Debug)]
 pub(crate) enum Login {
     /// The engine checks the login.
     Asked(AwaitLoginResult, Request),
-    /// The client has not sent the first response of its mechanism, so it gets an empty challenge. RFC 4422,
-    /// clause 5.1.
-    Silent(AwaitSecureOk),
+    /// The client gets this challenge.
+    Challenged(AwaitSecureOk, Vec<u8>),
+    /// The client has logged in.
+    Succeeded(AwaitTuneOk),
 }
 
 /// Phase: connection.tune was sent.
@@ -116,94 +118,46 @@ pub(crate) fn server_properties(config: &ConnectionConfig) -> Vec<u8> {
 }
 
 impl AwaitStartOk {
-    pub(crate) fn new(config: &ConnectionConfig, transport: &Transport) -> AwaitStartOk {
-        let offered = config.mechanisms.iter().copied().filter(|mechanism| match mechanism {
-            SaslMechanism::External => transport.certificate_user.is_some(),
-            other => !other.is_clear_text() || transport.takes_secrets(config.allow_plain),
-        });
-        AwaitStartOk { offered: offered.collect() }
+    pub(crate) fn new(config: &ConnectionConfig, transport: &Transport, peer: Peer) -> AwaitStartOk {
+        let profile = Profile::Amqp010 { nonce: peer.nonce };
+        AwaitStartOk { sasl: Box::new(Sasl::new(profile, &config.mechanisms, transport, config.allow_plain)) }
     }
 
     /// Reads the client's login.
-    pub(crate) fn start_ok(self, control: &StartOk<'_>, peer: Peer) -> Result<Login, ProtocolError> {
-        let name = control.mechanism.unwrap_or_default();
-        let Some(mechanism) = self.offered.into_iter().find(|offer| offer.name() == name) else {
-            return Err(refused(format!("unknown authentication mechanism '{name}'")));
-        };
-        let client = to_properties(control.client_properties.unwrap_or_default());
-        let response = control.response.unwrap_or_default();
-        if response.is_empty() && !matches!(mechanism, SaslMechanism::Anonymous | SaslMechanism::External) {
-            return Ok(Login::Silent(AwaitSecureOk { client, begins: Some(mechanism) }));
-        }
-        Ok(Login::Asked(AwaitLoginResult { client }, credentials(mechanism, response, peer)?))
+    pub(crate) fn start_ok(mut self, control: &StartOk<'_>) -> Result<Login, ProtocolError> {
+        let step =
+            self.sasl.start(control.mechanism.unwrap_or_default(), control.response.unwrap_or_default())?;
+        Ok(Login::after(step, self.sasl, to_properties(control.client_properties.unwrap_or_default())))
     }
 }
 
-fn refused(text: impl Into<String>) -> ProtocolError {
-    ProtocolError::connection(CloseCode::CONNECTION_FORCED, text)
-}
-
-/// The login request for the client's response. The response contains a password, so an error describes only
-/// its form.
-fn credentials(mechanism: SaslMechanism, response: &[u8], peer: Peer) -> Result<Request, ProtocolError> {
-    let scram = |hash| Ok(Request::BeginScram { hash, nonce: peer.nonce, response: response.to_vec() });
-    match mechanism {
-        SaslMechanism::ScramSha1 => scram(ScramHash::Sha1),
-        SaslMechanism::ScramSha256 => scram(ScramHash::Sha256),
-        SaslMechanism::ScramSha512 => scram(ScramHash::Sha512),
-        SaslMechanism::External => Ok(Request::Authenticate {
-            mechanism: Mechanism::External,
-            user: String::new(),
-            secret: Vec::new(),
-        }),
-        SaslMechanism::Anonymous => Ok(Request::Authenticate {
-            mechanism: Mechanism::Anonymous,
-            user: "anonymous".to_owned(),
-            secret: Vec::new(),
-        }),
-        SaslMechanism::Plain => {
-            let (user, secret) =
-                plain(response).ok_or_else(|| refused("invalid response for mechanism PLAIN"))?;
-            let (user, secret) = (user.to_owned(), secret.to_vec());
-            Ok(Request::Authenticate { mechanism: Mechanism::Plain, user, secret })
-        }
+impl From<SaslError> for ProtocolError {
+    fn from(error: SaslError) -> ProtocolError {
+        ProtocolError::connection(CloseCode::CONNECTION_FORCED, error.to_string())
     }
 }
 
-/// Reads `[authorization identity] NUL user NUL password`. RFC 4616, clause 2.
-fn plain(response: &[u8]) -> Option<(&str, &[u8])> {
-    let mut parts = response.split(|&byte| byte == 0);
-    let (_identity, user, secret, None) = (parts.next()?, parts.next()?, parts.next()?, parts.next()) else {
-        return None;
-    };
-    Some((std::str::from_utf8(user).ok()?, secret))
+impl Login {
+    fn after(step: Step, sasl: Box<Sasl>, client: Properties) -> Login {
+        match step {
+            Step::Request(request) => Login::Asked(AwaitLoginResult { client, sasl }, request),
+            Step::Challenge(challenge) => Login::Challenged(AwaitSecureOk { client, sasl }, challenge),
+            Step::Success { user, .. } => Login::Succeeded(AwaitTuneOk { client, user: user.into() }),
+        }
+    }
 }
 
 impl AwaitLoginResult {
-    /// Moves on after a successful login.
-    pub(crate) fn authenticated(self, user: String) -> AwaitTuneOk {
-        AwaitTuneOk { client: self.client, user: user.into() }
-    }
-
-    /// Waits for the client's answer to a challenge.
-    pub(crate) fn challenged(self) -> AwaitSecureOk {
-        AwaitSecureOk { client: self.client, begins: None }
+    /// Handles the engine's reply.
+    pub(crate) fn resume(mut self, result: Result<Reply, Refusal>) -> Result<Login, ProtocolError> {
+        Ok(Login::after(self.sasl.resume(result)?, self.sasl, self.client))
     }
 }
 
 impl AwaitSecureOk {
     /// Reads the client's answer to a challenge.
-    pub(crate) fn secure_ok(
-        self,
-        control: &SecureOk<'_>,
-        peer: Peer,
-    ) -> Result<(AwaitLoginResult, Request), ProtocolError> {
-        let response = control.response.unwrap_or_default();
-        let request = match self.begins {
-            Some(mechanism) => credentials(mechanism, response, peer)?,
-            None => Request::ContinueScram { response: response.to_vec() },
-        };
-        Ok((AwaitLoginResult { client: self.client }, request))
+    pub(crate) fn secure_ok(mut self, control: &SecureOk<'_>) -> Result<Login, ProtocolError> {
+        Ok(Login::after(self.sasl.respond(control.response.unwrap_or_default())?, self.sasl, self.client))
     }
 }
 

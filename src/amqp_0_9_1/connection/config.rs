@@ -3,6 +3,7 @@
 use crate::translate::HEAD_READER;
 use fairlead_kernel::ids::ConnectionId;
 use fairlead_kernel::message::HeadReaders;
+pub use fairlead_kernel::session::sasl::SaslMechanism;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -81,41 +82,6 @@ impl Default for ConnectionConfig {
             stop_finish: Duration::from_secs(5),
             readers: HeadReaders::uniform(&HEAD_READER),
             refusal_delay: Duration::from_secs(3),
-        }
-    }
-}
-
-/// A SASL mechanism of this protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SaslMechanism {
-    /// RFC 4616.
-    Plain,
-    /// The content of PLAIN in a field table, for clients from before 0-9-1.
-    AmqPlain,
-    /// RFC 4505.
-    Anonymous,
-    /// RFC 4422, appendix A: the user of the client's certificate.
-    External,
-}
-
-impl SaslMechanism {
-    /// The mechanism's name in the protocol.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            SaslMechanism::Plain => "PLAIN",
-            SaslMechanism::AmqPlain => "AMQPLAIN",
-            SaslMechanism::Anonymous => "ANONYMOUS",
-            SaslMechanism::External => "EXTERNAL",
-        }
-    }
-
-    /// Whether somebody who reads the network traffic sees the password.
-    #[must_use]
-    pub const fn is_clear_text(self) -> bool {
-        match self {
-            SaslMechanism::Plain | SaslMechanism::AmqPlain => true,
-            SaslMechanism::Anonymous | SaslMechanism::External => false,
         }
     }
 }

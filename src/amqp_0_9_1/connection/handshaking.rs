@@ -22,7 +22,7 @@ impl Connection {
     pub(super) fn send_start(&mut self) {
         let properties = server_properties(&self.config);
         let Phase::AwaitStartOk(phase) = &self.phase else { return };
-        let names: Vec<&str> = phase.offered.iter().map(|mechanism| mechanism.name()).collect();
+        let names: Vec<&str> = phase.sasl.offered().collect();
         let mechanisms = names.join(" ");
         self.send(
             0,

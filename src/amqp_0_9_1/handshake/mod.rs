@@ -9,7 +9,7 @@
 //! The connection itself sends start, tune and open-ok when it moves to the next phase. Nothing here is
 //! larger than one frame of the peer. Spec: AMQP 0-9-1, clause 2.2.4 "The Connection Class".
 //!
-//! - `sasl`: reads the client's login.
+//! - `sasl`: reads AMQPLAIN, and maps SASL errors to reply codes.
 //! - `tune`: checks the limits that the client chooses.
 //! - `properties`: server properties and client capabilities.
 
@@ -19,16 +19,16 @@ mod tune;
 
 pub(crate) use properties::{Capabilities, server_properties};
 
-use crate::connection::{ConnectionConfig, SaslMechanism};
+use crate::connection::ConnectionConfig;
 use crate::error::Fault;
 use crate::spec::{ReplyCode, connection};
+use fairlead_kernel::session::sasl::{Profile, Sasl, SaslError, Step};
 use fairlead_kernel::session::{Request, Transport};
 
 /// Phase: connection.start was sent.
 #[derive(Debug)]
 pub(crate) struct AwaitStartOk {
-    /// The mechanisms that this peer may use, best first.
-    pub(crate) offered: Vec<SaslMechanism>,
+    pub(crate) sasl: Box<Sasl>,
 }
 
 /// Phase: the engine is checking the login.
@@ -37,7 +37,7 @@ pub(crate) struct AwaitLoginResult {
     client: Client,
     /// The user name that the client gave.
     pub(crate) claimed_user: Box<str>,
-    mechanism: SaslMechanism,
+    mechanism: Box<str>,
 }
 
 /// Phase: connection.tune was sent.
@@ -89,25 +89,19 @@ pub(crate) struct Opened {
 
 impl AwaitStartOk {
     pub(crate) fn new(config: &ConnectionConfig, transport: &Transport) -> AwaitStartOk {
-        let offered = config.mechanisms.iter().copied().filter(|mechanism| match mechanism {
-            SaslMechanism::External => transport.certificate_user.is_some(),
-            other => !other.is_clear_text() || transport.takes_secrets(config.allow_plain),
-        });
-        AwaitStartOk { offered: offered.collect() }
+        let profile = Profile::Amqp091 { amqplain: sasl::amqplain };
+        AwaitStartOk { sasl: Box::new(Sasl::new(profile, &config.mechanisms, transport, config.allow_plain)) }
     }
 
     /// Reads the client's login.
     pub(crate) fn start_ok(
-        self,
+        mut self,
         method: &connection::StartOk<'_>,
     ) -> Result<(AwaitLoginResult, Request), Fault> {
-        let Some(mechanism) = self.offered.into_iter().find(|offer| offer.name() == method.mechanism) else {
-            return Err(Fault::new(
-                ReplyCode::CommandInvalid,
-                format!("unknown authentication mechanism '{}'", method.mechanism),
-            ));
+        // This protocol's profile has no challenges, so the reply to this request is the outcome.
+        let Step::Request(request) = self.sasl.start(method.mechanism, method.response)? else {
+            return Err(SaslError::OutOfOrder.into());
         };
-        let request = sasl::request(mechanism, method.response)?;
         let client = Client {
             properties: method.client_properties.as_bytes().into(),
             capabilities: Capabilities::of(method.client_properties),
@@ -116,7 +110,7 @@ impl AwaitStartOk {
             Request::Authenticate { user, .. } => user.as_str().into(),
             _ => Box::default(),
         };
-        Ok((AwaitLoginResult { client, claimed_user, mechanism }, request))
+        Ok((AwaitLoginResult { client, claimed_user, mechanism: method.mechanism.into() }, request))
     }
 }
 
@@ -130,7 +124,7 @@ impl AwaitLoginResult {
     pub(crate) fn refused(&self) -> (Fault, bool) {
         let text = format!(
             "Login was refused using authentication mechanism {}. For details see the broker logfile.",
-            self.mechanism.name()
+            self.mechanism
         );
         (Fault::new(ReplyCode::AccessRefused, text), self.client.capabilities.authentication_failure_close)
     }

@@ -152,6 +152,10 @@ impl TokenVerifier for Keys {
         }))
     }
 
+    fn has_issuers(&self) -> bool {
+        self.tokens.load().is_some()
+    }
+
     fn trusts(&self, token: &Token) -> bool {
         let is_its = |issuer: &Issuer| issuer.issuer == token.issuer && issuer.audience == token.audience;
         self.tokens.load().as_ref().is_some_and(|verifier| verifier.issuers().any(is_its))

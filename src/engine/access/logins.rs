@@ -55,6 +55,8 @@ pub(crate) struct Logins {
     verified_passwords: VerifiedPasswords,
     verified_previous_passwords: VerifiedPasswords,
     tokens: OnceLock<Arc<dyn TokenVerifier>>,
+    /// A metadata version, and whether a user lacked SCRAM credentials in it. Rank: leaf.
+    lacks_scram: Mutex<Option<(u64, bool)>>,
     /// Limits the log lines about refused logins.
     refusals: LogLimit,
 }
@@ -228,6 +230,35 @@ impl Logins {
         verifiers.has(hash).then(|| verifiers.keys(hash).clone())
     }
 
+    /// Whether SCRAM would refuse some valid credentials: tokens, or a password of which only a hash is stored.
+    pub(crate) fn needs_plain(&self) -> bool {
+        if self.tokens().is_some_and(|tokens| tokens.has_issuers()) {
+            return true;
+        }
+        let (version, mut cached) = (self.metadata.version(), self.lacks_scram.lock());
+        cached.take_if(|(checked, _)| *checked != version);
+        cached.get_or_insert_with(|| (version, self.has_user_without_scram())).1
+    }
+
+    fn has_user_without_scram(&self) -> bool {
+        let is_incomplete = |has_hash: bool, verifiers: Option<&Verifiers>| {
+            verifiers.map_or(has_hash, |verifiers| !verifiers.has(ScramHash::Sha512))
+        };
+        let now = self.runtime.clock().now();
+        self.runtime
+            .settings()
+            .authentication
+            .users
+            .values()
+            .any(|user| matches!(user.secret, Secret::Hash(_)))
+            || self.metadata.load().users.values().any(|user| {
+                is_incomplete(user.hash.is_some(), user.verifiers.as_deref())
+                    || user
+                        .previous_password(now)
+                        .is_some_and(|old| is_incomplete(old.hash.is_some(), old.verifiers.as_deref()))
+            })
+    }
+
     /// The salt of a name. An unknown name has one as well.
     pub(crate) fn salt_for(&self, name: &str) -> Salt {
         let of_file = self.runtime.settings().authentication.users.contains_key(name);
@@ -258,6 +289,7 @@ impl Logins {
             verified_passwords: VerifiedPasswords::default(),
             verified_previous_passwords: VerifiedPasswords::default(),
             tokens: OnceLock::new(),
+            lacks_scram: Mutex::default(),
             refusals: LogLimit::default(),
         }
     }

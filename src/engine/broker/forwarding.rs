@@ -175,6 +175,13 @@ impl Broker {
         self.services.logins().set_token_verifier(verifier);
     }
 
+    /// Whether some valid credentials work with PLAIN but not with SCRAM, because token issuers are configured or a
+    /// user has only a password hash. The users are scanned once per change.
+    #[must_use]
+    pub fn needs_plain_logins(&self) -> bool {
+        self.services.logins().needs_plain()
+    }
+
     /// Makes connections check their rights again, for example after the token issuers have changed.
     pub fn access_changed(&self) {
         self.services.metadata().access_changed();

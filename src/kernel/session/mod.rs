@@ -10,6 +10,7 @@ mod overdue;
 mod publish;
 mod reply;
 mod request;
+pub mod sasl;
 mod transport;
 mod unsettled;
 
