@@ -103,11 +103,15 @@ pub fn to_declare_queue<'a>(name: &'a str, settings: &'a QueueSettings) -> Vec<N
 /// What it needs to create or delete a binding.
 #[must_use]
 pub fn to_bind(binding: &Binding) -> Vec<Need<'_>> {
-    let destination = match &binding.destination {
+    to_use_bindings(&binding.source, &binding.destination, &binding.key)
+}
+
+fn to_use_bindings<'a>(source: &'a str, destination: &'a Destination, key: &'a str) -> Vec<Need<'a>> {
+    let destination = match destination {
         Destination::Queue(name) => Right::Write.queue(name),
         Destination::Exchange(name) => Right::Write.exchange(name),
     };
-    vec![destination, Right::Read.topic(&binding.source, &binding.key)]
+    vec![destination, Right::Read.topic(source, key)]
 }
 
 /// What a request of a session needs.
@@ -121,6 +125,7 @@ pub fn of_request(request: &Request) -> Vec<Need<'_>> {
         Request::DeleteExchange { name, .. } => vec![Right::Configure.exchange(name)],
         Request::DeleteQueue { name, .. } => vec![Right::Configure.queue(name)],
         Request::Bind(binding) | Request::BindKey(binding) | Request::Unbind(binding) => to_bind(binding),
+        Request::ListBindings { source, destination, key } => to_use_bindings(source, destination, key),
         // This removes the bindings of others.
         Request::BindAlone(binding) => {
             [to_bind(binding), vec![Right::Configure.exchange(&binding.source)]].concat()
@@ -165,7 +170,7 @@ pub fn of_request(request: &Request) -> Vec<Need<'_>> {
         | Request::ReleaseName { .. }
         | Request::RequireAmqp10
         | Request::ClaimName { .. }
-        | Request::ListBindings { .. }
+        | Request::LocateQueue { .. }
         | Request::RecoverBranches => Vec::new(),
     }
 }

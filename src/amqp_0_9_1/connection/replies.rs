@@ -303,6 +303,7 @@ fn removed(reply: &Reply) -> u32 {
         | Reply::BranchTimeout(_)
         | Reply::Branches(_)
         | Reply::Bindings(_)
+        | Reply::QueueLocated(_)
         | Reply::Empty => 0,
     }
 }

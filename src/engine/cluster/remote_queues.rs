@@ -33,6 +33,13 @@ impl RemoteQueues for Cluster {
         }
     }
 
+    fn replica_names(&self, placement: Placement) -> Vec<Arc<str>> {
+        match placement {
+            Placement::Remote(Owner { place: Place::Group(group), .. }) => self.member_names(group),
+            _ => self.owner_name(placement).into_iter().collect(),
+        }
+    }
+
     fn confirms_later(&self) -> bool {
         true
     }

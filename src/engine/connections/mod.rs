@@ -4,9 +4,11 @@
 //! waiting.
 
 mod activity;
+mod names;
 
 pub(crate) use activity::{ConsumerCounters, PublisherName};
 pub use activity::{MAX_PUBLISHERS, Settlements, client_name};
+pub(crate) use names::ScopedName;
 
 use crate::queue::QueueCell;
 use crate::runtime::outbox::Outbox;
@@ -209,6 +211,7 @@ pub(crate) struct Connections {
     /// Whether the broker is shutting down.
     draining: AtomicBool,
     pub(crate) publishers: activity::RecentPublishers,
+    pub(crate) names: names::ClaimedNames,
 }
 
 #[derive(Debug, Default)]

@@ -41,6 +41,11 @@ pub(crate) trait RemoteQueues: Send + Sync {
         None
     }
 
+    /// The names of all nodes that store the queue of a proxy.
+    fn replica_names(&self, _placement: Placement) -> Vec<Arc<str>> {
+        Vec::new()
+    }
+
     /// Whether a message that leaves a queue may have to wait for its target's confirm.
     fn confirms_later(&self) -> bool {
         false

@@ -55,6 +55,14 @@ impl Delays {
         }
     }
 
+    /// Sends a connection's delayed event now, unless its delay has ended already.
+    pub(crate) fn send_early(&self, connection: ConnectionId, until: Time) {
+        let delayed = self.by_end.lock().remove(&(until, connection, false));
+        if let Some(Delayed::Event(outbox, event)) = delayed {
+            outbox.send_and_wake(event);
+        }
+    }
+
     /// Cancels a connection's delayed event or read.
     pub(crate) fn cancel(&self, connection: ConnectionId, until: Time) {
         self.by_end.lock().remove(&(until, connection, false));

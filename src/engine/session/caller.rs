@@ -1,7 +1,7 @@
 //! The identity of a connection's user, and the permission checks and audit lines that depend on it.
 
 use crate::access::{Authorization, Quota};
-use crate::connections::{Endpoints, Entry};
+use crate::connections::{Endpoints, Entry, ScopedName};
 use crate::model::{ADMINISTRATOR, Identity, explain};
 use crate::queue::QueueCell;
 use crate::queue::QueueRegistry;
@@ -17,7 +17,7 @@ use fairlead_auth::needs::{Need, Right};
 use fairlead_journal::Position;
 use fairlead_kernel::QueueId;
 use fairlead_kernel::refusal::{Bound, Resource};
-use fairlead_kernel::session::{Event, Outcome, Publish, Request, SessionEnd};
+use fairlead_kernel::session::{ClaimMode, Event, Outcome, Publish, Request, SessionEnd};
 use fairlead_kernel::{ConnectionId, Refusal, SessionId, Time};
 use std::collections::BTreeSet;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -253,6 +253,33 @@ impl Caller {
     pub(super) fn audit_refusal(&self, reason: &str) {
         let by = self.actor().unwrap_or_else(|| self.own_actor());
         audit::refusal(&by, self.host.as_ref().map_or("", |host| host.name()), &reason);
+    }
+
+    /// Executes [`Request::ClaimName`]. Returns `None` if the reply follows through the outbox.
+    #[cold]
+    pub(super) fn claim_name(
+        &self,
+        session: SessionId,
+        name: &str,
+        mode: ClaimMode,
+        now: Time,
+    ) -> Option<Event> {
+        let (names, runtime) = (&self.services.connections().names, self.services.runtime());
+        let result = names.claim(runtime, (&self.entry, session), self.scoped_name(name), mode, now)?;
+        Some(Event::Reply { session, result })
+    }
+
+    #[cold]
+    pub(super) fn release_name(&self, name: &str) {
+        self.services.connections().names.release(self.services.runtime(), self.id, self.scoped_name(name));
+    }
+
+    fn scoped_name(&self, name: &str) -> ScopedName {
+        ScopedName {
+            name: name.into(),
+            vhost: self.host.as_ref().map(|host| Arc::clone(host.name())),
+            user: self.user.clone(),
+        }
     }
 
     /// Sends an event after all pending deliveries. Only the connection's own task may call this.

@@ -478,6 +478,7 @@ impl Connection {
             });
         }
         if matches!(caller.role, Role::Client) {
+            services.connections().names.release_all(services.runtime(), caller.id);
             services.connections().close(caller.id, caller.user.as_ref());
             services.counters().add(Counter::ConnectionsClosed, 1);
         }

@@ -5,8 +5,8 @@ use crate::session::requests::Answer;
 use fairlead_kernel::queue::Volume;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::router::Routable;
-use fairlead_kernel::session::{BindingFound, Publish, QueueDescribed, Reply};
-use fairlead_kernel::settings::ExchangeKind;
+use fairlead_kernel::session::{BindingFound, Publish, QueueDescribed, QueueLocation, Reply};
+use fairlead_kernel::settings::{Destination, ExchangeKind};
 use fairlead_kernel::topology::{BindingRecord, RouteStep, Targets, Topology};
 use fairlead_kernel::{Refusal, Value};
 use std::sync::atomic::Ordering;
@@ -103,6 +103,39 @@ impl Queries<'_> {
                 arguments.is_some_and(|wanted| same_arguments(wanted, binding.arguments()))
             }),
         }))
+    }
+
+    /// The bindings with these ends and this key. They differ in their arguments.
+    pub(super) fn list_bindings(&self, source: &str, destination: &Destination, key: &str) -> Answer {
+        let topology = self.caller.opened_host()?.topology();
+        Ok(Reply::Bindings(match destination {
+            Destination::Queue(name) => {
+                topology.bindings_with(source, name, key).map(BindingRecord::to_binding).collect()
+            }
+            Destination::Exchange(name) => topology
+                .exchange(source)
+                .into_iter()
+                .flat_map(|exchange| exchange.bindings())
+                .filter(|binding| {
+                    binding.key() == key && binding.destination() == (Resource::Exchange, name.as_str())
+                })
+                .map(BindingRecord::to_binding)
+                .collect(),
+        }))
+    }
+
+    /// The nodes that store a queue.
+    pub(super) fn locate_queue(&self, name: &str) -> Answer {
+        let (topology, queues) = (self.caller.opened_host()?.topology(), self.caller.services.queues());
+        let record =
+            topology.queue(name).ok_or_else(|| Refusal::NotFound(Resource::Queue, name.to_owned()))?;
+        let proxy = queues.registry().get(record.id()).filter(|cell| !cell.is_local());
+        Ok(Reply::QueueLocated(proxy.map(|proxy| {
+            Box::new(QueueLocation {
+                leader: queues.remote().owner_name(proxy.placement()),
+                replicas: queues.remote().replica_names(proxy.placement()),
+            })
+        })))
     }
 
     /// The queues that a publish would reach, by name. Nothing is published.

@@ -83,6 +83,7 @@ pub(crate) fn concerns_durable_state(request: &Request) -> bool {
         | Request::RequireAmqp10
         | Request::ClaimName { .. }
         | Request::ListBindings { .. }
+        | Request::LocateQueue { .. }
         | Request::RecoverBranches => false,
     }
 }
@@ -168,6 +169,11 @@ impl Connection {
                 if !hold {
                     self.subscriptions.return_credit(&self.caller, &*self.dispatcher, now);
                 }
+                None
+            }
+            Request::ClaimName { name, mode } => self.caller.claim_name(session, &name, mode, now),
+            Request::ReleaseName { name } => {
+                self.caller.release_name(&name);
                 None
             }
             other => match self.caller.permit_request(&other) {
@@ -309,6 +315,10 @@ impl Connection {
             Request::FindBinding { exchange, queue, key, arguments } => {
                 self.queries().find_binding(&exchange, queue.as_deref(), key.as_deref(), arguments.as_deref())
             }
+            Request::ListBindings { source, destination, key } => {
+                self.queries().list_bindings(&source, &destination, &key)
+            }
+            Request::LocateQueue { name } => self.queries().locate_queue(&name),
             Request::CheckReplyAddress { token } => self.queries().check_reply_address(token),
             Request::RecoverBranches => self.queries().recover_branches(),
             Request::Subscribe { consumer, queue, settings } => {
@@ -344,7 +354,6 @@ impl Connection {
             | Request::ReleaseName { .. }
             | Request::RequireAmqp10
             | Request::ClaimName { .. }
-            | Request::ListBindings { .. }
             | Request::Unsubscribe { .. } => Ok(Reply::Done),
         }
     }

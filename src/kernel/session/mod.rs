@@ -17,7 +17,7 @@ mod unsettled;
 pub use event::{CloseReason, Event, Verdict};
 pub use overdue::{NoBounds, Overstepped, SettlementBounds, look_every, overstepped};
 pub use publish::{OwnedPublish, Publish};
-pub use reply::{BindingFound, QueueDescribed, Reply};
+pub use reply::{BindingFound, QueueDescribed, QueueLocation, Reply};
 pub use request::{ClaimMode, Mechanism, Request, ScramHash};
 pub use transport::Transport;
 pub use unsettled::{Unsettled, UnsettledDeliveries};

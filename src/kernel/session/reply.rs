@@ -4,6 +4,7 @@ use crate::branch::{Standing, Xid};
 use crate::ids::Sequence;
 use crate::settings::{Binding, ExchangeSettings, QueueSettings};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// The answer to a [`Request`](super::Request) that was not refused.
 #[derive(Clone, Debug, PartialEq)]
@@ -63,6 +64,17 @@ pub enum Reply {
     Empty,
     /// The answer to [`Request::ListBindings`](super::Request::ListBindings).
     Bindings(Vec<Binding>),
+    /// The nodes that store a queue; `None` if only the connection's own node does.
+    QueueLocated(Option<Box<QueueLocation>>),
+}
+
+/// The answer to [`Request::LocateQueue`](super::Request::LocateQueue).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueueLocation {
+    /// The name of the queue's owner node or leader; `None` while there is no leader.
+    pub leader: Option<Arc<str>>,
+    /// The names of all nodes that store the queue.
+    pub replicas: Vec<Arc<str>>,
 }
 
 /// The answer to [`Request::DescribeQueue`](super::Request::DescribeQueue).

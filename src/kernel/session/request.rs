@@ -294,6 +294,11 @@ pub enum Request {
         /// What happens if another connection holds the name.
         mode: ClaimMode,
     },
+    /// Ask which nodes store a queue. The connection's own node replies, from its metadata.
+    LocateQueue {
+        /// The queue's name.
+        name: String,
+    },
     /// Release a claimed name. There is no reply.
     ReleaseName {
         /// The name.

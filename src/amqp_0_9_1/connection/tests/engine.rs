@@ -76,6 +76,7 @@ fn usual_answer(request: &Request) -> Option<Reply> {
         | Request::RequireAmqp10
         | Request::ClaimName { .. }
         | Request::ListBindings { .. }
+        | Request::LocateQueue { .. }
         | Request::RecoverBranches => Some(Reply::Done),
     }
 }

@@ -130,6 +130,13 @@ impl Cluster {
         leader_of(&self.nodes.load(), &*self.groups.member(group)?)
     }
 
+    /// The names of the nodes that have a replica of a group.
+    pub(in crate::cluster) fn member_names(&self, group: GroupId) -> Vec<Arc<str>> {
+        let (known, nodes) = (self.groups.known.load(), self.nodes.load());
+        let members = known.layout.groups.get(&group).into_iter().flat_map(|plan| plan.nodes.values());
+        members.map(|node| name_of(&nodes, *node)).collect()
+    }
+
     /// For each replica of this node: its group, its last applied index, and a digest of each queue.
     pub(in crate::cluster) fn replica_hashes(&self) -> Vec<ReplicaHashes> {
         let known = self.groups.known.load_full();

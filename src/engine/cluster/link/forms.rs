@@ -10,8 +10,8 @@ use fairlead_kernel::branch::{BranchFault, BranchStep, Standing, Xid};
 use fairlead_kernel::message::Annotations;
 use fairlead_kernel::refusal::{BadBinding, Bound, Difference, Resource, Unavailable};
 use fairlead_kernel::session::{
-    BindingFound, ClaimMode, Mechanism, Outcome, QueueDescribed, Reply, Request, ScramHash, SessionEnd,
-    Unsettled,
+    BindingFound, ClaimMode, Mechanism, Outcome, QueueDescribed, QueueLocation, Reply, Request, ScramHash,
+    SessionEnd, Unsettled,
 };
 use fairlead_kernel::settings::{Binding, ConsumerSettings, Destination, ExchangeSettings, QueueSettings};
 use fairlead_kernel::{ConsumerId, Refusal, Sequence, Value};
@@ -185,6 +185,10 @@ pub(in crate::cluster) enum RequestForm {
         name: String,
     },
     #[serde(skip)]
+    LocateQueue {
+        name: String,
+    },
+    #[serde(skip)]
     ListBindings {
         source: String,
         destination: Destination,
@@ -226,6 +230,8 @@ pub(in crate::cluster) enum ReplyForm {
     Empty,
     #[serde(skip)]
     Bindings(Vec<Binding>),
+    #[serde(skip)]
+    QueueLocated(Option<Box<QueueLocation>>),
 }
 
 #[derive(Serialize, Deserialize)]
