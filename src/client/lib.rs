@@ -1,5 +1,5 @@
 //! A small AMQP client on the adapters' codecs, for the command line and the benchmark: 0-9-1 here, 0-10 in
-//! [`amqp_0_10`].
+//! [`amqp_0_10`], and 1.0 in [`amqp_1_0`].
 //!
 //! ```text
 //! Address ("amqp[s]://...") -> Connection::open -> open_channel, declare_queue, bind, consume, get, ...   one reply awaited each
@@ -12,6 +12,7 @@
 
 mod address;
 pub mod amqp_0_10;
+pub mod amqp_1_0;
 mod confirms;
 mod connection;
 mod content;
