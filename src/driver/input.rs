@@ -6,7 +6,7 @@
 //! buffer and keeps only the bytes of an unfinished frame, in memory of exactly that size. Ten thousand idle
 //! connections hold no buffers.
 
-use fairlead_tls::Stream;
+use crate::socket::Socket;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::SockRef;
 use std::cell::RefCell;
@@ -87,7 +87,7 @@ impl Input {
     pub fn poll_read(
         &mut self,
         context: &mut Context<'_>,
-        stream: &mut Stream,
+        stream: &mut Socket,
         frame_max: usize,
     ) -> Poll<io::Result<usize>> {
         // No buffer is borrowed while the socket has nothing.
@@ -166,11 +166,11 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     /// A connected pair of sockets.
-    async fn connected() -> (TcpStream, Stream) {
+    async fn connected() -> (TcpStream, Socket) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (stream, _) = listener.accept().await.unwrap();
-        (peer, stream.into())
+        (peer, fairlead_tls::Stream::from(stream).into())
     }
 
     #[tokio::test(flavor = "current_thread")]
@@ -194,9 +194,9 @@ mod tests {
         let (mut peer, mut stream) = connected().await;
         let mut input = Input::default();
         for _ in 0..2 {
-            assert!(input.read_busily(stream.socket(), 4096).is_pending());
+            assert!(input.read_busily(stream.unframed().unwrap(), 4096).is_pending());
             peer.write_all(b"a").await.unwrap();
-            while input.read_busily(stream.socket(), 4096).is_pending() {}
+            while input.read_busily(stream.unframed().unwrap(), 4096).is_pending() {}
             peer.write_all(b"b").await.unwrap();
             poll_fn(|context| input.poll_read(context, &mut stream, 4096)).await.unwrap();
         }

@@ -4,6 +4,7 @@
 //! - `driver`: passes publishes, requests, events and deliveries between the adapter and the engine. It does no I/O.
 //! - `deferral`: lets other sessions continue while one waits for the cluster.
 //! - `sessions`: which engine connection serves a session.
+//! - `socket`: the byte stream, which may run through a WebSocket.
 //! - `status`: what the HTTP API shows about the connection, and why it ends.
 //! - `publish_budget`: how much one iteration may publish.
 //! - `input`, `publish_memory`: buffers that the connections of a thread share.
@@ -18,8 +19,10 @@ mod publish_budget;
 mod publish_memory;
 mod pump;
 pub mod sessions;
+mod socket;
 mod status;
 mod timer;
 
 pub use driver::Driver;
 pub use pump::{End, Pump, PumpSettings};
+pub use socket::Socket;

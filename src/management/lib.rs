@@ -62,6 +62,7 @@ pub use health::checks::Listeners;
 pub use life::Life;
 pub use metrics::MetricsError;
 pub use port::startup::{Recovery, StartupServer};
+pub use port::websocket::{WebSocketClients, WebSocketServer, WebSockets};
 
 use access::{Logins, check_virtual_host, identify};
 use axum::Router;

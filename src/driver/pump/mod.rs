@@ -19,6 +19,7 @@ use crate::Driver;
 use crate::input::Input;
 use crate::polling::Poller;
 use crate::sessions::Sessions;
+use crate::socket::Socket;
 use crate::timer::Timer;
 use ending::TurnEnd;
 use fairlead_adapter::Adapter;
@@ -27,7 +28,6 @@ use fairlead_engine::{Broker, Connection};
 use fairlead_kernel::Time;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::Event;
-use fairlead_tls::Stream;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -68,7 +68,7 @@ pub struct PumpSettings {
 
 /// The state of a connection's task.
 pub struct Pump<A, S> {
-    stream: Stream,
+    stream: Socket,
     broker: Arc<Broker>,
     driver: Driver<A, S>,
     engine: Connection,
@@ -109,7 +109,7 @@ enum Turn {
 impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     /// Creates the task's state for a stream whose protocol header was read.
     pub fn new(
-        stream: Stream,
+        stream: impl Into<Socket>,
         broker: Arc<Broker>,
         driver: Driver<A, S>,
         engine: Connection,
@@ -117,7 +117,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     ) -> Self {
         let now = broker.clock().now();
         Pump {
-            stream,
+            stream: stream.into(),
             broker,
             driver,
             engine,
@@ -262,8 +262,11 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             return Ok(Poll::Pending);
         }
         let mut read = self.input.poll_read(context, &mut self.stream, frame_max);
-        if read.is_pending() && self.poller.awaits_answer() && !self.stream.is_encrypted() {
-            read = self.input.read_busily(self.stream.socket(), frame_max);
+        if read.is_pending()
+            && self.poller.awaits_answer()
+            && let Some(socket) = self.stream.unframed()
+        {
+            read = self.input.read_busily(socket, frame_max);
         }
         let Poll::Ready(read) = read else {
             return Ok(Poll::Pending);

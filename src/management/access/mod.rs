@@ -10,7 +10,7 @@
 //! - `permissions`: restricts users to their virtual hosts and their permissions.
 //! - `rights`: describes what a caller may do.
 
-mod browser;
+pub(crate) mod browser;
 pub(crate) mod explain;
 mod logins;
 mod permissions;

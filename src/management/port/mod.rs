@@ -6,6 +6,7 @@
 //! - `request_body`: limits the memory used by requests.
 //! - `startup`: responds to requests while the broker is starting.
 //! - `unread`: limits the memory used by responses that clients have not read.
+//! - `websocket`: upgrades connections for AMQP 1.0.
 
 pub(crate) mod connection_slots;
 mod console;
@@ -13,6 +14,7 @@ pub(crate) mod names;
 pub(crate) mod request_body;
 pub(crate) mod startup;
 pub(crate) mod unread;
+pub(crate) mod websocket;
 
 use crate::access::LocalAddress;
 use crate::open_files;
@@ -154,7 +156,8 @@ async fn answer(stream: Stream, router: Router, slot: ConnectionSlot, evicted: o
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIME)
-        .serve_connection(TokioIo::new(stream), service);
+        .serve_connection(TokioIo::new(stream), service)
+        .with_upgrades();
     let mut connection = pin!(connection);
     tokio::select! {
         // The client went away or was too slow, so there is nobody to answer.

@@ -5,12 +5,13 @@
 //! The console is served from the beginning, so that it can show the progress.
 
 use super::connection_slots::AllSlots;
+use super::websocket::{self, WebSockets};
 use super::{console, names};
 use crate::model::ErrorBody;
 use crate::model::health::{Health, Trouble};
 use crate::{Listeners, Options, router};
 use axum::body::HttpBody;
-use axum::extract::{Request, State};
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::{from_fn, map_response};
 use axum::response::{IntoResponse, Response};
@@ -33,6 +34,7 @@ pub struct Recovery {
 pub struct StartupServer {
     recovery: Box<dyn Fn() -> Recovery + Send + Sync>,
     routes: OnceLock<Router>,
+    websockets: OnceLock<WebSockets>,
     serves_console: bool,
     /// The ports of the process, for health checks.
     pub listeners: Listeners,
@@ -48,6 +50,7 @@ impl StartupServer {
         Arc::new(StartupServer {
             recovery: Box::new(recovery),
             routes: OnceLock::new(),
+            websockets: OnceLock::new(),
             serves_console,
             listeners: Listeners::default(),
             all_slots: AllSlots::default(),
@@ -59,6 +62,11 @@ impl StartupServer {
         self.routes.get_or_init(|| {
             router(broker, options, self.listeners.clone()).layer(Extension(self.listeners.clone()))
         });
+    }
+
+    /// Accepts WebSockets from now on. Only the first call has an effect.
+    pub fn serve_websockets(&self, websockets: WebSockets) {
+        self.websockets.get_or_init(|| websockets);
     }
 
     /// The router that the port serves.
@@ -92,6 +100,14 @@ fn unavailable(body: impl serde::Serialize) -> Response {
 }
 
 async fn dispatch(State(startup): State<Arc<StartupServer>>, request: Request) -> Response {
+    if websocket::is_requested(&request)
+        && let Some(&ConnectInfo(peer)) = request.extensions().get()
+    {
+        return match startup.websockets.get() {
+            Some(websockets) => websockets.upgrade(request, peer),
+            None => startup.answer(request.uri().path()),
+        };
+    }
     if startup.serves_console
         && let Some(file) = console::respond(&request)
     {

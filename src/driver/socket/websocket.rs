@@ -1,0 +1,149 @@
+//! The AMQP WebSocket binding after its handshake: AMQP 1.0 bytes in binary messages.
+
+use super::decoder::{Decoder, InputEnd};
+use fairlead_tls::Stream;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tungstenite::protocol::frame::FrameHeader;
+use tungstenite::protocol::frame::coding::{CloseCode, Control, Data, OpCode};
+
+/// The most payload in one write. Netty refuses larger frames by default.
+const MAX_PAYLOAD: usize = 64 * 1024;
+/// The size of an AMQP protocol header, and the minimum size of an AMQP frame.
+const AMQP_HEADER: usize = 8;
+
+#[derive(Debug, Default)]
+pub(super) struct WebSocket {
+    decoder: Decoder,
+    /// Encoded frames, of which the stream has taken the first `written` bytes.
+    output: Vec<u8>,
+    written: usize,
+    /// Whether the last AMQP protocol header was sent.
+    is_past_headers: bool,
+    has_sent_close: bool,
+}
+
+impl WebSocket {
+    #[inline]
+    pub(super) fn unsent(&self) -> usize {
+        self.output.len() - self.written
+    }
+
+    #[inline]
+    pub(super) fn has_input_ended(&self) -> bool {
+        self.decoder.end.is_some()
+    }
+
+    pub(super) fn poll_read(
+        &mut self,
+        stream: &mut Stream,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if let Some(end) = self.decoder.end {
+            // The connection ends even if the client does not read the close frame.
+            let _ = self.poll_close(stream, context);
+            return Poll::Ready(match end {
+                InputEnd::Closed => Ok(()),
+                InputEnd::Invalid(_, expected) => Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    format!("invalid WebSocket frame, {expected}"),
+                )),
+            });
+        }
+        // The pong to the previous read's ping is due even if the caller has nothing to write.
+        let _ = self.poll_flush(stream, context)?;
+        let start = buffer.filled().len();
+        ready!(Pin::new(stream).poll_read(context, buffer))?;
+        let received = &mut buffer.filled_mut()[start..];
+        let (is_end, payload) = (received.is_empty(), self.decoder.decode(received));
+        buffer.set_filled(start + payload);
+        if payload == 0 && !is_end {
+            // Yielding instead of reading again keeps a flood of empty frames from starving other tasks and the timeouts.
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Takes more bytes once the stream has taken all earlier ones. As with TLS, the caller has to flush.
+    pub(super) fn poll_write(
+        &mut self,
+        stream: &mut Stream,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_flush(stream, context))?;
+        let mut length = slices.iter().map(|slice| slice.len()).sum::<usize>().min(MAX_PAYLOAD);
+        if !self.is_past_headers {
+            length = length.min(self.next_handshake_unit(slices));
+        }
+        self.push_frame(OpCode::Data(Data::Binary), slices, length)?;
+        let _ = self.poll_flush(stream, context)?;
+        Poll::Ready(Ok(length))
+    }
+
+    /// The size of the protocol header or SASL frame with which `slices` start. Each gets its own message, for clients that
+    /// read a protocol header as one message.
+    fn next_handshake_unit(&mut self, slices: &[IoSlice<'_>]) -> usize {
+        let mut bytes = slices.iter().flat_map(|slice| slice.iter().copied());
+        let size = [(); 4].map(|()| bytes.next().unwrap_or(0));
+        if size == *b"AMQP" {
+            self.is_past_headers = bytes.next() == Some(0);
+            return AMQP_HEADER;
+        }
+        (u32::from_be_bytes(size) as usize).max(AMQP_HEADER)
+    }
+
+    pub(super) fn poll_flush(
+        &mut self,
+        stream: &mut Stream,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        loop {
+            while self.unsent() > 0 {
+                match ready!(Pin::new(&mut *stream).poll_write(context, &self.output[self.written..]))? {
+                    0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                    count => self.written += count,
+                }
+            }
+            // An idle connection keeps no buffer.
+            (self.output, self.written) = (Vec::new(), 0);
+            let Some(ping) = self.decoder.ping.take() else { return Pin::new(stream).poll_flush(context) };
+            self.push_frame(OpCode::Control(Control::Pong), &[IoSlice::new(&ping)], ping.len())?;
+        }
+    }
+
+    /// Sends the close frame, once.
+    pub(super) fn poll_close(
+        &mut self,
+        stream: &mut Stream,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        let (code, reason) = match self.decoder.end {
+            Some(InputEnd::Invalid(code, expected)) => (code, expected),
+            Some(InputEnd::Closed) | None => (CloseCode::Normal, ""),
+        };
+        let payload = [&u16::from(code).to_be_bytes(), reason.as_bytes()].concat();
+        self.push_frame(OpCode::Control(Control::Close), &[IoSlice::new(&payload)], payload.len())?;
+        self.has_sent_close = true;
+        self.poll_flush(stream, context)
+    }
+
+    /// Encodes a frame with the first `length` bytes of `slices`. No frame may follow the close frame.
+    fn push_frame(&mut self, opcode: OpCode, slices: &[IoSlice<'_>], length: usize) -> io::Result<()> {
+        if self.has_sent_close {
+            return Ok(());
+        }
+        let header = FrameHeader { opcode, ..FrameHeader::default() };
+        self.output.reserve(header.len(length as u64) + length);
+        header.format(length as u64, &mut self.output).map_err(io::Error::other)?;
+        let end = self.output.len() + length;
+        for slice in slices {
+            self.output.extend_from_slice(&slice[..slice.len().min(end - self.output.len())]);
+        }
+        Ok(())
+    }
+}
