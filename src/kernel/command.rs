@@ -33,6 +33,11 @@ pub(crate) fn count_of(ids: &[SequenceRange]) -> u64 {
     ids.iter().map(|range| range.last.0 - range.first.0 + 1).sum()
 }
 
+/// Each sequence of the ranges, in their order.
+pub(crate) fn sequences_of(ids: &[SequenceRange]) -> impl Iterator<Item = Sequence> {
+    ids.iter().flat_map(|range| range.first.0..=range.last.0).map(Sequence)
+}
+
 /// Add a sequence at the end. The last range grows if it ends just before.
 #[inline]
 pub fn push_sequence(ranges: &mut Vec<SequenceRange>, sequence: Sequence) {
@@ -49,14 +54,21 @@ pub struct NewEntry<'a> {
     /// each queue still copies small ones. Names that are equal to those of the entry before should be the
     /// same slices, so that the queue need not compare them.
     pub message: MessageView<'a>,
-    /// When the message expires; `Time(0)` is never. This is the publisher's time to live, counted from now.
-    /// The queue may lower it.
+    /// When the message expires; `Time(0)` is never. This is the publisher's time to live, counted from now
+    /// or from the due time. The queue may lower it.
     pub expires: Time,
+    /// The earliest time of delivery. `Time(0)` is no delay.
+    pub due: Time,
     /// The priority that the publisher gave. The queue fits it into its levels.
     pub priority: u8,
 }
 
 impl NewEntry<'_> {
+    #[inline]
+    pub(crate) fn is_delayed(&self) -> bool {
+        self.due.0 != 0
+    }
+
     /// Whether the message expired before `now`.
     #[inline]
     pub(crate) fn expired_before(&self, now: Time) -> bool {
@@ -103,6 +115,17 @@ pub enum Attempt {
     Open,
     /// The message is marked as redelivered, and the delivery counts as failed.
     Failed,
+}
+
+/// How delayed entries join their queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Activation {
+    /// The new sequence of the first entry. Each named entry uses up one sequence, even if it is missing.
+    pub first: Sequence,
+    /// The time of the decision.
+    pub at: Time,
+    /// When the queue's time to live ends for these entries. `Time(0)` is never.
+    pub expires: Time,
 }
 
 /// One change of a queue's state. The same commands in the same order give the same state.
@@ -176,6 +199,25 @@ pub enum Command<'a> {
         /// The entries have lower sequences.
         below: Sequence,
     },
+    /// Count a failed delivery, and delay the entries until the next attempt.
+    Retry {
+        /// The entries.
+        ids: &'a [SequenceRange],
+        /// The time of the next attempt.
+        due: Time,
+    },
+    /// Move delayed entries to the end of the queue, where they are ready.
+    Activate {
+        /// The entries, in their new order.
+        ids: &'a [SequenceRange],
+        /// Their new sequences and expiry.
+        activation: Activation,
+    },
+    /// Remove delayed entries. `Drop` ignores them, because the range of a stored page may span some.
+    Unschedule {
+        /// The entries.
+        ids: &'a [SequenceRange],
+    },
 }
 
 /// When a recorded command is to be applied.
@@ -237,6 +279,8 @@ pub struct RecordedEntry {
     pub message: Arc<Message>,
     /// See [`NewEntry::expires`].
     pub expires: Time,
+    /// See [`NewEntry::due`].
+    pub due: Time,
     /// See [`NewEntry::priority`].
     pub priority: u8,
 }
@@ -245,13 +289,23 @@ impl RecordedEntry {
     /// This entry as a [`NewEntry`].
     #[must_use]
     pub fn view(&self) -> NewEntry<'_> {
-        NewEntry { message: Message::view(&self.message), expires: self.expires, priority: self.priority }
+        NewEntry {
+            message: Message::view(&self.message),
+            expires: self.expires,
+            due: self.due,
+            priority: self.priority,
+        }
     }
 }
 
 impl From<&NewEntry<'_>> for RecordedEntry {
     fn from(entry: &NewEntry<'_>) -> Self {
-        RecordedEntry { message: entry.message.to_shared(), expires: entry.expires, priority: entry.priority }
+        RecordedEntry {
+            message: entry.message.to_shared(),
+            expires: entry.expires,
+            due: entry.due,
+            priority: entry.priority,
+        }
     }
 }
 
@@ -281,6 +335,12 @@ pub enum RecordedCommand {
     TxRollback { transaction: u64 },
     /// See [`Command::Suspect`].
     Suspect { below: Sequence },
+    /// See [`Command::Retry`].
+    Retry { ids: Vec<SequenceRange>, due: Time },
+    /// See [`Command::Activate`].
+    Activate { ids: Vec<SequenceRange>, activation: Activation },
+    /// See [`Command::Unschedule`].
+    Unschedule { ids: Vec<SequenceRange> },
 }
 
 impl From<&Command<'_>> for RecordedCommand {
@@ -293,6 +353,11 @@ impl From<&Command<'_>> for RecordedCommand {
             Command::Drop { ids, reason } => RecordedCommand::Drop { ids: ids.to_vec(), reason },
             Command::Configure { limits } => RecordedCommand::Configure { limits: Box::new(limits.clone()) },
             Command::Suspect { below } => RecordedCommand::Suspect { below },
+            Command::Retry { ids, due } => RecordedCommand::Retry { ids: ids.to_vec(), due },
+            Command::Activate { ids, activation } => {
+                RecordedCommand::Activate { ids: ids.to_vec(), activation }
+            }
+            Command::Unschedule { ids } => RecordedCommand::Unschedule { ids: ids.to_vec() },
             Command::Delete => RecordedCommand::Delete,
             Command::Redeliver { sequence, failures } => RecordedCommand::Redeliver { sequence, failures },
             Command::TxPart { transaction, entries, accepted } => {
@@ -317,6 +382,11 @@ impl RecordedCommand {
             RecordedCommand::Drop { ids, reason } => f(&Command::Drop { ids, reason: *reason }),
             RecordedCommand::Configure { limits } => f(&Command::Configure { limits }),
             RecordedCommand::Suspect { below } => f(&Command::Suspect { below: *below }),
+            RecordedCommand::Retry { ids, due } => f(&Command::Retry { ids, due: *due }),
+            RecordedCommand::Activate { ids, activation } => {
+                f(&Command::Activate { ids, activation: *activation })
+            }
+            RecordedCommand::Unschedule { ids } => f(&Command::Unschedule { ids }),
             RecordedCommand::Delete => f(&Command::Delete),
             RecordedCommand::Redeliver { sequence, failures } => {
                 f(&Command::Redeliver { sequence: *sequence, failures: *failures })

@@ -10,6 +10,7 @@ use crate::ids::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
 use crate::message::{DeathReason, Message};
 use crate::queue::Volume;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A message to be published to a dead-letter exchange.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -124,6 +125,10 @@ pub struct Effects {
     pub flow: Option<Flow>,
     /// The number of entries of the last publish that the queue did not want, and dropped.
     pub ignored: u32,
+    /// The number of delayed messages that have become due.
+    pub activated: u64,
+    /// The sum of the times by which those messages were overdue.
+    pub lateness: Duration,
     /// Alert marks that the queue has crossed.
     pub crossings: Vec<Crossing>,
     /// When [`crate::queue::Queue::tick`] must be called next, as of the last step; `None` is never.
@@ -166,6 +171,8 @@ impl Effects {
         self.withheld = None;
         self.flow = None;
         self.ignored = 0;
+        self.activated = 0;
+        self.lateness = Duration::ZERO;
         self.crossings.clear();
         self.emptied = false;
         self.more = false;

@@ -14,11 +14,13 @@
 //! - `router`: which bindings of an exchange match a message.
 //! - `session`: the messages between adapters and the engine.
 //! - `selector`: the filter language of consumers.
+//! - `delay`: the headers and settings that delay messages.
 //! - `hops`: the headers that end loops between brokers.
 //! - `branch`: branches of distributed transactions.
 
 pub mod branch;
 pub mod command;
+pub mod delay;
 pub mod effect;
 pub mod extensions;
 pub mod hops;

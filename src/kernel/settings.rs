@@ -1,6 +1,7 @@
 //! Declarations of exchanges, queues, bindings and consumers. The adapter has already translated its
 //! protocol's arguments.
 
+use crate::delay::{DELAY_KEYS, DelaySettings};
 use crate::extensions::{ExchangeExtensions, Extensions};
 use crate::ids::ConnectionId;
 use crate::selector::Selector;
@@ -158,6 +159,9 @@ pub struct Limits {
     /// Whether a failed delivery goes to the tail of the queue. See [`Limits::with_keys`].
     #[serde(skip)]
     pub requeue_at_tail: Option<bool>,
+    /// The settings for delayed messages and retries. See [`Limits::with_keys`].
+    #[serde(skip)]
+    pub delays: Option<Box<DelaySettings>>,
 }
 
 /// The policy key for [`Limits::dead_letters_at_least_once`].
@@ -178,6 +182,9 @@ impl Limits {
     #[must_use]
     pub fn with_keys<'k>(mut self, keys: impl IntoIterator<Item = (&'k str, &'k Value)>) -> Limits {
         for (key, value) in keys {
+            if DELAY_KEYS.contains(&key) {
+                self.delays.get_or_insert_default().add_key(key, value);
+            }
             let (limit, words) = match key {
                 DEAD_LETTER_STRATEGY => (&mut self.dead_letters_at_least_once, DEAD_LETTER_STRATEGIES),
                 REQUEUE_POSITION => (&mut self.requeue_at_tail, REQUEUE_POSITIONS),

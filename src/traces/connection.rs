@@ -234,7 +234,7 @@ impl ConnectionTraces {
         let outcome = match outcome {
             Outcome::Accepted => "accepted",
             Outcome::Rejected => "rejected",
-            Outcome::Released { .. } | Outcome::Returned => "released",
+            Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked => "released",
         };
         for delivery in deliveries {
             if let Some(waiting) = self.unsettled.remove(&(session, delivery.queue, delivery.sequence)) {

@@ -286,7 +286,8 @@ impl LocalOperations<'_> {
             MoveTo::Queue(_) => one.priority,
             MoveTo::Exchange(_) => self.0.readers().of(message.origin).priority(&message.head),
         };
-        let entry = NewEntry { message: Message::view(message), expires: one.expires, priority };
+        let entry =
+            NewEntry { message: Message::view(message), expires: one.expires, due: Time(0), priority };
         let taken = cells.iter().all(|cell| {
             let entered =
                 cell.enter(self.0.queues(), scratch, now, |q| q.queue.publish(&mut [entry], &mut q.turn));

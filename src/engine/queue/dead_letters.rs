@@ -287,7 +287,7 @@ impl Queues {
     fn dead_letter_entry<'m>(&self, dead_letter: &'m DeadLetter) -> NewEntry<'m> {
         let message = &dead_letter.message;
         let priority = self.runtime.readers().of(message.origin).priority(&message.head);
-        NewEntry { message: Message::view(message), expires: dead_letter.expires, priority }
+        NewEntry { message: Message::view(message), expires: dead_letter.expires, due: Time(0), priority }
     }
 }
 

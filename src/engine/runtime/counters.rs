@@ -127,7 +127,7 @@ impl Counter {
         match outcome {
             Outcome::Accepted => Counter::Acknowledged,
             Outcome::Rejected => Counter::Rejected,
-            Outcome::Released { .. } | Outcome::Returned => Counter::Released,
+            Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked => Counter::Released,
         }
     }
 }

@@ -53,7 +53,7 @@ pub(crate) fn publish_own(
         let mut taken = 0;
         for cell in cells {
             let priority = reader.priority(&message.head);
-            let mut entries = [NewEntry { message: Message::view(message), expires, priority }];
+            let mut entries = [NewEntry { message: Message::view(message), expires, due: Time(0), priority }];
             taken +=
                 usize::from(services.queues().depart(std::slice::from_ref(&cell), &entries[0], None, now));
             let entered =

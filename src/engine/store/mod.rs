@@ -86,7 +86,7 @@ mod kind {
     /// In the catalogue: the process of that epoch has ended, and nobody held a delivery.
     pub(super) const ENDED: Kind = Kind(3);
     /// In the catalogue: a process has ended in another way. All messages before this record may have been
-    /// delivered.
+    /// delivered. From format 6 on it has a time, and does not apply to messages that are due later.
     pub(super) const FLAGGED: Kind = Kind(4);
 
     /// In the administrators' stream: a change, as MessagePack.
@@ -128,6 +128,13 @@ mod kind {
     pub(super) const RETURNED: Kind = Kind(15);
     /// In a queue's stream: a number of failed deliveries, and the sequence of the entry that has them, twice.
     pub(super) const REDELIVER: Kind = Kind(16);
+    /// In a queue's stream: a due time, and ranges of sequences. These deliveries have failed, and are delayed.
+    pub(super) const RETRY: Kind = Kind(17);
+    /// In a queue's stream: the first new sequence, the time, the latest expiry, and ranges of sequences. These
+    /// delayed entries have joined the end of the queue.
+    pub(super) const ACTIVATE: Kind = Kind(18);
+    /// In a queue's stream: ranges of sequences. These delayed entries are gone.
+    pub(super) const UNSCHEDULE: Kind = Kind(19);
 }
 
 /// The positions of a message's records: its own, and those of its body if that is stored apart.

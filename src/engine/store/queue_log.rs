@@ -14,7 +14,7 @@ use crate::store::records::message;
 use crate::store::records::message::{BodyAt, WHOLE_BODY};
 use bytes::Bytes;
 use fairlead_journal::{Kind, Part, Position, StreamId};
-use fairlead_kernel::command::{Apply, Attempt, Command, CommandLog, NewEntry, SequenceRange};
+use fairlead_kernel::command::{Activation, Apply, Attempt, Command, CommandLog, NewEntry, SequenceRange};
 use fairlead_kernel::message::Body;
 use fairlead_kernel::queue::Queue;
 use fairlead_kernel::queue::{ReleasedPages, SavedEntry};
@@ -296,12 +296,30 @@ impl QueueLog {
                     &[SequenceRange::one(sequence)],
                 );
             }
+            Command::Retry { ids, due } if self.journaled.messages > 0 => {
+                self.write(kind::RETRY, &due.0.to_le_bytes(), ids)
+            }
+            Command::Activate { ids, activation: Activation { first, at, expires } }
+                if self.journaled.messages > 0 =>
+            {
+                self.write(
+                    kind::ACTIVATE,
+                    [first.0, at.0, expires.0].map(u64::to_le_bytes).as_flattened(),
+                    ids,
+                );
+            }
+            Command::Unschedule { ids } if self.journaled.messages > 0 => {
+                self.write(kind::UNSCHEDULE, &[], ids)
+            }
             // After a start, what a consumer held is ready anyway. A start also decides what is suspect.
             Command::Settle { .. }
             | Command::Drop { .. }
             | Command::Requeue { .. }
             | Command::Suspect { .. }
             | Command::Redeliver { .. }
+            | Command::Retry { .. }
+            | Command::Activate { .. }
+            | Command::Unschedule { .. }
             | Command::Configure { .. } => {}
         }
         self.positions.shrink_to(KEEP);

@@ -12,10 +12,10 @@ use crate::store::records::{entries, transaction_parts};
 use crate::store::{Store, kind};
 use bytes::Bytes;
 use fairlead_journal::{Error, Journal, LiveCounts, Position, ReadError, Rejected, Stored};
-use fairlead_kernel::Sequence;
-use fairlead_kernel::command::NewEntry;
+use fairlead_kernel::command::{Activation, NewEntry};
 use fairlead_kernel::command::{Attempt, Command, DropReason, SequenceRange, push_sequence};
 use fairlead_kernel::queue::{Backlog, Queue, SavedEntry, SavedMessage, StoredPage};
+use fairlead_kernel::{Sequence, Time};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -154,7 +154,7 @@ impl RecoveredQueue {
     pub(crate) fn replay(&mut self, record: Stored<'_>, live: &mut LiveCounts) -> Result<u64, Rejected> {
         let named = match record.kind {
             kind::REMOVE | kind::REQUEUE | kind::RETURNED => ranges(Fields(record.payload)),
-            kind::PART_ACCEPTED | kind::REDELIVER => {
+            kind::PART_ACCEPTED | kind::REDELIVER | kind::RETRY => {
                 record.payload.get(8..).and_then(|ids| ranges(Fields(ids)))
             }
             kind::MOVED => {
@@ -162,7 +162,9 @@ impl RecoveredQueue {
             }
             _ => None,
         };
-        if let Some(ids) = named {
+        // A delayed entry is in no page, even if its sequence is in the range of one.
+        let is_delayed = |ids: &[SequenceRange]| matches!(ids, [one] if one.first == one.last && self.queue.is_delayed(one.first));
+        if let Some(ids) = named.filter(|ids| !is_delayed(ids)) {
             self.load_touched_pages(&ids, record.kind == kind::REMOVE, live)?;
         }
         if matches!(record.kind, kind::PAGE | kind::COPY) {
@@ -196,10 +198,11 @@ impl RecoveredQueue {
                 for (entry, position) in entries.iter().zip(positions.iter().copied()) {
                     let (place, length) =
                         (part.entries.len() as u64, word(self.queue.size_of(&entry.message) as usize));
-                    let NewEntry { expires, priority, .. } = *entry;
+                    let NewEntry { expires, due, priority, .. } = *entry;
                     let saved = SavedEntry {
                         sequence: Sequence(place),
                         expires,
+                        due,
                         priority,
                         delivery_count: 0,
                         redelivered: false,
@@ -312,6 +315,19 @@ impl RecoveredQueue {
                 self.queue
                     .apply(&Command::Redeliver { sequence: ranges(fields)?.first()?.first, failures }, &[]);
             }
+            kind::RETRY => {
+                let due = Time(fields.long()?);
+                self.queue.apply(&Command::Retry { ids: &ranges(fields)?, due }, &[]);
+            }
+            kind::ACTIVATE => {
+                let activation = Activation {
+                    first: Sequence(fields.long()?),
+                    at: Time(fields.long()?),
+                    expires: Time(fields.long()?),
+                };
+                self.queue.apply(&Command::Activate { ids: &ranges(fields)?, activation }, &[]);
+            }
+            kind::UNSCHEDULE => self.queue.apply(&Command::Unschedule { ids: &ranges(fields)? }, &[]),
             kind::PART_ACCEPTED => {
                 let transaction = fields.long()?;
                 let accepted = self.without_transient(&ranges(fields)?);
@@ -359,6 +375,7 @@ impl RecoveredQueue {
         SavedEntry {
             sequence: stored.sequence,
             expires: stored.expires,
+            due: stored.due,
             priority: stored.priority,
             delivery_count: 0,
             redelivered: false,

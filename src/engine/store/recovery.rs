@@ -146,8 +146,8 @@ fn recover_with(
     if recovery.ended.checked_add(1) != Some(epoch) {
         // The last process ended without a stop. Deliveries leave no record, or one that has not reached the
         // disk.
-        recovery.flag_all();
-        store.append(CATALOGUE, kind::FLAGGED, &[]);
+        recovery.flag_all(recovery.now);
+        store.append(CATALOGUE, kind::FLAGGED, &recovery.now.0.to_le_bytes());
     }
     // A queue's deletion can be recorded in its own stream only, if the process ended before the catalogue
     // had it.
@@ -349,9 +349,12 @@ impl Replay for Recovery {
 }
 
 impl Recovery {
-    fn flag_all(&mut self) {
+    fn flag_all(&mut self, restarted: Time) {
         self.has_crashed = true;
-        self.queues.values_mut().for_each(|queue| queue.queue.may_have_been_delivered());
+        for RecoveredQueue { queue, .. } in self.queues.values_mut() {
+            queue.may_have_been_delivered();
+            queue.suspect_due(restarted);
+        }
     }
 
     fn catalogue(&mut self, record: Stored<'_>, live: &mut LiveCounts) -> Result<(), Rejected> {
@@ -384,7 +387,7 @@ impl Recovery {
                 }
                 self.hosts.entry(host).or_default().apply(item);
             }
-            kind::FLAGGED => self.flag_all(),
+            kind::FLAGGED => self.flag_all(Time(Fields(record.payload).long().unwrap_or(0))),
             kind::ENDED => {
                 self.ended = Fields(record.payload).word().ok_or_else(|| unknown("an epoch"))?;
             }

@@ -37,6 +37,7 @@ struct ExchangeHistory {
 struct LastMessage {
     message: Arc<Message>,
     expires: Time,
+    due: Time,
     priority: u8,
     /// The version of the topology that routed it.
     version: u64,
@@ -72,8 +73,8 @@ impl ExchangeHistory {
             None => entry.message.to_shared(),
         };
         if extensions.keeps_last {
-            let (expires, priority) = (entry.expires, entry.priority);
-            self.last = Some(LastMessage { message: Arc::clone(&message), expires, priority, version });
+            let NewEntry { expires, due, priority, .. } = *entry;
+            self.last = Some(LastMessage { message: Arc::clone(&message), expires, due, priority, version });
         }
         message
     }
@@ -131,8 +132,11 @@ impl LockedHistories<'_> {
         version: u64,
     ) -> Option<(&Message, NewEntry<'_>)> {
         let history = self.0.get(exchange.name()).filter(|history| history.belongs_to(exchange))?;
-        let LastMessage { message, expires, priority, .. } =
+        let LastMessage { message, expires, due, priority, .. } =
             history.last.as_ref().filter(|last| last.version < version)?;
-        Some((message, NewEntry { message: Message::view(message), expires: *expires, priority: *priority }))
+        Some((
+            message,
+            NewEntry { message: Message::view(message), expires: *expires, due: *due, priority: *priority },
+        ))
     }
 }

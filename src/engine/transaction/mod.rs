@@ -36,6 +36,7 @@ pub(crate) type SettlementsByQueue = BTreeMap<QueueId, (Arc<QueueCell>, QueueSet
 pub(crate) struct WaitingPublish {
     message: Arc<Message>,
     time_to_live: Option<u64>,
+    due: Option<Time>,
     priority: u8,
     mandatory: bool,
     extra_keys: bool,
@@ -225,6 +226,7 @@ impl WaitingPublish {
         WaitingPublish {
             message: publish.message.to_shared(),
             time_to_live: publish.time_to_live,
+            due: publish.due,
             priority: publish.priority,
             mandatory: publish.mandatory,
             extra_keys: publish.extra_keys,
@@ -249,7 +251,7 @@ impl WaitingPublish {
             mandatory: self.mandatory,
             transacted: true,
             extra_keys: self.extra_keys,
-            due: None,
+            due: self.due,
             independent: false,
             user_id: None,
             confirm: None,

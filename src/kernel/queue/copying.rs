@@ -32,6 +32,10 @@ pub enum Uncopied {
         position: u64,
         /// Whether all its messages may have been delivered.
         redelivered: bool,
+        /// The delayed entries that lie between those of the page.
+        delayed: Vec<SavedEntry>,
+        /// The last sequence to copy, up to which `delayed` is complete.
+        through: Sequence,
     },
 }
 
@@ -59,7 +63,11 @@ impl Queue {
             | Command::Drop { .. }
             | Command::Requeue { .. }
             | Command::Redeliver { .. }
+            | Command::Retry { .. }
+            | Command::Unschedule { .. }
             | Command::Suspect { .. } => RecordedCommand::from(command),
+            // The entries are copied again under their new sequences.
+            Command::Activate { ids, .. } => RecordedCommand::Unschedule { ids: ids.to_vec() },
             Command::TxCommit { transaction, .. } => match self.state.parts.get(transaction) {
                 Some(part) if !part.accepted.is_empty() => {
                     RecordedCommand::Drop { ids: part.accepted.clone(), reason: DropReason::Moved }
@@ -87,20 +95,35 @@ impl Queue {
         let page = contents.stored_pages.get(contents.stored_pages.partition_point(|page| page.last < from));
         let (mut entries, mut bytes) = (Vec::new(), 0);
         loop {
-            let next = contents.first_from(from);
-            let page = page.filter(|page| next.is_none_or(|(sequence, _)| page.first < sequence));
+            let queued = contents.first_from(from);
+            let delayed = contents.delayed_in(from..).next().map(|entry| entry.sequence);
+            let next = queued.map(|(sequence, _)| sequence).into_iter().chain(delayed).min();
+            let page = page.filter(|page| next.is_none_or(|sequence| page.first < sequence));
             let is_full = bytes >= max_bytes || entries.len() == ENTRIES_PER_STEP;
             match (page, next) {
                 (Some(page), _) if entries.is_empty() && !is_full => {
-                    return Ok(Uncopied::Page { position: page.page, redelivered: page.redelivered });
+                    let mut between = contents.delayed_in(from..=page.last);
+                    let delayed = between.by_ref().take(ENTRIES_PER_STEP).cloned().collect();
+                    let through = between.next().map_or(page.last, |entry| Sequence(entry.sequence.0 - 1));
+                    return Ok(Uncopied::Page {
+                        position: page.page,
+                        redelivered: page.redelivered,
+                        delayed,
+                        through,
+                    });
                 }
-                (None, Some((sequence, index))) if !is_full => {
-                    let mut entry = saved(contents.at(index));
-                    if let Some(message) = contents.message(index) {
-                        entry.message = SavedMessage::Here(message.to_shared());
+                (None, Some(sequence)) if !is_full => {
+                    if let Some(entry) = contents.delayed(sequence) {
+                        bytes += u64::from(contents.size_of_saved(entry));
+                        entries.push(entry.clone());
+                    } else if let Some((_, index)) = queued {
+                        let mut entry = saved(contents.at(index));
+                        if let Some(message) = contents.message(index) {
+                            entry.message = SavedMessage::Here(message.to_shared());
+                        }
+                        entries.push(entry);
+                        bytes += u64::from(contents.at(index).size);
                     }
-                    entries.push(entry);
-                    bytes += u64::from(contents.at(index).size);
                     from = Sequence(sequence.0 + 1);
                 }
                 _ => return Ok(Uncopied::Entries { entries, is_end: page.is_none() && next.is_none() }),
@@ -144,6 +167,10 @@ impl super::Backlog {
     #[must_use]
     pub fn expiry_of(&self, entry: &SavedEntry) -> Time {
         let end = self.since.after_milliseconds(self.time_to_live);
-        if entry.sequence < self.before { earlier(entry.expires, end) } else { entry.expires }
+        if entry.sequence < self.before && entry.due.0 == 0 {
+            earlier(entry.expires, end)
+        } else {
+            entry.expires
+        }
     }
 }

@@ -28,6 +28,7 @@ impl Queue {
         self.kept_letters = None;
         self.deleting = false;
         self.state.contents.page_wanted = false;
+        self.state.contents.schedule.iter_mut().for_each(|schedule| schedule.cancel_reservations());
         self.state.for_each(&EVERYTHING, |contents, entry_index| {
             contents.return_to_ready(entry_index, ACQUIRED);
             contents.return_to_ready(entry_index, LEAVING);

@@ -42,6 +42,7 @@ pub use dispatch::delivery_batch::{DeliveryBatch, DeliveryCursor, Run, Slot};
 pub use entries::cursor::{Ahead, Cursor, EntryState, Seen};
 pub use entries::stored_pages::{ReleasedPages, StoredPage};
 pub use entries::volume::Volume;
+pub use features::delays::DelayAdmission;
 pub use features::group_state::{GROUPS_TOLD, GroupState};
 pub use snapshot::{SavedEntry, SavedMessage, Snapshot};
 pub use state::Part;
@@ -119,6 +120,7 @@ pub struct Queue {
     kept_letters: Option<Box<steps::dead_letter::kept::KeptLetters>>,
     /// See [`Queue::set_paused`].
     paused: bool,
+    delay_admission: DelayAdmission,
     /// When the queue last had a consumer, a Get or a declaration.
     last_used: Time,
     /// When an empty queue gives its memory back; `Time(0)` is never.
@@ -187,6 +189,7 @@ impl Queue {
             prepared: None,
             kept_letters: None,
             paused: false,
+            delay_admission: DelayAdmission::All,
             last_used: now,
             trim_at: Time(0),
             deleting: false,
@@ -277,11 +280,11 @@ impl Queue {
         self.seldom_counters.as_deref()
     }
 
-    /// All messages in the queue, including those that consumers hold and those that are leaving.
+    /// All messages in the queue, including those that consumers hold and those that are leaving or delayed.
     #[must_use]
     pub fn depth(&self) -> Volume {
         let contents = &self.state.contents;
-        contents.ready + contents.unsettled + contents.leaving
+        contents.ready + contents.unsettled + contents.leaving + self.delayed()
     }
 
     /// Bytes of all messages that the queue has let in since it was created, or since the broker started.
@@ -336,6 +339,7 @@ impl Queue {
     pub fn memory(&self) -> usize {
         size_of::<Queue>()
             + self.state.contents.memory()
+            + self.delayed_memory()
             + self.consumers.memory()
             + self.groups.as_ref().map_or(0, |groups| groups.memory())
             + self.keys.as_ref().map_or(0, |keys| keys.memory())
@@ -392,6 +396,9 @@ impl Queue {
             | Command::Configure { .. }
             | Command::Suspect { .. }
             | Command::Redeliver { .. }
+            | Command::Retry { .. }
+            | Command::Activate { .. }
+            | Command::Unschedule { .. }
             | Command::TxPart { .. }
             | Command::TxRollback { .. } => {}
         }

@@ -5,7 +5,7 @@
 
 use super::entries::contents::Contents;
 use super::{Queue, Volume};
-use crate::command::{Command, DropReason, SequenceRange};
+use crate::command::{Command, DropReason, SequenceRange, count_of, sequences_of};
 use crate::ids::{Sequence, Time};
 use crate::settings::Limits;
 use std::collections::{BTreeMap, VecDeque};
@@ -18,10 +18,14 @@ pub(super) struct Proposals {
     before_delivery: u64,
     /// The new messages, including those of transactions.
     volume: Volume,
+    /// The number of messages that will be delayed. `volume` does not include them.
+    delayed: u64,
+    /// The new sequences of the entries of each `Activate`.
+    activations: VecDeque<SequenceRange>,
     parts: BTreeMap<u64, ProposedPart>,
     /// The limits that were proposed last.
     limits: Option<Limits>,
-    /// The first sequence and the time of each `Enqueue` that has a message with a time to live of 0.
+    /// The first sequence and the time of each command that adds a message with a time to live of 0.
     immediate: VecDeque<(Sequence, Time)>,
     /// The first sequence of the stored page that was last found unreadable.
     lost_page: Option<Sequence>,
@@ -49,6 +53,9 @@ fn transaction_of(command: &Command<'_>) -> Option<u64> {
         | Command::Configure { .. }
         | Command::Suspect { .. }
         | Command::Redeliver { .. }
+        | Command::Retry { .. }
+        | Command::Activate { .. }
+        | Command::Unschedule { .. }
         | Command::Delete => None,
     }
 }
@@ -57,6 +64,16 @@ impl Queue {
     /// The messages that are proposed, including those of transactions.
     pub(super) fn proposed_volume(&self) -> Volume {
         self.proposals.as_ref().map_or_else(Volume::default, |proposals| proposals.volume)
+    }
+
+    /// How many messages the proposed commands will delay.
+    pub(super) fn proposed_delayed(&self) -> u64 {
+        self.proposals.as_ref().map_or(0, |proposals| proposals.delayed)
+    }
+
+    /// Takes the new sequences of the delayed entries whose activation is proposed.
+    pub(super) fn take_proposed_activations(&mut self) -> Vec<SequenceRange> {
+        self.proposals.iter_mut().flat_map(|proposals| proposals.activations.drain(..)).collect()
     }
 
     /// Whether a proposed command will make messages available that later ones must not overtake. Only consumers cause
@@ -102,24 +119,34 @@ impl Queue {
     /// Whether the queue has messages or open transactions, or messages are proposed.
     #[must_use]
     pub fn holds_anything(&self) -> bool {
-        !self.state.contents.is_empty() || !self.state.parts.is_empty() || self.proposed_volume().messages > 0
+        !self.state.contents.is_empty()
+            || !self.state.parts.is_empty()
+            || self.proposed_volume().messages > 0
+            || self.delayed().messages + self.proposed_delayed() > 0
     }
 
-    fn volume_of(&self, command: &Command<'_>) -> Volume {
-        let (Command::Enqueue { entries, .. } | Command::TxPart { entries, .. }) = command else {
-            return Volume::default();
+    /// The new messages of a command that have no delay, and the number of messages that it delays.
+    fn volume_of(&self, command: &Command<'_>) -> (Volume, u64) {
+        let entries = match *command {
+            Command::Enqueue { entries, .. } | Command::TxPart { entries, .. } => entries,
+            Command::Retry { ids, .. } => return (Volume::default(), count_of(ids)),
+            _ => &[],
         };
-        let bytes = entries.iter().map(|entry| self.size_of(&entry.message)).sum();
-        Volume { messages: entries.len() as u64, bytes }
+        let mut volume = Volume::default();
+        for entry in entries.iter().filter(|entry| !entry.is_delayed()) {
+            volume += Volume { messages: 1, bytes: self.size_of(&entry.message) };
+        }
+        (volume, entries.len() as u64 - volume.messages)
     }
 
     /// Note a command that the log will apply later.
     #[inline(never)]
     pub(super) fn note_proposed(&mut self, command: &Command<'_>, now: Time) {
-        let volume = self.volume_of(command);
+        let (volume, delayed) = self.volume_of(command);
         let proposals = self.proposals.get_or_insert_default();
         proposals.commands += 1;
         proposals.volume += volume;
+        proposals.delayed += delayed;
         let frees_group = matches!(
             command,
             Command::Settle { .. }
@@ -150,6 +177,16 @@ impl Queue {
         {
             proposals.immediate.push_back((*first, now));
         }
+        if let Command::Activate { ids, activation } = command {
+            let first = activation.first;
+            proposals
+                .activations
+                .push_back(SequenceRange { first, last: Sequence(first.0 + count_of(ids) - 1) });
+            let mut entries = sequences_of(ids).filter_map(|sequence| self.state.contents.delayed(sequence));
+            if entries.any(|entry| activation.expiry_of(entry) == now) {
+                proposals.immediate.push_back((first, now));
+            }
+        }
         // Nobody holds a settled entry, so it cannot be settled again or given back.
         if let Command::Settle { ids, .. } = command {
             self.state.for_each(ids, Contents::mark_leaving);
@@ -164,7 +201,7 @@ impl Queue {
         });
         part.commands += 1;
         if let Command::TxPart { accepted, .. } = command {
-            part.entries += volume.messages;
+            part.entries += volume.messages + delayed;
             return part.accepted.extend_from_slice(accepted);
         }
         if matches!(command, Command::TxCommit { .. }) {
@@ -175,7 +212,7 @@ impl Queue {
 
     /// Apply the oldest of the proposed commands.
     pub(super) fn apply_proposed(&mut self, command: &Command<'_>, positions: &[u64]) {
-        let volume = self.volume_of(command);
+        let (volume, delayed) = self.volume_of(command);
         let before = (self.entered_bytes(), self.depth().bytes);
         self.apply_to_state(command, positions);
         self.retry_parked = true;
@@ -198,6 +235,8 @@ impl Queue {
         proposals.commands -= 1;
         proposals.before_delivery = proposals.before_delivery.saturating_sub(1);
         proposals.volume -= volume;
+        proposals.delayed -= delayed;
+        proposals.activations.pop_front_if(|range| range.first < self.state.next);
         if let Some(transaction) = transaction_of(command)
             && let Some(part) = proposals.parts.get_mut(&transaction)
         {

@@ -3,7 +3,7 @@
 use super::{Part, Queue};
 use crate::ids::{QueueId, Sequence, Time};
 use crate::message::{HeadReaders, Message};
-use crate::queue::entries::entry::{Entry, MessageLocation, REDELIVERED};
+use crate::queue::entries::entry::{Entry, REDELIVERED};
 use crate::queue::entries::message_memory::view;
 use crate::settings::{Limits, QueueSettings};
 use std::sync::Arc;
@@ -27,6 +27,8 @@ pub struct SavedEntry {
     pub sequence: Sequence,
     /// When the message expires; `Time(0)` is never.
     pub expires: Time,
+    /// The due time of a delayed entry, and otherwise `Time(0)`.
+    pub due: Time,
     /// The priority of the entry.
     pub priority: u8,
     /// The number of failed deliveries.
@@ -68,12 +70,12 @@ impl Queue {
             next: self.state.next,
             limits: Limits::clone(&self.state.limits),
             deleted: self.state.deleted,
-            entries: entries.collect(),
+            entries: merge_by_sequence(entries, contents.delayed_in(..).cloned()).collect(),
             parts: self.state.parts.iter().map(|(id, part)| (*id, part.clone())).collect(),
         }
     }
 
-    /// The queue that a snapshot was taken of. All its entries are ready.
+    /// The queue that a snapshot was taken of. All its entries are ready or delayed.
     #[must_use]
     pub fn restore(
         id: QueueId,
@@ -93,27 +95,12 @@ impl Queue {
         queue
     }
 
-    /// Add a saved entry at the end, ready. Only for a queue that is being restored.
+    /// Add a saved entry at the end, ready or delayed. Only for a queue that is being restored.
     pub fn restore_entry(&mut self, saved: &SavedEntry) {
-        let entry = |location, size| Entry {
-            location,
-            sequence: saved.sequence,
-            expires: saved.expires,
-            position: saved.position,
-            size,
-            delivery_count: saved.delivery_count,
-            priority: saved.priority,
-            flags: if saved.redelivered { REDELIVERED } else { 0 },
-        };
-        let contents = &mut self.state.contents;
-        match &saved.message {
-            SavedMessage::Here(message) => {
-                contents.add_saved(entry(MessageLocation::Removed, 0), Some(&Message::view(message)));
-            }
-            SavedMessage::Stored { length } => {
-                contents.add_saved(entry(MessageLocation::Stored, *length), None)
-            }
+        if saved.due.0 != 0 {
+            return self.state.contents.add_delayed(saved.clone());
         }
+        self.state.contents.add_ready(saved);
         self.index_keys(std::iter::once(saved.sequence));
     }
 
@@ -126,8 +113,13 @@ impl Queue {
 
     /// The entries whose messages the store has, in the order of their sequences.
     pub fn stored_entries(&self) -> impl Iterator<Item = SavedEntry> {
-        let entries = self.state.contents.in_order().into_iter().filter(|entry| entry.position != 0);
-        entries.map(saved)
+        let contents = &self.state.contents;
+        let delayed = contents.delayed_in(..).map(|entry| SavedEntry {
+            message: SavedMessage::Stored { length: contents.size_of_saved(entry) },
+            ..*entry
+        });
+        merge_by_sequence(contents.in_order().into_iter().map(saved), delayed)
+            .filter(|entry| entry.position != 0)
     }
 }
 
@@ -136,10 +128,23 @@ pub(super) fn saved(entry: &Entry) -> SavedEntry {
     SavedEntry {
         sequence: entry.sequence,
         expires: entry.expires,
+        due: Time(0),
         priority: entry.priority,
         delivery_count: entry.delivery_count,
         redelivered: entry.has(REDELIVERED),
         position: entry.position,
         message: SavedMessage::Stored { length: entry.size },
     }
+}
+
+/// Merges two lists that are in the order of their sequences.
+fn merge_by_sequence(
+    left: impl Iterator<Item = SavedEntry>,
+    right: impl Iterator<Item = SavedEntry>,
+) -> impl Iterator<Item = SavedEntry> {
+    let (mut left, mut right) = (left.peekable(), right.peekable());
+    std::iter::from_fn(move || {
+        let is_first = |entry: &SavedEntry| left.peek().is_none_or(|other| entry.sequence < other.sequence);
+        right.next_if(is_first).or_else(|| left.next())
+    })
 }

@@ -4,7 +4,7 @@
 //! also keeps the flags, counts and cursors of dispatch up to date, which are not part of the state hash.
 
 use super::snapshot::saved;
-use crate::command::{Attempt, Command, NewEntry, RecordedEntry, SequenceRange};
+use crate::command::{Activation, Attempt, Command, NewEntry, RecordedEntry, SequenceRange};
 use crate::ids::{Sequence, Time};
 use crate::message::HeadReaders;
 use crate::queue::entries::contents::{Contents, EntryIndex};
@@ -28,6 +28,12 @@ pub struct Part {
     pub accepted: Vec<SequenceRange>,
 }
 
+impl Part {
+    fn delayed(&self) -> u64 {
+        self.entries.iter().filter(|entry| entry.due.0 != 0).count() as u64
+    }
+}
+
 /// The parts of all open transactions. Most queues have none.
 #[derive(Debug, Default)]
 pub(super) struct OpenTransactions(Option<Box<TransactionParts>>);
@@ -37,12 +43,19 @@ pub(super) struct OpenTransactions(Option<Box<TransactionParts>>);
 struct TransactionParts {
     parts: BTreeMap<u64, Part>,
     reserved: Volume,
+    /// The number of delayed messages, which `reserved` does not include.
+    delayed: u64,
 }
 
 impl OpenTransactions {
     /// What all open transactions will enqueue.
     pub(super) fn reserved(&self) -> Volume {
         self.0.as_ref().map_or_else(Volume::default, |open| open.reserved)
+    }
+
+    /// How many delayed messages all open transactions will add.
+    pub(super) fn delayed(&self) -> u64 {
+        self.0.as_ref().map_or(0, |open| open.delayed)
     }
 
     pub(super) fn get(&self, transaction: u64) -> Option<&Part> {
@@ -62,7 +75,9 @@ impl OpenTransactions {
     /// Add to the part of a transaction. The transaction may be new. `bytes` is what the messages count.
     pub(super) fn add(&mut self, transaction: u64, share: Part, bytes: u64) {
         let open = self.0.get_or_insert_default();
-        open.reserved += Volume { messages: share.entries.len() as u64, bytes };
+        let delayed = share.delayed();
+        open.delayed += delayed;
+        open.reserved += Volume { messages: share.entries.len() as u64 - delayed, bytes };
         let part = open.parts.entry(transaction).or_default();
         part.entries.extend(share.entries);
         part.positions.extend(share.positions);
@@ -72,7 +87,9 @@ impl OpenTransactions {
     fn remove(&mut self, transaction: u64, bytes: impl FnOnce(&Part) -> u64) -> Option<Part> {
         let open = self.0.as_mut()?;
         let part = open.parts.remove(&transaction)?;
-        open.reserved -= Volume { messages: part.entries.len() as u64, bytes: bytes(&part) };
+        let delayed = part.delayed();
+        open.delayed -= delayed;
+        open.reserved -= Volume { messages: part.entries.len() as u64 - delayed, bytes: bytes(&part) };
         if open.parts.is_empty() {
             self.0 = None;
         }
@@ -84,9 +101,13 @@ impl OpenTransactions {
     }
 }
 
-/// Bytes that the messages of a part count.
+/// Bytes that the messages of a part count, apart from delayed ones.
 fn bytes_of(contents: &Contents, part: &Part) -> u64 {
-    part.entries.iter().map(|entry| contents.size_of(&entry.view().message)).sum()
+    part.entries
+        .iter()
+        .filter(|entry| entry.due.0 == 0)
+        .map(|entry| contents.size_of(&entry.view().message))
+        .sum()
 }
 
 /// Most queues have no limits, and these share one value.
@@ -140,25 +161,13 @@ impl State {
             Command::Redeliver { sequence, failures } => self.redeliver(sequence, failures),
             Command::Suspect { below } => self.suspect(below),
             Command::Configure { limits } => self.limits = share_limits(limits),
-            Command::Delete => {
-                let mut released = std::mem::take(&mut self.contents.released);
-                let entered_bytes = self.contents.entered_bytes;
-                let stored =
-                    self.contents.levels.iter().flat_map(PriorityLevel::iter).map(|entry| entry.position);
-                let held = self.parts.iter().flat_map(|(_, part)| &part.positions).copied();
-                released.extend(stored.chain(held).filter(|position| *position != 0));
-                let mut released_pages = self.contents.released_pages.take();
-                for stored_page in self.contents.stored_pages.remove(0..self.contents.stored_pages.len()) {
-                    let pages = released_pages.get_or_insert_default();
-                    pages.pages.push(stored_page.page);
-                    pages.messages.extend(stored_page.stored);
-                    pages.total += stored_page.messages;
-                }
-                *self = State { next: self.next, deleted: true, ..State::new(&self.limits, None) };
-                self.contents.released = released;
-                self.contents.entered_bytes = entered_bytes;
-                self.contents.released_pages = released_pages;
+            Command::Retry { ids, due } => self.contents.retry(ids, due),
+            Command::Activate { ids, activation } => {
+                let first = activation.first.max(self.next);
+                self.next = self.contents.activate(ids, Activation { first, ..activation });
             }
+            Command::Unschedule { ids } => self.contents.unschedule(ids),
+            Command::Delete => self.delete(),
             Command::TxPart { transaction, entries, accepted } => {
                 let entries: Vec<_> = entries.iter().map(RecordedEntry::from).collect();
                 let mut positions = positions.to_vec();
@@ -177,6 +186,20 @@ impl State {
                 self.contents.released.extend(positions.into_iter().filter(|position| *position != 0));
             }
         }
+    }
+
+    fn delete(&mut self) {
+        let deleted = State { next: self.next, deleted: true, ..State::new(&self.limits, None) };
+        let State { mut contents, parts, .. } = std::mem::replace(self, deleted);
+        contents.remove_stored_pages(&[SequenceRange { first: Sequence(0), last: Sequence(u64::MAX) }]);
+        let mut released = std::mem::take(&mut contents.released);
+        let stored = contents.levels.iter().flat_map(PriorityLevel::iter).map(|entry| entry.position);
+        let delayed = contents.delayed_in(..).map(|entry| entry.position);
+        let held = parts.iter().flat_map(|(_, part)| &part.positions).copied();
+        released.extend(stored.chain(delayed).chain(held).filter(|position| *position != 0));
+        self.contents.released = released;
+        self.contents.entered_bytes = contents.entered_bytes;
+        self.contents.stored_pages = contents.stored_pages;
     }
 
     /// Add to the part of a transaction.
@@ -200,6 +223,8 @@ impl State {
             let entry = self.contents.at_mut(entry_index);
             entry.delivery_count = failures;
             entry.flags |= REDELIVERED;
+        } else if let Some(entry) = self.contents.delayed_mut(sequence) {
+            (entry.delivery_count, entry.redelivered) = (failures, true);
         }
     }
 
@@ -250,12 +275,17 @@ impl State {
         let entries = self.contents.levels.iter().flat_map(PriorityLevel::iter);
         let entries = entries.map(|entry| self.contents.hash_of(&saved(entry), entry.size));
         let stored_pages = self.contents.stored_pages.iter().map(StoredPage::current_hash);
-        hash.update(&entries.chain(stored_pages).fold(0_u64, u64::wrapping_add).to_le_bytes());
+        hash.update(
+            &entries.chain(stored_pages).fold(self.contents.schedule_hash(), u64::wrapping_add).to_le_bytes(),
+        );
         for (transaction, part) in self.parts.iter() {
             hash.update(&transaction.to_le_bytes());
             for entry in &part.entries {
                 hash.update(&entry.expires.0.to_le_bytes());
                 hash.update(&[entry.priority]);
+                if entry.due.0 != 0 {
+                    hash.update(&entry.due.0.to_le_bytes());
+                }
                 hash.update(&(entry.view().message.body.len() as u64).to_le_bytes());
             }
             for range in &part.accepted {

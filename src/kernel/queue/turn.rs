@@ -130,6 +130,8 @@ pub(crate) struct Scratch {
     pub(crate) rejected: Vec<SequenceRange>,
     /// Entries to make ready again.
     pub(crate) returned: Vec<SequenceRange>,
+    /// Failed deliveries to delay, with their due times.
+    pub(crate) retries: Vec<(Time, Sequence)>,
     /// Entries to drop because they have expired.
     pub(crate) expired: Vec<SequenceRange>,
     /// Entries to drop because the queue is over its limit.

@@ -42,6 +42,17 @@ pub enum Outcome {
     /// The message goes back to its place because its consumer is gone. It is marked as redelivered, but the
     /// delivery has not failed.
     Returned,
+    /// A failed delivery like `Released { delivered: true }`, by `basic.nack`. Only a queue's
+    /// [`RetryType`](crate::delay::RetryType) tells the two apart. Cluster format 9.
+    Nacked,
+}
+
+impl Outcome {
+    /// Whether the message is requeued, and its delivery counts as failed.
+    #[must_use]
+    pub fn is_failure(self) -> bool {
+        matches!(self, Outcome::Released { delivered: true } | Outcome::Nacked)
+    }
 }
 
 impl Outcome {

@@ -1,5 +1,6 @@
 //! Messages that clients publish.
 
+use crate::command::NewEntry;
 use crate::ids::{SessionId, Time};
 use crate::message::{Message, MessageView};
 use std::sync::Arc;
@@ -30,6 +31,17 @@ pub struct Publish<'a> {
     pub user_id: Option<&'a str>,
     /// The number under which the message must be confirmed, if at all.
     pub confirm: Option<u64>,
+}
+
+impl<'a> Publish<'a> {
+    /// The publish in the form in which a queue takes it. The time to live of a delayed message begins when it is due.
+    #[must_use]
+    #[inline]
+    pub fn entry(&self, now: Time) -> NewEntry<'a> {
+        let due = self.due.unwrap_or(Time(0));
+        let expires = self.time_to_live.map_or(Time(0), |ttl| now.max(due).after_milliseconds(ttl));
+        NewEntry { message: self.message, expires, due, priority: self.priority }
+    }
 }
 
 /// A [`Publish`] that owns its message. This is for messages that were not whole in a read buffer, or were

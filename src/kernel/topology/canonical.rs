@@ -121,6 +121,7 @@ pub(crate) fn limits(out: &mut Vec<u8>, limits: &Limits) {
         // These follow from arguments and policy keys, which are hashed themselves.
         dead_letters_at_least_once: _,
         requeue_at_tail: _,
+        delays: _,
     } = limits;
     for limit in [*max_messages, *max_bytes, *message_ttl, *expires, delivery_limit.map(u64::from)] {
         option(out, limit, number);

@@ -227,6 +227,7 @@ pub(super) fn merge(declared: &Limits, policy: &Limits) -> Limits {
         delivery_limit: smaller(declared.delivery_limit, policy.delivery_limit),
         dead_letters_at_least_once: declared.dead_letters_at_least_once,
         requeue_at_tail: declared.requeue_at_tail,
+        delays: declared.delays.clone(),
         consumer_timeout: [declared.consumer_timeout, policy.consumer_timeout]
             .into_iter()
             .flatten()

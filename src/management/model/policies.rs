@@ -73,6 +73,7 @@ pub(crate) fn limit_keys(limits: &Limits) -> [(&'static str, Value); 9] {
         // These are in `other_keys`.
         dead_letters_at_least_once: _,
         requeue_at_tail: _,
+        delays: _,
     } = limits;
     [
         ("max-length", json!(max_messages)),

@@ -334,6 +334,8 @@ fn settled(outcome: Outcome, held: &Held, model: &mut Model) {
             let how = if outcome == Outcome::Accepted { How::Accepted } else { How::Rejected };
             model.leave(held.queue, held.message, how);
         }
-        Outcome::Released { .. } | Outcome::Returned => model.give_back(held.queue, held.message, true),
+        Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked => {
+            model.give_back(held.queue, held.message, true)
+        }
     }
 }

@@ -75,7 +75,7 @@ fn publish(queue: &mut Queue, count: usize, effects: &mut Effects) -> Result<(),
         overlay: None,
         shared: None,
     };
-    let entry = NewEntry { message: black_box(message), expires: Time(0), priority: 0 };
+    let entry = NewEntry { message: black_box(message), expires: Time(0), due: Time(0), priority: 0 };
     let mut entries = vec![entry; count];
     queue.publish(&mut entries, &mut turn(effects)).map_err(|gone| gone.to_string())
 }

@@ -53,6 +53,7 @@ pub(crate) struct Departure {
     message: Option<Arc<Message>>,
     created: Time,
     expires: Time,
+    due: Time,
     priority: u8,
     /// The entry that the message leaves, shared with its other departures. Rank: leaf.
     source: Option<Arc<Mutex<Source>>>,
@@ -84,8 +85,12 @@ impl Departure {
     /// Returns itself if the link is closed or the message is not in memory.
     fn send(self, peer: &Peer, now: Time) -> Option<Unconfirmed> {
         let Some(message) = self.message.clone() else { return Some(Unconfirmed::Departure(Box::new(self))) };
-        let entry =
-            NewEntry { message: Message::view(&message), expires: self.expires, priority: self.priority };
+        let entry = NewEntry {
+            message: Message::view(&message),
+            expires: self.expires,
+            due: self.due,
+            priority: self.priority,
+        };
         let publish = Publish { mandatory: self.must_arrive, ..as_publish(&entry, now) };
         let record = Record::publish_one(&self.targets);
         peer.publish([(publish, Some(Unconfirmed::Departure(Box::new(self))))].into_iter(), record).pop()
@@ -97,12 +102,12 @@ pub(super) fn as_publish<'m>(entry: &NewEntry<'m>, now: Time) -> Publish<'m> {
     Publish {
         session: SessionId(0),
         message: entry.message,
-        time_to_live: time_left(entry.expires, now),
+        time_to_live: time_left(entry.expires, now.max(entry.due)),
         priority: entry.priority,
         mandatory: false,
         transacted: false,
         extra_keys: false,
-        due: None,
+        due: (entry.due.0 != 0).then_some(entry.due),
         independent: false,
         user_id: None,
         confirm: None,
@@ -130,13 +135,14 @@ impl Cluster {
         let (count, nodes) = (groups.len(), self.nodes.load());
         let sources = std::iter::repeat_n(source.map(|source| Arc::new(Mutex::new(source))), count);
         for (((node, _), targets), source) in groups.into_iter().zip(sources) {
-            let NewEntry { message, expires, priority } = *entry;
+            let NewEntry { message, expires, due, priority } = *entry;
             let departure = Departure {
                 node,
                 targets,
                 message: Some(message.to_shared()),
                 created: now,
                 expires,
+                due,
                 priority,
                 source,
                 must_arrive,

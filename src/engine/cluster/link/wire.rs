@@ -2,7 +2,8 @@
 //!
 //! A record consists of the lengths of its two parts (64 and 32 bits, little-endian), its messages, and a
 //! [`Record`] in MessagePack. Messages have their own encoding, which is read without copying. Times are sent
-//! as remaining durations, because the clocks of nodes differ.
+//! as remaining durations, because the clocks of nodes differ. Due times are absolute, so that a publish
+//! that is sent again after a failover keeps its time.
 
 use super::calls::Call;
 use super::forms::{AnswerForm, CallResult, CallResultForm, RefusalForm, RequestForm};
@@ -154,6 +155,11 @@ pub(crate) fn time_left(expires: Time, now: Time) -> Option<u64> {
 /// Stands for a number that is not there.
 const NONE: u64 = u64::MAX;
 
+/// The flag of a publish whose head has extra routing keys.
+const EXTRA_KEYS: u8 = 1;
+/// The flag of a publish whose due time follows. Cluster format 9.
+const DELAYED: u8 = 2;
+
 /// Writes the messages of a record.
 pub(crate) struct Writer<'o, 'm> {
     out: &'o mut BytesMut,
@@ -166,7 +172,11 @@ impl<'m> Writer<'_, 'm> {
     pub(crate) fn publish(&mut self, publish: &Publish<'m>) {
         self.out.put_u64_le(publish.time_to_live.unwrap_or(NONE));
         self.out.put_u64_le(publish.confirm.unwrap_or(NONE));
-        self.out.put_slice(&[publish.priority, publish.mandatory.into(), publish.extra_keys.into()]);
+        let flags = if publish.extra_keys { EXTRA_KEYS } else { 0 } | publish.due.map_or(0, |_| DELAYED);
+        self.out.put_slice(&[publish.priority, publish.mandatory.into(), flags]);
+        if let Some(due) = publish.due {
+            self.out.put_u64_le(due.0);
+        }
         self.message(&publish.message);
     }
 
@@ -262,8 +272,9 @@ impl<'a> Reader<'a> {
         let (mut publishes, mut owned) = (Vec::with_capacity((self.rest.len() / 512).min(512)), Vec::new());
         while !self.rest.is_empty() {
             let (time_to_live, confirm) = (self.optional()?, self.optional()?);
-            let [priority, mandatory, extra_keys] = self.array()?;
-            let (mandatory, extra_keys, read) = (mandatory != 0, extra_keys != 0, self.message()?);
+            let [priority, mandatory, flags] = self.array()?;
+            let due = if flags & DELAYED == 0 { None } else { Some(Time(self.number()?)) };
+            let (mandatory, extra_keys, read) = (mandatory != 0, flags & EXTRA_KEYS != 0, self.message()?);
             owned.extend(read.owned.map(|message| (publishes.len(), message)));
             let (message, user_id) = (read.view, None);
             publishes.push(Publish {
@@ -274,7 +285,7 @@ impl<'a> Reader<'a> {
                 mandatory,
                 transacted,
                 extra_keys,
-                due: None,
+                due,
                 independent: false,
                 user_id,
                 confirm,

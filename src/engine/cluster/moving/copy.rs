@@ -12,12 +12,11 @@ use crate::services::Services;
 use crate::store::Store;
 use crate::store::group::QueueCommand;
 use fairlead_cluster_api::Unreadable;
-use fairlead_kernel::command::{Attempt, Command, NewEntry, RecordedEntry, push_sequence};
+use fairlead_kernel::command::{Attempt, Command, RecordedEntry, push_sequence};
 use fairlead_kernel::effect::Fetch;
 use fairlead_kernel::queue::{Backlog, SavedEntry, SavedMessage, Uncopied};
 use fairlead_kernel::refusal::Unavailable;
-use fairlead_kernel::session::Publish;
-use fairlead_kernel::{QueueId, Refusal, Sequence, SessionId, Time};
+use fairlead_kernel::{Message, QueueId, Refusal, Sequence, SessionId, Time};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -120,12 +119,14 @@ impl QueueCopy {
     fn read(&self, store: &Store, uncopied: Uncopied, max_bytes: u64) -> Option<(Vec<SavedEntry>, bool)> {
         let (mut entries, is_end) = match uncopied {
             Uncopied::Entries { entries, is_end } => (entries, is_end),
-            Uncopied::Page { position, redelivered } => {
+            Uncopied::Page { position, redelivered, delayed, through } => {
                 let (mut entries, mut bytes) = (run_blocking(|| store.read_page(position)).ok()?.entries, 0);
-                entries.retain_mut(|entry| {
-                    let is_taken = entry.sequence >= self.next && bytes < max_bytes;
-                    bytes += fetch_of(entry).filter(|_| is_taken).map_or(0, |fetch| u64::from(fetch.length));
-                    entry.redelivered |= redelivered;
+                entries.iter_mut().for_each(|entry| entry.redelivered |= redelivered);
+                entries.extend(delayed);
+                entries.sort_by_key(|entry| entry.sequence);
+                entries.retain(|entry| {
+                    let is_taken = (self.next..=through).contains(&entry.sequence) && bytes < max_bytes;
+                    bytes += if is_taken { body_bytes(entry) } else { 0 };
                     is_taken
                 });
                 (entries, false)
@@ -152,23 +153,23 @@ impl QueueCopy {
         entries: Vec<SavedEntry>,
         backlog: Option<Backlog>,
     ) -> Result<(), String> {
-        let (mut flagged, mut failed) = (Vec::new(), Vec::new());
+        let mut flagged = Vec::new();
         for entry in entries {
             let expires = backlog.map_or(entry.expires, |backlog| backlog.expiry_of(&entry));
             let SavedEntry { sequence, priority, message: SavedMessage::Here(message), .. } = entry else {
                 continue;
             };
-            let recorded = RecordedEntry { message, expires, priority };
+            let recorded = RecordedEntry { message, expires, due: entry.due, priority };
             if recorded.view().message.body.len() > MAX_ENTRY_BODIES {
                 return Err(format!(
                     "a message has more than the {MAX_ENTRY_BODIES} bytes that a replicated queue takes"
                 ));
             }
-            if !entry.redelivered {
+            // `Suspect` and `Requeue` neither set a count nor reach a delayed entry.
+            let is_marked_alone = entry.delivery_count > 0 || entry.due.0 != 0;
+            if !entry.redelivered && !is_marked_alone {
                 self.end_flagged_entries(shipment);
-            } else if entry.delivery_count > 0 {
-                failed.push(QueueCommand::Redeliver(sequence, entry.delivery_count));
-            } else if !self.are_all_flagged {
+            } else if !is_marked_alone && !self.are_all_flagged {
                 push_sequence(&mut flagged, sequence);
             }
             match shipment.step.commands.last_mut() {
@@ -179,10 +180,12 @@ impl QueueCopy {
                 }
                 _ => shipment.step.commands.push(QueueCommand::Enqueue(sequence, 1)),
             }
+            if entry.redelivered && is_marked_alone {
+                shipment.step.commands.push(QueueCommand::Redeliver(sequence, entry.delivery_count));
+            }
             shipment.entries.push(recorded);
             (self.next, self.copied) = (Sequence(sequence.0 + 1), self.copied + 1);
         }
-        shipment.step.commands.extend(failed);
         if !flagged.is_empty() {
             shipment.add(&Command::Requeue { ids: &flagged, attempt: Attempt::Open });
         }
@@ -200,6 +203,13 @@ impl QueueCopy {
 fn fetch_of(entry: &SavedEntry) -> Option<Fetch> {
     let SavedMessage::Stored { length } = entry.message else { return None };
     Some(Fetch { sequence: entry.sequence, position: entry.position, length })
+}
+
+fn body_bytes(entry: &SavedEntry) -> u64 {
+    match &entry.message {
+        SavedMessage::Here(message) => Message::view(message).body.len() as u64,
+        SavedMessage::Stored { length } => u64::from(*length),
+    }
 }
 
 impl Shipment {
@@ -238,7 +248,7 @@ impl CopyStep {
         now: Time,
     ) -> Result<Result<(), Refusal>, Unreadable> {
         messages.publishes(SessionId(0), false, |publishes| {
-            let entries: Vec<_> = publishes.iter().map(|publish| entry_of(publish, now)).collect();
+            let entries: Vec<_> = publishes.iter().map(|publish| publish.entry(now)).collect();
             let mut rest = &entries[..];
             let commands: Vec<_> = self
                 .commands
@@ -258,9 +268,4 @@ impl CopyStep {
             Ok(if is_done { Ok(()) } else { Err(Unavailable::Moving.into()) })
         })?
     }
-}
-
-fn entry_of<'m>(publish: &Publish<'m>, now: Time) -> NewEntry<'m> {
-    let expires = publish.time_to_live.map_or(Time(0), |left| now.after_milliseconds(left));
-    NewEntry { message: publish.message, expires, priority: publish.priority }
 }

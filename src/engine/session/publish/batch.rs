@@ -128,12 +128,11 @@ impl<'b, 'p> Batch<'b, 'p> {
         'p: 'e,
     {
         let publish = &self.publishes[index as usize];
-        let expires = publish.time_to_live.map_or(Time(0), |ttl| self.now.after_milliseconds(ttl));
         let message = match self.shared_message(index) {
             Some(shared) => Message::view(shared),
             None => publish.message,
         };
-        NewEntry { message, expires, priority: publish.priority }
+        NewEntry { message, ..publish.entry(self.now) }
     }
 
     /// The queue of a group, the end of its publishes in the list of ordered ones, where they begin at

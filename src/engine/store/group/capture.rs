@@ -46,6 +46,9 @@ impl QueueCapture {
             self.in_page = page.entries.into();
             self.in_page.iter_mut().for_each(|entry| entry.redelivered |= redelivered);
         }
-        Ok(self.in_page.pop_front().or_else(|| self.in_memory.pop_front()))
+        // Delayed entries are in memory, and may lie between those of a page.
+        let is_next =
+            |entry: &mut SavedEntry| self.in_page.front().is_none_or(|paged| entry.sequence < paged.sequence);
+        Ok(self.in_memory.pop_front_if(is_next).or_else(|| self.in_page.pop_front()))
     }
 }

@@ -13,7 +13,7 @@ use super::transactions::TransactionItem;
 use crate::store::records::fields::Fields;
 use crate::store::records::message::{self, BodyAt};
 use fairlead_cluster_api::RunId;
-use fairlead_kernel::command::{Attempt, Command, DropReason, NewEntry, SequenceRange};
+use fairlead_kernel::command::{Activation, Attempt, Command, DropReason, NewEntry, SequenceRange};
 use fairlead_kernel::message::{Body, HeadReaders};
 use fairlead_kernel::queue::Queue;
 use fairlead_kernel::settings::QueueSettings;
@@ -169,10 +169,25 @@ pub(crate) enum QueueCommand {
     Fail(Ranges),
     Redeliver(Sequence, u16),
     Delete,
-    Part { transaction: u64, messages: usize, accepted: Ranges },
+    Part {
+        transaction: u64,
+        messages: usize,
+        accepted: Ranges,
+    },
     Commit(u64, Sequence),
     RollBack(u64),
     Suspect(Sequence),
+    /// Cluster format 9.
+    Retry(Ranges, Time),
+    /// Cluster format 9.
+    Activate {
+        ids: Ranges,
+        first: Sequence,
+        at: Time,
+        expires: Time,
+    },
+    /// Cluster format 9.
+    Unschedule(Ranges),
 }
 
 impl QueueCommand {
@@ -195,6 +210,11 @@ impl QueueCommand {
             Command::TxCommit { transaction, first } => QueueCommand::Commit(transaction, first),
             Command::TxRollback { transaction } => QueueCommand::RollBack(transaction),
             Command::Suspect { below } => QueueCommand::Suspect(below),
+            Command::Retry { ids, due } => QueueCommand::Retry(stored_ranges(ids), due),
+            Command::Activate { ids, activation: Activation { first, at, expires } } => {
+                QueueCommand::Activate { ids: stored_ranges(ids), first, at, expires }
+            }
+            Command::Unschedule { ids } => QueueCommand::Unschedule(stored_ranges(ids)),
             Command::Configure { .. } => return None,
         })
     }
@@ -233,6 +253,12 @@ impl QueueCommand {
             QueueCommand::Commit(transaction, first) => apply(&Command::TxCommit { transaction, first }),
             QueueCommand::RollBack(transaction) => apply(&Command::TxRollback { transaction }),
             QueueCommand::Suspect(below) => apply(&Command::Suspect { below }),
+            QueueCommand::Retry(ref ids, due) => apply(&Command::Retry { ids: &sequence_ranges(ids), due }),
+            QueueCommand::Activate { ref ids, first, at, expires } => apply(&Command::Activate {
+                ids: &sequence_ranges(ids),
+                activation: Activation { first, at, expires },
+            }),
+            QueueCommand::Unschedule(ref ids) => apply(&Command::Unschedule { ids: &sequence_ranges(ids) }),
         }
     }
 }

@@ -42,8 +42,10 @@ fn a_log_entry_with_a_message_keeps_its_bytes() {
         body: Body::Slice(b"b"),
         ..MessageView::EMPTY
     };
-    let (open, entries) =
-        (OpenEntry::new(Waker::noop().clone()), [NewEntry { message, expires: Time(7), priority: 8 }]);
+    let (open, entries) = (
+        OpenEntry::new(Waker::noop().clone()),
+        [NewEntry { message, expires: Time(7), due: Time(0), priority: 8 }],
+    );
     open.record(QueueId(5), &Command::Enqueue { first: Sequence(6), entries: &entries });
     let header = Header { epoch: 1, number: 2, metadata_version: 3, retain_from: 4 };
     let golden = unhex(

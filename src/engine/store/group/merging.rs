@@ -222,6 +222,7 @@ impl Target<'_> {
             let saved = SavedEntry {
                 sequence: next,
                 expires: entry.expires,
+                due: entry.due,
                 priority: entry.priority,
                 delivery_count: 0,
                 redelivered: false,

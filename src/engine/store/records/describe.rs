@@ -236,6 +236,18 @@ fn queue_record_details(record: &Stored<'_>) -> Option<(&'static str, Details)> 
             details.extend(ranges(fields)?);
             ("moved to the tail", details)
         }
+        kind::RETRY => {
+            let mut details = vec![("due", Detail::Number(fields.long()?))];
+            details.extend(ranges(fields)?);
+            ("delayed for a retry", details)
+        }
+        kind::ACTIVATE => {
+            let [first, _at, _expires] = [fields.long()?, fields.long()?, fields.long()?];
+            let mut details = ranges(fields)?;
+            details.push(("new_sequence", Detail::Number(first)));
+            ("became due", details)
+        }
+        kind::UNSCHEDULE => ("removed while delayed", ranges(fields)?),
         kind::PART_ACCEPTED => {
             let mut details = vec![transaction(&mut fields)?];
             details.extend(ranges(fields)?);
@@ -257,6 +269,9 @@ pub(in crate::store) fn message_details(message: &StoredMessage<'_>, origin: &'s
         ("key", text(message.routing_key())),
         ("head_bytes", Detail::Number(message.head_bytes() as u64)),
     ];
+    if message.due.0 != 0 {
+        details.push(("due", Detail::Number(message.due.0)));
+    }
     match message.parts.as_slice() {
         [at, ..] if message.shared.is_some() => {
             details.push(("body_bytes", Detail::Number(message.body_bytes())));

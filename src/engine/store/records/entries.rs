@@ -8,8 +8,8 @@
 //!
 //! ```text
 //! sequence delta | position delta, zigzag | body length
-//! flags: 1 redelivered, 2 expires, 4 delivery count, 8 priority, 16 parts; the optional fields follow:
-//! expires | delivery count | priority | number of parts, and each part's position minus the entry's, zigzag
+//! flags: 1 redelivered, 2 expires, 4 delivery count, 8 priority, 16 parts, 32 due; the optional fields follow:
+//! expires | delivery count | priority | due | number of parts, each part's position minus the entry's, zigzag
 //! ```
 
 use super::fields::Fields;
@@ -25,6 +25,7 @@ const EXPIRES: u64 = 2;
 const COUNT: u64 = 4;
 const PRIORITY: u64 = 8;
 const PARTS: u64 = 16;
+const DUE: u64 = 32;
 
 /// Encode a page, which has only entries.
 pub(crate) fn encode_page(entries: &[SavedEntry], parts_of: &HashMap<u64, Box<[u64]>>) -> Vec<u8> {
@@ -125,11 +126,15 @@ pub(crate) fn put_entry(
         | flag(EXPIRES, entry.expires.0 != 0)
         | flag(COUNT, entry.delivery_count > 0)
         | flag(PRIORITY, entry.priority > 0)
+        | flag(DUE, entry.due.0 != 0)
         | flag(PARTS, parts.is_some());
     put(part, flags);
-    for (wanted, number) in
-        [(EXPIRES, entry.expires.0), (COUNT, entry.delivery_count.into()), (PRIORITY, entry.priority.into())]
-    {
+    for (wanted, number) in [
+        (EXPIRES, entry.expires.0),
+        (COUNT, entry.delivery_count.into()),
+        (PRIORITY, entry.priority.into()),
+        (DUE, entry.due.0),
+    ] {
         if flags & wanted != 0 {
             put(part, number);
         }
@@ -170,11 +175,13 @@ pub(crate) fn decode_entries(
         let flags = get(&mut fields)?;
         let mut announced = |flag| if flags & flag == 0 { Some(0) } else { get(&mut fields) };
         let [expires, count, priority] = [announced(EXPIRES)?, announced(COUNT)?, announced(PRIORITY)?];
+        let due = Time(announced(DUE)?);
         let parts = announced(PARTS)?;
         let parts: Option<Vec<u64>> = (0..parts).map(|_| get_difference(&mut fields, position)).collect();
         let entry = SavedEntry {
             sequence: Sequence(sequence),
             expires: Time(expires),
+            due,
             priority: u8::try_from(priority).ok()?,
             delivery_count: u16::try_from(count).ok()?,
             redelivered: flags & REDELIVERED != 0,
@@ -229,6 +236,7 @@ mod tests {
         SavedEntry {
             sequence: Sequence(number * 3 + 1),
             expires: Time(if number.is_multiple_of(3) { u64::MAX - number } else { 0 }),
+            due: Time(if number.is_multiple_of(13) { (1 << 60) + number } else { 0 }),
             priority: if number.is_multiple_of(5) { 9 } else { 0 },
             delivery_count: if number.is_multiple_of(7) { 300 } else { 0 },
             redelivered: number.is_multiple_of(2),

@@ -12,7 +12,8 @@
 //!
 //! Bit 2: the body was recorded with another queue's copy of the message. The parts say where: that message's
 //! record, or the parts of its body if that is above [`WHOLE_BODY`]. The body's length follows them, in 8
-//! bytes. Bit 3: the message is not persistent.
+//! bytes. Bit 3: the message is not persistent. Bit 4: the message was published with a due time, which
+//! precedes the exchange in 8 bytes.
 
 use super::fields::{Fields, word};
 use crate::model::encode_named;
@@ -30,6 +31,9 @@ const SHARED: u8 = 4;
 
 /// The flag of a message that is not persistent, and was recorded by a quorum queue.
 const TRANSIENT: u8 = 8;
+
+/// The flag of a message that has a due time.
+const DELAYED: u8 = 16;
 
 /// The place of a message's body.
 #[derive(Clone, Copy, Debug)]
@@ -67,13 +71,17 @@ pub(crate) fn encode(
     }
     let flags = message.origin as u8
         | if shared.is_some() { SHARED } else { 0 }
-        | if message.persistent { 0 } else { TRANSIENT };
+        | if message.persistent { 0 } else { TRANSIENT }
+        | if entry.due.0 == 0 { 0 } else { DELAYED };
     out.extend_from_slice(&[entry.priority, flags]);
     // These lengths fit: names and keys came as short strings, or their adapter has bounded them.
     out.extend_from_slice(&(message.exchange.len() as u16).to_le_bytes());
     out.extend_from_slice(&(message.routing_key.len() as u16).to_le_bytes());
     for length in [message.head.len(), overlay.len(), parts.len()] {
         out.extend_from_slice(&word(length).to_le_bytes());
+    }
+    if entry.due.0 != 0 {
+        out.extend_from_slice(&entry.due.0.to_le_bytes());
     }
     out.extend_from_slice(message.exchange.as_bytes());
     out.extend_from_slice(message.routing_key.as_bytes());
@@ -93,6 +101,7 @@ pub(crate) struct StoredMessage<'a> {
     pub(crate) sequence: Sequence,
     pub(crate) transaction: u64,
     pub(crate) expires: Time,
+    pub(crate) due: Time,
     pub(crate) priority: u8,
     pub(crate) overlay: Option<Box<Overlay>>,
     /// Positions of the body's parts, if it has some.
@@ -116,9 +125,10 @@ impl<'a> StoredMessage<'a> {
         let [sequence, transaction, expires, publisher] =
             [fields.long()?, fields.long()?, fields.long()?, fields.long()?];
         let (priority, flags) = (fields.byte()?, fields.byte()?);
-        let origin = origin(flags & !(SHARED | TRANSIENT))?;
+        let origin = origin(flags & !(SHARED | TRANSIENT | DELAYED))?;
         let (exchange, routing_key) = (fields.short()?, fields.short()?);
         let [head, overlay, parts] = [fields.word()?, fields.word()?, fields.word()?];
+        let due = Time(if flags & DELAYED == 0 { 0 } else { fields.long()? });
         let exchange = fields.text(exchange.into())?;
         let routing_key = fields.text(routing_key.into())?;
         let head = fields.take(head as usize)?;
@@ -133,6 +143,7 @@ impl<'a> StoredMessage<'a> {
             sequence: Sequence(sequence),
             transaction,
             expires: Time(expires),
+            due,
             priority,
             overlay,
             parts,
@@ -206,7 +217,7 @@ impl<'a> StoredMessage<'a> {
     pub(crate) fn entry<'m>(&'m self, segments: &'m [bytes::Bytes]) -> NewEntry<'m> {
         let body = if self.parts.is_empty() { Body::Slice(self.body) } else { Body::Segments(segments) };
         let message = MessageView { body, overlay: self.overlay.as_deref(), ..self.bare_view() };
-        NewEntry { message, expires: self.expires, priority: self.priority }
+        NewEntry { message, expires: self.expires, due: self.due, priority: self.priority }
     }
 
     /// The message without its overlay and the parts of its body. It borrows only from the record.
@@ -261,7 +272,7 @@ mod tests {
             overlay: Some(&overlay),
             shared: None,
         };
-        let entry = NewEntry { message, expires: Time(99), priority: 7 };
+        let entry = NewEntry { message, expires: Time(99), due: Time(98), priority: 7 };
         let mut bytes = Vec::new();
         encode(&mut bytes, Sequence(5), 6, &entry, BodyAt::Here);
         for length in 0..bytes.len() {
@@ -271,7 +282,7 @@ mod tests {
         let read = StoredMessage::decode(&bytes).unwrap();
         assert_eq!((read.sequence, read.transaction), (Sequence(5), 6));
         let again = read.entry(&[]);
-        assert_eq!((again.expires, again.priority), (Time(99), 7));
+        assert_eq!((again.expires, again.due, again.priority), (Time(99), Time(98), 7));
         assert_eq!(again.message.to_shared(), message.to_shared());
         let mut bytes = Vec::new();
         encode(&mut bytes, Sequence(5), 0, &entry, BodyAt::Parts(&[10, 20]));
@@ -284,7 +295,7 @@ mod tests {
     #[test]
     fn a_body_that_another_message_has_is_read_there() {
         let message = MessageView { body: Body::Slice(b"the body"), ..MessageView::EMPTY };
-        let entry = NewEntry { message, expires: Time(0), priority: 0 };
+        let entry = NewEntry { message, expires: Time(0), due: Time(0), priority: 0 };
         let mut first = Vec::new();
         encode(&mut first, Sequence(1), 0, &entry, BodyAt::Here);
         first.extend_from_slice(b"the body");

@@ -48,6 +48,7 @@ pub(crate) fn encode(
         let saved = SavedEntry {
             sequence: Sequence(place),
             expires: entry.expires,
+            due: entry.due,
             priority: entry.priority,
             delivery_count: 0,
             redelivered: false,
@@ -86,7 +87,12 @@ mod tests {
 
     #[test]
     fn what_is_encoded_is_read_back_without_what_is_not_stored() {
-        let entry = RecordedEntry { message: MessageView::EMPTY.to_shared(), expires: Time(7), priority: 3 };
+        let entry = RecordedEntry {
+            message: MessageView::EMPTY.to_shared(),
+            expires: Time(7),
+            due: Time(6),
+            priority: 3,
+        };
         let range = |first, last| SequenceRange { first: Sequence(first), last: Sequence(last) };
         let part = Part {
             entries: vec![entry.clone(), entry.clone(), entry],
@@ -99,6 +105,7 @@ mod tests {
         let saved = |place, position| SavedEntry {
             sequence: Sequence(place),
             expires: Time(7),
+            due: Time(6),
             priority: 3,
             delivery_count: 0,
             redelivered: false,

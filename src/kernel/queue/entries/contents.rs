@@ -10,11 +10,11 @@ use super::labels;
 use super::message_memory::{keep_message, shared_size, to_u32, view};
 use super::page_list::PageList;
 use super::priority_level::{Place, PriorityLevel};
+use super::schedule::Schedule;
 use super::volume::Volume;
 use crate::command::{NewEntry, SequenceRange};
 use crate::ids::Sequence;
-use crate::message::{HeadReaders, MessageView};
-use crate::queue::entries::stored_pages::ReleasedPages;
+use crate::message::{HeadReaders, Message, MessageView};
 use crate::queue::snapshot::{SavedEntry, SavedMessage};
 use std::num::NonZeroUsize;
 
@@ -77,7 +77,8 @@ pub(crate) struct Contents {
     pub(crate) page_wanted: bool,
     /// The second half of the messages that dispatch has last asked the store for.
     pub(crate) fetch_more_at: Option<Box<SequenceRange>>,
-    pub(crate) released_pages: Option<Box<ReleasedPages>>,
+    /// The delayed entries, which are in no level.
+    pub(crate) schedule: Option<Box<Schedule>>,
     /// When messages in memory take this many bytes, new ones are left to the store if it has them. `None` is
     /// no limit.
     pub(crate) budget: Option<NonZeroUsize>,
@@ -107,12 +108,19 @@ impl Contents {
         let mut sequence = first;
         let mut positions = positions.iter();
         let mut bytes = 0;
+        let mut messages = entries.len() as u64;
         let mut label = None;
         let mut before: Option<&MessageView<'_>> = None;
         for run in entries.chunk_by(|left, right| left.priority == right.priority) {
             let level_index = if self.split { 1 } else { level_index_of(&mut self.levels, run[0].priority) };
             for entry in run {
                 let position = positions.next().copied().unwrap_or(0);
+                if entry.is_delayed() {
+                    self.enqueue_delayed(sequence, entry, position);
+                    sequence.0 += 1;
+                    messages -= 1;
+                    continue;
+                }
                 let stored = position != 0 && self.is_over_budget();
                 if before.is_none_or(|before| !labels::same_label(before, &entry.message)) {
                     label = None;
@@ -142,7 +150,7 @@ impl Contents {
                 sequence.0 += 1;
             }
         }
-        self.ready += Volume { messages: entries.len() as u64, bytes };
+        self.ready += Volume { messages, bytes };
         self.entered_bytes += bytes;
         sequence
     }
@@ -165,14 +173,23 @@ impl Contents {
     }
 
     /// Add a saved entry, ready. Its sequence is higher than any before.
-    pub(crate) fn add_saved(&mut self, mut entry: Entry, message: Option<&MessageView<'_>>) {
-        if let Some(message) = message {
-            (entry.location, entry.size) =
-                keep_message(&mut self.chunks, &mut self.shared_bytes, message, &mut None);
-            if let Some(readers) = &self.whole {
-                entry.size = whole_size(readers, message);
+    pub(crate) fn add_ready(&mut self, saved: &SavedEntry) {
+        let location = match &saved.message {
+            SavedMessage::Here(message) => {
+                keep_message(&mut self.chunks, &mut self.shared_bytes, &Message::view(message), &mut None).0
             }
-        }
+            SavedMessage::Stored { .. } => MessageLocation::Stored,
+        };
+        let entry = Entry {
+            location,
+            sequence: saved.sequence,
+            expires: saved.expires,
+            position: saved.position,
+            size: self.size_of_saved(saved),
+            delivery_count: saved.delivery_count,
+            priority: saved.priority,
+            flags: if saved.redelivered { REDELIVERED } else { 0 },
+        };
         self.expiring += u64::from(entry.expires.0 != 0);
         self.unstored_bytes += if entry.position == 0 { u64::from(entry.size) } else { 0 };
         self.ready.add_one(entry.size);
@@ -424,7 +441,7 @@ impl Contents {
         entry.flags &= !FETCHING;
     }
 
-    /// Whether no entry is alive.
+    /// Whether no entry is alive, apart from delayed ones.
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.ready.messages + self.unsettled.messages + self.leaving.messages == 0

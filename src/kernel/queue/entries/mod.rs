@@ -6,6 +6,7 @@
 //! - `chunk.rs`, `packed.rs`, `labels.rs`: memory for small messages, their layout, and their shared fields.
 //! - `stored_pages.rs`: the middle of a long queue, which leaves memory page by page.
 //! - `page_list.rs`: the list of those pages.
+//! - `schedule.rs`: entries that wait for their due time.
 //! - `volume.rs`: a number of messages and their bytes.
 
 pub(crate) mod block;
@@ -18,5 +19,6 @@ pub(crate) mod message_memory;
 pub(crate) mod packed;
 mod page_list;
 pub(crate) mod priority_level;
+mod schedule;
 pub(crate) mod stored_pages;
 pub(crate) mod volume;

@@ -3,7 +3,7 @@
 //! Every step of a queue reads that total, so it is updated as pages are added and removed. Most queues never
 //! have a page, and pay one pointer.
 
-use super::stored_pages::StoredPage;
+use super::stored_pages::{ReleasedPages, StoredPage};
 use std::collections::VecDeque;
 use std::ops::{Deref, Range};
 
@@ -14,6 +14,7 @@ pub(crate) struct PageList(Option<Box<Pages>>);
 struct Pages {
     list: VecDeque<StoredPage>,
     bytes: usize,
+    released: Option<Box<ReleasedPages>>,
 }
 
 impl Deref for PageList {
@@ -31,6 +32,15 @@ impl PageList {
         self.0.as_ref().map_or(0, |pages| pages.bytes)
     }
 
+    /// What former pages have left in the store.
+    pub(crate) fn released(&mut self) -> &mut ReleasedPages {
+        self.0.get_or_insert_default().released.get_or_insert_default()
+    }
+
+    pub(crate) fn take_released(&mut self) -> Option<Box<ReleasedPages>> {
+        self.0.as_mut()?.released.take()
+    }
+
     pub(crate) fn push_back(&mut self, page: StoredPage) {
         let pages = self.0.get_or_insert_default();
         pages.bytes += page.memory();
@@ -42,12 +52,12 @@ impl PageList {
     }
 
     pub(crate) fn remove(&mut self, indexes: Range<usize>) -> Vec<StoredPage> {
-        let Some(Pages { list, bytes }) = self.0.as_deref_mut() else { return Vec::new() };
+        let Some(Pages { list, bytes, .. }) = self.0.as_deref_mut() else { return Vec::new() };
         list.drain(indexes).inspect(|page| *bytes -= page.memory()).collect()
     }
 
     pub(crate) fn edit(&mut self, indexes: Range<usize>, mut edit: impl FnMut(&mut StoredPage)) {
-        let Some(Pages { list, bytes }) = self.0.as_deref_mut() else { return };
+        let Some(Pages { list, bytes, .. }) = self.0.as_deref_mut() else { return };
         for page in list.range_mut(indexes) {
             *bytes -= page.memory();
             edit(page);

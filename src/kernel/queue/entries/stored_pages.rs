@@ -119,7 +119,7 @@ impl Contents {
             for stored_page in self.stored_pages.remove(from..from + count) {
                 removed += stored_page.messages;
                 self.ready -= stored_page.volume();
-                let released_pages = self.released_pages.get_or_insert_default();
+                let released_pages = self.stored_pages.released();
                 released_pages.pages.push(stored_page.page);
                 released_pages.messages.extend_from_slice(&stored_page.stored);
                 released_pages.total += stored_page.messages;
@@ -276,7 +276,7 @@ impl Queue {
     pub fn unfold(&mut self, entries: &[SavedEntry]) {
         let contents = &mut self.state.contents;
         let Some(stored_page) = contents.stored_pages.pop_front() else { return };
-        contents.released_pages.get_or_insert_default().pages.push(stored_page.page);
+        contents.stored_pages.released().pages.push(stored_page.page);
         contents.ready -= stored_page.volume();
         for saved in entries {
             let redelivered = saved.redelivered || stored_page.redelivered;
@@ -338,9 +338,10 @@ impl Queue {
             Command::Settle { ids, .. } | Command::Drop { ids, .. } => {
                 self.load_touched_pages(ids, true, read)
             }
-            Command::Requeue { ids, .. } | Command::TxPart { accepted: ids, .. } => {
-                self.load_touched_pages(ids, false, read)
-            }
+            Command::Requeue { ids, .. }
+            | Command::Retry { ids, .. }
+            | Command::TxPart { accepted: ids, .. } => self.load_touched_pages(ids, false, read),
+            Command::Redeliver { sequence, .. } if self.is_delayed(sequence) => Ok(()),
             Command::Redeliver { sequence, .. } => {
                 self.load_touched_pages(&[SequenceRange::one(sequence)], false, read)
             }
@@ -352,6 +353,8 @@ impl Queue {
             Command::Enqueue { .. }
             | Command::Configure { .. }
             | Command::Delete
+            | Command::Activate { .. }
+            | Command::Unschedule { .. }
             | Command::TxCommit { .. }
             | Command::TxRollback { .. } => Ok(()),
         }
@@ -388,6 +391,6 @@ impl Queue {
 
     /// What former pages have left in the store, since the last call.
     pub fn take_released_pages(&mut self) -> Option<Box<ReleasedPages>> {
-        self.state.contents.released_pages.take()
+        self.state.contents.stored_pages.take_released()
     }
 }

@@ -136,7 +136,7 @@ impl Queue {
             return;
         }
         if self.spares_messages() {
-            let is_empty = self.state.contents.is_empty();
+            let is_empty = self.state.contents.is_empty() && self.delayed().messages == 0;
             self.extended.iter_mut().for_each(|extended| extended.delete_when_empty = true);
             if !is_empty {
                 return;
@@ -161,6 +161,7 @@ impl Queue {
         let waits = |extended: &ExtensionState| extended.delete_when_empty && extended.delete_at.0 == 0;
         if self.extended.as_deref().is_some_and(waits)
             && self.state.contents.is_empty()
+            && self.delayed().messages == 0
             && self.check_usable().is_ok()
         {
             self.delete_if_unused(turn);

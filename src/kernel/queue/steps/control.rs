@@ -214,7 +214,7 @@ impl Queue {
             return Err(Refusal::InUse(Resource::Queue, self.name.to_string()).into());
         }
         let messages = self.state.contents.ready.messages + (self.proposed.0 - self.state.next.0);
-        if if_empty && messages > 0 {
+        if if_empty && messages + self.delayed().messages + self.proposed_delayed() > 0 {
             return Err(Refusal::NotEmpty(self.name.to_string()).into());
         }
         self.cancel_all(turn);

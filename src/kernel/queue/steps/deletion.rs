@@ -64,6 +64,7 @@ impl Queue {
     /// queue.
     pub(crate) fn continue_emptying<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         let Some(alternate) = self.alternate_exchange().cloned() else { return };
+        self.activate_due(turn);
         while self.state.contents.may_send_more(1) {
             let Some(entry_index) = self.state.contents.next_ready() else { break };
             let entry = self.state.contents.at(entry_index);

@@ -32,6 +32,7 @@ impl Queue {
             self.dispatch_ready(turn);
             turn.now = now;
         }
+        self.activate_due(turn);
         self.retry_kept_letters(turn);
         if self.trim_at.0 != 0 && self.trim_at <= turn.now {
             self.trim_at = Time(0);

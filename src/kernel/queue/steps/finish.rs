@@ -63,6 +63,9 @@ impl Queue {
                 }
             }
         }
+        if let Some(due) = self.next_due() {
+            next = earlier(next, due);
+        }
         if let Some(kept) = &self.kept_letters {
             next = earlier(next, kept.retry_at);
         }

@@ -27,7 +27,7 @@ impl Queue {
     }
 
     /// How many of the entries the queue has room for, from the first on. Proposed entries and those of open
-    /// transactions count as if they were ready.
+    /// transactions count as if they were ready. Delayed entries need no room.
     pub(crate) fn room(&self, entries: &[NewEntry<'_>]) -> usize {
         let limits = &self.state.limits;
         let (counted, reserved) = (self.counted(), self.state.parts.reserved() + self.proposed_volume());
@@ -37,6 +37,9 @@ impl Queue {
         entries
             .iter()
             .take_while(|entry| {
+                if entry.is_delayed() {
+                    return true;
+                }
                 messages += 1;
                 bytes += self.size_of(&entry.message);
                 messages <= most.0 && bytes <= most.1

@@ -20,7 +20,9 @@ impl Queue {
     ) -> Result<(), QueueGone> {
         self.check_usable()?;
         turn.effects.refused.clear();
-        if self.extended.is_some() {
+        if entries.iter().any(NewEntry::is_delayed) {
+            self.publish_with_delays(entries, turn);
+        } else if self.extended.is_some() {
             self.publish_extended(entries, turn);
         } else {
             self.publish_all(entries, turn);
@@ -50,7 +52,7 @@ impl Queue {
         }
     }
 
-    fn publish_wanted<L: CommandLog, W: SharedWindows>(
+    pub(crate) fn publish_wanted<L: CommandLog, W: SharedWindows>(
         &mut self,
         entries: &mut [NewEntry<'_>],
         turn: &mut Turn<'_, L, W>,
@@ -85,7 +87,8 @@ impl Queue {
     pub(crate) fn lower_expiry_and_priority(&self, entries: &mut [NewEntry<'_>], now: Time) {
         if let Some(ttl) = self.state.limits.message_ttl {
             let end = now.after_milliseconds(ttl);
-            for entry in entries.iter_mut() {
+            // A delayed entry gets the queue's time to live when it is due.
+            for entry in entries.iter_mut().filter(|entry| !entry.is_delayed()) {
                 entry.expires = crate::queue::state::earlier(entry.expires, end);
             }
         }
@@ -100,7 +103,7 @@ impl Queue {
 
     /// Propose to enqueue entries.
     #[inline]
-    fn enqueue<L: CommandLog, W>(&mut self, entries: &[NewEntry<'_>], turn: &mut Turn<'_, L, W>) {
+    pub(crate) fn enqueue<L: CommandLog, W>(&mut self, entries: &[NewEntry<'_>], turn: &mut Turn<'_, L, W>) {
         if entries.is_empty() {
             return;
         }

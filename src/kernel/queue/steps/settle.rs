@@ -2,7 +2,7 @@
 
 use crate::command::{Attempt, Command, CommandLog, DropReason, Settled, count_of, push_sequence};
 use crate::command::{NewEntry, SequenceRange};
-use crate::ids::Sequence;
+use crate::ids::{Sequence, Time};
 use crate::message::DeathReason;
 use crate::message::Message;
 use crate::queue::entries::contents::EntryIndex;
@@ -47,6 +47,9 @@ impl Queue {
             }
         }
         self.flush_accepted(turn);
+        if !turn.effects.scratch.retries.is_empty() {
+            self.flush_retries(turn);
+        }
         let mut rejected = std::mem::take(&mut turn.effects.scratch.rejected);
         if !rejected.is_empty() {
             self.commit(&Command::Settle { ids: &rejected, outcome: Settled::Rejected }, turn);
@@ -56,7 +59,7 @@ impl Queue {
         let mut returned = std::mem::take(&mut turn.effects.scratch.returned);
         if !returned.is_empty() {
             let attempt = match outcome {
-                Outcome::Released { delivered: true } => Attempt::Failed,
+                Outcome::Released { delivered: true } | Outcome::Nacked => Attempt::Failed,
                 Outcome::Returned => Attempt::Open,
                 Outcome::Released { delivered: false } | Outcome::Accepted | Outcome::Rejected => {
                     Attempt::None
@@ -119,8 +122,8 @@ impl Queue {
                     push_sequence(&mut turn.effects.scratch.rejected, sequence);
                 }
             }
-            Outcome::Released { .. } | Outcome::Returned => {
-                let has_failed = outcome == Outcome::Released { delivered: true };
+            Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked => {
+                let has_failed = outcome.is_failure();
                 let failed = u32::from(entry.delivery_count) + 1;
                 self.counters.returned += 1;
                 if self.keys.as_ref().is_some_and(|keys| keys.is_replaced(sequence)) {
@@ -128,7 +131,10 @@ impl Queue {
                     self.state.contents.mark_leaving(entry_index);
                 } else if !has_failed || self.state.limits.delivery_limit.is_none_or(|limit| failed <= limit)
                 {
-                    if !(has_failed && self.requeue_at_tail(entry_index, turn)) {
+                    let has_moved = has_failed
+                        && (self.retry_later(entry_index, outcome, turn)
+                            || self.requeue_at_tail(entry_index, turn));
+                    if !has_moved {
                         push_sequence(&mut turn.effects.scratch.returned, sequence);
                     }
                 } else {
@@ -161,7 +167,8 @@ impl Queue {
         let entry = contents.at(entry_index);
         let (old, failures) = (SequenceRange::one(entry.sequence), entry.delivery_count.saturating_add(1));
         let priority = contents.levels[entry_index.level_index].number;
-        let copy = NewEntry { message: Message::view(&message), expires: entry.expires, priority };
+        let copy =
+            NewEntry { message: Message::view(&message), expires: entry.expires, due: Time(0), priority };
         contents.mark_leaving(entry_index);
         let sequence = self.proposed;
         self.proposed = Sequence(sequence.0 + 1);

@@ -43,6 +43,8 @@ impl Queue {
             {
                 self.state.contents.load_message(entry_index, message);
                 self.index_keys(std::iter::once(*sequence));
+            } else if self.needs_messages() {
+                self.state.contents.load_delayed(*sequence, message);
             }
         }
         self.retry_parked = true;
@@ -105,15 +107,24 @@ impl Queue {
 
     /// Where the store has an entry's message. `None` if it has not, or there is no such entry.
     pub fn position_of(&mut self, sequence: Sequence) -> Option<u64> {
-        let entry_index = self.state.contents.find(sequence)?;
-        Some(self.state.contents.at(entry_index).position).filter(|position| *position != 0)
+        self.position_mut(sequence).copied().filter(|position| *position != 0)
+    }
+
+    fn position_mut(&mut self, sequence: Sequence) -> Option<&mut u64> {
+        let contents = &mut self.state.contents;
+        match contents.find(sequence) {
+            Some(entry_index) => Some(&mut contents.at_mut(entry_index).position),
+            None => contents.delayed_mut(sequence).map(|entry| &mut entry.position),
+        }
     }
 
     /// The entries whose messages the store has at these positions, in the order of their sequences.
+    /// Delayed entries come last.
     pub fn stored_within(&self, positions: Range<u64>) -> impl Iterator<Item = (Sequence, u64)> {
         let entries = self.state.contents.in_order().into_iter();
         entries
             .map(|entry| (entry.sequence, entry.position))
+            .chain(self.state.contents.delayed_in(..).map(|entry| (entry.sequence, entry.position)))
             .filter(move |(_, position)| positions.contains(position))
     }
 
@@ -126,10 +137,8 @@ impl Queue {
     pub fn relocated(&mut self, moves: &[(Sequence, u64, u64)]) -> Result<(), QueueGone> {
         self.check_exists()?;
         for &(sequence, from, to) in moves {
-            let entry_index = self.state.contents.find(sequence);
-            let entry = entry_index.map(|entry_index| self.state.contents.at_mut(entry_index));
-            let unneeded = match entry {
-                Some(entry) if entry.position == from => std::mem::replace(&mut entry.position, to),
+            let unneeded = match self.position_mut(sequence) {
+                Some(position) if *position == from => std::mem::replace(position, to),
                 _ => to,
             };
             self.state.contents.released.push(unneeded);

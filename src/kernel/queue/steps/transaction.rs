@@ -7,6 +7,7 @@
 use crate::command::{Command, CommandLog, NewEntry, count_of, push_sequence};
 use crate::ids::Sequence;
 use crate::queue::entries::entry::ACQUIRED;
+use crate::queue::features::delays::clear_past_due_times;
 use crate::queue::{BROWSED, Delivered, Part, Queue, QueueError, QueueGone, SharedWindows, Turn, Volume};
 use crate::refusal::Refusal;
 use crate::session::Outcome;
@@ -40,8 +41,11 @@ impl Queue {
                 &mut some[..]
             }
         };
+        clear_past_due_times(entries, turn.now);
         self.lower_expiry_and_priority(entries, turn.now);
         let room = if self.refuses_when_full() { self.room(entries) } else { entries.len() };
+        let room =
+            (0..room).filter(|at| entries[*at].is_delayed()).nth(self.delay_capacity()).unwrap_or(room);
         if room < entries.len() {
             let without = room..entries.len();
             self.counters.refused += without.len() as u64;

@@ -50,6 +50,7 @@ impl Bench {
             .map(|((_, priority, short, publisher), (head, body))| NewEntry {
                 message: MessageView { publisher: ConnectionId((*publisher).into()), ..message(head, body) },
                 expires: if *short { self.now.after_milliseconds(50) } else { Time(0) },
+                due: Time(0),
                 priority: *priority,
             })
             .collect();

@@ -128,6 +128,7 @@ impl<L: CommandLog> Pair<L> {
             .map(|(body, ttl, priority)| NewEntry {
                 message: message("", body),
                 expires: ttl.map_or(Time(0), |ttl| now.after_milliseconds(ttl)),
+                due: Time(0),
                 priority: *priority,
             })
             .collect();

@@ -131,7 +131,7 @@ pub(crate) fn message<'a>(head: &'a str, body: &'a str) -> MessageView<'a> {
 }
 
 pub(crate) fn entry<'a>(body: &'a str) -> NewEntry<'a> {
-    NewEntry { message: message("", body), expires: Time(0), priority: 0 }
+    NewEntry { message: message("", body), expires: Time(0), due: Time(0), priority: 0 }
 }
 
 impl Bench {

@@ -312,7 +312,7 @@ impl Model {
                 item.redelivered = true;
                 self.ready.push(item);
             }
-            Outcome::Released { delivered: true } => {
+            Outcome::Released { delivered: true } | Outcome::Nacked => {
                 if self.limits.delivery_limit.is_some_and(|limit| item.count >= limit) {
                     self.die(item, DeathReason::DeliveryLimit);
                 } else {

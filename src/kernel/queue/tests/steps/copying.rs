@@ -19,7 +19,8 @@ fn copy_round(source: &mut Bench, copy: &mut Bench, max_bytes: u64) -> bool {
     };
     for saved in entries {
         let SavedMessage::Here(message) = saved.message else { panic!("all messages are in memory") };
-        let entry = RecordedEntry { message, expires: saved.expires, priority: saved.priority };
+        let entry =
+            RecordedEntry { message, expires: saved.expires, due: saved.due, priority: saved.priority };
         let command = Command::Enqueue { first: saved.sequence, entries: &[entry.view()] };
         copy.step(|queue, turn| queue.replay(&command, turn)).expect("it exists");
     }

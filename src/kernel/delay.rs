@@ -1,0 +1,135 @@
+//! How clients ask for delayed delivery: two message headers, and the retry settings of a queue.
+
+use crate::ids::Time;
+use crate::session::Outcome;
+use crate::settings::EXPIRY_MAX;
+use crate::value::Value;
+
+/// The header with the earliest time of delivery, in milliseconds since 1970 or as a timestamp.
+pub const DELIVERY_TIME: &str = "x-opt-delivery-time";
+/// The header with the delay before delivery, in milliseconds.
+pub const DELIVERY_DELAY: &str = "x-opt-delivery-delay";
+
+/// The policy key for [`DelaySettings::max_delayed`].
+pub const MAX_DELAYED: &str = "max-delayed";
+/// The policy key for [`DelaySettings::retry_min`].
+pub const RETRY_MIN: &str = "delayed-retry-min";
+/// The policy key for [`DelaySettings::retry_max`].
+pub const RETRY_MAX: &str = "delayed-retry-max";
+/// The policy key for [`DelaySettings::retry_multiplier`].
+pub const RETRY_MULTIPLIER: &str = "delayed-retry-multiplier";
+/// The policy key for [`DelaySettings::retry_jitter`].
+pub const RETRY_JITTER: &str = "delayed-retry-jitter";
+/// The policy key for [`DelaySettings::retry_type`].
+pub const RETRY_TYPE: &str = "delayed-retry-type";
+/// The values of [`RETRY_TYPE`], in the order of the variants of [`RetryType`].
+pub const RETRY_TYPES: [&str; 4] = ["all", "failed", "returned", "disabled"];
+/// All policy keys of [`DelaySettings`].
+pub const DELAY_KEYS: [&str; 6] =
+    [MAX_DELAYED, RETRY_MIN, RETRY_MAX, RETRY_MULTIPLIER, RETRY_JITTER, RETRY_TYPE];
+
+/// The longest delay in milliseconds, which is ten years.
+const MAX_DELAY: u64 = EXPIRY_MAX.unsigned_abs();
+
+/// Why a delay header is invalid. Each variant has the name of the header.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidDelay {
+    /// The value has an unsuitable type.
+    #[error("invalid header '{0}': expected an integer number of milliseconds")]
+    Type(&'static str),
+    /// The time is too far in the future.
+    #[error("invalid header '{0}': expected a time at most ten years ahead")]
+    TooFar(&'static str),
+}
+
+/// The due time that a message's headers ask for. `None` if they ask for none, or for one that has passed.
+///
+/// # Errors
+/// The header that applies is invalid.
+pub fn due_time(header: impl Fn(&str) -> Option<Value>, now: Time) -> Result<Option<Time>, InvalidDelay> {
+    let (name, value, start) = match (header(DELIVERY_TIME), header(DELIVERY_DELAY)) {
+        (Some(time), _) => (DELIVERY_TIME, time, Time(0)),
+        (None, Some(delay)) => (DELIVERY_DELAY, delay, now),
+        (None, None) => return Ok(None),
+    };
+    let milliseconds = match value {
+        Value::Timestamp(seconds) if name == DELIVERY_TIME => seconds.saturating_mul(1000),
+        Value::UInt64(milliseconds) => milliseconds,
+        _ => value.as_integer().ok_or(InvalidDelay::Type(name))?.max(0).unsigned_abs(),
+    };
+    let due = start.after_milliseconds(milliseconds);
+    if due > now.after_milliseconds(MAX_DELAY) {
+        return Err(InvalidDelay::TooFar(name));
+    }
+    Ok((due > now).then_some(due))
+}
+
+/// Which failed deliveries wait before the next attempt.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum RetryType {
+    /// Every failed delivery waits.
+    #[default]
+    All,
+    /// Every failed delivery waits, except after [`Outcome::Nacked`].
+    Failed,
+    /// A delivery waits only after [`Outcome::Nacked`].
+    Returned,
+    /// No delivery waits.
+    Disabled,
+}
+
+/// A queue's settings for delayed messages and retries. `None` is not set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct DelaySettings {
+    /// The number of delayed messages at which the queue refuses delayed publishes.
+    pub max_delayed: Option<u64>,
+    /// The delay after the first failure, in milliseconds. Retries are not delayed without it.
+    pub retry_min: Option<u64>,
+    /// The longest delay of a retry, in milliseconds.
+    pub retry_max: Option<u64>,
+    /// The factor by which the delay grows with each failure. Without it, the delay grows linearly.
+    pub retry_multiplier: Option<u64>,
+    /// The largest random reduction of a delay, in percent.
+    pub retry_jitter: Option<u64>,
+    /// Which failed deliveries wait.
+    pub retry_type: Option<RetryType>,
+}
+
+impl DelaySettings {
+    /// Adds a policy key. Of two values for [`MAX_DELAYED`] the lower one applies, and otherwise the first one.
+    pub(crate) fn add_key(&mut self, key: &str, value: &Value) {
+        let number = value.as_integer().and_then(|number| u64::try_from(number).ok());
+        match key {
+            MAX_DELAYED => self.max_delayed = self.max_delayed.into_iter().chain(number).min(),
+            RETRY_MIN => self.retry_min = self.retry_min.or(number),
+            RETRY_MAX => self.retry_max = self.retry_max.or(number),
+            RETRY_MULTIPLIER => self.retry_multiplier = self.retry_multiplier.or(number),
+            RETRY_JITTER => self.retry_jitter = self.retry_jitter.or(number),
+            RETRY_TYPE => {
+                let types = [RetryType::All, RetryType::Failed, RetryType::Returned, RetryType::Disabled];
+                let index = RETRY_TYPES.iter().position(|word| value.as_bytes() == Some(word.as_bytes()));
+                self.retry_type = self.retry_type.or(index.map(|index| types[index]));
+            }
+            _ => {}
+        }
+    }
+
+    /// How many milliseconds a message waits after that many failures, of which the last had this outcome.
+    /// `None` if it does not wait.
+    pub(crate) fn retry_delay(&self, outcome: Outcome, failures: u32, random: u64) -> Option<u64> {
+        let applies = match self.retry_type.unwrap_or_default() {
+            RetryType::All => true,
+            RetryType::Failed => outcome != Outcome::Nacked,
+            RetryType::Returned => outcome == Outcome::Nacked,
+            RetryType::Disabled => false,
+        };
+        let min = self.retry_min.filter(|min| applies && *min > 0)?;
+        let factor = match self.retry_multiplier {
+            Some(multiplier) => multiplier.max(1).saturating_pow(failures.saturating_sub(1)),
+            None => failures.into(),
+        };
+        let delay = min.saturating_mul(factor).min(self.retry_max.unwrap_or(MAX_DELAY)).min(MAX_DELAY);
+        let spread = delay * self.retry_jitter.unwrap_or(0).min(100) / 100;
+        Some(delay - random % (spread + 1))
+    }
+}

@@ -1,0 +1,223 @@
+//! The entries of a queue that wait for their due time. They are part of the logged state.
+//!
+//! A delayed entry has a sequence like any other entry, so checkpoints, compaction and copies identify it in
+//! the same way. It gets a new sequence when it joins the end of the queue. A stored message is not kept in
+//! memory while it waits, unless its queue needs all messages there.
+
+use super::contents::Contents;
+use super::message_memory::{shared_size, to_u32};
+use super::volume::Volume;
+use crate::command::{Activation, NewEntry, SequenceRange, sequences_of};
+use crate::ids::{Sequence, Time};
+use crate::message::{Message, MessageView};
+use crate::queue::snapshot::{SavedEntry, SavedMessage, saved};
+use crate::queue::state::earlier;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeBounds;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// The memory of one entry in both trees. Insertion in rising order leaves their nodes half full.
+const ENTRY_MEMORY: usize = 2 * (size_of::<(Sequence, SavedEntry)>() + size_of::<(Time, Sequence)>());
+
+/// Exists only while a queue has delayed entries.
+#[derive(Debug, Default)]
+pub(crate) struct Schedule {
+    entries: BTreeMap<Sequence, SavedEntry>,
+    /// The entries in the order of activation, except those that a proposed command will remove.
+    order: BTreeSet<(Time, Sequence)>,
+    volume: Volume,
+    memory: usize,
+}
+
+impl Schedule {
+    pub(crate) fn volume(&self) -> Volume {
+        self.volume
+    }
+
+    pub(crate) fn memory(&self) -> usize {
+        self.memory
+    }
+
+    pub(crate) fn next_due(&self) -> Option<Time> {
+        self.order.first().map(|(due, _)| *due)
+    }
+
+    /// Reserves the first entry for a command, if it is due by `time`.
+    pub(crate) fn reserve_next(&mut self, time: Time) -> Option<&SavedEntry> {
+        self.next_due().filter(|due| *due <= time)?;
+        self.entries.get(&self.order.pop_first()?.1)
+    }
+
+    /// Reserves all remaining entries for a command, and returns their number.
+    pub(crate) fn reserve_all(&mut self) -> u64 {
+        std::mem::take(&mut self.order).len() as u64
+    }
+
+    /// Ends all reservations, because their commands may never be applied.
+    pub(crate) fn cancel_reservations(&mut self) {
+        if self.order.len() < self.entries.len() {
+            self.order = self.entries.values().map(|entry| (entry.due, entry.sequence)).collect();
+        }
+    }
+
+    /// Marks the entries that are due by `time` as redelivered.
+    pub(crate) fn suspect_due(&mut self, time: Time) {
+        self.entries.values_mut().for_each(|entry| entry.redelivered |= entry.due <= time);
+    }
+}
+
+fn memory_of(entry: &SavedEntry) -> usize {
+    match &entry.message {
+        SavedMessage::Here(message) => ENTRY_MEMORY + shared_size(message),
+        SavedMessage::Stored { .. } => ENTRY_MEMORY,
+    }
+}
+
+impl Contents {
+    /// The delayed entries with these sequences, in the order of their sequences.
+    pub(crate) fn delayed_in(
+        &self,
+        sequences: impl RangeBounds<Sequence>,
+    ) -> impl Iterator<Item = &SavedEntry> {
+        let entries = self.schedule.as_ref().map(|schedule| schedule.entries.range(sequences));
+        entries.into_iter().flatten().map(|(_, entry)| entry)
+    }
+
+    pub(crate) fn delayed(&self, sequence: Sequence) -> Option<&SavedEntry> {
+        self.schedule.as_ref()?.entries.get(&sequence)
+    }
+
+    /// The caller must not change the entry's sequence, due time or message.
+    pub(crate) fn delayed_mut(&mut self, sequence: Sequence) -> Option<&mut SavedEntry> {
+        self.schedule.as_mut()?.entries.get_mut(&sequence)
+    }
+
+    /// Bytes that the message of a saved entry counts.
+    pub(crate) fn size_of_saved(&self, entry: &SavedEntry) -> u32 {
+        match &entry.message {
+            SavedMessage::Here(message) => to_u32(self.size_of(&Message::view(message)) as usize),
+            SavedMessage::Stored { length } => *length,
+        }
+    }
+
+    /// The part of the delayed entries in the state hash.
+    pub(crate) fn schedule_hash(&self) -> u64 {
+        let hash = |entry| {
+            xxh3_64_with_seed(&self.hash_of(entry, self.size_of_saved(entry)).to_le_bytes(), entry.due.0)
+        };
+        self.delayed_in(..).map(hash).fold(0, u64::wrapping_add)
+    }
+
+    pub(crate) fn add_delayed(&mut self, entry: SavedEntry) {
+        let size = self.size_of_saved(&entry);
+        let schedule = self.schedule.get_or_insert_default();
+        schedule.volume.add_one(size);
+        schedule.memory += memory_of(&entry);
+        schedule.order.insert((entry.due, entry.sequence));
+        schedule.entries.insert(entry.sequence, entry);
+    }
+
+    fn take_delayed(&mut self, sequence: Sequence) -> Option<SavedEntry> {
+        let entry = self.schedule.as_mut()?.entries.remove(&sequence)?;
+        let size = self.size_of_saved(&entry);
+        self.schedule.take_if(|schedule| schedule.entries.is_empty());
+        if let Some(schedule) = &mut self.schedule {
+            schedule.volume.remove_one(size);
+            schedule.memory -= memory_of(&entry);
+            schedule.order.remove(&(entry.due, sequence));
+        }
+        Some(entry)
+    }
+
+    /// Whether a message at this position may leave memory while it waits.
+    fn leaves_to_store(&self, position: u64) -> bool {
+        position != 0 && self.budget.is_some()
+    }
+
+    /// Adds a published message that has a due time.
+    #[cold]
+    pub(super) fn enqueue_delayed(&mut self, sequence: Sequence, entry: &NewEntry<'_>, position: u64) {
+        let NewEntry { expires, due, priority, .. } = *entry;
+        let size = self.size_of(&entry.message);
+        self.entered_bytes += size;
+        let message = if self.leaves_to_store(position) {
+            SavedMessage::Stored { length: to_u32(size as usize) }
+        } else {
+            SavedMessage::Here(entry.message.to_shared())
+        };
+        self.add_delayed(SavedEntry {
+            sequence,
+            expires,
+            due,
+            priority,
+            delivery_count: 0,
+            redelivered: false,
+            position,
+            message,
+        });
+    }
+
+    /// Keeps the message of a delayed entry in memory.
+    pub(crate) fn load_delayed(&mut self, sequence: Sequence, message: &MessageView<'_>) {
+        let Some(before) = self.delayed(sequence).cloned() else { return };
+        let after = SavedEntry { message: SavedMessage::Here(message.to_shared()), ..before };
+        let (old_size, new_size) = (self.size_of_saved(&before), self.size_of_saved(&after));
+        if let Some(schedule) = &mut self.schedule {
+            schedule.volume.remove_one(old_size);
+            schedule.volume.add_one(new_size);
+            schedule.memory = schedule.memory + memory_of(&after) - memory_of(&before);
+            schedule.entries.insert(sequence, after);
+        }
+    }
+
+    /// Applies [`Command::Retry`](crate::command::Command::Retry).
+    pub(crate) fn retry(&mut self, ids: &[SequenceRange], due: Time) {
+        for sequence in sequences_of(ids) {
+            let Some(index) = self.find(sequence) else { continue };
+            let mut entry = SavedEntry { due, redelivered: true, ..saved(self.at(index)) };
+            entry.delivery_count = entry.delivery_count.saturating_add(1);
+            if let Some(message) = self.message(index).filter(|_| !self.leaves_to_store(entry.position)) {
+                entry.message = SavedMessage::Here(message.to_shared());
+            }
+            let released = self.released.len();
+            self.remove(&[SequenceRange::one(sequence)], 0);
+            // The delayed entry takes over the message's record.
+            self.released.truncate(released);
+            self.add_delayed(entry);
+        }
+    }
+
+    /// Applies [`Command::Activate`](crate::command::Command::Activate), and returns the next free sequence.
+    pub(crate) fn activate(&mut self, ids: &[SequenceRange], activation: Activation) -> Sequence {
+        let mut sequence = activation.first;
+        for old in sequences_of(ids) {
+            if let Some(entry) = self.take_delayed(old) {
+                let expires = activation.expiry_of(&entry);
+                self.add_ready(&SavedEntry { sequence, expires, ..entry });
+            }
+            sequence.0 += 1;
+        }
+        sequence
+    }
+
+    /// Applies [`Command::Unschedule`](crate::command::Command::Unschedule).
+    pub(crate) fn unschedule(&mut self, ids: &[SequenceRange]) {
+        for range in ids.iter().filter(|range| range.first <= range.last) {
+            let found: Vec<_> =
+                self.delayed_in(range.first..=range.last).map(|entry| entry.sequence).collect();
+            for sequence in found {
+                let position = self.take_delayed(sequence).map(|entry| entry.position);
+                self.released.extend(position.filter(|position| *position != 0));
+            }
+        }
+    }
+}
+
+impl Activation {
+    /// When a delayed entry expires after this activation.
+    pub(crate) fn expiry_of(&self, entry: &SavedEntry) -> Time {
+        // A time to live of 0 means "deliver now or drop", so the lateness of the timer must not count.
+        let is_immediate = entry.expires == entry.due && entry.delivery_count == 0;
+        earlier(if is_immediate { self.at } else { entry.expires }, self.expires)
+    }
+}

@@ -1,0 +1,199 @@
+//! Decides which messages enter a queue's schedule, and when they leave it. The schedule itself is in
+//! `entries/schedule.rs`.
+//!
+//! Only these decisions depend on the time. Their commands name each entry, so that a replica or a recovery
+//! gets the same result without a clock, even if it lacks the transient messages.
+
+use crate::command::{
+    Activation, Command, CommandLog, DropReason, NewEntry, SequenceRange, count_of, push_sequence,
+};
+use crate::ids::{Sequence, Time};
+use crate::queue::entries::contents::EntryIndex;
+use crate::queue::{Queue, QueueGone, STEP_LIMIT, SharedWindows, Turn, Volume};
+use crate::session::Outcome;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// Which further messages the broker lets a queue delay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DelayAdmission {
+    /// Publishes and retries may be delayed.
+    All,
+    /// Delayed publishes are refused.
+    RetriesOnly,
+    /// Delayed publishes are refused, and failed deliveries are requeued without a delay.
+    Nothing,
+}
+
+/// Removes the due times that have passed.
+pub(crate) fn clear_past_due_times(entries: &mut [NewEntry<'_>], now: Time) {
+    entries.iter_mut().filter(|entry| entry.due <= now).for_each(|entry| entry.due = Time(0));
+}
+
+impl Queue {
+    /// Messages that wait for their due time.
+    #[must_use]
+    #[inline]
+    pub fn delayed(&self) -> Volume {
+        self.state.contents.schedule.as_ref().map_or_else(Volume::default, |schedule| schedule.volume())
+    }
+
+    /// The part of [`Queue::memory`] that delayed messages take.
+    #[must_use]
+    #[inline]
+    pub fn delayed_memory(&self) -> usize {
+        self.state.contents.schedule.as_ref().map_or(0, |schedule| schedule.memory())
+    }
+
+    /// The earliest due time of a delayed message.
+    #[must_use]
+    #[inline]
+    pub fn next_due(&self) -> Option<Time> {
+        self.state.contents.schedule.as_ref()?.next_due()
+    }
+
+    /// Whether this is the sequence of a delayed entry.
+    #[must_use]
+    pub fn is_delayed(&self, sequence: Sequence) -> bool {
+        self.state.contents.delayed(sequence).is_some()
+    }
+
+    /// Sets which messages the next steps may delay.
+    #[inline]
+    pub fn set_delay_admission(&mut self, admission: DelayAdmission) {
+        self.delay_admission = admission;
+    }
+
+    /// Marks the delayed messages that were due by `time` as redelivered. A process that has crashed may have
+    /// delivered them before their activation reached the disk.
+    pub fn suspect_due(&mut self, time: Time) {
+        self.state.contents.schedule.iter_mut().for_each(|schedule| schedule.suspect_due(time));
+    }
+
+    /// How many more delayed publishes the queue accepts.
+    pub(crate) fn delay_capacity(&self) -> usize {
+        if self.delay_admission != DelayAdmission::All {
+            return 0;
+        }
+        let limit = self.state.limits.delays.as_ref().and_then(|delays| delays.max_delayed);
+        let used = self.delayed().messages + self.proposed_delayed() + self.state.parts.delayed();
+        usize::try_from(limit.unwrap_or(u64::MAX).saturating_sub(used)).unwrap_or(usize::MAX)
+    }
+
+    /// Publishes a batch in which some entries have a due time.
+    #[cold]
+    pub(crate) fn publish_with_delays<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        entries: &mut [NewEntry<'_>],
+        turn: &mut Turn<'_, L, W>,
+    ) {
+        clear_past_due_times(entries, turn.now);
+        let wanted = self.wanted_entries(entries).unwrap_or_else(|| (0..entries.len()).collect());
+        let (delayed, immediate): (Vec<usize>, Vec<usize>) =
+            wanted.iter().partition(|at| entries[**at].is_delayed());
+        let (admitted, refused) = delayed.split_at(delayed.len().min(self.delay_capacity()));
+        let select = |indexes: &[usize]| indexes.iter().map(|at| entries[*at]).collect::<Vec<_>>();
+        let mut admitted = select(admitted);
+        self.lower_expiry_and_priority(&mut admitted, turn.now);
+        self.enqueue(&admitted, turn);
+        self.counters.refused += refused.len() as u64;
+        self.publish_wanted(&mut select(&immediate), turn);
+
+        let effects = &mut turn.effects;
+        let narrow = |index: usize| u32::try_from(index).unwrap_or(u32::MAX);
+        effects.refused.iter_mut().for_each(|at| *at = narrow(immediate[*at as usize]));
+        effects.refused.extend(refused.iter().copied().map(narrow));
+        effects.refused.sort_unstable();
+        effects.withheld = effects.withheld.and_then(|at| immediate.get(at as usize)).copied().map(narrow);
+        effects.ignored = narrow(entries.len() - wanted.len());
+    }
+
+    /// When a message is offered again whose delivery has just failed. `None` if it does not wait, as in
+    /// message groups and last-value queues, whose order a delay would break.
+    pub(crate) fn retry_time(&self, entry_index: EntryIndex, outcome: Outcome, now: Time) -> Option<Time> {
+        let settings = self.state.limits.delays.as_ref()?;
+        if self.needs_messages() || self.delay_admission == DelayAdmission::Nothing {
+            return None;
+        }
+        let entry = self.state.contents.at(entry_index);
+        let random = xxh3_64_with_seed(&entry.sequence.0.to_le_bytes(), now.0 ^ self.id.0);
+        let delay = settings.retry_delay(outcome, u32::from(entry.delivery_count) + 1, random)?;
+        Some(now.after_milliseconds(delay))
+    }
+
+    /// Delays a failed delivery if the queue is configured so, and returns whether it is.
+    /// [`Queue::flush_retries`] records the decision.
+    pub(crate) fn retry_later<L, W>(
+        &mut self,
+        entry_index: EntryIndex,
+        outcome: Outcome,
+        turn: &mut Turn<'_, L, W>,
+    ) -> bool {
+        let Some(due) = self.retry_time(entry_index, outcome, turn.now) else { return false };
+        turn.effects.scratch.retries.push((due, self.state.contents.at(entry_index).sequence));
+        self.state.contents.mark_leaving(entry_index);
+        true
+    }
+
+    #[cold]
+    pub(crate) fn flush_retries<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+        for batch in
+            std::mem::take(&mut turn.effects.scratch.retries).chunk_by(|left, right| left.0 == right.0)
+        {
+            let mut ids = Vec::new();
+            batch.iter().for_each(|(_, sequence)| push_sequence(&mut ids, *sequence));
+            self.commit(&Command::Retry { ids: &ids, due: batch[0].0 }, turn);
+        }
+    }
+
+    /// Moves the next due entries to the end of the queue.
+    ///
+    /// A deleted queue that hands its messages to an alternate exchange cannot wait. It activates its retries
+    /// now, and drops the messages that must not be delivered yet.
+    pub(crate) fn activate_due<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+        let Some(schedule) = &mut self.state.contents.schedule else { return };
+        let until = if self.emptying { Time(u64::MAX) } else { turn.now };
+        let (mut ids, mut dropped) = (Vec::new(), Vec::new());
+        for _ in 0..STEP_LIMIT {
+            let Some(entry) = schedule.reserve_next(until) else { break };
+            if entry.due <= turn.now || entry.delivery_count > 0 {
+                push_sequence(&mut ids, entry.sequence);
+                turn.effects.activated += 1;
+                turn.effects.lateness += turn.now.since(entry.due);
+            } else {
+                push_sequence(&mut dropped, entry.sequence);
+            }
+        }
+        turn.effects.more |= schedule.next_due().is_some_and(|due| due <= until);
+        if !dropped.is_empty() {
+            self.commit(&Command::Unschedule { ids: &dropped }, turn);
+        }
+        if !ids.is_empty() {
+            let expires =
+                self.state.limits.message_ttl.map_or(Time(0), |ttl| turn.now.after_milliseconds(ttl));
+            let activation = Activation { first: self.proposed, at: turn.now, expires };
+            self.proposed.0 += count_of(&ids);
+            self.commit(&Command::Activate { ids: &ids, activation }, turn);
+        }
+    }
+
+    /// Drops all delayed messages, and returns their number. This takes a single step, because a message that
+    /// became due between two steps would escape.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn purge_delayed<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) -> Result<u64, QueueGone> {
+        self.check_usable()?;
+        let (activating, will_delay) = (self.take_proposed_activations(), self.proposed_delayed() > 0);
+        let waiting = self.state.contents.schedule.as_mut().map_or(0, |schedule| schedule.reserve_all());
+        if waiting > 0 || will_delay {
+            let all = SequenceRange { first: Sequence(0), last: Sequence(self.proposed.0 - 1) };
+            self.commit(&Command::Unschedule { ids: &[all] }, turn);
+        }
+        if !activating.is_empty() {
+            self.commit(&Command::Drop { ids: &activating, reason: DropReason::Purged }, turn);
+        }
+        let purged = waiting + count_of(&activating);
+        self.counters.purged += purged;
+        Ok(purged)
+    }
+}
