@@ -7,7 +7,7 @@ use clap::{Args, Parser, Subcommand};
 use fairlead_client::Address;
 use std::path::PathBuf;
 
-/// Load generator and comparison tool for AMQP 0-9-1 and AMQP 0-10 brokers.
+/// Load generator and comparison tool for AMQP 0-9-1, 0-10 and 1.0 brokers.
 ///
 /// Local brokers are found by their port and pinned to one core, and the generator is pinned to another. CPU
 /// time and memory are measured for the broker's process.
@@ -64,6 +64,9 @@ pub struct Compare {
     /// A conda environment with rabbitmq-server to start and compare with: one node, or three with --nodes 3
     #[arg(long, value_name = "DIRECTORY")]
     pub rabbitmq: Option<PathBuf>,
+    /// The protocol to use with the peers
+    #[arg(long, value_enum, default_value = "0-9-1", value_name = "PROTOCOL")]
+    pub peer_protocol: Protocol,
     /// Measure the relay too
     #[arg(long)]
     pub limit: bool,
@@ -80,7 +83,7 @@ pub struct Broker {
     /// A Fairlead binary to start on free ports instead; memory is then measured on fresh processes
     #[arg(long, conflicts_with = "url", value_name = "FILE")]
     pub binary: Option<PathBuf>,
-    /// The protocol to use. If given twice, both are measured in turn and compared; peers always use 0-9-1
+    /// The protocol to use. If repeated, all are measured in turn, and the first is compared with the others
     #[arg(long, value_enum, default_value = "0-9-1", value_name = "PROTOCOL")]
     pub protocol: Vec<Protocol>,
     /// The transport to the broker of --binary. If given twice, both are measured in turn and compared

@@ -9,6 +9,7 @@
 //! Everything runs in one thread, pinned to one core; the broker is pinned to another.
 
 mod amqp_0_10;
+mod amqp_1_0;
 mod cli;
 mod cluster;
 mod error;
@@ -24,6 +25,7 @@ mod report;
 mod runner;
 mod scenario;
 mod settings;
+mod socket;
 mod target;
 mod tls;
 mod wire;
@@ -117,6 +119,7 @@ fn peers(compare: &Compare) -> Vec<Source> {
         .map(usual)
         .chain(clusters)
         .chain(rabbitmq)
+        .map(|source| Source { protocol: compare.peer_protocol, ..source })
         .collect()
 }
 

@@ -1,6 +1,7 @@
 //! A connection in the protocol that is measured, and publishes encoded for that protocol.
 
 use crate::amqp_0_10::{self, Session, TransferTemplate};
+use crate::amqp_1_0::{self, Link};
 use clap::ValueEnum;
 use fairlead_amqp_0_9_1::codec::Payload;
 use fairlead_amqp_0_9_1::codec::frame::ENVELOPE_SIZE;
@@ -17,6 +18,9 @@ pub enum Protocol {
     /// AMQP 0-10.
     #[value(name = "0-10")]
     Amqp010,
+    /// AMQP 1.0.
+    #[value(name = "1.0")]
+    Amqp100,
 }
 
 /// How a consumer is given messages.
@@ -35,14 +39,26 @@ pub enum Wire {
     Amqp091(Connection),
     /// By AMQP 0-10.
     Amqp010(Session),
+    /// By AMQP 1.0.
+    Amqp100(Link),
 }
 
 impl Wire {
-    /// Writes encoded frames, all of them.
-    pub async fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+    /// Prepares for publishing. `to` is the exchange and the routing key, if all messages have the same.
+    pub async fn start_publishing(&mut self, to: Option<(&str, &str)>, confirms: bool) -> Result<(), Error> {
+        match self {
+            Self::Amqp091(connection) if confirms => connection.confirm_select(1).await,
+            Self::Amqp091(_) | Self::Amqp010(_) => Ok(()),
+            Self::Amqp100(link) => link.attach_sender(to, confirms).await,
+        }
+    }
+
+    /// Writes encoded publishes of equal size. AMQP 1.0 numbers them in place.
+    pub async fn write(&mut self, bytes: &mut [u8]) -> Result<(), Error> {
         match self {
             Self::Amqp091(connection) => connection.write(bytes).await,
             Self::Amqp010(session) => session.write(bytes).await,
+            Self::Amqp100(link) => link.write(bytes).await,
         }
     }
 
@@ -51,6 +67,7 @@ impl Wire {
         match self {
             Self::Amqp091(connection) => connection.read().await.map(drop),
             Self::Amqp010(session) => session.read().await,
+            Self::Amqp100(link) => link.read().await,
         }
     }
 
@@ -67,6 +84,7 @@ impl Wire {
                     while session.next_frame()?.is_some() {}
                 }
             }
+            Self::Amqp100(link) => link.listen()?,
         }
         Ok(())
     }
@@ -80,6 +98,7 @@ impl Wire {
             Self::Amqp010(session) => {
                 Template::Amqp010(TransferTemplate::new(to, persistent, body_size, session.frame_max()))
             }
+            Self::Amqp100(link) => Template::Amqp100(link.template(to, persistent, body_size)),
         }
     }
 
@@ -94,6 +113,7 @@ impl Wire {
                 connection.consume(1, &Consumer { queue, tag: "bench", no_ack, exclusive: false }).await
             }
             Self::Amqp010(session) => session.subscribe(queue, credit).await,
+            Self::Amqp100(link) => link.subscribe(queue, credit).await,
         }
     }
 
@@ -120,6 +140,7 @@ impl Wire {
                     }
                 }
             }
+            Self::Amqp100(link) => link.take_bodies(each)?,
         }
         Ok(())
     }
@@ -145,6 +166,8 @@ pub enum Template {
     Amqp091(PublishTemplate),
     /// By AMQP 0-10.
     Amqp010(TransferTemplate),
+    /// By AMQP 1.0.
+    Amqp100(amqp_1_0::TransferTemplate),
 }
 
 impl Template {
@@ -153,6 +176,7 @@ impl Template {
         match self {
             Self::Amqp091(template) => template.encoded_size(),
             Self::Amqp010(template) => template.encoded_size(),
+            Self::Amqp100(template) => template.encoded_size(),
         }
     }
 
@@ -166,6 +190,7 @@ impl Template {
                 head.len() + ENVELOPE_SIZE - 1
             }
             Self::Amqp010(template) => template.body_at(),
+            Self::Amqp100(template) => template.body_at(),
         }
     }
 
@@ -175,6 +200,7 @@ impl Template {
         match self {
             Self::Amqp091(template) => template.encode(body, out),
             Self::Amqp010(template) => template.encode(body, out),
+            Self::Amqp100(template) => template.encode(body, out),
         }
     }
 }

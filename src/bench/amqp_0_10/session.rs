@@ -1,6 +1,7 @@
 //! A connection with one session, on channel 1.
 
 use super::{CHANNEL, Scram, unreadable};
+use crate::socket::Socket;
 use fairlead_amqp_0_10::codec::frame::{self, put_command, put_control, split_command};
 use fairlead_amqp_0_10::codec::protocol_header::PROTOCOL_HEADER;
 use fairlead_amqp_0_10::codec::{Composite, Frame, SegmentKind};
@@ -9,21 +10,12 @@ use fairlead_amqp_0_10::spec::session::{Attach, CommandPoint};
 use fairlead_amqp_0_10::spec::{Command, Control};
 use fairlead_client::amqp_0_10::random_uuid;
 use fairlead_client::{Address, Error};
-use fairlead_tls::Stream;
 use std::io;
-use tokio::io::Interest;
-
-/// Bytes that one read takes at most, and the longest frame fits in.
-const BUFFER: usize = 256 * 1024;
 
 /// An attached session. Dropping it closes the socket.
 #[derive(Debug)]
 pub struct Session {
-    stream: Stream,
-    buffer: Vec<u8>,
-    /// What has been read and not taken is from `start` to `end`.
-    start: usize,
-    end: usize,
+    socket: Socket,
     frame_max: u16,
     /// The number of our next command.
     next: u32,
@@ -71,20 +63,21 @@ impl Session {
 
     async fn connect(address: &Address) -> Result<Self, Error> {
         let stream = address.connect(None).await?;
-        let mut session =
-            Self { stream, buffer: vec![0; BUFFER], start: 0, end: 0, frame_max: u16::MAX, next: 0 };
+        let mut session = Self { socket: Socket::new(stream, Vec::new()), frame_max: u16::MAX, next: 0 };
         session.write(&PROTOCOL_HEADER).await?;
         session.take_header().await?;
         Ok(session)
     }
 
     async fn take_header(&mut self) -> Result<(), Error> {
-        while self.end < PROTOCOL_HEADER.len() {
-            self.read().await?;
-        }
-        self.start = PROTOCOL_HEADER.len();
-        match self.buffer.first_chunk() {
-            Some(header) if *header == PROTOCOL_HEADER => Ok(()),
+        let header = loop {
+            match self.socket.take(|bytes| Ok::<_, Error>(bytes.first_chunk().map(|it| (*it, it.len()))))? {
+                Some(header) => break header,
+                None => self.read().await?,
+            }
+        };
+        match header {
+            PROTOCOL_HEADER => Ok(()),
             header => Err(Error::Unexpected {
                 found: format!("the header {header:?}"),
                 expected: "that of AMQP 0-10",
@@ -182,11 +175,8 @@ impl Session {
     /// Takes the next complete frame from what was read. What ends the session or the connection is an error here.
     #[inline]
     pub fn next_frame(&mut self) -> Result<Option<Frame<'_>>, Error> {
-        let bytes = &self.buffer[self.start..self.end];
-        let Some((frame, length)) = frame::decode(bytes, self.frame_max).map_err(unreadable)? else {
-            return Ok(None);
-        };
-        self.start += length;
+        let frame = self.socket.take(|bytes| frame::decode(bytes, self.frame_max));
+        let Some(frame) = frame.map_err(unreadable)? else { return Ok(None) };
         match frame.kind {
             SegmentKind::Header | SegmentKind::Body => Ok(Some(frame)),
             SegmentKind::Control | SegmentKind::Command => refuse_end(&frame).map(|()| Some(frame)),
@@ -195,47 +185,17 @@ impl Session {
 
     /// Waits until the broker has sent something and reads it.
     pub async fn read(&mut self) -> Result<(), Error> {
-        loop {
-            self.stream
-                .ready(Interest::READABLE)
-                .await
-                .map_err(|source| Error::Io { action: "read", source })?;
-            if self.try_read()? {
-                return Ok(());
-            }
-        }
+        self.socket.read().await
     }
 
     /// Reads what has come, without waiting; false if nothing has.
     pub fn try_read(&mut self) -> Result<bool, Error> {
-        self.buffer.copy_within(self.start..self.end, 0);
-        self.end -= self.start;
-        self.start = 0;
-        match self.stream.try_read_buf(&mut &mut self.buffer[self.end..]) {
-            Ok(0) => Err(Error::EndOfStream("while more was expected")),
-            Ok(count) => {
-                self.end += count;
-                Ok(true)
-            }
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
-            Err(source) => Err(Error::Io { action: "read", source }),
-        }
+        self.socket.try_read()
     }
 
     /// Writes encoded frames, all of them.
-    pub async fn write(&mut self, mut bytes: &[u8]) -> Result<(), Error> {
-        loop {
-            match self.stream.try_write_all(&mut bytes) {
-                Ok(()) => return Ok(()),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.stream
-                        .ready(Interest::WRITABLE)
-                        .await
-                        .map_err(|source| Error::Io { action: "write", source })?;
-                }
-                Err(source) => return Err(Error::Io { action: "write", source }),
-            }
-        }
+    pub async fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        self.socket.write(bytes).await
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Each body begins with the message's number, so that the receiver can distinguish a loss from a duplicate.
 //! Confirm latency is measured from just before the write of the message until the confirm is read. In AMQP
-//! 0-10, the completion of a transfer serves as its confirm.
+//! 0-10, the completion of a transfer serves as its confirm, and in AMQP 1.0 the outcome `accepted`.
 
 use super::Lane;
 use crate::amqp_0_10::{Session, decode_control};
@@ -49,9 +49,7 @@ impl ConfirmedPublisher {
         body_size: usize,
         persistent: bool,
     ) -> Result<Self, Error> {
-        if let Wire::Amqp091(connection) = &mut wire {
-            connection.confirm_select(1).await?;
-        }
+        wire.start_publishing(Some(("", queue)), true).await?;
         let template = wire.template(("", queue), persistent, body_size);
         let body = vec![b'.'; body_size];
         let mut batch = Vec::with_capacity(window * template.encoded_size());
@@ -140,7 +138,7 @@ impl ConfirmedPublisher {
                 self.next += 1;
             }
             self.unconfirmed.publish(count, Instant::now());
-            self.wire.write(&self.batch[..count * self.each]).await?;
+            self.wire.write(&mut self.batch[..count * self.each]).await?;
         }
         Ok(count)
     }
@@ -164,6 +162,9 @@ impl ConfirmedPublisher {
         match wire {
             Wire::Amqp091(connection) => take_acks(connection, &mut settle)?,
             Wire::Amqp010(session) => take_completions(session, oldest, &mut settle)?,
+            Wire::Amqp100(link) => {
+                link.take_accepted()?.flatten().try_for_each(|id| settle(u64::from(id) + 1, false))?
+            }
         }
         self.confirmed.set(self.confirmed.get() + settled);
         Ok(())

@@ -1,8 +1,8 @@
 //! The consumer: scans and counts frames in the read buffer.
 
 use super::Lane;
-use crate::amqp_0_10;
 use crate::wire::Wire;
+use crate::{amqp_0_10, amqp_1_0};
 use fairlead_amqp_0_9_1::codec::Payload;
 use fairlead_amqp_0_9_1::spec::Method;
 use fairlead_client::{Connection, ContentProgress, Error};
@@ -26,6 +26,7 @@ pub async fn consume(
     match wire {
         Wire::Amqp091(connection) => consume_0_9_1(connection, lane, number, acknowledge).await,
         Wire::Amqp010(session) => amqp_0_10::consume(session, lane, number, acknowledge).await,
+        Wire::Amqp100(link) => amqp_1_0::consume(link, lane, number, acknowledge).await,
     }
 }
 

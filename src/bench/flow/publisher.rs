@@ -17,10 +17,17 @@ pub struct Batches {
 
 impl Batches {
     /// Publishes with each of `keys` in turn. All keys have the same length.
-    pub fn new(wire: &Wire, exchange: &str, keys: &[String], body_size: usize) -> Self {
+    pub async fn new(
+        wire: &mut Wire,
+        exchange: &str,
+        keys: &[String],
+        body_size: usize,
+    ) -> Result<Self, Error> {
+        let to = if let [key] = keys { Some((exchange, key.as_str())) } else { None };
+        wire.start_publishing(to, false).await?;
         let templates: Vec<_> =
             keys.iter().map(|key| wire.template((exchange, key), false, body_size)).collect();
-        Self::from_templates(&templates, body_size)
+        Ok(Self::from_templates(&templates, body_size))
     }
 
     /// Publishes each of `templates` in turn.
@@ -40,10 +47,10 @@ impl Batches {
     }
 
     /// Writes whole batches until at least `count` messages are written; gives how many it were.
-    pub async fn send_at_least(&self, wire: &mut Wire, count: u64) -> Result<u64, Error> {
+    pub async fn send_at_least(&mut self, wire: &mut Wire, count: u64) -> Result<u64, Error> {
         let mut sent = 0;
-        for batch in self.encoded.iter().cycle().take(count.div_ceil(self.count) as usize) {
-            wire.write(batch).await?;
+        for index in (0..self.encoded.len()).cycle().take(count.div_ceil(self.count) as usize) {
+            wire.write(&mut self.encoded[index]).await?;
             sent += self.count;
         }
         Ok(sent)
@@ -51,10 +58,10 @@ impl Batches {
 }
 
 /// Publishes as fast as the lane's window and the broker's socket allow. Ends with an error only.
-pub async fn publish(wire: &mut Wire, lane: &Lane, batches: &Batches) -> Result<(), Error> {
-    for batch in batches.encoded.iter().cycle() {
+pub async fn publish(wire: &mut Wire, lane: &Lane, mut batches: Batches) -> Result<(), Error> {
+    for index in (0..batches.encoded.len()).cycle() {
         lane.wait_for_room(batches.count).await;
-        wire.write(batch).await?;
+        wire.write(&mut batches.encoded[index]).await?;
         lane.add_published(batches.count);
         wire.listen()?;
     }

@@ -246,11 +246,13 @@ async fn start(
     }
     let mut wire = target.for_publishers().wire(0).await?;
     let batches = match &plan.messages {
-        Messages::Keyed { exchange, keys } => Batches::new(&wire, exchange, keys, body_size),
+        Messages::Keyed { exchange, keys } => Batches::new(&mut wire, exchange, keys, body_size)
+            .await
+            .map_err(|source| target.failed(source))?,
         Messages::Encoded(templates) => Batches::from_templates(templates, body_size),
     };
     let publishing = Rc::clone(&lane);
-    tasks.spawn_local(async move { publish(&mut wire, &publishing, &batches).await });
+    tasks.spawn_local(async move { publish(&mut wire, &publishing, batches).await });
     Ok(lane)
 }
 

@@ -28,7 +28,9 @@ pub async fn run(
         let mut control = target.connect(0).await?;
         let names = objects.queues(&mut control, 1).await.map_err(|source| target.failed(source))?;
         let mut publisher = target.wire(0).await?;
-        let batches = Batches::new(&publisher, "", &names, body_size);
+        let mut batches = Batches::new(&mut publisher, "", &names, body_size)
+            .await
+            .map_err(|source| target.failed(source))?;
         let before = Baseline::take(target)?;
         let stopwatch = Stopwatch::start(target.process)?;
         let mut stored = 0;

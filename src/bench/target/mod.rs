@@ -7,6 +7,7 @@ mod source;
 pub use source::{Place, Source};
 
 use crate::amqp_0_10::Session;
+use crate::amqp_1_0::Link;
 use crate::cluster::{self, RabbitMq};
 use crate::error::Error;
 use crate::folder::Folder;
@@ -318,16 +319,15 @@ impl Target {
 
     /// Opens a connection that messages go through, in the protocol that is measured.
     pub async fn wire(&self, number: usize) -> Result<Wire, Error> {
-        match self.protocol {
-            Protocol::Amqp091 => self.connect(number).await.map(Wire::Amqp091),
-            Protocol::Amqp010 => {
-                // A user's sessions have names of their own.
-                let session = SESSION.fetch_add(1, Ordering::Relaxed);
-                let name = format!("fairlead-bench.{}.{session}", std::process::id());
-                let opened = Session::open(&self.address, &name).await;
-                opened.map(Wire::Amqp010).map_err(|source| self.failed(source))
-            }
-        }
+        // Session names and container ids must be unique.
+        let name =
+            format!("fairlead-bench.{}.{}", std::process::id(), SESSION.fetch_add(1, Ordering::Relaxed));
+        let opened = match self.protocol {
+            Protocol::Amqp091 => return self.connect(number).await.map(Wire::Amqp091),
+            Protocol::Amqp010 => Session::open(&self.address, &name).await.map(Wire::Amqp010),
+            Protocol::Amqp100 => Link::open(&self.address, &name).await.map(Wire::Amqp100),
+        };
+        opened.map_err(|source| self.failed(source))
     }
 
     /// A client's error, with this target's name.

@@ -53,9 +53,11 @@ impl Source {
             target.name.push_str(&format!(" peer {number}"));
         }
         target.protocol = self.protocol;
-        if target.protocol == Protocol::Amqp010 {
-            target.name.push_str(" by 0-10");
-        }
+        target.name.push_str(match self.protocol {
+            Protocol::Amqp091 => "",
+            Protocol::Amqp010 => " by 0-10",
+            Protocol::Amqp100 => " by 1.0",
+        });
         if target.address.tls.is_some() {
             target.name.push_str(" with TLS");
         }

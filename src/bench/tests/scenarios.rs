@@ -5,10 +5,15 @@ use serde_json::Value;
 use std::error::Error;
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+/// Gives each run its own result file, because tests run in parallel.
+static RUNS: AtomicU32 = AtomicU32::new(0);
 
 /// Runs a scenario against a Fairlead; gives whether it ended well, and the first of its results.
 fn run(scenario: &str, arguments: &[&str]) -> Result<(bool, Value), Box<dyn Error>> {
-    let json = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{scenario}-{}.json", arguments.len()));
+    let json = Path::new(env!("CARGO_TARGET_TMPDIR"))
+        .join(format!("{scenario}-{}.json", RUNS.fetch_add(1, Ordering::Relaxed)));
     let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead-bench"));
     command.args(["run", "--no-pin", "--warm-up", "0.2", "--duration", "0.5", "--rounds", "1"]);
     command.args(["--scenario", scenario]).arg("--json").arg(&json);
@@ -89,6 +94,15 @@ fn messages_go_by_amqp_0_10_too() {
     check("fan-out-10", &["--protocol", "0-10", "--window", "1000"], &rate);
     check("latency", &["--protocol", "0-10"], &["latency_p99_microseconds"]);
     check("persistent-100", &["--protocol", "0-10", "--ack"], &CONFIRMS);
+}
+
+#[test]
+fn messages_go_by_amqp_1_0() {
+    check("1x1-64kb", &["--protocol", "1.0", "--ack"], &["messages_per_second"]);
+    // Several routing keys need a link without a target.
+    check("topic-10000", &["--protocol", "1.0"], &["messages_per_second"]);
+    check("latency", &["--protocol", "1.0", "--rate", "1000"], &["messages_per_second"]);
+    check("persistent-100", &["--protocol", "1.0"], &CONFIRMS);
 }
 
 #[test]

@@ -79,6 +79,7 @@ pub async fn run(target: &Target, settings: &Settings, report: Report<'_>) -> Re
         let queue = async {
             let queue = objects.queues(&mut control, 1).await?.remove(0);
             consumer.subscribe(&queue, Credit::Unbounded).await?;
+            publisher.start_publishing(Some(("", &queue)), false).await?;
             Ok(queue)
         }
         .await
@@ -152,7 +153,7 @@ async fn send(wire: &mut Wire, queue: &str, schedule: Schedule, pulse: &Pulse) -
         }
         if !batch.is_empty() {
             pulse.writing.set(true);
-            wire.write(&batch).await?;
+            wire.write(&mut batch).await?;
             pulse.writing.set(false);
             wire.listen()?;
             pulse.last.set(schedule.now());
