@@ -100,6 +100,8 @@ const QPID_PYTHON: Suite = Suite::new("qpid_python", Runner::Qpid, &[(Extended, 
     .on(Wanted::Single(QPID_CONFIGURATION));
 const JMS_CASES: Suite = pytest("jms", "protocols/amqp_0_10/jms/test_jms.py::test_case", WITH_JMS)
     .on(Wanted::Single(QPID_CONFIGURATION));
+const AMQP_1_0_CONFORMANCE: Suite =
+    pytest("amqp_1_0", "protocols/amqp_1_0/conformance", &[(Extended, &[Python, Proton, Amqp10Clients])]);
 
 /// Every suite. tests/README.md says what each is about. The slow ones come first, so that the workers finish together.
 pub static ALL: &[Suite] = &[
@@ -121,6 +123,11 @@ pub static ALL: &[Suite] = &[
         "bridges",
         "operations/bridges",
         &[(Core, &[Python]), (Extended, &[QpidPython]), (Long, &[RabbitMq])],
+    ),
+    pytest(
+        "amqp_1_0",
+        "protocols/amqp_1_0",
+        &[(Extended, &[Python, QpidPython, Proton, Amqp10Clients]), (Long, &[Quarkus])],
     ),
     pytest("durability", "storage/durability", &[(Core, &[Python]), (Extended, &[QpidPython])]),
     pytest(
@@ -152,6 +159,8 @@ pub static ALL: &[Suite] = &[
     QPID_PYTHON.clustered("qpid_python_two_nodes", TwoNodes),
     QPID_PYTHON.clustered("qpid_python_near_leader", NearLeader),
     QPID_PYTHON.clustered("qpid_python_far_leader", FarLeader),
+    AMQP_1_0_CONFORMANCE.clustered("amqp_1_0_near_leader", NearLeader),
+    AMQP_1_0_CONFORMANCE.clustered("amqp_1_0_far_leader", FarLeader),
     JMS_CASES.clustered("jms_two_nodes", TwoNodes),
     JMS_CASES.clustered("jms_near_leader", NearLeader),
     JMS_CASES.clustered("jms_far_leader", FarLeader),

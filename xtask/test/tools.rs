@@ -18,6 +18,19 @@ const PYTHON: Need = Need {
         works("python3", &["-c", "import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 10))"])
     },
 };
+/// pip compiles Proton, and leaves out TLS without an error if it does not find OpenSSL.
+const PROTON_BUILD: Need = Need {
+    name: "a C compiler, pkg-config, and the headers of Python and OpenSSL",
+    packages: &["gcc", "pkg-config", "python3-dev", "libssl-dev"],
+    is_there: || {
+        works("cc", &["--version"])
+            && works("pkg-config", &["--exists", "openssl"])
+            && works(
+                "python3",
+                &["-c", "import sysconfig; open(sysconfig.get_path('include') + '/Python.h')"],
+            )
+    },
+};
 const STRACE: Need = Need {
     name: "strace that may trace its children",
     packages: &["strace"],
@@ -90,6 +103,10 @@ const AXE: &str = "4.14.1";
 const SPRING: &str = "4.2.0";
 /// Apache Qpid's JMS client: the last one over AMQP 0-10, and that of MRG-M 2.
 const JMS_CLIENTS: [&str; 2] = ["6.4.0", "0.18"];
+/// The version of Qpid JMS, the JMS client for AMQP 1.0.
+const QPID_JMS: &str = "2.10.0";
+/// The directory of the AMQP 1.0 tests.
+const AMQP_1_0: &str = "tests/protocols/amqp_1_0";
 /// The RabbitMQ versions of the differential test.
 const RABBITMQ: [&str; 2] = ["3.13.7", "4.2.5"];
 /// The version of `rabbitmqadmin` in Rust.
@@ -142,6 +159,12 @@ pub enum Tool {
     Browser,
     /// Go with amqp091-go.
     Go,
+    /// The Python clients for AMQP 1.0: Qpid Proton and RabbitMQ's.
+    Proton,
+    /// The other clients for AMQP 1.0: Qpid JMS with Spring, RabbitMQ's Java client, rhea and go-amqp.
+    Amqp10Clients,
+    /// A Quarkus application that uses AMQP 1.0.
+    Quarkus,
     /// aio-pika, Celery, nameko, oslo.messaging, php-amqplib, Watermill and rabbit-hole.
     Libraries,
     /// Flower and schemathesis.
@@ -219,13 +242,10 @@ impl Tool {
                 installer.archives("spring", SPRING, "tests/clients/libraries/spring/pom.xml")
             }
             Tool::Node => installer.node_modules(&clients.join("javascript")),
-            Tool::Go => {
-                need(&GO, logs)?;
-                // This fills Go's build cache, so that no compiler runs beside the tests.
-                installer.run(
-                    Command::new("go").args(["test", "-run=^$", "./..."]).current_dir(clients.join("go")),
-                )
-            }
+            Tool::Go => installer.go_module(&clients.join("go")),
+            Tool::Proton => installer.proton(),
+            Tool::Amqp10Clients => installer.amqp_1_0_clients(),
+            Tool::Quarkus => installer.quarkus(),
             Tool::Browser => installer.browser(),
             Tool::Libraries => installer.libraries(),
             // They have an environment of their own, because they install plugins for pytest.
@@ -260,6 +280,7 @@ fn helm_directory(root: &Path) -> PathBuf {
 pub fn variables(root: &Path) -> Vec<(&'static str, PathBuf)> {
     let at = |name: &str| directory(root, name);
     vec![
+        ("AMQP_1_0_JAVA", at("amqp-1-0-java").join(QPID_JMS)),
         ("API_TOOLS", at("api-tools/bin/python")),
         ("AXE", at("axe").join(AXE).join("node_modules/axe-core/axe.min.js")),
         ("DEBIAN_RABBITMQ", at("debian-rabbitmq")),
@@ -274,9 +295,11 @@ pub fn variables(root: &Path) -> Vec<(&'static str, PathBuf)> {
         ("PLAYWRIGHT", at("playwright")),
         ("PROMETHEUS", at("prometheus/usr/bin/prometheus")),
         ("PROMTOOL", at("prometheus/usr/bin/promtool")),
+        ("PROTON", at("proton")),
         ("PYTHON_2", python_2().into()),
         ("QPID_JMS", at("jms").join(JMS_CLIENTS[0])),
         ("QPID_PYTHON", at("qpid-python")),
+        ("QUARKUS", at("quarkus/quarkus-app/quarkus-run.jar")),
         ("RABBIT_HOLE", at("rabbit_hole")),
         ("RABBITMQ", at("rabbitmq")),
         ("RABBITMQADMIN", at("rabbitmqadmin").join(RABBITMQADMIN).join("bin/rabbitmqadmin")),
@@ -385,6 +408,35 @@ impl Installer<'_> {
     fn node_modules(&self, project: &Path) -> Result<(), MachineError> {
         need(&NODE, self.logs)?;
         self.run(Command::new("npm").args(["ci", "--no-audit", "--no-fund"]).current_dir(project))
+    }
+
+    /// Fills Go's build cache, so that no compiler runs beside the tests.
+    fn go_module(&self, module: &Path) -> Result<(), MachineError> {
+        need(&GO, self.logs)?;
+        self.run(Command::new("go").args(["test", "-run=^$", "./..."]).current_dir(module))
+    }
+
+    fn proton(&self) -> Result<(), MachineError> {
+        need(&PROTON_BUILD, self.logs)?;
+        self.packages(&python(self.root), "proton", &format!("{AMQP_1_0}/requirements.txt"))
+    }
+
+    fn amqp_1_0_clients(&self) -> Result<(), MachineError> {
+        need(&JAVA_17, self.logs)?;
+        self.archives("amqp-1-0-java", QPID_JMS, &format!("{AMQP_1_0}/java/pom.xml"))?;
+        self.node_modules(&self.root.join(AMQP_1_0).join("javascript"))?;
+        self.go_module(&self.root.join(AMQP_1_0).join("go"))
+    }
+
+    fn quarkus(&self) -> Result<(), MachineError> {
+        need(&JAVA, self.logs)?;
+        need(&JAVA_17, self.logs)?;
+        self.run(
+            Command::new("mvn")
+                .args(["--quiet", "--batch-mode", "-Dquarkus.analytics.disabled=true", "package"])
+                .arg(format!("-Doutput={}", directory(self.root, "quarkus").display()))
+                .current_dir(self.root.join(AMQP_1_0).join("quarkus")),
+        )
     }
 
     fn browser(&self) -> Result<(), MachineError> {

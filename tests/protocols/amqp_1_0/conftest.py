@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from protocols.amqp_1_0 import programs
 from support.client import Client
 from support.node import Nodes
 
@@ -68,3 +69,14 @@ def declare(api):
 def queue(declare, name):
     """The address of an empty durable queue called `name` on the shared broker."""
     return declare(name)
+
+
+@pytest.fixture(scope="session")
+def class_path(tmp_path_factory):
+    return programs.compile_java(tmp_path_factory.mktemp("classes"))
+
+
+@pytest.fixture(scope="session")
+def jvm(class_path):
+    with programs.Runner([*programs.JAVA, "-cp", class_path, "Runner"]) as runner:
+        yield runner
