@@ -118,7 +118,7 @@ pub(crate) async fn port(Extension(listeners): Extension<Listeners>, Path(port):
 pub(crate) async fn protocol(Extension(listeners): Extension<Listeners>, Path(given): Path<String>) -> Check {
     let given = given.to_ascii_lowercase();
     let wanted = match given.as_str() {
-        "amqp091" | "amqp0.9.1" | "amqp0-9-1" | "amqp010" | "amqp0-10" => "amqp",
+        "amqp091" | "amqp0.9.1" | "amqp0-9-1" | "amqp010" | "amqp0-10" | "amqp10" | "amqp1.0" => "amqp",
         "amqps" | "amqp+ssl" | "amqp/tls" | "amqp+tls" => "amqp/ssl",
         "management" | "http_api" | "prometheus" | "http/prometheus" => "http",
         other => other,

@@ -231,7 +231,7 @@ fn a_wrong_header_is_logged_as_it_came() {
     for (sent, shown, hint) in [
         (&b"GET / HTTP/1.1\r\n\r\n"[..], "GET / HT", "listeners.http"),
         (b"\x16\x03\x01\x02\x00\x01\x00\x01", "\\x16\\x03\\x01\\x02\\x00\\x01\\x00\\x01", "TLS"),
-        (b"AMQP\x03\x01\x00\x00", "AMQP\\x03\\x01\\x00\\x00", "0-9-1"),
+        (b"AMQP\x00\x02\x00\x00", "AMQP\\x00\\x02\\x00\\x00", "0-9-1"),
     ] {
         let mut socket = Socket::new(&broker);
         socket.send(sent);
