@@ -16,12 +16,13 @@ import uuid
 from collections import deque
 from functools import cached_property
 
-from proton import Collector, Connection, Data, Delivery, Described, Endpoint, Event, Link, Message, Terminus, Transport, symbol, ulong
+from proton import SSL, Collector, Connection, Data, Delivery, Described, Endpoint, Event, Link, Message, Terminus, Transport, symbol, ulong
 
 from support.waiting import until
 
 SELECTOR, NO_LOCAL = ulong(0x0000468C00000004), ulong(0x0000468C00000003)
 DECLARE, DISCHARGE, TRANSACTIONAL_STATE = ulong(0x31), ulong(0x32), 0x34
+PAIRED = {"snd_settle_mode": Link.SND_SETTLED, "properties": {symbol("paired"): True}}
 
 
 class Closed(Exception):
@@ -57,13 +58,20 @@ def configure(terminus, fields):
 
 
 class Peer:
-    """A connection with one session. `mechanisms=None` skips SASL, and `fields` are attributes of `proton.Connection`."""
+    """A connection with one session. `mechanisms=None` skips SASL, and `fields` are attributes of `proton.Connection`.
 
-    def __init__(self, port, user="guest", password="guest", mechanisms="PLAIN", transport=None, trace=True, **fields):
+    `tls` is a `proton.SSLDomain`, and `wrap` replaces the connected socket.
+    """
+
+    def __init__(self, port, user="guest", password="guest", mechanisms="PLAIN", transport=None, trace=True, tls=None, wrap=None, **fields):
         self.socket = socket.create_connection(("127.0.0.1", port))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.connection, self.transport = Connection(), Transport()
         self.numbers = itertools.count()
+        if wrap:
+            self.socket = wrap(self.socket)
+        if tls:
+            SSL(self.transport, tls)
         if trace:
             label = self.socket.getsockname()[1]
             self.transport.tracer = lambda _, line: print(label, line[:600])
@@ -311,6 +319,23 @@ class Receiver(Attached):
     def take(self):
         """Accepts the available messages, and returns their bodies."""
         return [received.accept().message.body for received in self.drain()]
+
+
+class Management:
+    """A link pair to the management node."""
+
+    def __init__(self, peer, name="pair"):
+        self.sender = peer.sender("/management", name, link=PAIRED)
+        self.receiver = peer.receiver("/management", name, link=PAIRED)
+
+    def request(self, method, path, body=None, identifier="request"):
+        self.sender.transfer(Message(id=identifier, subject=method, address=path, reply_to="$me", body=body))
+
+    def __call__(self, *request):
+        """The status and the body of the response."""
+        self.request(*request)
+        response = self.receiver.receive().message
+        return int(response.subject), response.body
 
 
 class Transaction:

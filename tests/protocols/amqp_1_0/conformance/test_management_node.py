@@ -3,27 +3,12 @@
 import uuid
 
 import pytest
-from proton import Array, Data, Delivery, Link, Message, symbol, uint, ulong
+from proton import Array, Data, Delivery, Message, uint, ulong
 
 from protocols.amqp_1_0.conformance.checks import exists
+from protocols.amqp_1_0.peer import Management
 
-PAIRED = {"snd_settle_mode": Link.SND_SETTLED, "properties": {symbol("paired"): True}}
 QUEUE = {"durable": True, "exclusive": False, "auto_delete": False, "arguments": {"x-max-length": 5}}
-
-
-class Management:
-    def __init__(self, peer, name="pair"):
-        self.sender = peer.sender("/management", name, link=PAIRED)
-        self.receiver = peer.receiver("/management", name, link=PAIRED)
-
-    def request(self, method, path, body=None, identifier="request"):
-        self.sender.transfer(Message(id=identifier, subject=method, address=path, reply_to="$me", body=body))
-
-    def __call__(self, *request):
-        """The status and the body of the response."""
-        self.request(*request)
-        response = self.receiver.receive().message
-        return int(response.subject), response.body
 
 
 @pytest.fixture
