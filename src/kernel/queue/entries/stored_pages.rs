@@ -31,7 +31,7 @@ const BYTES_AN_ENTRY: usize = 1024;
 /// The bits of a page's hash that count redelivered entries, so that all can be marked without reading the page.
 const REDELIVERED_COUNT: u64 = 0xffff;
 
-/// Entries that are in one page of the store. All are ready, were never delivered, and have no expiry.
+/// Entries that are in one page of the store. All are ready. They expire only after they are loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredPage {
     /// The sequence of the first entry.
@@ -142,12 +142,7 @@ impl Contents {
 
 /// Whether an entry may go into a page.
 fn is_plain(entry: &Entry) -> bool {
-    entry.position != 0
-        && entry.expires.0 == 0
-        && entry.delivery_count == 0
-        && entry.priority == 0
-        && entry.is_ready()
-        && !entry.has(FETCHING)
+    entry.position != 0 && entry.priority == 0 && entry.is_ready() && !entry.has(FETCHING)
 }
 
 impl Queue {
@@ -214,6 +209,7 @@ impl Queue {
         for entry in entries {
             if let SavedMessage::Stored { length } = entry.message {
                 stored_page.messages += 1;
+                contents.expiring -= u64::from(entry.expires.0 != 0);
                 stored_page.bytes += u64::from(length);
                 stored_page.hash = stored_page.hash.wrapping_add(contents.hash_of(entry, length));
             }
