@@ -5,13 +5,25 @@ use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// A clock that never goes backwards: the wall clock's time at the start, and the time since then.
+/// How often a clock in use is compared with the wall clock, and the smallest step that it follows.
+const STEP_PRECISION: Duration = Duration::from_millis(10);
+
+fn wall_clock() -> Time {
+    Time(0).after(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
+/// A clock that never goes backwards: the wall clock's time at the start, and the time since then. It follows
+/// forward steps of the wall clock, because monotonic time stands still while a machine is suspended.
 #[derive(Debug)]
 pub struct Clock {
     started: Instant,
     epoch_nanos: u64,
+    /// The sum of the steps that the clock has followed, in nanoseconds.
+    stepped: AtomicU64,
+    /// The monotonic time of the next comparison with the wall clock.
+    compare_at: AtomicU64,
     /// The time of a simulated clock, in nanoseconds since the epoch.
     simulated: Option<Arc<AtomicU64>>,
     seed: AtomicU64,
@@ -44,11 +56,17 @@ impl Clock {
     /// Create a clock with the machine's time, and with seeds that no other process has.
     #[must_use]
     pub fn from_machine() -> Clock {
-        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let nanos = u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX);
+        let nanos = wall_clock().0;
         // The standard library seeds its hash maps from the system's randomness, which serves here as well.
         let seed = RandomState::new().hash_one(nanos);
-        Clock { started: Instant::now(), epoch_nanos: nanos, simulated: None, seed: AtomicU64::new(seed) }
+        Clock {
+            started: Instant::now(),
+            epoch_nanos: nanos,
+            stepped: AtomicU64::new(0),
+            compare_at: AtomicU64::new(0),
+            simulated: None,
+            seed: AtomicU64::new(seed),
+        }
     }
 
     /// Create a clock that stands still until its hand is moved. It gives the same seeds for the same start,
@@ -59,6 +77,8 @@ impl Clock {
         Clock {
             started: Instant::now(),
             epoch_nanos: hand.now().0,
+            stepped: AtomicU64::new(0),
+            compare_at: AtomicU64::new(0),
             simulated: Some(Arc::clone(&hand.0)),
             seed: AtomicU64::new(seed),
         }
@@ -69,8 +89,30 @@ impl Clock {
     pub fn now(&self) -> Time {
         match &self.simulated {
             Some(hand) => Time(hand.load(Ordering::Relaxed)),
-            None => Time(self.epoch_nanos).after(self.started.elapsed()),
+            None => {
+                let monotonic = self.monotonic();
+                if monotonic.0 >= self.compare_at.load(Ordering::Relaxed) {
+                    self.follow(wall_clock());
+                }
+                Time(monotonic.0.saturating_add(self.stepped.load(Ordering::Relaxed)))
+            }
         }
+    }
+
+    fn monotonic(&self) -> Time {
+        Time(self.epoch_nanos).after(self.started.elapsed())
+    }
+
+    /// The wall clock is read first, so that a thread that is preempted in between does not see a step.
+    #[cold]
+    fn follow(&self, wall: Time) {
+        let monotonic = self.monotonic();
+        let ahead = wall.0.saturating_sub(monotonic.0);
+        if Duration::from_nanos(ahead.saturating_sub(self.stepped.load(Ordering::Relaxed))) >= STEP_PRECISION
+        {
+            self.stepped.fetch_max(ahead, Ordering::Relaxed);
+        }
+        self.compare_at.store(monotonic.after(STEP_PRECISION).0, Ordering::Relaxed);
     }
 
     /// The time at which the clock was created.
@@ -82,7 +124,7 @@ impl Clock {
     /// The instant at which [`Clock::now`] will give `time`.
     #[must_use]
     pub fn instant(&self, time: Time) -> Instant {
-        self.started + time.since(Time(self.epoch_nanos))
+        self.started + time.since(Time(self.epoch_nanos + self.stepped.load(Ordering::Relaxed)))
     }
 
     /// A number for hashing that is not given twice (`splitmix64` from a random start). It can be guessed
@@ -103,9 +145,22 @@ mod tests {
     fn time_and_its_instant_are_inverse() {
         let clock = Clock::from_machine();
         let now = clock.now();
-        assert_eq!(clock.instant(now) - clock.started, now.since(clock.started()));
+        assert_eq!(
+            clock.instant(now) - clock.started,
+            Time(now.0 - clock.stepped.load(Ordering::Relaxed)).since(clock.started())
+        );
         assert!(clock.now() >= now);
         assert_ne!(clock.seed(), clock.seed());
+    }
+
+    #[test]
+    fn the_clock_follows_only_forward_steps() {
+        let clock = Clock::from_machine();
+        let later = clock.now().after_milliseconds(3_600_000);
+        clock.follow(later);
+        clock.follow(clock.started());
+        assert!(clock.now() >= later);
+        assert!(clock.instant(later) <= Instant::now());
     }
 
     #[test]
