@@ -7,6 +7,7 @@
 
 use crate::ids::{QueueId, Sequence, Time};
 use crate::message::{Message, MessageView};
+use crate::queue::OriginChange;
 use crate::settings::Limits;
 use std::sync::Arc;
 
@@ -171,6 +172,8 @@ pub enum Command<'a> {
         /// The new limits, including those of a policy.
         limits: &'a Limits,
     },
+    /// Change the generations of a bridge's source, or the origin ids that its target knows.
+    Origins(&'a OriginChange),
     /// Delete the queue.
     Delete,
     /// Keep a transaction's part in this queue until the transaction ends.
@@ -242,6 +245,11 @@ pub trait CommandLog {
     #[inline]
     fn is_handed_over(&self) -> bool {
         false
+    }
+
+    /// The positions in the log that a crash could still lose.
+    fn unsynced(&self) -> std::ops::Range<u64> {
+        0..0
     }
 
     /// Take a command. The command is borrowed, so a log must encode or copy it.
@@ -325,6 +333,8 @@ pub enum RecordedCommand {
     Drop { ids: Vec<SequenceRange>, reason: DropReason },
     /// See [`Command::Configure`].
     Configure { limits: Box<Limits> },
+    /// See [`Command::Origins`].
+    Origins(OriginChange),
     /// See [`Command::Delete`].
     Delete,
     /// See [`Command::TxPart`].
@@ -358,6 +368,7 @@ impl From<&Command<'_>> for RecordedCommand {
                 RecordedCommand::Activate { ids: ids.to_vec(), activation }
             }
             Command::Unschedule { ids } => RecordedCommand::Unschedule { ids: ids.to_vec() },
+            Command::Origins(change) => RecordedCommand::Origins(change.clone()),
             Command::Delete => RecordedCommand::Delete,
             Command::Redeliver { sequence, failures } => RecordedCommand::Redeliver { sequence, failures },
             Command::TxPart { transaction, entries, accepted } => {
@@ -387,6 +398,7 @@ impl RecordedCommand {
                 f(&Command::Activate { ids, activation: *activation })
             }
             RecordedCommand::Unschedule { ids } => f(&Command::Unschedule { ids }),
+            RecordedCommand::Origins(change) => f(&Command::Origins(change)),
             RecordedCommand::Delete => f(&Command::Delete),
             RecordedCommand::Redeliver { sequence, failures } => {
                 f(&Command::Redeliver { sequence: *sequence, failures: *failures })

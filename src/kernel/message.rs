@@ -5,6 +5,7 @@
 
 use crate::ids::{ConnectionId, Origin, Time};
 use crate::properties::{BodyKind, CommonProperties};
+use crate::queue::OriginId;
 use crate::value::Value;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -105,6 +106,13 @@ impl MessageView<'_> {
         })
     }
 
+    /// See [`Overlay::origin_id`].
+    #[must_use]
+    #[inline]
+    pub fn origin_id(&self) -> Option<OriginId> {
+        self.overlay?.origin_id
+    }
+
     /// The queue that last dead-lettered the message, and the reason.
     #[must_use]
     pub fn latest_death(&self, readers: &HeadReaders) -> Option<(Box<str>, DeathReason)> {
@@ -193,6 +201,23 @@ pub struct Overlay {
     /// Message annotations that consumers have set. They replace those with the same keys in the head.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub annotations: Annotations,
+    /// The id of a message on its way over a bridge. No message in a queue has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin_id: Option<OriginId>,
+}
+
+impl Overlay {
+    /// An overlay that has only this id.
+    #[must_use]
+    pub fn of_origin(id: OriginId) -> Box<Overlay> {
+        Box::new(Overlay { origin_id: Some(id), ..Overlay::default() })
+    }
+
+    /// A copy without the origin id, or `None` if that would be empty.
+    #[must_use]
+    pub fn without_origin(&self) -> Option<Overlay> {
+        Some(Overlay { origin_id: None, ..self.clone() }).filter(|rest| *rest != Overlay::default())
+    }
 }
 
 /// Message annotations of AMQP 1.0: each has a key and an encoded value.

@@ -308,4 +308,7 @@ pub struct ConsumerSettings {
     pub selector: Option<Selector>,
     /// The arguments as the client gave them, for management.
     pub arguments: Vec<(String, Value)>,
+    /// Whether deliveries have an [`OriginId`](crate::queue::OriginId). Cluster format 9.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub origin_ids: bool,
 }

@@ -35,6 +35,12 @@ impl Bridging<'_> {
         self.0.clustering.incarnation()
     }
 
+    /// Whether AMQP 1.0 messages and origin ids may be stored. In a cluster, all nodes must be upgraded first.
+    #[must_use]
+    pub fn has_amqp_1_0(&self) -> bool {
+        self.0.clustering.has_amqp_1_0()
+    }
+
     /// A number that rises whenever users, policies or annotations may have changed.
     #[must_use]
     pub fn metadata_version(&self) -> u64 {

@@ -97,6 +97,11 @@ impl Clustering {
         cluster.nodes.load().run.as_ref().map(|(run, _)| run.0).filter(|_| cluster.has_joined())
     }
 
+    /// Whether all nodes can read AMQP 1.0 messages and origin ids.
+    pub(crate) fn has_amqp_1_0(&self) -> bool {
+        self.0.as_ref().is_none_or(|cluster| cluster.nodes.load().format >= super::format::NINTH_FORMAT)
+    }
+
     pub(crate) async fn joined(&self) {
         if let Some(cluster) = &self.0 {
             // The sender lives as long as the cluster, so this cannot fail.

@@ -39,6 +39,8 @@ pub(crate) fn concerns_durable_state(request: &Request) -> bool {
         Request::DeclareQueue { settings, .. } => {
             settings.as_deref().is_none_or(|settings| settings.durable && settings.exclusive.is_none())
         }
+        // A crash must not change the ids of the deliveries.
+        Request::Subscribe { settings, .. } => settings.origin_ids,
         Request::EnsureExchange { .. }
         | Request::EnsureQueue { .. }
         | Request::DeleteExchange { .. }
@@ -56,7 +58,6 @@ pub(crate) fn concerns_durable_state(request: &Request) -> bool {
         | Request::OpenVirtualHost { .. }
         | Request::OpenSession
         | Request::CloseSession { .. }
-        | Request::Subscribe { .. }
         | Request::SubscribeReplies { .. }
         | Request::CheckReplyAddress { .. }
         | Request::Unsubscribe { .. }

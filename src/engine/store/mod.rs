@@ -135,6 +135,8 @@ mod kind {
     pub(super) const ACTIVATE: Kind = Kind(18);
     /// In a queue's stream: ranges of sequences. These delayed entries are gone.
     pub(super) const UNSCHEDULE: Kind = Kind(19);
+    /// In a queue's stream: a change of its generations or origin ids, as MessagePack.
+    pub(super) const ORIGINS: Kind = Kind(21);
 }
 
 /// The positions of a message's records: its own, and those of its body if that is stored apart.

@@ -8,6 +8,7 @@
 use super::group::OpenEntry;
 use super::shared_bodies::SHARE_FROM;
 use super::{Store, kind, shared_bodies};
+use crate::model::encode_named;
 use crate::runtime::Memory;
 use crate::store::records::entries::Page;
 use crate::store::records::message;
@@ -119,6 +120,11 @@ impl CommandLog for Log {
             log.record(command);
         }
         Apply::Now
+    }
+
+    fn unsynced(&self) -> std::ops::Range<u64> {
+        let Log::Journal(log) = self else { return 0..0 };
+        log.store.journal.durable().0..log.store.journal.next().0
     }
 
     #[inline]
@@ -288,6 +294,7 @@ impl QueueLog {
             Command::Requeue { ids, attempt: Attempt::Open } if self.journaled.messages > 0 => {
                 self.write(kind::RETURNED, &[], ids);
             }
+            Command::Origins(change) => self.write(kind::ORIGINS, &encode_named(change), &[]),
             Command::Delete => self.write(kind::DELETE, &[], &[]),
             Command::Redeliver { sequence, failures } if self.journaled.messages > 0 => {
                 self.write(

@@ -8,7 +8,7 @@ use crate::store::records::fields::Fields;
 use crate::store::records::fields::word;
 use crate::store::records::message::StoredMessage;
 use crate::store::records::transaction_parts::SavedPart;
-use crate::store::records::{entries, transaction_parts};
+use crate::store::records::{entries, origins, transaction_parts};
 use crate::store::{Store, kind};
 use bytes::Bytes;
 use fairlead_journal::{Error, Journal, LiveCounts, Position, ReadError, Rejected, Stored};
@@ -119,6 +119,9 @@ impl RecoveredQueue {
 
     /// Restore a part of a checkpoint. Returns `None` if the part is not understood.
     pub(crate) fn restore(&mut self, part: &[u8]) -> Option<()> {
+        if let Some(payload) = origins::payload_of(part) {
+            return self.apply_origins(payload);
+        }
         if transaction_parts::is_one(part) {
             return self.restore_part(part);
         }
@@ -134,6 +137,11 @@ impl RecoveredQueue {
             }
         })?;
         queue.restore_next(next);
+        Some(())
+    }
+
+    fn apply_origins(&mut self, payload: &[u8]) -> Option<()> {
+        self.queue.apply(&Command::Origins(&rmp_serde::from_slice(payload).ok()?), &[]);
         Some(())
     }
 
@@ -299,6 +307,7 @@ impl RecoveredQueue {
                 // This cannot fail: the queue is not deleted, or needs no copies.
                 let _ = self.queue.relocated(&[(stored.sequence, stored.transaction, position)]);
             }
+            kind::ORIGINS => self.apply_origins(record.payload)?,
             kind::BODY => {
                 self.parts.insert(record.position.0, Bytes::copy_from_slice(record.payload));
             }

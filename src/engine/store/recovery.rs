@@ -324,6 +324,9 @@ impl Replay for Recovery {
 
     fn finished(&mut self, live: &mut LiveCounts) {
         for part in self.early.drain().flat_map(|(_, parts)| parts) {
+            if super::records::origins::payload_of(&part).is_some() {
+                continue;
+            }
             // These queues were declared, but their declarations have not reached the disk.
             if let Some(saved) =
                 transaction_parts::is_one(&part).then(|| transaction_parts::decode(&part)).flatten()

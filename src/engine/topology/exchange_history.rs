@@ -74,7 +74,12 @@ impl ExchangeHistory {
         };
         if extensions.keeps_last {
             let NewEntry { expires, due, priority, .. } = *entry;
-            self.last = Some(LastMessage { message: Arc::clone(&message), expires, due, priority, version });
+            let mut kept = Arc::clone(&message);
+            // A queue that is bound again must get the message again.
+            if let Some(overlay) = message.overlay.as_ref().filter(|overlay| overlay.origin_id.is_some()) {
+                Arc::make_mut(&mut kept).overlay = overlay.without_origin().map(Box::new);
+            }
+            self.last = Some(LastMessage { message: kept, expires, due, priority, version });
         }
         message
     }

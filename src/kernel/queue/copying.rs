@@ -76,6 +76,7 @@ impl Queue {
             },
             Command::Enqueue { .. }
             | Command::Configure { .. }
+            | Command::Origins(_)
             | Command::Delete
             | Command::TxPart { .. }
             | Command::TxRollback { .. } => return,

@@ -11,6 +11,7 @@
 //! - `dispatch`: consumers, their credit, and which consumer gets the next message.
 //! - `steps`: the operations on a queue. `steps/finish.rs` ends every step.
 //! - `features`: optional features, such as message groups and selectors.
+//! - `origins`: the ids by which a message from a bridge is stored once.
 //! - `copying`: copies a queue to another one while it serves.
 //!
 //! `state.rs` holds the state that is built from the log. It is hashed, and a [`Snapshot`] has it as plain
@@ -27,6 +28,7 @@ mod entries;
 mod features;
 mod leadership;
 mod oldest;
+mod origins;
 mod proposals;
 mod snapshot;
 mod state;
@@ -44,6 +46,7 @@ pub use entries::stored_pages::{ReleasedPages, StoredPage};
 pub use entries::volume::Volume;
 pub use features::delays::DelayAdmission;
 pub use features::group_state::{GROUPS_TOLD, GroupState};
+pub use origins::{Generation, OriginChange, OriginId};
 pub use snapshot::{SavedEntry, SavedMessage, Snapshot};
 pub use state::Part;
 pub use steps::backlog::Backlog;
@@ -343,7 +346,7 @@ impl Queue {
             + self.consumers.memory()
             + self.groups.as_ref().map_or(0, |groups| groups.memory())
             + self.keys.as_ref().map_or(0, |keys| keys.memory())
-            + self.extended.as_ref().map_or(0, |_| size_of::<ExtensionState>())
+            + self.extended.as_ref().map_or(0, |extended| extended.memory())
     }
 
     /// A digest of everything that the log has made: the same log gives the same digest. Consumers and what
@@ -392,6 +395,10 @@ impl Queue {
                 self.prepared = None;
                 self.kept_letters = None;
             }
+            Command::Origins(change) => self.apply_origins(change),
+            Command::Enqueue { first, entries } if self.origins().is_some() => {
+                self.remember_origins(*first, entries.len())
+            }
             Command::Enqueue { .. }
             | Command::Configure { .. }
             | Command::Suspect { .. }
@@ -421,6 +428,17 @@ impl Queue {
     /// Give a command to the log, and apply it if the log says so.
     #[inline]
     fn commit<L: CommandLog, W>(&mut self, command: &Command<'_>, turn: &mut Turn<'_, L, W>) {
+        let adds_entries =
+            matches!(command, Command::Enqueue { .. } | Command::TxCommit { .. } | Command::Activate { .. });
+        if adds_entries && self.origins().is_some() {
+            self.commit_with_origins(command, turn)
+        } else {
+            self.record(command, turn)
+        }
+    }
+
+    #[inline]
+    fn record<L: CommandLog, W>(&mut self, command: &Command<'_>, turn: &mut Turn<'_, L, W>) {
         match turn.log.record(self.id, command) {
             Apply::Now => self.apply_to_state(command, turn.log.positions()),
             Apply::Later => self.note_proposed(command, turn.now),

@@ -51,6 +51,7 @@ fn transaction_of(command: &Command<'_>) -> Option<u64> {
         | Command::Requeue { .. }
         | Command::Drop { .. }
         | Command::Configure { .. }
+        | Command::Origins(_)
         | Command::Suspect { .. }
         | Command::Redeliver { .. }
         | Command::Retry { .. }

@@ -1,6 +1,6 @@
 //! The logged state of a queue as plain data.
 
-use super::{Part, Queue};
+use super::{OriginChange, Part, Queue};
 use crate::ids::{QueueId, Sequence, Time};
 use crate::message::{HeadReaders, Message};
 use crate::queue::entries::entry::{Entry, REDELIVERED};
@@ -55,6 +55,8 @@ pub struct Snapshot {
     pub entries: Vec<SavedEntry>,
     /// Open transactions.
     pub parts: Vec<(u64, Part)>,
+    /// See [`Queue::saved_origins`].
+    pub origins: Option<OriginChange>,
 }
 
 impl Queue {
@@ -70,6 +72,7 @@ impl Queue {
             next: self.state.next,
             limits: Limits::clone(&self.state.limits),
             deleted: self.state.deleted,
+            origins: self.saved_origins(),
             entries: merge_by_sequence(entries, contents.delayed_in(..).cloned()).collect(),
             parts: self.state.parts.iter().map(|(id, part)| (*id, part.clone())).collect(),
         }
@@ -91,12 +94,16 @@ impl Queue {
         for (transaction, part) in &snapshot.parts {
             queue.state.add_part(*transaction, part.clone());
         }
+        snapshot.origins.iter().for_each(|saved| queue.apply_origins(saved));
         queue.restore_next(snapshot.next);
         queue
     }
 
     /// Add a saved entry at the end, ready or delayed. Only for a queue that is being restored.
     pub fn restore_entry(&mut self, saved: &SavedEntry) {
+        if self.origins().is_some() {
+            self.remember_origins(saved.sequence, 1);
+        }
         if saved.due.0 != 0 {
             return self.state.contents.add_delayed(saved.clone());
         }

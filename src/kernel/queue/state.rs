@@ -167,6 +167,8 @@ impl State {
                 self.next = self.contents.activate(ids, Activation { first, ..activation });
             }
             Command::Unschedule { ids } => self.contents.unschedule(ids),
+            // Few queues have this state, so it is among their extensions.
+            Command::Origins(_) => {}
             Command::Delete => self.delete(),
             Command::TxPart { transaction, entries, accepted } => {
                 let entries: Vec<_> = entries.iter().map(RecordedEntry::from).collect();

@@ -94,6 +94,7 @@ impl Connection {
             no_local: false,
             browse: false,
             observer: false,
+            origin_ids: false,
             selector: consumer_selector(method.arguments)?,
             arguments: table_fields(method.arguments),
         })

@@ -49,6 +49,7 @@ fn dead_lettering_is_recorded_in_headers() {
         extra_keys_removed: false,
         headers: Vec::new(),
         displaced_from: Vec::new(),
+        origin_id: None,
         annotations: Vec::new(),
     };
     let head = head_with(

@@ -80,7 +80,7 @@ impl QueueCopy {
         max_bytes: u64,
         is_last: bool,
     ) -> Result<Shipment, String> {
-        let (changes, uncopied, backlog, end, busy) = self.source.with_log(|queue, _| {
+        let (changes, uncopied, backlog, end, busy, origins) = self.source.with_log(|queue, _| {
             let busy = if is_last { queue.busy_entries() } else { Vec::new() };
             (
                 queue.take_changes(),
@@ -88,6 +88,7 @@ impl QueueCopy {
                 queue.backlog(),
                 queue.next_sequence(),
                 busy,
+                is_last.then(|| queue.saved_origins()).flatten(),
             )
         });
         let uncopied = uncopied.map_err(|_| "the queue was deleted")?;
@@ -111,6 +112,7 @@ impl QueueCopy {
             shipment.step.commands.push(QueueCommand::Enqueue(end, 0));
             self.next = end;
             shipment.add(&Command::Requeue { ids: &busy, attempt: Attempt::Open });
+            shipment.step.commands.extend(origins.map(QueueCommand::Origins));
         }
         Ok(shipment)
     }

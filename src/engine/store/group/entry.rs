@@ -15,7 +15,7 @@ use crate::store::records::message::{self, BodyAt};
 use fairlead_cluster_api::RunId;
 use fairlead_kernel::command::{Activation, Attempt, Command, DropReason, NewEntry, SequenceRange};
 use fairlead_kernel::message::{Body, HeadReaders};
-use fairlead_kernel::queue::Queue;
+use fairlead_kernel::queue::{OriginChange, Queue};
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::{QueueId, Sequence, Time};
 use serde::{Deserialize, Serialize};
@@ -188,6 +188,8 @@ pub(crate) enum QueueCommand {
     },
     /// Cluster format 9.
     Unschedule(Ranges),
+    /// Cluster format 9.
+    Origins(OriginChange),
 }
 
 impl QueueCommand {
@@ -203,6 +205,7 @@ impl QueueCommand {
             Command::Requeue { ids, attempt: Attempt::Open } => QueueCommand::Return(stored_ranges(ids)),
             Command::Requeue { ids, attempt: Attempt::Failed } => QueueCommand::Fail(stored_ranges(ids)),
             Command::Redeliver { sequence, failures } => QueueCommand::Redeliver(sequence, failures),
+            Command::Origins(change) => QueueCommand::Origins(change.clone()),
             Command::Delete => QueueCommand::Delete,
             Command::TxPart { transaction, entries, accepted } => {
                 QueueCommand::Part { transaction, messages: entries.len(), accepted: stored_ranges(accepted) }
@@ -246,6 +249,7 @@ impl QueueCommand {
                 apply(&Command::Requeue { ids: &sequence_ranges(ranges), attempt: Attempt::Failed })
             }
             QueueCommand::Redeliver(sequence, failures) => apply(&Command::Redeliver { sequence, failures }),
+            QueueCommand::Origins(ref change) => apply(&Command::Origins(change)),
             QueueCommand::Delete => apply(&Command::Delete),
             QueueCommand::Part { transaction, ref accepted, .. } => {
                 apply(&Command::TxPart { transaction, entries, accepted: &sequence_ranges(accepted) })

@@ -15,7 +15,7 @@ use crate::store::{Log, Store, kind, message_records};
 use bytes::Bytes;
 use fairlead_journal::{KeptSegments, Position, ReadError, Space, StreamId};
 use fairlead_kernel::command::Command;
-use fairlead_kernel::queue::{Queue, SavedEntry, SavedMessage};
+use fairlead_kernel::queue::{OriginChange, Queue, SavedEntry, SavedMessage};
 use fairlead_kernel::{QueueId, Sequence};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -39,6 +39,8 @@ pub(super) enum Step {
         messages: usize,
     },
     End,
+    /// The queue's origin ids. Cluster format 9.
+    Origins(OriginChange),
 }
 
 /// Why a transfer has ended early.
@@ -111,6 +113,9 @@ impl SnapshotWriter {
         while out.len() < CHUNK_BYTES && !self.has_ended {
             if let Some(mut queue) = self.current.take() {
                 let has_more = self.put_entries(&mut out, &mut queue)? || put_part(&mut out, &mut queue);
+                if let Some(saved) = queue.origins.take_if(|_| !has_more) {
+                    put(&mut out, &Step::Origins(saved));
+                }
                 self.current = has_more.then_some(queue);
             } else {
                 self.current = self.queues.pop_front();
@@ -227,6 +232,9 @@ impl SnapshotReader {
                 Step::Entries => self.receive_entries(&mut chunk, runtime)?,
                 Step::Part { transaction, accepted, messages } => {
                     self.receive_part(&mut chunk, (transaction, &accepted), messages)?
+                }
+                Step::Origins(saved) => {
+                    self.queues.last_mut().ok_or(MALFORMED)?.0.apply(&Command::Origins(&saved), &[])
                 }
                 Step::End => self.has_ended = true,
             }

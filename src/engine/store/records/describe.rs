@@ -230,6 +230,7 @@ fn queue_record_details(record: &Stored<'_>) -> Option<(&'static str, Details)> 
         kind::BODY => ("part of a body", Vec::new()),
         kind::REMOVE => ("removed", ranges(fields)?),
         kind::REQUEUE => ("requeued", ranges(fields)?),
+        kind::ORIGINS => ("origin ids", Vec::new()),
         kind::RETURNED => ("returned", ranges(fields)?),
         kind::REDELIVER => {
             let mut details = vec![("failures", Detail::Number(fields.long()?))];

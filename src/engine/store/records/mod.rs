@@ -14,5 +14,6 @@ pub(crate) mod describe;
 pub(crate) mod entries;
 pub(crate) mod fields;
 pub(crate) mod message;
+pub(crate) mod origins;
 pub(crate) mod prepared_branches;
 pub(crate) mod transaction_parts;

@@ -38,6 +38,7 @@ pub(crate) struct Consumer {
     pub(crate) acknowledge: bool,
     pub(crate) exclusive: bool,
     pub(crate) no_local: bool,
+    pub(crate) origin_ids: bool,
     pub(crate) browse: bool,
     pub(crate) observer: bool,
     /// The consumer wants only messages that this selects.
@@ -91,6 +92,7 @@ pub(crate) struct NewConsumer {
     pub(crate) acknowledge: bool,
     pub(crate) exclusive: bool,
     pub(crate) no_local: bool,
+    pub(crate) origin_ids: bool,
     pub(crate) browse: bool,
     pub(crate) observer: bool,
     pub(crate) selector: Option<Selector>,
@@ -199,6 +201,8 @@ pub(crate) struct Consumers {
     pub(crate) standby: u32,
     /// The number of consumers that do not want what their own connection publishes.
     pub(crate) no_local: u32,
+    /// The number of consumers whose deliveries have origin ids.
+    pub(crate) origin_ids: u32,
     /// The number of consumers with selectors, without browsers.
     pub(crate) selecting: u32,
     /// The number of consumers whose byte credit has a limit and is not used up.
@@ -250,6 +254,7 @@ impl Consumers {
             acknowledge: new.acknowledge,
             exclusive: new.exclusive,
             no_local: new.no_local,
+            origin_ids: new.origin_ids,
             browse: new.browse,
             observer: new.observer,
             selector: new.selector.clone(),
@@ -272,6 +277,7 @@ impl Consumers {
         self.observers += u32::from(new.observer);
         self.standby += u32::from(!new.observer && (new.browse || new.priority < 0));
         self.no_local += u32::from(new.no_local);
+        self.origin_ids += u32::from(new.origin_ids);
         if new.selector.is_some() && !new.browse {
             self.begin_selecting();
         }
@@ -290,6 +296,7 @@ impl Consumers {
         self.observers -= u32::from(consumer.observer);
         self.standby -= u32::from(!consumer.observer && (consumer.browse || consumer.priority < 0));
         self.no_local -= u32::from(consumer.no_local);
+        self.origin_ids -= u32::from(consumer.origin_ids);
         self.selecting -= u32::from(consumer.is_selecting());
         self.limited -= u32::from(consumer.is_limited());
         self.flushing -= u32::from(consumer.flushing);

@@ -190,6 +190,7 @@ impl Queue {
             || self.is_selective()
             || self.settings.levels > 1
             || self.keys.is_some()
+            || self.origins().is_some()
             || entries.is_empty()
         {
             return 0;
@@ -275,7 +276,10 @@ impl Queue {
     ) -> bool {
         let pass = effects.pass;
         let slot = self.consumers.slot(index);
-        let marked = self.with_queue_headers(entry_index);
+        let wants_id =
+            self.consumers.origin_ids > 0 && self.consumers.get(slot).is_some_and(|it| it.origin_ids);
+        let marked =
+            if wants_id { self.with_origin_id(entry_index) } else { self.with_queue_headers(entry_index) };
         let batch = effects.batch(slot, || new_run(self.id, &self.settings, &self.consumers, index));
         let contents = &self.state.contents;
         let cost = match marked {

@@ -1,7 +1,7 @@
 //! Dispatch for queues where a consumer does not simply take the next entry.
 //!
 //! This path is used for message groups, fairshare and headers that the queue adds, and for consumers with a
-//! selector, limited byte credit or no-local.
+//! selector, limited byte credit, origin ids or no-local.
 //!
 //! Ready entries are tried in order, each with the consumers in round-robin order. An entry that no consumer
 //! may take now is parked, and stays ready. It is tried again when it is woken:
@@ -28,10 +28,16 @@ impl Queue {
             || self.consumers.no_local > 0
             || self.consumers.selecting > 0
             || self.consumers.limited > 0
-            || self.extended.as_ref().is_some_and(|extended| extended.is_selective())
+            || self
+                .extended
+                .as_ref()
+                .is_some_and(|extended| extended.is_selective() || self.consumers.origin_ids > 0)
     }
 
     pub(crate) fn dispatch_selective<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
+        if self.consumers.origin_ids > 0 {
+            self.raise_floor(turn.log);
+        }
         turn.effects.scratch.search_budget.begin();
         self.wake(turn.effects);
         turn.effects.scratch.search_budget.begin();

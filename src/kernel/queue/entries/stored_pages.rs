@@ -348,6 +348,7 @@ impl Queue {
             }
             Command::Enqueue { .. }
             | Command::Configure { .. }
+            | Command::Origins(_)
             | Command::Delete
             | Command::Activate { .. }
             | Command::Unschedule { .. }

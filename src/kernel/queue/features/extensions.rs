@@ -3,7 +3,7 @@
 //! This decides which messages the queue filters out, which headers it adds to deliveries, and when an unused
 //! queue is deleted. Fairshare is in `dispatch/fairshare.rs`, and thresholds are in `thresholds.rs`.
 //!
-//! None of this state is logged: it takes effect before commands are created. The settings are part of the
+//! Only `origins` is logged. The rest takes effect before commands are created. The settings are part of the
 //! declaration, which the catalogue keeps.
 
 use crate::command::{CommandLog, NewEntry, RecordedCommand};
@@ -13,6 +13,7 @@ use crate::message::{HeaderValue, Message, MessageView};
 use crate::queue::dispatch::fairshare::Fairshare;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::features::thresholds::Fullness;
+use crate::queue::origins::Origins;
 use crate::queue::steps::backlog::Backlog;
 use crate::queue::{Queue, QueueGone, SharedWindows, Turn};
 use crate::selector::{MessageProperties, Selector};
@@ -38,6 +39,8 @@ pub(crate) struct ExtensionState {
     pub(crate) backlog: Option<Backlog>,
     /// Only while the queue is being copied: see [`Queue::take_changes`].
     pub(crate) changes: Option<Vec<RecordedCommand>>,
+    /// Only after a bridge has used the queue.
+    pub(crate) origins: Option<Box<Origins>>,
     /// The queue wants only messages that this selects.
     filter: Option<Selector>,
     /// The queue is deleted as soon as it is empty, unless it is used again.
@@ -73,11 +76,17 @@ impl ExtensionState {
             fullness: Fullness::default(),
             backlog: None,
             changes: None,
+            origins: None,
         })
+    }
+
+    pub(crate) fn memory(&self) -> usize {
+        size_of::<ExtensionState>() + self.origins.as_deref().map_or(0, Origins::memory)
     }
 
     /// Forget what only a leader knows. Sequences from `next` on may be given again.
     pub(crate) fn resign(&mut self, next: Sequence) {
+        self.origins.iter_mut().for_each(|origins| origins.resign());
         self.owner = None;
         self.delete_at = Time(0);
         self.delete_when_empty = false;

@@ -38,6 +38,7 @@ impl Queue {
             acknowledge: settings.acknowledge,
             exclusive: settings.exclusive,
             no_local: settings.no_local,
+            origin_ids: settings.origin_ids,
             browse: settings.browse || self.settings.browse_only,
             observer,
             selector: settings.selector.clone(),

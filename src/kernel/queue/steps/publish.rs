@@ -20,14 +20,28 @@ impl Queue {
     ) -> Result<(), QueueGone> {
         self.check_usable()?;
         turn.effects.refused.clear();
-        if entries.iter().any(NewEntry::is_delayed) {
-            self.publish_with_delays(entries, turn);
-        } else if self.extended.is_some() {
-            self.publish_extended(entries, turn);
-        } else {
+        let is_plain = |entry: &NewEntry<'_>| !entry.is_delayed() && entry.message.overlay.is_none();
+        if self.extended.is_none() && entries.iter().all(is_plain) {
             self.publish_all(entries, turn);
+        } else if entries.iter().any(|entry| entry.message.origin_id().is_some()) {
+            self.publish_once(entries, turn);
+        } else {
+            self.publish_new(entries, turn);
         }
         Ok(())
+    }
+
+    /// Publishes entries that are not duplicates.
+    pub(crate) fn publish_new<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        entries: &mut [NewEntry<'_>],
+        turn: &mut Turn<'_, L, W>,
+    ) {
+        if entries.iter().any(NewEntry::is_delayed) {
+            self.publish_with_delays(entries, turn);
+        } else {
+            self.publish_extended(entries, turn);
+        }
     }
 
     /// Publish to a queue that may not want all entries, or whose publishers may have to wait.

@@ -3,4 +3,5 @@
 pub(crate) mod credit;
 pub(crate) mod extensions;
 pub(crate) mod groups;
-pub(crate) mod selectors;
+pub(crate) mod origins;
+mod selectors;

@@ -1,0 +1,149 @@
+//! Origin ids, by which a queue stores a message from a bridge only once. docs/internals/origin-ids.md has the safety
+//! argument.
+//!
+//! - `source`: gives ids to the deliveries for a bridge.
+//! - `target`: drops the publishes whose ids are known, and logs the ids of the others.
+//! - `stored_ids`: the ids that a target queue knows.
+//!
+//! A queue has this state only after a bridge has used it. The names of the serialised fields are part of the formats.
+
+mod source;
+mod stored_ids;
+mod target;
+
+use crate::command::{Command, CommandLog};
+use crate::ids::Sequence;
+use crate::queue::features::extensions::ExtensionState;
+use crate::queue::{Queue, Turn};
+use crate::settings::QueueSettings;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeSet, VecDeque};
+use stored_ids::StoredIds;
+
+/// A random name for a span of a queue's sequences. A crash or a restored backup can give a sequence to a second
+/// message, but never within one generation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Generation(pub u64, pub u64);
+
+/// The identity of a message in the queue from which a bridge has taken it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct OriginId {
+    /// The generation of the sequence.
+    pub generation: Generation,
+    /// The message's sequence in the source queue.
+    pub sequence: Sequence,
+    /// The source will not deliver lower sequences again, even after a crash. This is not part of the identity.
+    pub floor: Sequence,
+}
+
+/// The first sequence of each span in ascending order, with its generation if a bridge has needed one.
+type Spans = Vec<(Sequence, Option<Generation>)>;
+
+/// Consecutive entries that have consecutive origin ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Announced {
+    first: Sequence,
+    count: u64,
+    /// The id of the first entry.
+    id: OriginId,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Change {
+    /// Replaces the spans, and withdraws the announcement.
+    Spans(Spans),
+    /// Gives the ids of the entries that the next command adds. An id becomes known only when its entry is added.
+    Announce(Vec<Announced>),
+    /// Replaces the whole state.
+    Restore(Spans, StoredIds),
+}
+
+/// The contents of a [`Command::Origins`]. A log stores it without interpreting it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct OriginChange(Change);
+
+/// A queue's state as a source and as a target.
+#[derive(Debug, Default)]
+pub(crate) struct Origins {
+    spans: Spans,
+    stored: StoredIds,
+    announced: VecDeque<Announced>,
+    /// `None` until this process, or this leader, has ended the generation and the announcement of its predecessor.
+    leading: Option<Leading>,
+}
+
+/// The state that is not logged.
+#[derive(Debug, Default)]
+struct Leading {
+    /// The spans once all proposed commands are applied.
+    spans: Spans,
+    /// The ids of the entries that are proposed and not applied.
+    proposed: BTreeSet<(Generation, Sequence)>,
+    floor: u64,
+    /// The next floor, and the log position that must be durable before.
+    next_floor: (u64, u64),
+}
+
+impl Origins {
+    pub(crate) fn resign(&mut self) {
+        self.leading = None;
+    }
+
+    pub(crate) fn memory(&self) -> usize {
+        size_of::<Origins>() + self.stored.memory()
+    }
+}
+
+impl Queue {
+    #[inline]
+    pub(crate) fn origins(&self) -> Option<&Origins> {
+        self.extended.as_ref()?.origins.as_deref()
+    }
+
+    fn origins_mut(&mut self) -> &mut Origins {
+        self.extended
+            .get_or_insert_with(|| ExtensionState::with(&QueueSettings::default()))
+            .origins
+            .get_or_insert_default()
+    }
+
+    /// The change that gives another queue the applied origin state of this one. It must follow that queue's entries.
+    #[must_use]
+    pub fn saved_origins(&self) -> Option<OriginChange> {
+        self.origins()
+            .map(|origins| OriginChange(Change::Restore(origins.spans.clone(), origins.stored.clone())))
+    }
+
+    #[cold]
+    pub(super) fn apply_origins(&mut self, OriginChange(change): &OriginChange) {
+        let origins = self.origins_mut();
+        origins.announced.clear();
+        match change {
+            Change::Spans(spans) => origins.spans.clone_from(spans),
+            Change::Announce(announced) => origins.announced.extend(announced),
+            Change::Restore(spans, stored) => {
+                *origins = Origins { spans: spans.clone(), stored: stored.clone(), ..Origins::default() }
+            }
+        }
+    }
+
+    fn commit_change<L: CommandLog, W>(&mut self, change: Change, turn: &mut Turn<'_, L, W>) {
+        self.record(&Command::Origins(&OriginChange(change)), turn);
+    }
+
+    /// Ends the generation and the announcement of an earlier process or leader, whose last sequences may be given
+    /// again. This must precede every command that adds entries.
+    fn lead_origins<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) -> &mut Leading {
+        let (next, origins) = (self.state.next, self.origins_mut());
+        if origins.leading.is_none() {
+            let mut spans: Spans = origins.spans.iter().copied().filter(|(first, _)| *first < next).collect();
+            if spans.last().is_some_and(|(_, generation)| generation.is_some()) {
+                spans.push((next, None));
+            }
+            origins.leading = Some(Leading { spans: spans.clone(), ..Leading::default() });
+            self.commit_change(Change::Spans(spans), turn);
+        }
+        self.origins_mut().leading.get_or_insert_default()
+    }
+}
