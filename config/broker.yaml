@@ -409,7 +409,7 @@ bridges:
   qpid_peers: []
   # Other brokers, as a mapping from a name to the following fields. [reload]
   #   urls               The addresses, which are tried in turn: amqp[s]://HOST[:PORT][/VHOST]. At most 16.
-  #   protocol           0-9-1 (the default) or 0-10.
+  #   protocol           0-9-1 (the default), 0-10 or 1.0.
   #   user               The user to log in as.
   #   password           The user's password.
   #   password_file      Instead of `password`, a file with the password. It is read at each connect.
@@ -423,7 +423,7 @@ bridges:
   # The bridges. [reload]
   #   name                 The name of the bridge, which must be unique in its virtual host.
   #   vhost                The virtual host. The default is "/".
-  #   from                 The source, which is either a queue or an exchange.
+  #   from                 The source, which is a queue, an exchange or an address.
   #     remote             The name of a remote. Without it, the end is in this broker.
   #     vhost              The virtual host of a local end. The default is the bridge's.
   #     queue              The queue whose messages are moved.
@@ -433,7 +433,8 @@ bridges:
   #     keys               A list of binding keys, or follow to mirror the bindings of the target exchange.
   #     buffer             The limits of the queue that buffers the copies. They are max_bytes (1 GiB), expires_ms
   #                        (7 days), message_ttl_ms (none) and queue_type. A limit of 0 means no limit.
-  #   to                   The target, which is either a queue or an exchange.
+  #     address            The address whose messages are moved, if the remote has the protocol 1.0.
+  #   to                   The target, which is a queue, an exchange or an address.
   #     remote             The name of a remote. Without it, the end is in this broker.
   #     vhost              The virtual host of a local end. The default is the bridge's.
   #     queue              The queue that gets the messages.
@@ -441,6 +442,7 @@ bridges:
   #     arguments          A mapping with the arguments of that declaration.
   #     exchange           The exchange that gets the messages.
   #     key                The routing key for the exchange. The default is the key of each message.
+  #     address            The address that gets the messages, if the remote has the protocol 1.0.
   #   when                 When messages are taken from a source queue: always (the default), consumers or once.
   #   prefetch             The most messages in flight; 1 to 1000 (the default).
   #   max_hops             A copy is dropped after this many copying hops; 1 to 255. The default is 16.

@@ -9,8 +9,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-const QUEUE_OR_EXCHANGE: (&str, &str) =
-    ("has(self.queue) != has(self.exchange)", "set exactly one of queue and exchange");
+const QUEUE_OR_EXCHANGE: (&str, &str) = (
+    "has(self.address) ? !has(self.queue) && !has(self.exchange) : has(self.queue) != has(self.exchange)",
+    "set exactly one of queue and exchange, or an address",
+);
+const REMOTE_ADDRESS: (&str, &str) = (
+    "!has(self.address) || (has(self.remote) && has(self.remote.protocol) && self.remote.protocol == '1.0')",
+    "address requires a remote with the protocol 1.0",
+);
 const LOCAL_VHOST: (&str, &str) = (
     "!has(self.remote) || !has(self.vhost)",
     "vhost is only for a local end: put the virtual host of a remote into its URLs",
@@ -33,7 +39,7 @@ const DECLARED_QUEUE: (&str, &str) = ("!has(self.declare) || has(self.queue)", "
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = SAME_CLUSTER, validation = SAME_NAME, validation = SAME_VHOST)]
 #[x_kube(validation = (
-    "!has(self.when) || self.when == 'always' || has(self.from.queue)",
+    "!has(self.when) || self.when == 'always' || has(self.from.queue) || (self.when == 'consumers' && has(self.from.address))",
     "when must be always, unless from.queue is set",
 ))]
 #[x_kube(validation = (
@@ -105,6 +111,7 @@ impl BridgeSpec {
 /// The source of a bridge.
 #[derive(Clone, Debug, Deserialize, Serialize, KubeSchema)]
 #[x_kube(validation = QUEUE_OR_EXCHANGE, validation = LOCAL_VHOST, validation = DECLARED_QUEUE)]
+#[x_kube(validation = REMOTE_ADDRESS)]
 #[x_kube(validation = (
     "!has(self.exchange) || has(self.keys) != (has(self.follow) && self.follow)",
     "exchange requires exactly one of keys and follow: true",
@@ -130,6 +137,10 @@ pub struct Source {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub exchange: Option<String>,
+    /// In place of `queue` or `exchange`, an address of a remote whose `protocol` is `1.0`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255))]
+    pub address: Option<String>,
     /// The binding keys that select the messages of `exchange`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1000), inner(length(max = 255)))]
@@ -152,6 +163,7 @@ pub struct Source {
 /// The target of a bridge.
 #[derive(Clone, Debug, Deserialize, Serialize, KubeSchema)]
 #[x_kube(validation = QUEUE_OR_EXCHANGE, validation = LOCAL_VHOST, validation = DECLARED_QUEUE)]
+#[x_kube(validation = REMOTE_ADDRESS)]
 #[x_kube(validation = ("!has(self.key) || has(self.exchange)", "key requires exchange"))]
 pub struct Target {
     /// The broker that has the target. Without it, the target is local. A remote requires
@@ -170,6 +182,10 @@ pub struct Target {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 255))]
     pub exchange: Option<String>,
+    /// In place of `queue` or `exchange`, an address of a remote whose `protocol` is `1.0`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255))]
+    pub address: Option<String>,
     /// The routing key for `exchange`. By default, each message keeps its routing key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 255))]
@@ -282,6 +298,9 @@ pub enum Protocol {
     /// AMQP 0-10.
     #[serde(rename = "0-10")]
     Amqp010,
+    /// AMQP 1.0.
+    #[serde(rename = "1.0")]
+    Amqp100,
 }
 
 /// The type of a buffer queue.

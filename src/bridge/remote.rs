@@ -68,7 +68,7 @@ pub struct Endpoint {
     pub port: u16,
     /// The virtual host.
     pub vhost: String,
-    /// Without a user, the login is the certificate's, or else `guest` in AMQP 0-9-1 and anonymous in 0-10.
+    /// Without a user, the login is the certificate's, or else `guest` in AMQP 0-9-1 and anonymous otherwise.
     pub user: Option<String>,
     /// The user's password.
     pub password: Option<Material>,
@@ -166,6 +166,16 @@ impl Endpoint {
             }
             ("auth_mechanism", "plain" | "amqplain", _) | ("verify", "verify_peer", _) => {}
             ("auth_mechanism", "external", Some(_)) => (self.user, self.password) = (None, None),
+            // RabbitMQ's URLs for AMQP 1.0 have these two parameters.
+            ("sasl", "plain", _) => {}
+            ("sasl", "anon", _) | ("sasl", "external", Some(_)) => (self.user, self.password) = (None, None),
+            ("sasl", ..) => {
+                return Err("unsupported sasl, expected plain, anon, or external with amqps://".to_owned());
+            }
+            ("hostname", hostname, _) => {
+                let vhost = hostname.strip_prefix("vhost:").filter(|vhost| (1..=255).contains(&vhost.len()));
+                self.vhost = vhost.ok_or("unsupported hostname in a URL, expected vhost:NAME")?.to_owned();
+            }
             ("verify", ..) => {
                 return Err(
                     "verify=verify_none is not supported, expected cacertfile with the peer's CA".into()

@@ -65,6 +65,8 @@ pub enum Source {
     Queue(Queue),
     /// Messages are copied from this exchange, through a buffer queue.
     Exchange(SourceExchange),
+    /// Messages are moved from this address of an AMQP 1.0 remote.
+    Address(String),
 }
 
 /// A queue at one end.
@@ -122,6 +124,8 @@ pub enum Target {
         /// The routing key. `None` keeps the key of each message.
         key: Option<String>,
     },
+    /// An address of an AMQP 1.0 remote.
+    Address(String),
 }
 
 /// When messages are taken from a source queue.
@@ -202,7 +206,8 @@ impl Route {
             (Source::Exchange(from), Target::Exchange { name, key }) => {
                 key.is_none() && name.as_ref().is_none_or(|name| *name == from.name)
             }
-            (Source::Exchange(_), Target::Queue(_)) | (Source::Queue(_), Target::Exchange { .. }) => false,
+            (Source::Address(from), Target::Address(to)) => from == to,
+            _ => false,
         }
     }
 
@@ -227,10 +232,31 @@ impl Route {
             "AMQP 0-10 cannot set a buffer's message_ttl_ms or queue_type, expected neither"
         } else if over_0_10 && !self.consumer_arguments.is_empty() {
             "AMQP 0-10 has no consumer priorities, expected none"
+        } else if let Some(problem) = self.problem_with_amqp_1_0() {
+            problem
         } else {
             return Ok(self);
         };
         Err(problem.to_owned())
+    }
+
+    fn problem_with_amqp_1_0(&self) -> Option<&'static str> {
+        let [from_1_0, to_1_0] = [&self.from, &self.to].map(|it| it.protocol() == Some(Origin::Amqp100));
+        let from_address = matches!(self.source, Source::Address(_));
+        let is_priority = |(name, value): &(String, Value)| {
+            name == PRIORITY && value.as_integer().is_some_and(|it| i32::try_from(it).is_ok())
+        };
+        if (from_address && !from_1_0) || (matches!(self.target, Target::Address(_)) && !to_1_0) {
+            Some("an address is for a remote with the protocol 1.0, expected a queue or an exchange")
+        } else if from_address && self.when == When::Once && self.count.is_none() {
+            Some("the number of messages at an address is unknown, expected a source queue for `once`")
+        } else if from_1_0 && !self.consumer_arguments.iter().all(is_priority) {
+            Some("AMQP 1.0 has no consumer arguments, expected only a whole number as x-priority")
+        } else if to_1_0 && self.marks.properties.is_some() {
+            Some("dest-publish-properties are those of AMQP 0-9-1, expected none for AMQP 1.0")
+        } else {
+            None
+        }
     }
 }
 
@@ -270,6 +296,7 @@ impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Source::Queue(queue) => write!(f, "queue '{}'", queue.name),
+            Source::Address(address) => write!(f, "address '{address}'"),
             Source::Exchange(exchange) => write!(f, "exchange '{}'", exchange.name),
         }
     }
@@ -279,6 +306,7 @@ impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Target::Queue(queue) => write!(f, "queue '{}'", queue.name),
+            Target::Address(address) => write!(f, "address '{address}'"),
             Target::Exchange { name: Some(name), .. } => write!(f, "exchange '{name}'"),
             Target::Exchange { name: None, .. } => f.write_str("the original exchange"),
         }

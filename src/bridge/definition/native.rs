@@ -41,7 +41,7 @@ pub struct Definition {
     pub skip_bridged_queues: Option<bool>,
 }
 
-/// The source of a bridge: either a queue or an exchange.
+/// The source of a bridge: a queue, an exchange or an address.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "BridgeSource")]
@@ -62,9 +62,12 @@ pub struct SourceEnd {
     pub keys: Option<Keys>,
     /// The limits of the queue that buffers the copies at the source.
     pub buffer: Option<Buffer>,
+    /// In place of a queue or an exchange, an address of a remote with the protocol `1.0`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address: Option<String>,
 }
 
-/// The target of a bridge: either a queue or an exchange.
+/// The target of a bridge: a queue, an exchange or an address.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "BridgeTarget")]
@@ -83,6 +86,9 @@ pub struct TargetEnd {
     pub exchange: Option<String>,
     /// The routing key for the exchange. The default is the key of each message.
     pub key: Option<String>,
+    /// In place of a queue or an exchange, an address of a remote with the protocol `1.0`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address: Option<String>,
 }
 
 /// The binding keys of a source exchange.
@@ -124,7 +130,7 @@ impl<'de> Deserialize<'de> for RemoteReference {
 pub struct RemoteDefinition {
     /// The URLs, which are tried in turn: `amqp[s]://HOST[:PORT][/VHOST]`.
     pub urls: Vec<Secret>,
-    /// `0-9-1` or `0-10`. The default is `0-9-1`.
+    /// `0-9-1`, `0-10` or `1.0`. The default is `0-9-1`.
     pub protocol: Option<String>,
     /// The user to log in as.
     pub user: Option<String>,
@@ -166,7 +172,8 @@ impl RemoteDefinition {
         let protocol = match self.protocol.as_deref() {
             None | Some("0-9-1") => Origin::Amqp091,
             Some("0-10") => Origin::Amqp010,
-            Some(other) => return Err(format!("protocol is '{other:.20}', expected 0-9-1 or 0-10")),
+            Some("1.0") => Origin::Amqp100,
+            Some(other) => return Err(format!("protocol is '{other:.20}', expected 0-9-1, 0-10 or 1.0")),
         };
         if self.heartbeat_seconds.is_some_and(|it| !(1..=MAX_HEARTBEAT).contains(&it)) {
             return Err(format!("heartbeat_seconds is out of range, expected 1 to {MAX_HEARTBEAT}"));
@@ -247,10 +254,21 @@ fn queue(name: &str, declare: Option<bool>, arguments: Option<&Map<String, Json>
     })
 }
 
-const ONE_KIND: &str = "expected exactly one of queue and exchange";
+const ONE_KIND: &str = "expected exactly one of queue and exchange, or an address";
+
+fn address(address: &str, has_other_fields: bool) -> Result<String, String> {
+    if has_other_fields {
+        return Err("address is given with fields of a queue or an exchange, expected only remote".to_owned());
+    }
+    short("address", address.to_owned(), false)
+}
 
 impl SourceEnd {
     fn source(&self) -> Result<Source, String> {
+        if let Some(given) = &self.address {
+            let others = SourceEnd { remote: None, address: None, ..self.clone() };
+            return address(given, others != SourceEnd::default()).map(Source::Address);
+        }
         let exchange = match (&self.queue, &self.exchange) {
             (Some(_), None) if self.keys.is_some() || self.buffer.is_some() => {
                 return Err("keys and buffer are for an exchange, expected neither with a queue".to_owned());
@@ -292,6 +310,10 @@ impl SourceEnd {
 
 impl TargetEnd {
     fn target(&self) -> Result<Target, String> {
+        if let Some(given) = &self.address {
+            let others = TargetEnd { remote: None, address: None, ..self.clone() };
+            return address(given, others != TargetEnd::default()).map(Target::Address);
+        }
         match (&self.queue, &self.exchange) {
             (Some(_), None) if self.key.is_some() => {
                 Err("key is for an exchange, expected none with a queue".to_owned())

@@ -1,10 +1,12 @@
 //! RabbitMQ's dynamic shovels.
 
 use super::fields::Fields;
+use crate::remote::Remote;
 use crate::route::{Buffer, MAX_WINDOW, Marks, Place, Queue, Route, Source, SourceExchange, Target, When};
 use fairlead_amqp_0_9_1::spec::BasicProperties;
-use fairlead_kernel::Value;
+use fairlead_kernel::{Origin, Value};
 use serde_json::Value as Json;
+use std::sync::Arc;
 
 /// The source is always settled after the target's confirm, and the delay before a reconnect is chosen by the bridge.
 const HARMLESS: [&str; 4] = ["ack-mode", "reconnect-delay", "internal", "internal_owner"];
@@ -62,11 +64,14 @@ pub(crate) fn route(value: &Json, (vhost, name): (&str, &str), identity: &str) -
 }
 
 fn place(fields: &mut Fields, side: &str) -> Result<Place, String> {
-    let protocol = fields.word(&format!("{side}-protocol"), &["amqp091", "local"])?;
+    let protocol = fields.word(&format!("{side}-protocol"), &["amqp091", "amqp10", "local"])?;
     Ok(match fields.place(&format!("{side}-uri"))? {
         // RabbitMQ uses only the virtual host of such a URI.
         Place::Remote(remote) if protocol.as_deref() == Some("local") => {
             Place::Local(remote.endpoints[0].vhost.clone())
+        }
+        Place::Remote(remote) if protocol.as_deref() == Some("amqp10") => {
+            Place::Remote(Arc::new(Remote { protocol: Origin::Amqp100, ..Arc::unwrap_or_clone(remote) }))
         }
         place => place,
     })
@@ -79,6 +84,9 @@ fn queue(fields: &mut Fields, side: &str) -> Result<Option<Queue>, String> {
 }
 
 fn source(fields: &mut Fields) -> Result<Source, String> {
+    if let Some(address) = fields.name("src-address")? {
+        return Ok(Source::Address(address));
+    }
     let key = fields.text("src-exchange-key")?.unwrap_or_default();
     match (queue(fields, "src")?, fields.name("src-exchange")?) {
         (Some(queue), None) => Ok(Source::Queue(queue)),
@@ -88,11 +96,14 @@ fn source(fields: &mut Fields) -> Result<Source, String> {
             buffer: Buffer::default(),
             declare: None,
         })),
-        _ => Err("expected exactly one of src-queue and src-exchange".to_owned()),
+        _ => Err("expected exactly one of src-queue and src-exchange, or src-address".to_owned()),
     }
 }
 
 fn target(fields: &mut Fields) -> Result<Target, String> {
+    if let Some(address) = fields.name("dest-address")? {
+        return Ok(Target::Address(address));
+    }
     let (name, key) = (fields.text("dest-exchange")?, fields.text("dest-exchange-key")?);
     match queue(fields, "dest")? {
         Some(_) if name.as_ref().is_some_and(|name| !name.is_empty()) => {
@@ -135,6 +146,7 @@ pub fn ends(route: &Route) -> Vec<(&'static str, String)> {
     let mut fields = vec![("src-uri", route.from.to_string()), ("dest-uri", route.to.to_string())];
     match &route.source {
         Source::Queue(queue) => fields.push(("src-queue", queue.name.clone())),
+        Source::Address(address) => fields.push(("src-address", address.clone())),
         Source::Exchange(it) => fields.extend([
             ("src-exchange", it.name.clone()),
             ("src-exchange-key", it.keys.iter().flatten().cloned().collect()),
@@ -142,6 +154,7 @@ pub fn ends(route: &Route) -> Vec<(&'static str, String)> {
     }
     match &route.target {
         Target::Queue(queue) => fields.push(("dest-queue", queue.name.clone())),
+        Target::Address(address) => fields.push(("dest-address", address.clone())),
         Target::Exchange { name, key } => {
             fields.extend(
                 name.clone()

@@ -44,8 +44,8 @@ fn a_wrong_definition_is_refused_with_the_field() {
             "expected amqps://",
         ),
         (
-            json!({ "from": { "remote": { "urls": ["amqp://h"], "protocol": "1.0" }, "queue": "a" } }),
-            "expected 0-9-1 or 0-10",
+            json!({ "from": { "remote": { "urls": ["amqp://h"], "protocol": "0-8" }, "queue": "a" } }),
+            "expected 0-9-1, 0-10 or 1.0",
         ),
         (json!({ "prefetch": 1001 }), "prefetch is 1001, expected 1 to 1000"),
     ] {
@@ -65,7 +65,7 @@ fn a_shovel_declares_its_queues_and_refuses_unknown_keys() {
     assert_eq!((route.when, route.count, route.window), (When::Once, Some(7), 1000));
     for (more, expected) in [
         (json!({ "dest-quue": "b" }), "the key 'dest-quue' is not supported"),
-        (json!({ "dest-protocol": "amqp10" }), "dest-protocol is \"amqp10\", which is not supported"),
+        (json!({ "dest-protocol": "mqtt" }), "dest-protocol is \"mqtt\", which is not supported"),
         (json!({ "dest-uri": "https://h/hook" }), "HTTP targets are not supported"),
         (json!({ "dest-publish-properties": { "colour": "red" } }), "the key 'colour' is not supported"),
     ] {

@@ -376,7 +376,7 @@ impl Session for Amqp010 {
         self.pending = Some(Pending { command: self.sync(out), subject, result: None });
     }
 
-    fn publish(&mut self, message: &Message, out: &mut Vec<u8>) -> Result<(), String> {
+    fn publish(&mut self, message: &Arc<Message>, out: &mut Vec<u8>) -> Result<(), String> {
         let (accept_mode, acquire_mode) = (Some(AcceptMode::NONE), Some(AcquireMode::PRE_ACQUIRED));
         let transfer = message::Transfer { destination: Some(&message.exchange), accept_mode, acquire_mode };
         let number = self.put(&transfer, (FIRST_SEGMENT, false), out);

@@ -220,7 +220,7 @@ impl Session for Amqp091 {
                     );
                 }
             }
-            Request::Consume { queue, tag, window, arguments } => {
+            Request::Consume { queue, tag, window, arguments, .. } => {
                 let (prefetch_count, table) = ((*window).try_into().unwrap_or(u16::MAX), table_of(arguments));
                 encode_method(out, MESSAGES, &basic::Qos { prefetch_count, ..Default::default() });
                 let consume = basic::Consume {
@@ -240,7 +240,7 @@ impl Session for Amqp091 {
         }
     }
 
-    fn publish(&mut self, message: &Message, out: &mut Vec<u8>) -> Result<(), String> {
+    fn publish(&mut self, message: &Arc<Message>, out: &mut Vec<u8>) -> Result<(), String> {
         let payload_max = self.frame_max as usize - ENVELOPE_SIZE;
         if CONTENT_HEAD_SIZE + message.head.len() > payload_max {
             return Err(format!(

@@ -3,6 +3,7 @@
 use super::allowed_hosts::must_be_listed;
 use super::amqp_0_9_1::Amqp091;
 use super::amqp_0_10::Amqp010;
+use super::amqp_1_0::{self, Amqp100};
 use super::socket::RemoteEnd;
 use super::{LocalEnd, LocalUser};
 use crate::pump::Job;
@@ -10,7 +11,8 @@ use crate::pump::end::{Connecting, Connector, End, Failure, Peer, Product, Role}
 use crate::remote::{Endpoint, MASK, Material, Remote, Tls};
 use crate::route::{Place, Target};
 use crate::service::{Settings, SharedSettings};
-use fairlead_client::{self as client, LoggedIn, Login, amqp_0_10 as client_0_10};
+use fairlead_amqp_1_0::bridging::CAPABILITY;
+use fairlead_client::{self as client, LoggedIn, Login, amqp_0_10 as client_0_10, amqp_1_0 as client_1_0};
 use fairlead_engine::Broker;
 use fairlead_kernel::{Origin, hops};
 use fairlead_tls::{PemFile, Stream};
@@ -112,6 +114,11 @@ impl Connector for Dialer {
                 Place::Local(vhost) => return dialer.local(vhost, role),
                 Place::Remote(remote) => remote,
             };
+            if remote.protocol == Origin::Amqp100 && !dialer.broker.bridging().has_amqp_1_0() {
+                return Err(Failure::other(
+                    "AMQP 1.0 is available when all nodes of the cluster are upgraded",
+                ));
+            }
             let dialer = Dialer { grant: dialer.grant.for_remote(remote), ..dialer };
             let endpoint = &remote.endpoints[attempt % remote.endpoints.len()];
             let timeout = Duration::from_secs(2 * u64::from(endpoint.heartbeat))
@@ -142,6 +149,9 @@ impl Dialer {
             resolved.map_err(|error| format!("cannot resolve the host: {error}"))?.collect();
         // A login over the network could use `guest`, which is meant for people on this machine.
         if addresses.iter().any(|address| is_own_listener(*address, &settings)) {
+            if amqp_1_0::is_address(&self.job, role) {
+                return Err("an address is for another broker, expected a queue or an exchange".to_owned());
+            }
             return self.local(&endpoint.vhost, role).map_err(|failure| failure.text);
         }
         addresses.retain(|address| {
@@ -172,14 +182,17 @@ impl Dialer {
         let external =
             endpoint.user.is_none() && endpoint.tls.as_ref().is_some_and(|tls| tls.certificate.is_some());
         let login = (Login { heartbeat: endpoint.heartbeat, external }, password.clone());
-        let logged_in = match protocol {
-            Origin::Amqp010 => self.log_in_0_10(stream, endpoint, login).await,
-            Origin::Amqp091 | Origin::Amqp100 => self.log_in_0_9_1(stream, endpoint, login).await,
+        let begin = |logged_in| self.begin(logged_in, endpoint, (protocol, role), settings.arriving_size);
+        let opened = match protocol {
+            Origin::Amqp091 => self.log_in_0_9_1(stream, endpoint, login).await.and_then(begin),
+            Origin::Amqp010 => self.log_in_0_10(stream, endpoint, login).await.and_then(begin),
+            Origin::Amqp100 => {
+                let opened = self.log_in_1_0(stream, endpoint, role, login).await;
+                opened.and_then(|opened| self.begin_1_0(opened, endpoint, role, settings.arriving_size))
+            }
         };
         // A broker may quote the login in its refusal. A short password would also mask ordinary words.
-        let logged_in = logged_in
-            .map_err(|text| if password.len() < 8 { text } else { text.replace(&password, MASK) })?;
-        self.begin(logged_in, endpoint, (protocol, role), settings.arriving_size)
+        opened.map_err(|text| if password.len() < 8 { text } else { text.replace(&password, MASK) })
     }
 
     fn begin(
@@ -202,6 +215,32 @@ impl Dialer {
         let session =
             Amqp010::begin(&name, login.frame_max.try_into().unwrap_or(u16::MAX), max_size, target_queue);
         Ok(Box::new(RemoteEnd::new(login, peer, session, now)))
+    }
+
+    fn begin_1_0(
+        &self,
+        opened: client_1_0::Opened,
+        endpoint: &Endpoint,
+        role: Role,
+        max_size: u64,
+    ) -> Result<Box<dyn End>, String> {
+        let client_1_0::Opened { login, idle_timeout, capabilities } = opened;
+        let has_origin_ids = capabilities.iter().any(|offered| offered == CAPABILITY);
+        let peer = Peer { has_origin_ids, ..peer_of(&login, endpoint, Origin::Amqp100) };
+        // Another broker could create a queue with the name of the management node. A broker without properties is
+        // usually about to refuse the connection, and its own reason is more useful.
+        let has_management =
+            has_origin_ids || peer.product == Product::RabbitMq || peer.product == Product::Fairlead;
+        if !has_management && !login.server.is_empty() && !amqp_1_0::is_address(&self.job, role) {
+            return Err(
+                "the broker is neither Fairlead nor RabbitMQ, expected an address as the bridge's end"
+                    .to_owned(),
+            );
+        }
+        let session = Amqp100::begin(&self.job, role, &peer, login.frame_max, max_size);
+        Ok(Box::new(
+            RemoteEnd::new(login, peer, session, self.broker.clock().now()).with_peer_timeout(idle_timeout),
+        ))
     }
 
     fn password(&self, material: &Material, settings: &Settings) -> Result<String, String> {
@@ -280,6 +319,38 @@ impl Dialer {
             _ => "the peer does not speak AMQP 0-10".to_owned(),
         })
     }
+
+    async fn log_in_1_0(
+        &self,
+        stream: Stream,
+        endpoint: &Endpoint,
+        role: Role,
+        (login, password): (Login, String),
+    ) -> Result<client_1_0::Opened, String> {
+        let (mechanism, response) = match &endpoint.user {
+            Some(user) => ("PLAIN", format!("\0{user}\0{password}")),
+            None => (if login.external { "EXTERNAL" } else { "ANONYMOUS" }, String::new()),
+        };
+        // Connections with the same container id would steal each other's links.
+        let unique = client_0_10::random_uuid().map_err(|error| error.to_string())?;
+        let host = endpoint.tls.as_ref().and_then(|tls| tls.server_name.as_deref()).unwrap_or(&endpoint.host);
+        let options = client_1_0::Options {
+            login: (mechanism, &response),
+            // Fairlead would take the name of the host for a virtual host, if it had one with that name.
+            host: if amqp_1_0::is_address(&self.job, role) { host } else { "vhost:/" },
+            vhost: &endpoint.vhost,
+            name: &format!("{:.200} ({unique:.8})", self.connection_name()),
+            frame_max: amqp_1_0::FRAME_MAX,
+            heartbeat: login.heartbeat,
+            capabilities: &[CAPABILITY],
+        };
+        client_1_0::log_in(stream, &options).await.map_err(|error| match error {
+            client_1_0::Error::Frame(_) | client_1_0::Error::Decode(_) => {
+                "the peer does not speak AMQP 1.0".to_owned()
+            }
+            _ => error.to_string(),
+        })
+    }
 }
 
 fn peer_of(login: &LoggedIn, endpoint: &Endpoint, protocol: Origin) -> Peer {
@@ -294,5 +365,5 @@ fn peer_of(login: &LoggedIn, endpoint: &Endpoint, protocol: Origin) -> Peer {
     });
     let (broker, product) =
         named.unwrap_or_else(|| (format!("{}:{}", endpoint.host, endpoint.port), Product::Unknown));
-    Peer { broker, vhost: endpoint.vhost.clone(), product, protocol }
+    Peer { broker, vhost: endpoint.vhost.clone(), product, protocol, has_origin_ids: false }
 }

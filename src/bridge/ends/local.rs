@@ -44,6 +44,9 @@ pub struct LocalEnd {
     described: Option<(Resource, String)>,
     consumer: ConsumerId,
     unsettled: VecDeque<Unsettled>,
+    /// The deliveries that precede the reply to a subscription with origin ids. Until the reply, their generation
+    /// may not be on disk, so a crash could give them other ids.
+    early_deliveries: Option<Vec<Event>>,
     accepted: usize,
     outgoing: VecDeque<Arc<Message>>,
     published: u64,
@@ -83,13 +86,20 @@ impl LocalEnd {
             broker: Arc::clone(broker),
             connection,
             incarnation,
-            peer: Peer { broker: identity.to_owned(), vhost: vhost.to_owned(), product, protocol },
+            peer: Peer {
+                broker: identity.to_owned(),
+                vhost: vhost.to_owned(),
+                product,
+                protocol,
+                has_origin_ids: broker.bridging().has_amqp_1_0(),
+            },
             is_restricted: user.is_restricted,
             max_message_size,
             request: None,
             described: None,
             consumer: ConsumerId(0),
             unsettled: VecDeque::new(),
+            early_deliveries: None,
             accepted: 0,
             outgoing: VecDeque::new(),
             published: 0,
@@ -128,7 +138,8 @@ impl LocalEnd {
             }
             Request::Bind(queue, it) => engine::Request::Bind(binding(queue, it)?),
             Request::Unbind(queue, it) => engine::Request::Unbind(binding(queue, it)?),
-            Request::Consume { queue, tag, window, arguments } => {
+            Request::Consume { queue, tag, window, arguments, origin_ids } => {
+                self.early_deliveries = origin_ids.then(Vec::new);
                 self.consumer = ConsumerId(self.consumer.0.wrapping_add(1));
                 let (priority, window) = (priority(&arguments)?, Some(window));
                 let settings = ConsumerSettings {
@@ -137,6 +148,7 @@ impl LocalEnd {
                     priority,
                     window,
                     arguments,
+                    origin_ids,
                     ..Default::default()
                 };
                 engine::Request::Subscribe { consumer: self.consumer, queue, settings: Box::new(settings) }
@@ -198,7 +210,8 @@ impl LocalEnd {
             let messages: Vec<_> = self.outgoing.drain(..self.outgoing.len().min(BATCH)).collect();
             // The parking queue must take a message that was rejected for its user id.
             let claimed_user = |message: &Arc<Message>| {
-                let is_checked = self.is_restricted && message.overlay.is_none();
+                let is_checked =
+                    self.is_restricted && message.overlay.as_ref().is_none_or(|it| !it.expiry_removed);
                 let user_id = is_checked
                     .then(|| self.broker.readers().of(message.origin).common(&message.head).user_id);
                 user_id.flatten().map(|id| String::from_utf8_lossy(&id).into_owned())
@@ -215,6 +228,9 @@ impl LocalEnd {
     }
 
     fn convert(&mut self, event: engine::Event, events: &mut Vec<Event>) -> Result<(), Failure> {
+        if matches!(event, engine::Event::Reply { .. }) {
+            events.extend(self.early_deliveries.take().into_iter().flatten());
+        }
         events.push(match event {
             engine::Event::Reply { result, .. } => Event::Reply(match (result, self.described.take()) {
                 (Ok(Reply::QueueDescribed(Some(it))), _) => Ok(Depth { messages: it.messages, consumers: it.consumers.into() }),
@@ -266,7 +282,7 @@ impl LocalEnd {
                     sequence: it.sequence,
                     consumer: it.consumer,
                 });
-                events.push(Event::Delivery(message));
+                self.early_deliveries.as_mut().unwrap_or(&mut *events).push(Event::Delivery(message));
                 if room.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             });
             self.connection.delivered(now);

@@ -1,12 +1,13 @@
 //! The connections of bridges.
 //!
 //! - `local`: a connection to this broker's engine.
-//! - `socket`: a connection to another broker, which `amqp_0_9_1` or `amqp_0_10` speaks on.
+//! - `socket`: a connection to another broker, which `amqp_0_9_1`, `amqp_0_10` or `amqp_1_0` speaks on.
 //! - `dial`: opens either kind, after the checks of `allowed_hosts`.
 
 mod allowed_hosts;
 mod amqp_0_10;
 mod amqp_0_9_1;
+mod amqp_1_0;
 mod dial;
 mod local;
 mod socket;

@@ -32,8 +32,8 @@ pub(super) struct Decoded {
 pub(super) trait Session: Send {
     fn request(&mut self, request: Request, out: &mut Vec<u8>);
     /// See [`End::publish`].
-    fn publish(&mut self, message: &Message, out: &mut Vec<u8>) -> Result<(), String>;
-    /// Called after the last publish of a batch.
+    fn publish(&mut self, message: &Arc<Message>, out: &mut Vec<u8>) -> Result<(), String>;
+    /// Called after the last publish of a batch, and after input that may allow waiting publishes.
     fn end_batch(&mut self, _out: &mut Vec<u8>) {}
     fn accept(&mut self, count: usize, out: &mut Vec<u8>);
     fn heartbeat(&mut self, out: &mut Vec<u8>);
@@ -59,10 +59,11 @@ pub(super) fn malformed<T>(_: T) -> Failure {
 
 /// Checks the size of an arriving message against the limit in bytes.
 pub(super) fn check_size(size: u64, limit: u64) -> Result<(), Failure> {
-    if size <= limit {
-        return Ok(());
-    }
-    Err(Failure::other(format!("a message is larger than {limit} bytes (limits.incomplete_message_bytes)")))
+    if size <= limit { Ok(()) } else { Err(too_large(limit)) }
+}
+
+pub(super) fn too_large(limit: u64) -> Failure {
+    Failure::other(format!("a message is larger than {limit} bytes (limits.incomplete_message_bytes)"))
 }
 
 pub(super) struct RemoteEnd<S> {
@@ -75,6 +76,8 @@ pub(super) struct RemoteEnd<S> {
     /// The bytes that decoding has added to `output` since it was last empty.
     unwritten_replies: usize,
     heartbeat: Duration,
+    /// How long the peer tolerates silence, if that is not agreed with `heartbeat`.
+    peer_timeout: Option<Duration>,
     last_read: Time,
     last_write: Time,
     is_closing: bool,
@@ -97,10 +100,15 @@ impl<S: Session> RemoteEnd<S> {
             written: 0,
             unwritten_replies: 0,
             heartbeat: Duration::from_secs(login.heartbeat.into()),
+            peer_timeout: None,
             last_read: now,
             last_write: now,
             is_closing: false,
         }
+    }
+
+    pub(super) fn with_peer_timeout(self, peer_timeout: Option<Duration>) -> RemoteEnd<S> {
+        RemoteEnd { peer_timeout, ..self }
     }
 
     fn write(&mut self, context: &mut Context<'_>, now: Time) -> io::Result<()> {
@@ -168,7 +176,8 @@ impl<S: Session> RemoteEnd<S> {
                 2 * self.heartbeat.as_secs()
             )));
         }
-        if self.output.is_empty() && now.since(self.last_write) >= self.heartbeat / 2 {
+        let interval = self.heartbeat.min(self.peer_timeout.unwrap_or(Duration::MAX)) / 2;
+        if self.output.is_empty() && now.since(self.last_write) >= interval {
             // The connection is idle, so it frees the buffers of its last burst.
             (self.output, self.input) = (Vec::new(), self.input[..].into());
             self.session.heartbeat(&mut self.output);
@@ -214,6 +223,7 @@ impl<S: Session> End for RemoteEnd<S> {
         // A write fails when the broker has closed the connection, and its reason may still be unread.
         self.read(context, now, room, events)?;
         written.map_err(lost)?;
+        self.session.end_batch(&mut self.output);
         self.keep_alive(now)?;
         self.write(context, now).map_err(lost)
     }

@@ -75,6 +75,8 @@ pub struct Peer {
     pub product: Product,
     /// The protocol whose declaration arguments the connection takes.
     pub protocol: Origin,
+    /// Whether deliveries can have origin ids, and queues recognise duplicates by them.
+    pub has_origin_ids: bool,
 }
 
 /// The brokers that prevent loops in different ways.
@@ -120,7 +122,7 @@ pub enum Request {
     Unbind(String, Binding),
     /// Starts the deliveries.
     Consume {
-        /// The queue's name.
+        /// The queue's name, or the address of an end that has one.
         queue: String,
         /// The consumer's tag.
         tag: String,
@@ -128,6 +130,8 @@ pub enum Request {
         window: u32,
         /// The consumer's arguments.
         arguments: Arguments,
+        /// Whether deliveries should have origin ids in their overlays.
+        origin_ids: bool,
     },
     /// Stops the deliveries. None follows the reply.
     Cancel,
@@ -149,7 +153,7 @@ pub enum Event {
     Reply(Result<Depth, Failure>),
     /// A delivery.
     Delivery(Arc<Message>),
-    /// A delivery whose properties cannot be decoded. They are in a header of this message.
+    /// A delivery whose properties cannot be decoded. They are in a header of this message, or in its body for AMQP 1.0.
     Malformed(Arc<Message>),
     /// This message has reached no queue. Its confirm follows.
     Returned(Arc<Message>),
@@ -161,6 +165,15 @@ pub enum Event {
         to: u64,
         /// Whether the broker has taken responsibility for them.
         accepted: bool,
+    },
+    /// The broker has not stored the publishes `from..=to`, for a reason that an immediate retry would not remove.
+    Declined {
+        /// The first number.
+        from: u64,
+        /// The last number.
+        to: u64,
+        /// `None` if they have reached no queue.
+        failure: Option<Failure>,
     },
 }
 
@@ -220,7 +233,12 @@ impl Failure {
         Failure { cause: Cause::Other, text: text.into() }
     }
 
-    /// Classifies an error of either protocol. The codes do not tell a rejected message from a full broker, so the
+    /// This failure as the result of a request, which no message can have caused.
+    pub(crate) fn of_request(self) -> Failure {
+        if self.cause == Cause::Message { Failure::other(self.text) } else { self }
+    }
+
+    /// Classifies a reply code. The codes do not tell a rejected message from a full broker, so the
     /// phrases of RabbitMQ and Fairlead decide that.
     pub(crate) fn of_peer(code: u16, text: &str) -> Failure {
         const REJECTIONS: [&str; 5] =

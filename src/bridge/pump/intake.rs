@@ -47,6 +47,8 @@ pub(super) struct Intake {
     next_inspection: Time,
     /// The last depth of the source queue that this connection has read.
     pub(super) depth: Option<Depth>,
+    /// Whether the next consumer asks for origin ids.
+    pub(super) origin_ids: bool,
     events: Vec<Event>,
 }
 
@@ -63,6 +65,7 @@ impl Intake {
             done: 0,
             next_inspection: Time(0),
             depth: None,
+            origin_ids: false,
             events: Vec::new(),
         }
     }
@@ -157,10 +160,13 @@ impl Intake {
         if let Some(window) = pace.window.filter(|_| may_consume) {
             self.window = Some(window);
             let (queue, tag) = (self.job.source_queue(), self.job.consumer_tag());
-            let arguments = self.job.route.consumer_arguments.clone();
-            return Ok(Some((Pending::Other, Request::Consume { queue, tag, window, arguments })));
+            let (arguments, origin_ids) = (self.job.route.consumer_arguments.clone(), self.origin_ids);
+            return Ok(Some((
+                Pending::Other,
+                Request::Consume { queue, tag, window, arguments, origin_ids },
+            )));
         }
-        if self.next_inspection <= now {
+        if self.next_inspection <= now && !matches!(self.job.route.source, Source::Address(_)) {
             self.next_inspection = now.after_milliseconds(INSPECT_EVERY);
             return Ok(Some((Pending::Inspection, Request::InspectQueue(self.job.source_queue()))));
         }
@@ -202,7 +208,7 @@ impl Intake {
                 (Some(Pending::Unbinding), Err(Failure { cause: Cause::NotFound, .. })) | (_, Ok(_)) => {}
                 (_, Err(failure)) => return Err(failure),
             },
-            Event::Returned(_) | Event::Confirmed { .. } => {
+            Event::Returned(_) | Event::Confirmed { .. } | Event::Declined { .. } => {
                 return Err(Failure::other("the broker answered a publish that was not sent"));
             }
         }

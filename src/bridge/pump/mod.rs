@@ -30,7 +30,7 @@ use crate::route::{MAX_WINDOW, Place, Route, Source, Target, When};
 use demand::{Demand, Pace};
 use end::{Connector, Event, Failure, Product, Role, Room};
 use fairlead_engine::Broker;
-use fairlead_kernel::Time;
+use fairlead_kernel::{Origin, Time};
 use intake::{Arrival, Intake};
 use ledger::Ledger;
 use link::Link;
@@ -86,11 +86,12 @@ fn fitted(name: String) -> String {
 }
 
 impl Job {
-    /// The queue that the bridge consumes from.
+    /// The queue or address that the bridge consumes from.
     #[must_use]
     pub fn source_queue(&self) -> String {
         match &self.route.source {
             Source::Queue(queue) => queue.name.clone(),
+            Source::Address(address) => address.clone(),
             Source::Exchange(_) => fitted(format!("bridge.{}.{}.{}", self.identity, self.key.0, self.key.1)),
         }
     }
@@ -261,7 +262,8 @@ impl Pump {
             self.target.fail(&failure, now, outcomes);
         } else if self.stamper.as_ref().is_none_or(|it| it.source != *source || it.target != *target) {
             let (job, readers) = (Arc::clone(&self.job), *self.broker.readers());
-            self.stamper = Some(Stamper::new(job, readers, source.clone(), target.clone()));
+            let stamper = Stamper::new(job, readers, source.clone(), target.clone());
+            (self.intake.origin_ids, self.stamper) = (stamper.keeps_origin_ids(), Some(stamper));
         }
     }
 
@@ -311,10 +313,11 @@ impl Pump {
             }
             Arrival::Message(Event::Malformed(message)) => {
                 let number = self.ledger.push(message, now);
-                self.park(
-                    number,
-                    "the properties cannot be decoded; they are in the header x-bridge-properties",
-                );
+                let reason = match self.job.route.from.protocol() {
+                    Some(Origin::Amqp100) => "the message cannot be decoded; its sections are in the body",
+                    _ => "the properties cannot be decoded; they are in the header x-bridge-properties",
+                };
+                self.park(number, reason);
             }
             Arrival::Message(_) => {}
             Arrival::Depth(depth) => {

@@ -132,26 +132,52 @@ impl Outlet {
 
     fn handle(&mut self, event: Event, now: Time, outcomes: &mut Vec<(u64, Outcome)>) -> Result<(), Failure> {
         match (event, &self.queue) {
-            (Event::Returned(_), Some(queue)) => {
+            (Event::Returned(_) | Event::Declined { failure: None, .. }, Some(queue)) => {
                 return Err(Failure { cause: Cause::NotFound, text: format!("no queue '{queue}'") });
             }
             (Event::Returned(message), None) => self.mark_returned(&message),
             (Event::Confirmed { from, to, accepted }, _) => {
-                let end = to.saturating_add(1).min(self.first + self.sent.len() as u64);
-                for number in from.max(self.first)..end {
-                    let Some(parcel) = self.sent[(number - self.first) as usize].take() else { continue };
+                for index in self.indexes(from, to) {
+                    let Some(parcel) = self.sent[index].take() else { continue };
                     self.unconfirmed -= 1;
                     if accepted { outcomes.push(self.confirm(&parcel)) } else { self.refuse(parcel, now) }
                 }
-                while self.sent.pop_front_if(|parcel| parcel.is_none()).is_some() {
-                    self.first += 1;
+            }
+            (Event::Declined { from, to, failure }, _) => {
+                for index in self.indexes(from, to) {
+                    let Some(parcel) = &self.sent[index] else { continue };
+                    outcomes.push((parcel.number, self.outcome_of(&parcel.message, failure.as_ref())?));
+                    (self.sent[index], self.unconfirmed) = (None, self.unconfirmed - 1);
+                    self.note_progress();
                 }
             }
             (Event::Reply(_) | Event::Delivery(_) | Event::Malformed(_), _) => {
                 return Err(Failure::other("the broker sent a reply or a delivery that was not requested"));
             }
         }
+        while self.sent.pop_front_if(|parcel| parcel.is_none()).is_some() {
+            self.first += 1;
+        }
         Ok(())
+    }
+
+    /// Where `sent` has the publishes `from..=to`.
+    fn indexes(&self, from: u64, to: u64) -> std::ops::Range<usize> {
+        let index = |number: u64| number.saturating_sub(self.first).min(self.sent.len() as u64) as usize;
+        index(from)..index(to.saturating_add(1))
+    }
+
+    /// The outcome of a declined message. Fails if the target itself is missing or forbidden.
+    fn outcome_of(&self, message: &Message, failure: Option<&Failure>) -> Result<Outcome, Failure> {
+        // The default exchange always exists, so only the queue that the routing key names can be missing.
+        let names_queue =
+            self.queue.is_none() && message.exchange.is_empty() && !message.routing_key.is_empty();
+        match failure {
+            None => Ok(Outcome::Unroutable),
+            Some(Failure { cause: Cause::NotFound, .. }) if names_queue => Ok(Outcome::Unroutable),
+            Some(Failure { cause: Cause::Message, text }) => Ok(Outcome::Rejected(text.clone())),
+            Some(failure) => Err(failure.clone()),
+        }
     }
 
     /// A return does not name its publish. Equal messages are interchangeable, so the first equal one is marked. If the
@@ -174,12 +200,16 @@ impl Outlet {
         }
     }
 
-    fn confirm(&mut self, parcel: &Parcel) -> (u64, Outcome) {
+    fn note_progress(&mut self) {
         self.link.note_success();
-        self.largest_stored = self.largest_stored.max(size_of_message(&parcel.message));
         if self.paused_until.is_none() {
             (self.limit, self.pauses) = (self.limit.saturating_add(1), 0);
         }
+    }
+
+    fn confirm(&mut self, parcel: &Parcel) -> (u64, Outcome) {
+        self.note_progress();
+        self.largest_stored = self.largest_stored.max(size_of_message(&parcel.message));
         (parcel.number, if parcel.is_returned { Outcome::Unroutable } else { Outcome::Stored })
     }
 

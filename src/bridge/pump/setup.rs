@@ -53,6 +53,7 @@ async fn ensure_queue(
 pub(super) async fn source(end: &mut dyn End, clock: &Clock, job: &Job) -> Result<(), Failure> {
     let exchange = match &job.route.source {
         Source::Queue(queue) => return ensure_queue(end, clock, queue.clone()).await,
+        Source::Address(_) => return Ok(()),
         Source::Exchange(exchange) => exchange,
     };
     let declare = exchange.declare.map(|kind| Request::DeclareExchange(exchange.name.clone(), kind));
@@ -71,6 +72,7 @@ pub(super) async fn target(end: &mut dyn End, clock: &Clock, job: &Job) -> Resul
             ensure(end, clock, Request::InspectExchange(name.clone()), None).await
         }
         Target::Exchange { .. } => Ok(()),
+        Target::Address(address) => call(end, clock, Request::InspectQueue(address.clone())).await.map(drop),
     }
 }
 

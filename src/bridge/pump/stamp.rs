@@ -17,6 +17,8 @@ use std::sync::Arc;
 
 /// The header with further routing keys. They would send copies to other queues than the target.
 const EXTRA_KEYS: &str = "CC";
+/// The source has applied this delay, and the target would apply it again.
+const DELAY: &str = "x-opt-delivery-delay";
 const SHOVELLED: &str = "x-shovelled";
 
 /// What happens to a message that has arrived.
@@ -53,6 +55,7 @@ pub(super) struct Stamper {
 fn source_name(route: &Route) -> (Resource, &str) {
     match &route.source {
         Source::Queue(queue) => (Resource::Queue, &queue.name),
+        Source::Address(address) => (Resource::Queue, address),
         Source::Exchange(exchange) => (Resource::Exchange, &exchange.name),
     }
 }
@@ -60,6 +63,7 @@ fn source_name(route: &Route) -> (Resource, &str) {
 fn target_name(route: &Route) -> (Resource, &str) {
     match &route.target {
         Target::Queue(queue) => (Resource::Queue, &queue.name),
+        Target::Address(address) => (Resource::Queue, address),
         Target::Exchange { name, .. } => {
             (Resource::Exchange, name.as_deref().unwrap_or(source_name(route).1))
         }
@@ -83,6 +87,13 @@ impl Stamper {
         let mut excluded = vec![name(&target, target_name(&job.route)), target.broker.clone()];
         excluded.extend(marks.trace_excludes.iter().cloned());
         Stamper { job, readers, source, target, appended, excluded }
+    }
+
+    /// Whether messages carry their origin ids to the target, which they do between two Fairleads over AMQP 1.0.
+    pub(super) fn keeps_origin_ids(&self) -> bool {
+        let peers = [&self.source, &self.target];
+        peers.iter().all(|peer| peer.has_origin_ids)
+            && peers.iter().any(|peer| peer.protocol == Origin::Amqp100)
     }
 
     pub(super) fn stamp(&self, message: &Arc<Message>, now: Time) -> Verdict {
@@ -121,12 +132,15 @@ impl Stamper {
         }
         let (exchange, key) = match &route.target {
             Target::Queue(queue) => ("", Some(queue.name.as_str())),
+            Target::Address(_) => ("", Some("")),
             Target::Exchange { name, key } => (name.as_deref().unwrap_or(&message.exchange), key.as_deref()),
         };
-        let removed_headers = if key.is_some() { &[EXTRA_KEYS][..] } else { &[] };
+        let removed_headers = if key.is_some() { &[EXTRA_KEYS, DELAY][..] } else { &[DELAY] };
         let (key, properties) = (key.unwrap_or(&message.routing_key), route.marks.properties.as_deref());
         let edit = Edit { origin, exchange, key, headers, removed_headers, properties };
-        Verdict::Forward(Arc::new(self.edited(message, &head, body, edit)))
+        let overlay =
+            Message::view(message).origin_id().filter(|_| self.keeps_origin_ids()).map(Overlay::of_origin);
+        Verdict::Forward(Arc::new(Message { overlay, ..self.edited(message, &head, body, edit) }))
     }
 
     /// The message for the parking queue. It loses its trace and its expiry, so that it waits for an operator and can
@@ -169,7 +183,7 @@ impl Stamper {
 
     /// The head and the body in the encoding of `origin`, with what this broker has added to them.
     fn flattened(&self, message: &Arc<Message>, origin: Origin) -> (Bytes, Vec<Bytes>) {
-        if origin == message.origin && message.overlay.is_none() {
+        if origin == message.origin && message.overlay.as_ref().and_then(|it| it.without_origin()).is_none() {
             return (message.head.clone(), message.body.clone());
         }
         let view = Message::view(message);

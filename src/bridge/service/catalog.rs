@@ -308,7 +308,7 @@ impl Builder<'_> {
         let mut filled = BTreeMap::<_, [BTreeSet<String>; 2]>::new();
         for route in self.bridges.values().filter_map(|bridge| bridge.route.as_deref().ok()) {
             let (index, target) = match route.source {
-                Source::Queue(_) => (0, route.local_target_queue()),
+                Source::Queue(_) | Source::Address(_) => (0, route.local_target_queue()),
                 Source::Exchange(_) => (1, route.local_target_exchange()),
             };
             filled.entry(path(route)).or_default()[index].extend(target.map(|(_, name)| name.to_owned()));

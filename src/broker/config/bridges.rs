@@ -105,14 +105,20 @@ fn urls(value: &Value) -> Parsed<Secret> {
     secret(&Value::Text(lines.join("\n"))).map_err(|_| "an empty list, expected at least one URL".to_owned())
 }
 
+/// YAML reads an unquoted 1.0 as a number.
+fn protocol(value: &Value) -> Parsed<&'static str> {
+    match value {
+        Value::Float(1.0) | Value::Integer(1) => Ok("1.0"),
+        _ => choice(&[("0-9-1", "0-9-1"), ("0-10", "0-10"), ("1.0", "1.0")])(value),
+    }
+}
+
 fn read_remote(section: &Section) -> Arc<Remote> {
     let path = |key| section.optional(key, text).map(PathBuf::from);
     let to_secret = |text: &str| remote::Secret(text.to_owned());
     let definition = RemoteDefinition {
         urls: section.required_secret("urls", urls).reveal().lines().map(to_secret).collect(),
-        protocol: section
-            .optional("protocol", choice(&[("0-9-1", "0-9-1"), ("0-10", "0-10")]))
-            .map(str::to_owned),
+        protocol: section.optional("protocol", protocol).map(str::to_owned),
         user: section.optional("user", name),
         password: section
             .has("password")
@@ -170,6 +176,7 @@ fn read_source(end: &Section) -> SourceEnd {
         remote: end.optional("remote", name).map(RemoteReference::Named),
         vhost: end.optional("vhost", name),
         queue: end.optional("queue", name),
+        address: end.optional("address", name),
         declare: end.optional("declare", boolean),
         arguments: read_arguments(end),
         exchange: end.optional("exchange", name),
@@ -183,6 +190,7 @@ fn read_target(end: &Section) -> TargetEnd {
         remote: end.optional("remote", name).map(RemoteReference::Named),
         vhost: end.optional("vhost", name),
         queue: end.optional("queue", name),
+        address: end.optional("address", name),
         declare: end.optional("declare", boolean),
         arguments: read_arguments(end),
         exchange: end.optional("exchange", key),

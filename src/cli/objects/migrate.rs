@@ -30,8 +30,8 @@ pub struct Migrate {
     /// FAIRLEAD_REMOTE_PASSWORD
     #[arg(long, value_name = "REMOTE", value_parser = not_empty, required_unless_present = "finish")]
     from: Option<String>,
-    /// With a URL, the protocol of the old broker: 0-9-1 for RabbitMQ, or 0-10 for qpidd [default: 0-9-1]
-    #[arg(long, value_parser = ["0-9-1", "0-10"], hide_possible_values = true)]
+    /// With a URL, the protocol of the old broker: 0-9-1 for RabbitMQ, 0-10 for qpidd, 1.0 for Fairlead [default: 0-9-1]
+    #[arg(long, value_parser = ["0-9-1", "0-10", "1.0"], hide_possible_values = true)]
     protocol: Option<String>,
     /// The virtual host of this broker that receives the messages
     #[arg(long, default_value = "/", value_parser = not_empty)]

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 /// The client's windows, in frames. Link credit and the socket limit the input, so the window is only renewed.
 const WINDOW: u32 = 1 << 30;
 /// An upper bound for the bytes of a transfer frame before its payload.
-const TRANSFER_OVERHEAD: usize = 48;
+const TRANSFER_OVERHEAD: usize = 80;
 const ACCEPTED: Encoded<'static> = Encoded(&[0x00, 0x53, descriptor::ACCEPTED as u8, 0x45]);
 
 /// What a frame means for the user of a session.
@@ -46,6 +46,7 @@ pub struct Session {
     /// The rest of a message that exceeded `remote_window`.
     held_frames: VecDeque<Vec<u8>>,
     next_incoming_id: u32,
+    is_ending: bool,
 }
 
 impl Session {
@@ -73,6 +74,13 @@ impl Session {
     pub fn detach(&mut self, handle: Handle, out: &mut Vec<u8>) {
         if self.link_mut(handle).is_some_and(|link| !std::mem::replace(&mut link.is_detaching, true)) {
             frame::write(out, AMQP, self.channel, &Detach { handle: handle.0, closed: true, error: None });
+        }
+    }
+
+    /// Ends the session. Only [`Event::Ended`] follows.
+    pub fn end(&mut self, out: &mut Vec<u8>) {
+        if !std::mem::replace(&mut self.is_ending, true) {
+            frame::write(out, AMQP, self.channel, &End::default());
         }
     }
 
@@ -147,13 +155,25 @@ impl Session {
     /// from 0.
     #[inline]
     pub fn send(&mut self, handle: Handle, settled: bool, parts: &[&[u8]], out: &mut Vec<u8>) {
+        self.send_tagged(handle, &self.next_delivery_id.to_be_bytes(), settled, parts, out);
+    }
+
+    /// Like [`Session::send`], with a delivery tag of at most 32 bytes.
+    #[inline]
+    pub fn send_tagged(
+        &mut self,
+        handle: Handle,
+        tag: &[u8],
+        settled: bool,
+        parts: &[&[u8]],
+        out: &mut Vec<u8>,
+    ) {
         debug_assert!(self.can_send(handle));
         self.link_mut(handle).into_iter().for_each(Link::count_delivery);
-        let tag = self.next_delivery_id.to_be_bytes();
         let mut transfer = Transfer {
             handle: handle.0,
             delivery_id: Some(self.next_delivery_id),
-            delivery_tag: Some(&tag),
+            delivery_tag: Some(tag),
             message_format: Some(0),
             settled: Some(settled),
             ..Transfer::default()
@@ -216,6 +236,7 @@ impl Session {
                 Ok(None)
             }
             _ if self.remote_channel != Some(frame.channel) => Ok(None),
+            other if self.is_ending && other != descriptor::END => Ok(None),
             descriptor::TRANSFER => self.handle_transfer(&reader.fields()?, reader.rest(), out),
             descriptor::DISPOSITION => {
                 let disposition: Disposition<'_> = reader.fields()?;
@@ -232,7 +253,7 @@ impl Session {
                 Ok(event)
             }
             descriptor::END => {
-                frame::write(out, AMQP, self.channel, &End::default());
+                self.end(out);
                 (self.remote_channel, self.links) = (None, Vec::new());
                 Ok(Some(Event::Ended(reader.fields::<End<'_>>()?.error)))
             }

@@ -11,6 +11,7 @@ use axum::response::NoContent;
 use fairlead_bridge::pump::{self, Key};
 use fairlead_bridge::route::{Place, Source, Target};
 use fairlead_bridge::service::{Action, FederationLink, Interface, Observed};
+use fairlead_kernel::Origin;
 use fairlead_kernel::refusal::Resource;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -43,6 +44,8 @@ pub(crate) struct Shovel {
     src_exchange: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     src_exchange_key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    src_address: Option<String>,
     dest_uri: String,
     dest_protocol: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,6 +54,8 @@ pub(crate) struct Shovel {
     dest_exchange: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     dest_exchange_key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dest_address: Option<String>,
 }
 
 /// The status of a federation link.
@@ -87,6 +92,10 @@ fn first_uri(place: &Place) -> String {
         .map_or_else(|| place.to_string(), ToString::to_string)
 }
 
+fn protocol_name(place: &Place) -> &'static str {
+    if place.protocol() == Some(Origin::Amqp100) { "amqp10" } else { "amqp091" }
+}
+
 impl Shovel {
     fn new(app: &AppState, observed: &Observed) -> Shovel {
         let Observed { bridge, status, .. } = observed;
@@ -113,7 +122,9 @@ impl Shovel {
         };
         let Ok(route) = &bridge.route else { return shovel };
         (shovel.src_uri, shovel.dest_uri) = (first_uri(&route.from), first_uri(&route.to));
+        (shovel.src_protocol, shovel.dest_protocol) = (protocol_name(&route.from), protocol_name(&route.to));
         match &route.source {
+            Source::Address(address) => shovel.src_address = Some(address.clone()),
             Source::Queue(queue) => shovel.src_queue = Some(queue.name.clone()),
             Source::Exchange(exchange) => {
                 shovel.src_exchange = Some(exchange.name.clone());
@@ -121,6 +132,7 @@ impl Shovel {
             }
         }
         match &route.target {
+            Target::Address(address) => shovel.dest_address = Some(address.clone()),
             Target::Queue(queue) => shovel.dest_queue = Some(queue.name.clone()),
             Target::Exchange { name, key } => {
                 (shovel.dest_exchange, shovel.dest_exchange_key) = (name.clone(), key.clone())
@@ -136,6 +148,7 @@ impl Link {
         let route = bridge.route.as_ref().ok();
         let source = route.map(|route| match &route.source {
             Source::Queue(queue) => queue.name.clone(),
+            Source::Address(address) => address.clone(),
             Source::Exchange(exchange) => exchange.name.clone(),
         });
         let is_queue = link.resource == Resource::Queue;

@@ -11,7 +11,7 @@ use fairlead_journal::Options;
 use fairlead_journal::backend::simulated::{Disk, Random};
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::settings::QueueSettings;
-use fairlead_kernel::{Message, Time};
+use fairlead_kernel::{Message, Origin, Time};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -90,6 +90,8 @@ pub struct Network {
     pub cuts: Arc<[AtomicU64; 2]>,
     /// The injected bug: the target's end confirms messages before they are on disk.
     pub confirms_early: bool,
+    /// The protocol that the ends report. With AMQP 1.0, the bridge uses origin ids.
+    pub protocol: Origin,
 }
 
 impl Connector for Network {
@@ -99,8 +101,11 @@ impl Connector for Network {
         let opened = LocalEnd::open(&broker.lock(), name, "/", &LocalUser::default(), u64::MAX);
         let (cuts, early) = (Arc::clone(&self.cuts), self.confirms_early.then_some(0));
         let cuts_before = cuts[side].load(Ordering::Relaxed);
+        let protocol = self.protocol;
         Box::pin(async move {
-            Ok(Box::new(Breakable { end: opened?, cuts, side, cuts_before, early }) as Box<dyn End>)
+            let end = opened?;
+            let peer = Peer { protocol, ..end.peer().clone() };
+            Ok(Box::new(Breakable { end, peer, cuts, side, cuts_before, early }) as Box<dyn End>)
         })
     }
 }
@@ -108,6 +113,7 @@ impl Connector for Network {
 /// An end that does nothing more after a cut, so that what was queued for it is lost.
 struct Breakable {
     end: LocalEnd,
+    peer: Peer,
     cuts: Arc<[AtomicU64; 2]>,
     side: usize,
     cuts_before: u64,
@@ -117,7 +123,7 @@ struct Breakable {
 
 impl End for Breakable {
     fn peer(&self) -> &Peer {
-        self.end.peer()
+        &self.peer
     }
 
     fn request(&mut self, request: Request) {

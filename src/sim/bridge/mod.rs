@@ -1,6 +1,6 @@
 //! A bridge between two simulated brokers. A publisher stores numbered messages in one of them, and the real pump moves
 //! them to the other one, while either broker loses power and either connection is cut. In the end, the target must have
-//! every message that the source has confirmed.
+//! every message that the source has confirmed. Odd seeds use origin ids, and then it must have no message twice.
 
 mod machine;
 
@@ -16,7 +16,7 @@ use fairlead_bridge::pump::{Job, Pump, Skipped};
 use fairlead_bridge::route::{Place, Queue, Source, Target};
 use fairlead_engine::ClockHand;
 use fairlead_journal::backend::simulated::Random;
-use fairlead_kernel::{Body, Message, MessageView, Time};
+use fairlead_kernel::{Body, Message, MessageView, Origin, Time};
 use machine::{Machine, Network, QUEUE};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -111,8 +111,14 @@ impl World {
             skipped: Skipped::default(),
         });
         let [source, target] = machines.each_ref().map(|machine| Arc::clone(&machine.address));
-        let network =
-            Arc::new(Network { source, target, cuts: Arc::new([0, 0].map(AtomicU64::new)), confirms_early });
+        let protocol = if seed % 2 == 1 { Origin::Amqp100 } else { Origin::Amqp091 };
+        let network = Arc::new(Network {
+            source,
+            target,
+            cuts: Arc::new([0, 0].map(AtomicU64::new)),
+            confirms_early,
+            protocol,
+        });
         trace.note(format_args!(
             "the {} runs a bridge with a window of {}",
             machines[home].name, job.route.window
@@ -241,6 +247,7 @@ impl World {
             tag: "check".to_owned(),
             window: u32::MAX,
             arguments: Vec::new(),
+            origin_ids: false,
         });
         let mut found = Vec::new();
         for _ in 0..stored + 2 {
@@ -256,6 +263,12 @@ impl World {
             return Err(violated(
                 "kept",
                 format!("message {lost} was confirmed, and the target does not have it"),
+            ));
+        }
+        if self.network.protocol == Origin::Amqp100 && found.len() > distinct.len() {
+            return Err(violated(
+                "once",
+                format!("the target has {} duplicates", found.len() - distinct.len()),
             ));
         }
         Ok(Counts {

@@ -12,11 +12,12 @@ from urllib.parse import quote
 
 import pika
 
-from cluster.members import PERSISTENT, free_address
+from cluster.members import PERSISTENT, Member, free_address
 from support.client import Client
 from support.node import Node, binary
 from support.waiting import TIMEOUT, until
 
+MANY_FAULTS = int(os.environ.get("FAIRLEAD_FAULTS", "200"))
 # No log, response or metric may contain this password.
 MARKER = "marker-7f3a9c1e"
 
@@ -112,15 +113,24 @@ class Fairlead(Side, Bridging, Node):
         return ended.stdout + ended.stderr
 
 
+class ClusterNode(Bridging, Member):
+    open, declare, send, depth = Side.open, Side.declare, Side.send, Side.depth
+    receive, bodies, url, remote = Side.receive, Side.bodies, Side.url, Side.remote
+
+
 class Rabbit(Side):
     def __init__(self, server):
         self.name, self.port, self.http, self.kill_and_start = "rabbit", server.port, server.http, server.kill_and_start
 
 
 class Relay(socketserver.ThreadingTCPServer):
-    """Forwards connections to a port on loopback. While it is `silent`, it discards what arrives in both directions."""
+    """Forwards connections to a port on loopback. While it is `silent`, it discards what arrives in both directions.
+
+    While `muted` is "client" or "server", it discards only what that side sends.
+    """
 
     daemon_threads = True
+    muted = None
 
     def __init__(self, destination):
         super().__init__(("127.0.0.1", 0), None)
@@ -137,6 +147,7 @@ class Relay(socketserver.ThreadingTCPServer):
 
     def cut(self):
         """Ends all connections, and forwards new ones again."""
+        self.muted = None
         for side in list(self.sockets):
             with suppress(OSError):
                 side.shutdown(socket.SHUT_RDWR)
@@ -144,14 +155,15 @@ class Relay(socketserver.ThreadingTCPServer):
 
     def finish_request(self, request, client_address):
         with suppress(OSError), socket.create_connection(("127.0.0.1", self.destination)) as server, selectors.DefaultSelector() as selector:
-            other, is_broken = {request: server, server: request}, False
+            other, broken = {request: server, server: request}, set()
             self.sockets.add(request)
             for side in other:
                 side.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 selector.register(side, selectors.EVENT_READ)
             while data := (side := selector.select()[0][0].fileobj).recv(65536):
                 # A connection that has lost bytes must never carry later ones.
-                if is_broken := is_broken or self.silent:
+                broken.update(other if self.silent else {"client": [request], "server": [server]}.get(self.muted, []))
+                if side in broken:
                     self.discarded += len(data)
                 else:
                     other[side].sendall(data)

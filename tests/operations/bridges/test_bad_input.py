@@ -12,7 +12,7 @@ from support.certificates import Authority, files
 from support.waiting import until
 
 LOCAL = {"queue": "q", "declare": True}
-PROTOCOLS = ["0-9-1", "0-10"]
+PROTOCOLS = ["0-9-1", "0-10", "1.0"]
 
 
 def test_a_remote_that_is_down_is_retried(here, there):

@@ -1,6 +1,5 @@
 """Kills and cuts under load. A message may arrive twice, but every confirmed one arrives."""
 
-import os
 import random
 import signal
 from contextlib import ExitStack
@@ -8,11 +7,10 @@ from contextlib import ExitStack
 import pytest
 
 from cluster.counting import Consumer, Publisher
-from cluster.members import Member, Members, start, together
-from operations.bridges.parts import Bridging, Relay, Side
+from cluster.members import Members, start, together
+from operations.bridges.parts import MANY_FAULTS, ClusterNode, Relay
 from support.waiting import until
 
-MANY = int(os.environ.get("FAIRLEAD_FAULTS", "200"))
 # RabbitMQ takes long to start, so it is the victim of every tenth fault only.
 RABBITMQ_KILLS = 10
 QUORUM = {"x-queue-type": "quorum"}
@@ -69,7 +67,7 @@ def survive(here, there, protocols, count, kill_there):
 
 
 @pytest.mark.timeout(3000)
-@pytest.mark.parametrize("count", [6, pytest.param(MANY, marks=pytest.mark.long)])
+@pytest.mark.parametrize("count", [6, pytest.param(MANY_FAULTS, marks=pytest.mark.long)])
 def test_between_two_fairleads(here, there, count):
     survive(here, there, ["0-9-1", "0-10"], count, lambda number: number % 3 == 1 and there.restart(signal.SIGKILL))
 
@@ -77,11 +75,7 @@ def test_between_two_fairleads(here, there, count):
 @pytest.mark.long
 @pytest.mark.timeout(3000)
 def test_between_fairlead_and_rabbitmq(here, rabbit):
-    survive(here, rabbit, ["0-9-1"], MANY, lambda number: number % RABBITMQ_KILLS == 1 and rabbit.kill_and_start())
-
-
-class Node(Bridging, Member):
-    open, declare = Side.open, Side.declare
+    survive(here, rabbit, ["0-9-1", "1.0"], MANY_FAULTS, lambda number: number % RABBITMQ_KILLS == 1 and rabbit.kill_and_start())
 
 
 @pytest.mark.timeout(1000)
@@ -89,7 +83,7 @@ class Node(Bridging, Member):
 def test_another_node_takes_over_when_the_node_of_a_bridge_is_killed(tmp_path, there, count):
     (tmp_path / "cluster").mkdir()
     with Members(tmp_path / "cluster") as members, ExitStack() as stack:
-        nodes = together(*start(*members.planned(3, kind=Node)))
+        nodes = together(*start(*members.planned(3, kind=ClusterNode)))
         for queue in ["pull", "push"]:
             nodes[0].declare(queue)
             there.declare(queue)

@@ -183,7 +183,7 @@ def test_an_export_restores_bridges_only_with_their_secrets(here, there, broker)
     other.wait("b", state="running")
 
 
-@pytest.mark.parametrize("protocol", ["0-9-1", "0-10"])
+@pytest.mark.parametrize("protocol", ["0-9-1", "0-10", "1.0"])
 def test_a_migration_moves_the_backlog_and_removes_its_bridges(here, there, protocol):
     for node in [here, there]:
         node.declare("q", "amq.direct", "k")

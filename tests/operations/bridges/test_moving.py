@@ -8,7 +8,7 @@ import pytest
 from operations.bridges.parts import numbers
 from support.waiting import pump_until, until
 
-PROTOCOLS = ["0-9-1", "0-10"]
+PROTOCOLS = ["0-9-1", "0-10", "1.0"]
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
@@ -63,10 +63,11 @@ def test_follow_mirrors_bindings_and_reconciles_them_after_a_restart(here, there
     assert here.bodies("b", 1) == ["wanted"]
 
 
-def test_when_consumers_leaves_messages_at_the_source_until_somebody_consumes(here, there):
+@pytest.mark.parametrize("protocol", ["0-9-1", "1.0"])
+def test_when_consumers_leaves_messages_at_the_source_until_somebody_consumes(here, there, protocol):
     there.declare("work")
     there.send("work", *numbers(100))
-    here.bridge("b", {"remote": there.remote(), "queue": "work"}, {"queue": "work", "declare": True}, wait="idle", when="consumers")
+    here.bridge("b", {"remote": there.remote(protocol=protocol), "queue": "work"}, {"queue": "work", "declare": True}, wait="idle", when="consumers")
     here.wait("b", backlog=100, forwarded=0)
     with here.open() as connection:
         channel, got = connection.channel(), []
@@ -84,10 +85,11 @@ def test_when_consumers_leaves_messages_at_the_source_until_somebody_consumes(he
     assert [body for _, body in got] == numbers(100)
 
 
-def test_once_moves_what_was_there_and_stays_finished(here, there):
+@pytest.mark.parametrize("protocol", ["0-9-1", "1.0"])
+def test_once_moves_what_was_there_and_stays_finished(here, there, protocol):
     there.declare("q")
     there.send("q", *numbers(10))
-    here.bridge("b", {"remote": there.remote(), "queue": "q"}, {"queue": "q", "declare": True}, wait="finished", when="once")
+    here.bridge("b", {"remote": there.remote(protocol=protocol), "queue": "q"}, {"queue": "q", "declare": True}, wait="finished", when="once")
     there.send("q", "later")
     here.restart(signal.SIGKILL)
     here.wait("b", state="finished")
@@ -105,12 +107,12 @@ def test_a_bridge_joins_two_virtual_hosts(here):
     until(lambda: here.api.get("queues/shop/in")["messages"] == 1, "the message")
 
 
-@pytest.mark.parametrize("count", [2, 3])
-def test_a_ring_delivers_each_message_once_on_each_broker(broker, count):
+@pytest.mark.parametrize(("count", "protocol"), [(2, "0-9-1"), (3, "0-9-1"), (2, "1.0")])
+def test_a_ring_delivers_each_message_once_on_each_broker(broker, count, protocol):
     ring = [broker() for _ in range(count)]
     for index, node in enumerate(ring):
         node.declare("all", "amq.topic", "#")
-        node.bridge("b", {"remote": ring[index - 1].remote(), "exchange": "amq.topic", "keys": ["#"]}, {"exchange": "amq.topic"})
+        node.bridge("b", {"remote": ring[index - 1].remote(protocol=protocol), "exchange": "amq.topic", "keys": ["#"]}, {"exchange": "amq.topic"})
     for node in ring:
         node.send("k", node.name, exchange="amq.topic")
     for node in ring:

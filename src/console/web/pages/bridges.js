@@ -37,6 +37,7 @@ const TONES = {
   paused: 'idle',
   finished: 'ok',
 };
+const PROTOCOLS = ['0-9-1', '0-10', '1.0'];
 const ORIGINS = {
   api: 'the HTTP API',
   file: 'the configuration file',
@@ -50,22 +51,33 @@ const urlOf = ({ vhost, name }) => path`bridges/${vhost}/${name}`;
 
 /** The fields of one end of a new bridge. @param {'Source' | 'Target'} side */
 function bridgeEnd(side) {
-  const form = new Form({ kind: 'queue', name: '', key: '', url: '', user: '', password: '', declare: '' });
+  const form = new Form({
+    kind: 'queue',
+    name: '',
+    key: '',
+    url: '',
+    protocol: '0-9-1',
+    user: '',
+    password: '',
+    declare: '',
+  });
   const view = () =>
     h(
       'fieldset.stack',
       {},
       h('legend', {}, side),
       fields(
-        form.select('kind', 'Kind', ['queue', 'exchange']),
+        form.select('kind', 'Kind', ['queue', 'exchange', 'address']),
         form.input('name', `${side} name`, { required: true }),
       ),
-      form.values.kind === 'queue'
-        ? form.checkbox('declare', 'Create the queue if it is missing')
-        : form.input('key', side === 'Source' ? 'Binding key' : 'Routing key', {
-            placeholder: side === 'Source' ? '#' : "Each message's own key",
-          }),
+      form.values.kind === 'queue' && form.checkbox('declare', 'Create the queue if it is missing'),
+      form.values.kind === 'exchange' &&
+        form.input('key', side === 'Source' ? 'Binding key' : 'Routing key', {
+          placeholder: side === 'Source' ? '#' : "Each message's own key",
+        }),
+      form.values.kind === 'address' && caption('An address names a node of another broker, over AMQP 1.0.'),
       form.input('url', 'Broker URL', { placeholder: 'amqps://host/vhost', hint: 'Leave this empty for this broker.' }),
+      form.values.url && form.values.kind !== 'address' && form.select('protocol', 'AMQP version', PROTOCOLS),
       form.values.url &&
         fields(
           form.input('user', 'User'),
@@ -74,11 +86,13 @@ function bridgeEnd(side) {
     );
   const value = () => {
     const { kind, name, key, url, user, password, declare } = form.values;
+    const protocol = kind === 'address' ? '1.0' : form.values.protocol;
     const routing = side === 'Source' ? { keys: [key || '#'] } : { key: key || undefined };
     return {
       [kind]: name,
-      ...(kind === 'queue' ? { declare: !!declare } : routing),
-      ...(url && { remote: { urls: [url.trim()], ...(user && { user, password }) } }),
+      ...(kind === 'queue' && { declare: !!declare }),
+      ...(kind === 'exchange' && routing),
+      ...(url && { remote: { urls: [url.trim()], protocol, ...(user && { user, password }) } }),
     };
   };
   return { view, value };
