@@ -160,6 +160,13 @@ pub enum Command<'a> {
         /// The number of failed deliveries.
         failures: u16,
     },
+    /// Replace the message of an entry by one with other annotations. The entry keeps its place and its counts.
+    Annotate {
+        /// The entry.
+        sequence: Sequence,
+        /// The whole message, so that the store can go on reading it from a single record.
+        entry: &'a NewEntry<'a>,
+    },
     /// Remove entries that were not settled.
     Drop {
         /// The entries.
@@ -329,6 +336,8 @@ pub enum RecordedCommand {
     Requeue { ids: Vec<SequenceRange>, attempt: Attempt },
     /// See [`Command::Redeliver`].
     Redeliver { sequence: Sequence, failures: u16 },
+    /// See [`Command::Annotate`].
+    Annotate { sequence: Sequence, entry: RecordedEntry },
     /// See [`Command::Drop`].
     Drop { ids: Vec<SequenceRange>, reason: DropReason },
     /// See [`Command::Configure`].
@@ -369,6 +378,9 @@ impl From<&Command<'_>> for RecordedCommand {
             }
             Command::Unschedule { ids } => RecordedCommand::Unschedule { ids: ids.to_vec() },
             Command::Origins(change) => RecordedCommand::Origins(change.clone()),
+            Command::Annotate { sequence, entry } => {
+                RecordedCommand::Annotate { sequence, entry: entry.into() }
+            }
             Command::Delete => RecordedCommand::Delete,
             Command::Redeliver { sequence, failures } => RecordedCommand::Redeliver { sequence, failures },
             Command::TxPart { transaction, entries, accepted } => {
@@ -399,6 +411,9 @@ impl RecordedCommand {
             }
             RecordedCommand::Unschedule { ids } => f(&Command::Unschedule { ids }),
             RecordedCommand::Origins(change) => f(&Command::Origins(change)),
+            RecordedCommand::Annotate { sequence, entry } => {
+                f(&Command::Annotate { sequence: *sequence, entry: &entry.view() })
+            }
             RecordedCommand::Delete => f(&Command::Delete),
             RecordedCommand::Redeliver { sequence, failures } => {
                 f(&Command::Redeliver { sequence: *sequence, failures: *failures })

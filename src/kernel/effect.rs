@@ -87,8 +87,10 @@ const BATCHES_KEPT: usize = 64;
 /// Everything that one or more steps of a queue ask for.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// Deliveries by consumer slot. Only those of `touched` are not empty.
+    /// Deliveries for the consumers in `touched`: by slot for the first [`BATCHES_KEPT`] slots, then in any order.
     batches: Vec<DeliveryBatch>,
+    /// By slot: the index in `batches` for the higher slots, or 0. So a step costs nothing for consumers that it skips.
+    batch_indexes: Vec<u32>,
     touched: Vec<Slot>,
     /// Rises with each pass of dispatch, because chunks may have changed in between.
     pub(crate) pass: u64,
@@ -140,7 +142,11 @@ impl Effects {
     /// `take` leaves in a batch is dropped.
     pub fn drain_deliveries(&mut self, mut take: impl FnMut(Slot, &mut DeliveryBatch)) {
         for slot in self.touched.drain(..) {
-            let batch = &mut self.batches[slot.index()];
+            let index = match slot.index() {
+                low @ ..BATCHES_KEPT => low,
+                high => std::mem::take(&mut self.batch_indexes[high]) as usize,
+            };
+            let batch = &mut self.batches[index];
             if !batch.is_empty() {
                 take(slot, batch);
             }
@@ -179,13 +185,30 @@ impl Effects {
         self.deadline = None;
     }
 
+    fn find_or_add_batch(&mut self, slot: usize) -> usize {
+        if slot < BATCHES_KEPT {
+            self.batches.resize_with(slot + 1, DeliveryBatch::default);
+            return slot;
+        }
+        if self.batch_indexes.len() <= slot {
+            self.batch_indexes.resize(slot + 1, 0);
+        }
+        if self.batch_indexes[slot] == 0 {
+            let index = self.batches.len().max(BATCHES_KEPT);
+            self.batches.resize_with(index + 1, DeliveryBatch::default);
+            self.batch_indexes[slot] = u32::try_from(index).unwrap_or(u32::MAX);
+        }
+        self.batch_indexes[slot] as usize
+    }
+
     /// The batch of a consumer. `run` describes its deliveries, if this is the first.
     #[inline]
     pub(crate) fn batch(&mut self, slot: Slot, run: impl FnOnce() -> Run) -> &mut DeliveryBatch {
-        if self.batches.len() <= slot.index() {
-            self.batches.resize_with(slot.index() + 1, DeliveryBatch::default);
+        let mut index = slot.index();
+        if index >= self.batches.len().min(BATCHES_KEPT) {
+            index = self.find_or_add_batch(index);
         }
-        let batch = &mut self.batches[slot.index()];
+        let batch = &mut self.batches[index];
         if batch.is_unused() {
             batch.begin(run());
             self.touched.push(slot);

@@ -201,11 +201,14 @@ impl Connection {
                 self.caller.services.counters().add(Counter::SessionsOpened, 1);
             }
             Request::Settle { outcome, deliveries } => {
-                self.settle_with(|settler| settler.settle(session, outcome, deliveries, now))
+                self.settle_with(|settler| settler.settle(session, outcome, deliveries, now));
             }
             Request::Modify { deliveries, failed, undeliverable_here, ref annotations } => {
                 let modification = Modification { failed, undeliverable_here, annotations };
-                self.settle_with(|settler| settler.modify(session, modification, deliveries, now));
+                let recorded =
+                    self.settle_with(|settler| settler.modify(session, modification, deliveries, now));
+                // An annotated message is written again, so the client must not outrun the disk.
+                self.publisher.backlog().add(recorded);
             }
             // The end of a session requeues only those deliveries of local queues that its adapter lists.
             Request::KeepDeliveries { .. } => {}
@@ -253,9 +256,10 @@ impl Connection {
 
     /// Applies settlements. The confirms of publishes that arrived with them wait for their records.
     #[inline]
-    fn settle_with(&mut self, settle: impl FnOnce(&mut Settler<'_>)) {
+    fn settle_with(&mut self, settle: impl FnOnce(&mut Settler<'_>)) -> Option<Position> {
         let ((), recorded) = with_recorded_position(|| settle(&mut self.settler()));
         self.publisher.held_confirms().wait_for(recorded);
+        recorded
     }
 
     fn commit_locally(&mut self, session: SessionId, settlements: Vec<(Outcome, Vec<Unsettled>)>, now: Time) {

@@ -128,6 +128,8 @@ mod kind {
     pub(super) const RETURNED: Kind = Kind(15);
     /// In a queue's stream: a number of failed deliveries, and the sequence of the entry that has them, twice.
     pub(super) const REDELIVER: Kind = Kind(16);
+    /// In a queue's stream: a message with new annotations. It replaces that of the entry with its sequence. Live.
+    pub(super) const ANNOTATED: Kind = Kind(20);
     /// In a queue's stream: a due time, and ranges of sequences. These deliveries have failed, and are delayed.
     pub(super) const RETRY: Kind = Kind(17);
     /// In a queue's stream: the first new sequence, the time, the latest expiry, and ranges of sequences. These

@@ -295,6 +295,11 @@ impl QueueLog {
                 self.write(kind::RETURNED, &[], ids);
             }
             Command::Origins(change) => self.write(kind::ORIGINS, &encode_named(change), &[]),
+            Command::Annotate { sequence, entry } if entry.message.persistent || self.records_all => {
+                let position = self.whole_entry(kind::ANNOTATED, sequence, 0, entry);
+                self.journaled.messages += u64::from(position != 0);
+                self.positions.push(position);
+            }
             Command::Delete => self.write(kind::DELETE, &[], &[]),
             Command::Redeliver { sequence, failures } if self.journaled.messages > 0 => {
                 self.write(
@@ -324,6 +329,7 @@ impl QueueLog {
             | Command::Requeue { .. }
             | Command::Suspect { .. }
             | Command::Redeliver { .. }
+            | Command::Annotate { .. }
             | Command::Retry { .. }
             | Command::Activate { .. }
             | Command::Unschedule { .. }
@@ -345,7 +351,7 @@ impl QueueLog {
 
     fn entry(&mut self, sequence: Sequence, transaction: u64, entry: &NewEntry<'_>) -> u64 {
         let Some(message) = entry.message.shared.filter(|_| entry.message.body.len() >= SHARE_FROM) else {
-            return self.whole_entry(sequence, transaction, entry);
+            return self.whole_entry(kind::ENTRY, sequence, transaction, entry);
         };
         if let Some(at) = shared_bodies::find(message).filter(|at| self.store.refer_to(at)) {
             self.buffer.clear();
@@ -356,7 +362,7 @@ impl QueueLog {
             self.journaled.parts.insert(position, at);
             return position;
         }
-        let position = self.whole_entry(sequence, transaction, entry);
+        let position = self.whole_entry(kind::ENTRY, sequence, transaction, entry);
         if position != 0 {
             let parts = self.journaled.parts.get(&position);
             shared_bodies::remember(message, parts.map_or(&[position], |parts| &**parts));
@@ -365,7 +371,7 @@ impl QueueLog {
     }
 
     /// Record a message with its body.
-    fn whole_entry(&mut self, sequence: Sequence, transaction: u64, entry: &NewEntry<'_>) -> u64 {
+    fn whole_entry(&mut self, kind: Kind, sequence: Sequence, transaction: u64, entry: &NewEntry<'_>) -> u64 {
         let body = entry.message.body;
         let parts = match body {
             Body::Segments(segments) if body.len() > WHOLE_BODY => self.parts(segments),
@@ -380,7 +386,7 @@ impl QueueLog {
         message::encode(&mut self.buffer, sequence, transaction, entry, at);
         let front = Part::Slice(&self.buffer);
         self.journaled.changed = true;
-        let append = |pieces: &[Part<'_>]| self.store.append_live(self.stream, kind::ENTRY, pieces);
+        let append = |pieces: &[Part<'_>]| self.store.append_live(self.stream, kind, pieces);
         let position = match body {
             _ if !parts.is_empty() => append(&[front]),
             Body::Slice(slice) => append(&[front, Part::Slice(slice)]),

@@ -165,7 +165,7 @@ impl RecoveredQueue {
             kind::PART_ACCEPTED | kind::REDELIVER | kind::RETRY => {
                 record.payload.get(8..).and_then(|ids| ranges(Fields(ids)))
             }
-            kind::MOVED => {
+            kind::MOVED | kind::ANNOTATED => {
                 StoredMessage::decode(record.payload).map(|it| vec![SequenceRange::one(it.sequence)])
             }
             _ => None,
@@ -308,6 +308,12 @@ impl RecoveredQueue {
                 let _ = self.queue.relocated(&[(stored.sequence, stored.transaction, position)]);
             }
             kind::ORIGINS => self.apply_origins(record.payload)?,
+            kind::ANNOTATED => {
+                let stored = StoredMessage::decode(record.payload)?;
+                let body = self.take_body(&stored, record.position.0, live)?;
+                let command = Command::Annotate { sequence: stored.sequence, entry: &stored.entry(&body) };
+                self.queue.apply(&command, &[record.position.0]);
+            }
             kind::BODY => {
                 self.parts.insert(record.position.0, Bytes::copy_from_slice(record.payload));
             }

@@ -63,6 +63,7 @@ impl Queue {
             | Command::Drop { .. }
             | Command::Requeue { .. }
             | Command::Redeliver { .. }
+            | Command::Annotate { .. }
             | Command::Retry { .. }
             | Command::Unschedule { .. }
             | Command::Suspect { .. } => RecordedCommand::from(command),

@@ -53,7 +53,7 @@ pub use steps::backlog::Backlog;
 pub use steps::dead_letter::kept::KeptLetter;
 pub use steps::dead_letter::waiting::RebuiltLetter;
 pub use steps::dead_letter::would_cycle;
-pub use steps::modify::Modification;
+pub use steps::modify::{MAX_ANNOTATION_BYTES, Modification};
 pub use steps::selection::Moving;
 pub use turn::{Attachment, Delivered, Got, NoWindows, QueueError, QueueGone, SharedWindows, Turn};
 
@@ -403,6 +403,7 @@ impl Queue {
             | Command::Configure { .. }
             | Command::Suspect { .. }
             | Command::Redeliver { .. }
+            | Command::Annotate { .. }
             | Command::Retry { .. }
             | Command::Activate { .. }
             | Command::Unschedule { .. }

@@ -54,6 +54,7 @@ fn transaction_of(command: &Command<'_>) -> Option<u64> {
         | Command::Origins(_)
         | Command::Suspect { .. }
         | Command::Redeliver { .. }
+        | Command::Annotate { .. }
         | Command::Retry { .. }
         | Command::Activate { .. }
         | Command::Unschedule { .. }

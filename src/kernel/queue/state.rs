@@ -159,6 +159,13 @@ impl State {
                 });
             }
             Command::Redeliver { sequence, failures } => self.redeliver(sequence, failures),
+            Command::Annotate { sequence, entry } => {
+                self.contents.replace_message(
+                    sequence,
+                    &entry.message,
+                    positions.first().copied().unwrap_or(0),
+                );
+            }
             Command::Suspect { below } => self.suspect(below),
             Command::Configure { limits } => self.limits = share_limits(limits),
             Command::Retry { ids, due } => self.contents.retry(ids, due),

@@ -6,6 +6,7 @@ use crate::model::Place;
 use crate::runtime::outbox::Outbox;
 use crate::session::Answer;
 use fairlead_kernel::effect::{DeliveryBatch, Slot};
+use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{CloseReason, Event, Reply};
 use fairlead_kernel::{ConsumerId, Refusal, Sequence, SessionId};
 use parking_lot::Mutex;
@@ -83,6 +84,12 @@ impl ClientHandle {
         }
         let Some(recipient) = self.state.lock().unanswered.remove(&place) else { return };
         if recipient.is_direct {
+            // The other node has coordinated a commit whose outcome is unknown. A refusal alone would mean a rollback.
+            if let Err(refusal @ Refusal::Unavailable(Unavailable::Leader)) = &answer
+                && self.state.lock().holding.contains(&(place, session, Hold::Transaction))
+            {
+                self.disconnect(refusal);
+            }
             self.tell(Event::Reply { session, result: answer.clone() });
         }
         recipient.mailbox.put(Outcome::Answered(answer));

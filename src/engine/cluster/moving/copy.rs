@@ -12,7 +12,7 @@ use crate::services::Services;
 use crate::store::Store;
 use crate::store::group::QueueCommand;
 use fairlead_cluster_api::Unreadable;
-use fairlead_kernel::command::{Attempt, Command, RecordedEntry, push_sequence};
+use fairlead_kernel::command::{Attempt, Command, RecordedCommand, RecordedEntry, push_sequence};
 use fairlead_kernel::effect::Fetch;
 use fairlead_kernel::queue::{Backlog, SavedEntry, SavedMessage, Uncopied};
 use fairlead_kernel::refusal::Unavailable;
@@ -26,7 +26,7 @@ const READ_ATTEMPTS: u32 = 10;
 /// The most entries in one command. A replica writes at most one page per command, and no page is shorter.
 const ENTRIES_PER_COMMAND: usize = 16;
 
-/// Commands for the copy of a queue. Each `Enqueue` takes the next messages of the record.
+/// Commands for the copy of a queue. Each `Enqueue` or `Annotate` takes the next messages of the record.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct CopyStep {
     target: QueueId,
@@ -80,7 +80,7 @@ impl QueueCopy {
         max_bytes: u64,
         is_last: bool,
     ) -> Result<Shipment, String> {
-        let (changes, uncopied, backlog, end, busy, origins) = self.source.with_log(|queue, _| {
+        let (mut changes, uncopied, backlog, end, busy, origins) = self.source.with_log(|queue, _| {
             let busy = if is_last { queue.busy_entries() } else { Vec::new() };
             (
                 queue.take_changes(),
@@ -93,9 +93,15 @@ impl QueueCopy {
         });
         let uncopied = uncopied.map_err(|_| "the queue was deleted")?;
         // The changes come first, because the entries already show their effects.
+        changes
+            .retain(|it| !matches!(it, RecordedCommand::Annotate { sequence, .. } if *sequence >= self.next));
         let commands = changes.iter().filter_map(|change| change.with(QueueCommand::of)).collect();
         let step = CopyStep { target: self.target, from: self.next, commands };
-        let mut shipment = Shipment { step, entries: Vec::new(), is_complete: false };
+        let annotated = changes.into_iter().filter_map(|change| match change {
+            RecordedCommand::Annotate { entry, .. } => Some(entry),
+            _ => None,
+        });
+        let mut shipment = Shipment { step, entries: annotated.collect(), is_complete: false };
         let Some((entries, is_end)) = self.read(store, uncopied, max_bytes) else {
             self.failed_reads += 1;
             let may_retry = self.failed_reads < READ_ATTEMPTS;

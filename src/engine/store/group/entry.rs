@@ -177,6 +177,8 @@ pub(crate) enum QueueCommand {
     Commit(u64, Sequence),
     RollBack(u64),
     Suspect(Sequence),
+    /// Takes one message. Cluster format 9.
+    Annotate(Sequence),
     /// Cluster format 9.
     Retry(Ranges, Time),
     /// Cluster format 9.
@@ -206,6 +208,7 @@ impl QueueCommand {
             Command::Requeue { ids, attempt: Attempt::Failed } => QueueCommand::Fail(stored_ranges(ids)),
             Command::Redeliver { sequence, failures } => QueueCommand::Redeliver(sequence, failures),
             Command::Origins(change) => QueueCommand::Origins(change.clone()),
+            Command::Annotate { sequence, .. } => QueueCommand::Annotate(sequence),
             Command::Delete => QueueCommand::Delete,
             Command::TxPart { transaction, entries, accepted } => {
                 QueueCommand::Part { transaction, messages: entries.len(), accepted: stored_ranges(accepted) }
@@ -224,10 +227,10 @@ impl QueueCommand {
 
     /// How many messages of the entry the command takes.
     pub(crate) fn messages(&self) -> usize {
-        if let QueueCommand::Enqueue(_, messages) | QueueCommand::Part { messages, .. } = self {
-            *messages
-        } else {
-            0
+        match self {
+            QueueCommand::Enqueue(_, messages) | QueueCommand::Part { messages, .. } => *messages,
+            QueueCommand::Annotate(_) => 1,
+            _ => 0,
         }
     }
 
@@ -250,6 +253,11 @@ impl QueueCommand {
             }
             QueueCommand::Redeliver(sequence, failures) => apply(&Command::Redeliver { sequence, failures }),
             QueueCommand::Origins(ref change) => apply(&Command::Origins(change)),
+            QueueCommand::Annotate(sequence) => {
+                if let [entry] = entries {
+                    apply(&Command::Annotate { sequence, entry });
+                }
+            }
             QueueCommand::Delete => apply(&Command::Delete),
             QueueCommand::Part { transaction, ref accepted, .. } => {
                 apply(&Command::TxPart { transaction, entries, accepted: &sequence_ranges(accepted) })

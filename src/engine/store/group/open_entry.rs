@@ -62,6 +62,7 @@ impl OpenEntry {
                 Command::Enqueue { entries, .. } | Command::TxPart { entries, .. } => {
                     entries.iter().for_each(|entry| state.add_message(entry));
                 }
+                Command::Annotate { entry, .. } => state.add_message(entry),
                 // One bad disk must not remove a message from the other replicas.
                 Command::Drop { reason: DropReason::Unreadable, .. } if !state.is_only_replica => {
                     (state.is_damaged, state.has_ended) = (true, true);

@@ -218,6 +218,9 @@ fn queue_record_details(record: &Stored<'_>) -> Option<(&'static str, Details)> 
         kind::COPY => {
             ("message, copied", message_details(&StoredMessage::decode(record.payload)?, "transaction"))
         }
+        kind::ANNOTATED => {
+            ("message, annotated", message_details(&StoredMessage::decode(record.payload)?, "transaction"))
+        }
         kind::PAGE => ("page of entries", page_details(record.payload)?),
         kind::PART_MOVED => {
             let message = StoredMessage::decode(record.payload)?;

@@ -1,9 +1,11 @@
 //! Messages in memory: small ones are copied into chunks, larger ones are shared.
 
 use super::chunk::Chunks;
+use super::contents::Contents;
 use super::entry::{Entry, MessageLocation};
 use super::packed;
-use crate::message::{Message, MessageView};
+use crate::ids::Sequence;
+use crate::message::{Annotations, Message, MessageView};
 use std::sync::Arc;
 
 /// Lengths of bodies fit: protocol limits keep them far below 4 GiB.
@@ -60,4 +62,30 @@ pub(crate) fn shared_size(message: &Arc<Message>) -> usize {
         + message.head.len()
         + message.body.iter().map(bytes::Bytes::len).sum::<usize>()
         + message.body.len() * size_of::<bytes::Bytes>()
+        + message.overlay.as_ref().map_or(0, |overlay| annotation_memory(&overlay.annotations))
+}
+
+fn annotation_memory(annotations: &Annotations) -> usize {
+    annotations.iter().map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len()).sum()
+}
+
+impl Contents {
+    /// Gives an entry another message that counts the same. `position` is where the store has it, or 0.
+    pub(crate) fn replace_message(&mut self, sequence: Sequence, message: &MessageView<'_>, position: u64) {
+        let Some(entry_index) = self.find(sequence) else {
+            return self.released.extend((position != 0).then_some(position));
+        };
+        let Contents { levels, chunks, shared_bytes, released, unstored_bytes, .. } = self;
+        let entry = levels[entry_index.level_index].at_mut(entry_index.place);
+        if !matches!(entry.location, MessageLocation::Stored) {
+            let (location, _) = keep_message(chunks, shared_bytes, message, &mut None);
+            release_message(chunks, shared_bytes, &std::mem::replace(&mut entry.location, location));
+        }
+        if position != 0 {
+            match std::mem::replace(&mut entry.position, position) {
+                0 => *unstored_bytes -= u64::from(entry.size),
+                old => released.push(old),
+            }
+        }
+    }
 }

@@ -338,7 +338,7 @@ impl Queue {
             | Command::Retry { ids, .. }
             | Command::TxPart { accepted: ids, .. } => self.load_touched_pages(ids, false, read),
             Command::Redeliver { sequence, .. } if self.is_delayed(sequence) => Ok(()),
-            Command::Redeliver { sequence, .. } => {
+            Command::Redeliver { sequence, .. } | Command::Annotate { sequence, .. } => {
                 self.load_touched_pages(&[SequenceRange::one(sequence)], false, read)
             }
             Command::Suspect { below } => {

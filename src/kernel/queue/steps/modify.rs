@@ -1,11 +1,17 @@
 //! The `modified` outcome of AMQP 1.0: a consumer returns a message, and may annotate or decline it.
 
-use crate::command::CommandLog;
-use crate::ids::Sequence;
-use crate::message::Annotations;
+use crate::command::{Command, CommandLog, NewEntry};
+use crate::ids::{Sequence, Time};
+use crate::message::{Annotations, Message};
+use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::ACQUIRED;
 use crate::queue::{Delivered, Queue, QueueGone, SharedWindows, Slot, Turn};
 use crate::session::Outcome;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The most bytes of keys and values that consumers can add to a message. A change that exceeds this is not applied.
+pub const MAX_ANNOTATION_BYTES: usize = 4096;
 
 /// The most declined entries that a consumer remembers. It may receive older ones again.
 const MAX_DECLINED: usize = 1024;
@@ -33,12 +39,16 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<Outcome, QueueGone> {
         self.check_usable()?;
-        let Modification { failed, undeliverable_here, .. } = modification;
+        let Modification { failed, undeliverable_here, annotations } = modification;
         let is_rejected = undeliverable_here && self.state.limits.dead_letter_exchange.is_some();
         let outcome = if is_rejected { Outcome::Rejected } else { Outcome::requeued(failed) };
+        let annotates = !annotations.is_empty() && fits(annotations);
         for &(sequence, slot) in deliveries {
             let contents = &mut self.state.contents;
             let held = contents.find(sequence).filter(|index| contents.at(*index).has(ACQUIRED));
+            if let Some(entry_index) = held.filter(|_| annotates) {
+                self.annotate(entry_index, annotations, turn);
+            }
             let tail = self.proposed;
             self.settle_without_dispatch(&[(sequence, slot)], outcome, turn);
             if let Some(slot) = slot.filter(|_| held.is_some() && undeliverable_here && !is_rejected) {
@@ -52,12 +62,44 @@ impl Queue {
         Ok(outcome)
     }
 
+    fn annotate<L: CommandLog, W>(
+        &mut self,
+        entry_index: EntryIndex,
+        annotations: &Annotations,
+        turn: &mut Turn<'_, L, W>,
+    ) {
+        let contents = &mut self.state.contents;
+        let Some(message) = contents.message(entry_index) else { return };
+        let present = message.overlay.map_or(&[][..], |overlay| &overlay.annotations);
+        let by_key: BTreeMap<_, _> = present.iter().chain(annotations).cloned().collect();
+        let merged = Annotations::from_iter(by_key);
+        if merged == present || !fits(&merged) {
+            return;
+        }
+        let mut message = Arc::unwrap_or_clone(message.to_shared());
+        message.overlay.get_or_insert_default().annotations = merged;
+        let (message, old) = (Arc::new(message), contents.at(entry_index));
+        let sequence = old.sequence;
+        let entry = NewEntry {
+            message: Message::view(&message),
+            expires: old.expires,
+            priority: old.priority,
+            due: Time(0),
+        };
+        // A replicated queue applies the command later, but this step may already build a dead letter from the message.
+        contents.replace_message(sequence, &entry.message, 0);
+        self.commit(&Command::Annotate { sequence, entry: &entry }, turn);
+    }
+
     /// Keeps an entry from a consumer, as if the consumer's selector did not match it.
     fn decline(&mut self, slot: Slot, sequence: Sequence) {
         let Some(consumer) = self.consumers.get_mut(slot).filter(|consumer| !consumer.browse) else { return };
         let was_selecting = consumer.is_selecting();
         if consumer.declined.len() == MAX_DECLINED {
-            consumer.declined.retain(|it| *it >= self.state.next || self.state.contents.find(*it).is_some());
+            let (contents, next) = (&mut self.state.contents, self.state.next);
+            consumer
+                .declined
+                .retain(|it| *it >= next || contents.find(*it).is_some() || contents.delayed(*it).is_some());
         }
         if consumer.declined.len() == MAX_DECLINED {
             consumer.declined.pop_first();
@@ -67,4 +109,8 @@ impl Queue {
             self.consumers.begin_selecting();
         }
     }
+}
+
+fn fits(annotations: &Annotations) -> bool {
+    annotations.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() <= MAX_ANNOTATION_BYTES
 }
