@@ -3,7 +3,8 @@
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import rhea from 'rhea';
-import * as tests from './tests.js';
+
+const tests = await import('./tests.js');
 
 async function run(port, name, test) {
   const container = rhea.create_container();
