@@ -9,6 +9,7 @@ pub mod compatibility;
 pub mod declare;
 
 use fairlead_kernel::Value;
+use fairlead_kernel::delay;
 use fairlead_kernel::settings::{
     Argument, DEAD_LETTER_STRATEGIES, DEAD_LETTER_STRATEGY, EXPIRY_MAX, Order, Overflow, QueueKind,
     QueueSettings, REQUEUE_POSITION, REQUEUE_POSITIONS,
@@ -59,10 +60,15 @@ impl QueueArgument {
     const fn new(name: &'static str, policy_key: Option<&'static str>, values: Values) -> QueueArgument {
         QueueArgument { name, policy_key, name_0_10: None, compared: true, values }
     }
+
+    /// A setting for delays, which the kernel reads from the arguments: see `Limits::with_keys`.
+    const fn of_delays(name: &'static str, policy_key: &'static str, values: Values) -> QueueArgument {
+        QueueArgument { name, policy_key: Some(policy_key), name_0_10: Some(name), compared: false, values }
+    }
 }
 
 /// Every argument whose meaning the broker knows.
-pub static QUEUE_ARGUMENTS: [QueueArgument; 18] = [
+pub static QUEUE_ARGUMENTS: [QueueArgument; 24] = [
     QueueArgument::new(
         "x-queue-type",
         None,
@@ -167,6 +173,32 @@ pub static QUEUE_ARGUMENTS: [QueueArgument; 18] = [
             Values::Word(&REQUEUE_POSITIONS, |_, _| {}),
         )
     },
+    QueueArgument::of_delays("x-max-delayed", delay::MAX_DELAYED, Values::Number(0, i64::MAX, |_, _| {})),
+    QueueArgument::of_delays(
+        "x-delayed-retry-min",
+        delay::RETRY_MIN,
+        Values::Number(0, EXPIRY_MAX, |_, _| {}),
+    ),
+    QueueArgument::of_delays(
+        "x-delayed-retry-max",
+        delay::RETRY_MAX,
+        Values::Number(1, EXPIRY_MAX, |_, _| {}),
+    ),
+    QueueArgument::of_delays(
+        "x-delayed-retry-multiplier",
+        delay::RETRY_MULTIPLIER,
+        Values::Number(1, 1000, |_, _| {}),
+    ),
+    QueueArgument::of_delays(
+        "x-delayed-retry-jitter",
+        delay::RETRY_JITTER,
+        Values::Number(0, 100, |_, _| {}),
+    ),
+    QueueArgument::of_delays(
+        "x-delayed-retry-type",
+        delay::RETRY_TYPE,
+        Values::Word(&delay::RETRY_TYPES, |_, _| {}),
+    ),
     // Every queue keeps long backlogs on disk, so that the mode means nothing.
     QueueArgument::new("x-queue-mode", None, Values::Word(&["default", "lazy"], |_, _| {})),
 ];
@@ -208,7 +240,7 @@ pub fn is_in_force(argument: &Argument, settings: &QueueSettings) -> bool {
 /// Whether a policy keeps this key as it was given, because no stored field of its limits holds it.
 #[must_use]
 pub fn is_kept_as_given(policy_key: &str) -> bool {
-    [DEAD_LETTER_STRATEGY, REQUEUE_POSITION].contains(&policy_key)
+    [DEAD_LETTER_STRATEGY, REQUEUE_POSITION].contains(&policy_key) || delay::DELAY_KEYS.contains(&policy_key)
 }
 
 /// The argument of that name, if the broker knows its meaning.

@@ -8,6 +8,7 @@ use crate::codec::writer::put_struct32;
 use crate::codec::{Composite, DecodeError, Map, Reader, Struct32};
 use crate::spec::message::{DeliveryMode, DeliveryProperties, MessageProperties};
 use bytes::Bytes;
+use fairlead_kernel::delay::{DELIVERY_DELAY, DELIVERY_TIME};
 use fairlead_kernel::extensions::TRACE_HEADER;
 use fairlead_kernel::ids::Origin;
 use fairlead_kernel::message::{HeadEdit, HeadReaders, MessageView};
@@ -55,6 +56,8 @@ pub(crate) struct HeadFacts<'a> {
     pub(crate) priority: u8,
     pub(crate) time_to_live: Option<u64>,
     pub(crate) user_id: Option<&'a [u8]>,
+    /// Whether a header asks for delayed delivery.
+    pub(crate) has_delay: bool,
 }
 
 /// Validates the header segment of an incoming message. Spec: each struct may come once, and unknown ones are
@@ -77,9 +80,15 @@ pub(crate) fn inspect(head: &[u8]) -> Result<HeadFacts<'_>, DecodeError> {
                 facts.time_to_live = properties.ttl.filter(|ttl| *ttl != 0);
             }
             <MessageProperties<'_> as Composite>::CODE => {
+                let properties = MessageProperties::decode(found.fields)?;
+                facts.has_delay = properties.application_headers.is_some_and(|headers| {
+                    headers
+                        .entries()
+                        .map_while(Result::ok)
+                        .any(|(name, _)| matches!(name, DELIVERY_TIME | DELIVERY_DELAY))
+                });
                 // Qpid's C++ client always sends this field. An empty one names no user.
-                let user_id = MessageProperties::decode(found.fields)?.user_id;
-                facts.user_id = user_id.filter(|user_id| !user_id.is_empty());
+                facts.user_id = properties.user_id.filter(|user_id| !user_id.is_empty());
             }
             _ => {}
         }

@@ -15,6 +15,12 @@ impl Arguments {
 
     /// Stores the arguments that AMQP 0-9-1 has too. 0 and an empty text count as not given, as in Apache qpidd.
     pub(super) fn store_common(&self, settings: &mut QueueSettings) -> Result<(), Fault> {
+        let ordered = ["qpid.last_value_queue_key", "qpid.group_header_key"]
+            .into_iter()
+            .find(|name| self.get(name).is_some());
+        if let (Some(name), Some(_)) = (ordered, self.get("x-delayed-retry-min")) {
+            return Err(Fault::invalid(format!("x-delayed-retry-min is not supported together with {name}")));
+        }
         for argument in &QUEUE_ARGUMENTS {
             let Some(name) = argument.name_0_10 else { continue };
             let text = || self.text(name).filter(|text| !text.is_empty());

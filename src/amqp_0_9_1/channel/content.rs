@@ -7,6 +7,7 @@ use crate::connection::incoming::batch::{HeadFacts, Partial};
 use crate::error::Fault;
 use crate::spec::ReplyCode;
 use bytes::Bytes;
+use fairlead_kernel::Time;
 use fairlead_kernel::ids::{ConnectionId, Origin, SessionId};
 use fairlead_kernel::message::Message;
 use fairlead_kernel::session::OwnedPublish;
@@ -35,6 +36,7 @@ struct PendingHead {
     persistent: bool,
     priority: u8,
     time_to_live: Option<u64>,
+    due: Option<Time>,
     extra_keys: bool,
     user_id: Option<Box<str>>,
     body: Vec<Bytes>,
@@ -70,6 +72,7 @@ impl PendingPublish {
             persistent: facts.persistent,
             priority: facts.priority,
             time_to_live: facts.time_to_live,
+            due: facts.due,
             extra_keys: facts.extra_keys,
             user_id: facts.user_id.map(Into::into),
             body: Vec::new(),
@@ -116,7 +119,7 @@ impl PendingPublish {
             mandatory: self.mandatory,
             transacted: self.transacted,
             extra_keys: head.extra_keys,
-            due: None,
+            due: head.due,
             independent: false,
             user_id: head.user_id,
             confirm: self.confirm,

@@ -8,10 +8,11 @@ use crate::codec::{Table, Value as Field};
 use crate::connection::incoming::batch::HeadFacts;
 use crate::error::Fault;
 use crate::spec::BasicProperties;
+use fairlead_kernel::delay::{DELIVERY_DELAY, DELIVERY_TIME, due_time};
 use fairlead_kernel::message::{HeadEdit, History};
 use fairlead_kernel::properties::{CommonProperties, PROPERTY_PREFIX};
 use fairlead_kernel::settings::EXPIRY_MAX;
-use fairlead_kernel::{HeadReader, Value};
+use fairlead_kernel::{HeadReader, Time, Value};
 
 fn property_of(head: &[u8], property: &str) -> Option<Value> {
     let properties = BasicProperties::decode(head).ok()?;
@@ -103,12 +104,12 @@ pub(crate) struct Inspected<'a> {
 
 /// Validates the properties of an incoming message, and finds what the engine needs.
 #[inline]
-pub(crate) fn inspect(properties: &[u8]) -> Result<Inspected<'_>, Fault> {
+pub(crate) fn inspect(properties: &[u8], now: Time) -> Result<Inspected<'_>, Fault> {
     let found = scan(properties)?;
-    if found.flags == 0 { Ok(Inspected::default()) } else { inspect_found(properties, &found) }
+    if found.flags == 0 { Ok(Inspected::default()) } else { inspect_found(properties, &found, now) }
 }
 
-fn inspect_found<'a>(properties: &'a [u8], found: &Scan) -> Result<Inspected<'a>, Fault> {
+fn inspect_found<'a>(properties: &'a [u8], found: &Scan, now: Time) -> Result<Inspected<'a>, Fault> {
     let persistent = match found.delivery_mode {
         // Some clients send 0 for "not set".
         None | Some(0 | 1) => false,
@@ -126,7 +127,7 @@ fn inspect_found<'a>(properties: &'a [u8], found: &Scan) -> Result<Inspected<'a>
         facts.time_to_live = Some(expiration(span.of(properties))?);
     }
     if let Some(span) = found.headers {
-        facts.extra_keys = has_extra_keys(Table::from_validated(span.of(properties)))?;
+        inspect_headers(Table::from_validated(span.of(properties)), now, &mut facts)?;
     }
     let direct_reply = found.reply_to.is_some_and(|span| span.of(properties) == REPLY_TO.as_bytes());
     Ok(Inspected { facts, direct_reply })
@@ -136,12 +137,13 @@ fn user_id(bytes: &[u8]) -> Result<&str, Fault> {
     std::str::from_utf8(bytes).map_err(|_| Fault::precondition("user_id property is not UTF-8"))
 }
 
-/// Whether there are CC or BCC headers. They must be arrays.
-fn has_extra_keys(headers: Table<'_>) -> Result<bool, Fault> {
-    let mut any = false;
+/// Finds the due time, and whether there are CC or BCC headers, which must be arrays.
+fn inspect_headers(headers: Table<'_>, now: Time, facts: &mut HeadFacts<'_>) -> Result<(), Fault> {
+    let mut has_delay = false;
     for (name, field) in headers {
+        has_delay |= matches!(name, DELIVERY_TIME | DELIVERY_DELAY);
         if matches!(name, "CC" | "BCC") {
-            any = true;
+            facts.extra_keys = true;
             if field.as_array().is_none() {
                 return Err(Fault::precondition(format!(
                     "invalid message: {{unacceptable_type_in_header,\"{name}\",{}}}",
@@ -150,7 +152,11 @@ fn has_extra_keys(headers: Table<'_>) -> Result<bool, Fault> {
             }
         }
     }
-    Ok(any)
+    if has_delay {
+        facts.due = due_time(|name| headers.get(name).map(to_value), now)
+            .map_err(|error| Fault::precondition(error.to_string()))?;
+    }
+    Ok(())
 }
 
 fn expiration(bytes: &[u8]) -> Result<u64, Fault> {
@@ -189,7 +195,7 @@ mod tests {
         let persistent = |delivery_mode| {
             let mut head = Vec::new();
             BasicProperties { delivery_mode, ..Default::default() }.encode(&mut head);
-            inspect(&head).map(|found| found.facts.persistent).map_err(|fault| fault.text)
+            inspect(&head, Time(0)).map(|found| found.facts.persistent).map_err(|fault| fault.text)
         };
         assert_eq!(
             [None, Some(0), Some(1), Some(2)].map(persistent),

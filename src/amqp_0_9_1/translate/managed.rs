@@ -4,14 +4,18 @@ use super::overlay::delivered_head;
 use super::{inspect, translated_head};
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::session::Publish;
-use fairlead_kernel::{MessageView, SessionId};
+use fairlead_kernel::{MessageView, SessionId, Time};
 
 /// The publish that a message's head asks for, neither mandatory nor confirmed.
 ///
 /// # Errors
 /// A property is wrong. The text is the one that a client would get.
-pub fn checked_publish(session: SessionId, message: MessageView<'_>) -> Result<Publish<'_>, String> {
-    let inspected = inspect(message.head).map_err(|fault| fault.text)?;
+pub fn checked_publish(
+    session: SessionId,
+    message: MessageView<'_>,
+    now: Time,
+) -> Result<Publish<'_>, String> {
+    let inspected = inspect(message.head, now).map_err(|fault| fault.text)?;
     if inspected.direct_reply {
         return Err("fast reply consumer does not exist".to_owned());
     }
@@ -24,7 +28,7 @@ pub fn checked_publish(session: SessionId, message: MessageView<'_>) -> Result<P
         mandatory: false,
         transacted: false,
         extra_keys: facts.extra_keys,
-        due: None,
+        due: facts.due,
         independent: false,
         user_id: facts.user_id,
         confirm: None,

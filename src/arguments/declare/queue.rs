@@ -84,6 +84,12 @@ impl Arguments<'_> {
                 self.0.name, self.0.vhost
             ));
         }
+        if has("x-delayed-retry-min") && (has("x-last-value-key") || has("x-group-key")) {
+            return Err(self.invalid(
+                "x-delayed-retry-min",
+                "\"not supported together with x-last-value-key or x-group-key\"",
+            ));
+        }
         if self.text("x-requeue-position")?.as_deref() == Some("tail")
             && (has("x-last-value-key") || has("x-group-key"))
         {

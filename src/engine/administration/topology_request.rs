@@ -163,7 +163,8 @@ impl TopologyRequest {
                 }
             }
             (Refusal::NotEmpty(_), _, Some(figures)) => {
-                unmet("empty", counted(figures.ready.load(Ordering::Relaxed), "message"))
+                let delayed = figures.rare().delayed.load(Ordering::Relaxed);
+                unmet("empty", counted(figures.ready.load(Ordering::Relaxed) + delayed, "message"))
             }
             (refusal, ..) => Fault::Refused { what, name, refusal: Box::new(refusal) },
         }

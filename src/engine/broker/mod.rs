@@ -142,6 +142,9 @@ impl Broker {
             match self.run_due(now) {
                 Some(next) if next <= now => tokio::task::yield_now().await,
                 Some(next) => {
+                    // A sleep does not notice a step of the wall clock, which can make delayed messages due.
+                    let has_delayed = self.services.runtime().delay_budget().used() > 0;
+                    let next = if has_delayed { next.min(now.after_milliseconds(1000)) } else { next };
                     let sleep =
                         tokio::time::sleep_until(self.services.runtime().clock().instant(next).into());
                     tokio::select! {

@@ -6,7 +6,9 @@ use crate::administration::Command;
 use crate::management::clients::ClientQuery;
 use crate::model::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
+use fairlead_kernel::delay::DELAY_KEYS;
 use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::session::{Outcome, Request};
 use fairlead_kernel::settings::{Destination, ExchangeKind, Limits};
 use fairlead_kernel::topology::{PolicyDefinition, TopologyCommand};
 use std::collections::BTreeSet;
@@ -92,7 +94,43 @@ impl Cluster {
             .map_or(Ok(()), |feature| Err(Unavailable::Format(feature)))
     }
 
+    /// Refuses the first of these queue arguments or policy keys that is about delays, below format 9.
+    fn check_delay_settings<'n>(
+        &self,
+        prefix: &str,
+        mut names: impl Iterator<Item = &'n String>,
+    ) -> Result<(), Unavailable> {
+        let found = names.find(|name| name.strip_prefix(prefix).is_some_and(|key| DELAY_KEYS.contains(&key)));
+        found
+            .filter(|_| self.nodes.load().format < NINTH_FORMAT)
+            .map_or(Ok(()), |name| Err(Unavailable::Format(format!("the setting '{name}'"))))
+    }
+
+    /// Below format 9, replaces the outcome that older nodes do not know. It has the same effect without retries.
+    pub(crate) fn fit_request(&self, mut request: Request) -> Request {
+        let fit = |outcome: &mut Outcome| {
+            if *outcome == Outcome::Nacked && self.nodes.load().format < NINTH_FORMAT {
+                *outcome = Outcome::Released { delivered: true };
+            }
+        };
+        match &mut request {
+            Request::Settle { outcome, .. } => fit(outcome),
+            Request::Commit { settlements } => settlements.iter_mut().for_each(|(outcome, _)| fit(outcome)),
+            _ => {}
+        }
+        request
+    }
+
     pub(crate) fn check_commands(&self, commands: &[TopologyCommand]) -> Result<(), Unavailable> {
+        for command in commands {
+            if let TopologyCommand::DeclareQueue { settings, .. } = command {
+                self.check_delay_settings("x-", settings.arguments.iter().map(|argument| &argument.name))?;
+            }
+        }
+        self.check_exchange_types(commands)
+    }
+
+    fn check_exchange_types(&self, commands: &[TopologyCommand]) -> Result<(), Unavailable> {
         self.check_feature(commands.iter().any(is_new_exchange).then(|| "this exchange type".to_owned()))
     }
 
@@ -100,6 +138,13 @@ impl Cluster {
         let has_previous = |change: &AdministeredChange| matches!(change, AdministeredChange::User(_, user) if user.previous.is_some());
         if self.nodes.load().format < SIXTH_FORMAT && changes.iter().any(has_previous) {
             return Err(Unavailable::Format("previous_password_seconds".to_owned()));
+        }
+        for change in changes {
+            if let AdministeredChange::Policy(_, policy)
+            | AdministeredChange::OperatorPolicy(_, _, Some(policy)) = change
+            {
+                self.check_delay_settings("", policy.other_keys.iter().map(|(key, _)| key))?;
+            }
         }
         self.check_feature(changes.iter().find_map(new_feature_of))
     }
@@ -111,7 +156,9 @@ impl Cluster {
         {
             policy.other_keys.retain(|(key, value)| {
                 let limits = Limits::default().with_keys([(key.as_str(), value)]);
-                limits.dead_letters_at_least_once == Some(true) || limits.requeue_at_tail == Some(true)
+                limits.dead_letters_at_least_once == Some(true)
+                    || limits.requeue_at_tail == Some(true)
+                    || limits.delays.is_some()
             });
         }
         command
@@ -120,7 +167,7 @@ impl Cluster {
     /// In format 1, removes the configured exchanges that need format 2, with their bindings. They are declared when the
     /// format rises.
     pub(crate) fn fit_declarations(&self, commands: &mut Vec<TopologyCommand>) {
-        let Err(reason) = self.check_commands(commands) else { return };
+        let Err(reason) = self.check_exchange_types(commands) else { return };
         let mut postponed = BTreeSet::new();
         commands.retain(|command| match command {
             TopologyCommand::DeclareExchange { name, .. } if is_new_exchange(command) => {

@@ -94,8 +94,11 @@ impl Reports {
             bytes: read(&figures.ready_bytes) + read(&figures.unsettled_bytes),
             ready_bytes: read(&figures.ready_bytes),
             unstored_bytes: read(&figures.unstored_bytes),
-            leaving: read(&figures.depth.messages)
-                .saturating_sub(read(&figures.ready) + read(&figures.unsettled)),
+            leaving: read(&figures.depth.messages).saturating_sub(
+                read(&figures.ready) + read(&figures.unsettled) + read(&figures.rare().delayed),
+            ),
+            delayed: read(&figures.rare().delayed),
+            next_due: Some(read(&figures.rare().next_due)).filter(|due| *due != 0),
             memory: read(&figures.memory),
             consumers: read(&figures.consumers),
             published: read(&figures.published),
@@ -161,6 +164,7 @@ impl Reports {
             messages_unacknowledged,
             branches,
             branches_prepared,
+            delayed_memory: self.services.runtime().delay_budget().used(),
             memory_used: self.services.runtime().memory().used(),
             memory_limit: self.services.runtime().memory().stop_above(),
             memory_alarm: self.services.runtime().pressure().memory(),

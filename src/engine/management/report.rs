@@ -53,6 +53,8 @@ pub struct Overview {
     pub branches_prepared: u64,
     /// Bytes held for messages, chunk by chunk.
     pub memory_used: u64,
+    /// The part of that memory that delayed messages take.
+    pub delayed_memory: u64,
     /// Bytes above which publishers are stopped.
     pub memory_limit: u64,
     /// Whether publishers are stopped for memory.
@@ -114,6 +116,10 @@ pub struct QueueReport {
     pub unstored_bytes: u64,
     /// Messages on their way to other queues, such as dead letters that wait for a target.
     pub leaving: u64,
+    /// Messages that wait for their due time or for a retry.
+    pub delayed: u64,
+    /// The earliest due time, in milliseconds since 1970.
+    pub next_due: Option<u64>,
     /// Bytes of memory that the queue takes.
     pub memory: u64,
     /// Consumers.

@@ -172,6 +172,7 @@ impl QueueCell {
         let gone = Inner::deleted(self.id, *queues.runtime.readers());
         let Inner { queue, log, memory, .. } = std::mem::replace(&mut *self.inner.lock(), gone);
         queues.runtime.memory_changed(-memory);
+        self.count_delayed_memory(queues, 0);
         queues.runtime.janitor().remove(self.id, &self.deadline);
         (queue, log)
     }
@@ -188,6 +189,9 @@ impl QueueCell {
         let mut guard = self.inner.lock();
         let inner = &mut *guard;
         inner.log.before_step(&mut inner.queue, queues.runtime.memory());
+        inner.queue.set_delay_admission(
+            queues.runtime.delay_budget().admission(queues.runtime.memory().stop_above()),
+        );
         let result = step(&mut inner.entered(&mut scratch.effects, now));
         inner.deliver(scratch, now);
         if inner.collect_dead_letters(&mut scratch.effects) {
@@ -197,6 +201,10 @@ impl QueueCell {
         let memory = inner.memory_now();
         let grown = memory - std::mem::replace(&mut inner.memory, memory);
         let redelivered = if self.is_local() { self.figures.publish(&inner.queue, memory) } else { 0 };
+        self.count_delayed_memory(
+            queues,
+            if inner.queue.is_gone() { 0 } else { inner.queue.delayed_memory() },
+        );
         let waiting = inner.take_delayed_confirms();
         drop(guard);
         queues.note_step(now);
@@ -210,6 +218,14 @@ impl QueueCell {
             release_confirms(queues, waiting);
         }
         result
+    }
+
+    #[inline]
+    fn count_delayed_memory(&self, queues: &Queues, bytes: usize) {
+        if bytes > 0 || self.figures.has_rare() {
+            let before = self.figures.rare_for_update().delayed_memory.swap(bytes as u64, Ordering::Relaxed);
+            queues.runtime.delay_budget().replace(before, bytes as u64);
+        }
     }
 
     /// Whether a session owns the queue.
@@ -302,6 +318,10 @@ impl QueueCell {
             queues.runtime.janitor().schedule(self.id, &self.deadline, Time(0));
         } else if let Some(deadline) = effects.deadline {
             queues.runtime.janitor().schedule(self.id, &self.deadline, deadline);
+        }
+        if effects.activated > 0 {
+            queues.runtime.counters().add(Counter::DelayedDue, effects.activated);
+            queues.runtime.counters().add(Counter::DelayedLateness, effects.lateness.as_micros() as u64);
         }
         if let Some(flow) = effects.flow {
             self.log_flow(flow);

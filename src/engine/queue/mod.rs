@@ -313,13 +313,16 @@ impl Queues {
         cell
     }
 
-    /// Drop a queue's ready messages, except those that come meanwhile. Returns how many.
+    /// Drop a queue's ready and delayed messages, except those that come meanwhile. Returns how many.
     pub(crate) fn purge_cell(&self, cell: &Arc<QueueCell>, now: Time) -> u64 {
         Scratch::with(|scratch| {
             let mut mark = None;
             let mut purged = 0;
             loop {
                 let step = cell.enter(self, scratch, now, |q| {
+                    if mark.is_none() {
+                        purged += q.queue.purge_delayed(&mut q.turn)?;
+                    }
                     let mark = *mark.get_or_insert(q.queue.next_sequence());
                     q.queue.purge(mark, &mut q.turn)
                 });

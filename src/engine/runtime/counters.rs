@@ -119,6 +119,10 @@ counters! {
     ManagementEvents,
     /// Objects that this agent has published, since somebody was bound for them.
     ManagementObjects,
+    /// Delayed messages and retries that have become due.
+    DelayedDue,
+    /// The sum of the microseconds by which those messages were overdue when they joined their queues.
+    DelayedLateness,
 }
 
 impl Counter {

@@ -5,6 +5,7 @@ pub(crate) mod audit;
 mod blocking;
 mod clock;
 pub mod counters;
+mod delay_budget;
 mod delays;
 pub mod events;
 mod history;
@@ -28,6 +29,7 @@ pub use pressure::{LOW_ON_DISK, NodeAlarm};
 
 use crate::model::Settings;
 use crate::runtime::counters::Counters;
+use crate::runtime::delay_budget::DelayBudget;
 use crate::runtime::delays::Delays;
 use crate::runtime::events::{BrokerEvent, Events};
 use crate::runtime::pressure::Pressure;
@@ -42,6 +44,7 @@ pub(crate) struct Runtime {
     counters: Counters,
     events: Events,
     memory: Memory,
+    delay_budget: DelayBudget,
     pressure: Pressure,
     readers: HeadReaders,
     settings: ArcSwap<Settings>,
@@ -56,6 +59,7 @@ impl Runtime {
             counters: Counters::default(),
             events: Events::default(),
             memory: Memory::new(settings),
+            delay_budget: DelayBudget::default(),
             pressure: Pressure::new(settings.journal_pending),
             readers,
             settings: ArcSwap::from_pointee(settings.clone()),
@@ -82,6 +86,11 @@ impl Runtime {
     #[inline]
     pub(crate) fn memory(&self) -> &Memory {
         &self.memory
+    }
+
+    #[inline]
+    pub(crate) fn delay_budget(&self) -> &DelayBudget {
+        &self.delay_budget
     }
 
     #[inline]

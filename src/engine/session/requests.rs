@@ -18,7 +18,6 @@ use crate::session::publish::Publishing;
 use crate::session::routed_transactions::RoutedTransacting;
 use crate::session::transactions::Transacting;
 use crate::store::with_recorded_position;
-use crate::transaction::FAILED;
 use fairlead_journal::Position;
 use fairlead_kernel::queue::Modification;
 use fairlead_kernel::session::{Event, Outcome, Reply, Request, SessionEnd, Unsettled};
@@ -95,7 +94,9 @@ impl Connection {
     pub fn execute(&mut self, session: SessionId, request: Request, now: Time) -> Option<Event> {
         self.check_access(now);
         self.subscriptions.count_settlements(&request, now);
-        if self.held_requeues.is_some() || matches!(request, Request::Settle { outcome: FAILED, .. }) {
+        if self.held_requeues.is_some()
+            || matches!(request, Request::Settle { outcome, .. } if outcome.is_failure())
+        {
             return self.execute_beside_requeues(session, request, now);
         }
         self.dispatch(session, request, now)
@@ -105,7 +106,7 @@ impl Connection {
     #[cold]
     fn execute_beside_requeues(&mut self, session: SessionId, request: Request, now: Time) -> Option<Event> {
         match request {
-            Request::Settle { outcome: FAILED, mut deliveries } => {
+            Request::Settle { outcome, mut deliveries } if outcome.is_failure() => {
                 // A detached session handle is not polled, and a confirm promises that earlier settlements
                 // are stored.
                 let may_hold =
@@ -116,12 +117,12 @@ impl Connection {
                 if !held.is_empty() {
                     self.held_requeues
                         .get_or_insert_with(|| HeldRequeues::start(&self.caller, now))
-                        .extend(session, held);
+                        .extend(session, outcome, held);
                 }
                 if deliveries.is_empty() {
                     return None;
                 }
-                self.dispatch(session, Request::Settle { outcome: FAILED, deliveries }, now)
+                self.dispatch(session, Request::Settle { outcome, deliveries }, now)
             }
             Request::Unsubscribe { consumer } => {
                 let own =
@@ -129,7 +130,7 @@ impl Connection {
                 self.release_requeues(now);
                 // The consumer leaves first, or it would receive the same messages again.
                 let reply = self.dispatch(session, request, now);
-                self.settle_held(&own, Outcome::Returned, now);
+                self.settle_held(&own, now);
                 reply
             }
             other => {
@@ -143,13 +144,13 @@ impl Connection {
     #[inline]
     pub(super) fn release_requeues(&mut self, now: Time) {
         if let Some(held) = self.held_requeues.take() {
-            self.settle_held(&held, FAILED, now);
+            self.settle_held(&held, now);
         }
     }
 
-    fn settle_held(&mut self, held: &HeldRequeues, outcome: Outcome, now: Time) {
+    fn settle_held(&mut self, held: &HeldRequeues, now: Time) {
         // A settlement has no reply.
-        held.requests(outcome).for_each(|(session, request)| drop(self.dispatch(session, request, now)));
+        held.requests().for_each(|(session, request)| drop(self.dispatch(session, request, now)));
     }
 
     /// Checks the permissions of a request, and passes it to the dispatcher.

@@ -20,8 +20,8 @@ use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind};
 use schemars::JsonSchema;
 
 /// The keys of operator policies: numbers, of which the lower one wins.
-const OPERATOR_KEYS: [&str; 5] =
-    ["max-length", "max-length-bytes", "message-ttl", "expires", "delivery-limit"];
+const OPERATOR_KEYS: [&str; 6] =
+    ["max-length", "max-length-bytes", "message-ttl", "expires", "delivery-limit", "max-delayed"];
 
 /// A policy for the queues and exchanges whose names contain a match of `pattern`.
 #[derive(JsonSchema)]

@@ -1,6 +1,7 @@
 //! The settings in effect for a queue. The values come from the kernel, and are traced back to their sources here.
 
 use crate::model::policies::limit_keys;
+use fairlead_kernel::delay;
 use fairlead_kernel::settings::{
     DEAD_LETTER_STRATEGIES, DEAD_LETTER_STRATEGY, Limits, Overflow, REQUEUE_POSITION, REQUEUE_POSITIONS,
 };
@@ -37,10 +38,17 @@ fn keys(limits: &Limits) -> Vec<(&'static str, Value)> {
         Some(Overflow::SelfDestruct) => Some("self-destruct"),
         _ => None,
     };
+    let delays = limits.delays.as_deref().cloned().unwrap_or_default();
     let others = [
         ("overflow", json!(overflow)),
         (DEAD_LETTER_STRATEGY, word(DEAD_LETTER_STRATEGIES, limits.dead_letters_at_least_once)),
         (REQUEUE_POSITION, word(REQUEUE_POSITIONS, limits.requeue_at_tail)),
+        (delay::MAX_DELAYED, json!(delays.max_delayed)),
+        (delay::RETRY_MIN, json!(delays.retry_min)),
+        (delay::RETRY_MAX, json!(delays.retry_max)),
+        (delay::RETRY_MULTIPLIER, json!(delays.retry_multiplier)),
+        (delay::RETRY_JITTER, json!(delays.retry_jitter)),
+        (delay::RETRY_TYPE, json!(delays.retry_type.map(|it| delay::RETRY_TYPES[it as usize]))),
     ];
     limit_keys(limits).into_iter().chain(others).filter(|(_, value)| !value.is_null()).collect()
 }

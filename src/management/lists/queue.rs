@@ -157,6 +157,8 @@ impl<'a> QueueBuilder<'a> {
             message_bytes_unacknowledged: None,
             message_bytes_persistent: None,
             messages_dlx: None,
+            messages_delayed: None,
+            next_delivery_at: None,
             memory: None,
             consumers: None,
             exclusive_consumer_tag: None,
@@ -202,6 +204,8 @@ impl<'a> QueueBuilder<'a> {
         queue.message_bytes_unacknowledged = Some(report.bytes.saturating_sub(report.ready_bytes));
         queue.message_bytes_persistent = Some(report.bytes.saturating_sub(report.unstored_bytes));
         queue.messages_dlx = Some(report.leaving);
+        queue.messages_delayed = Some(report.delayed);
+        queue.next_delivery_at = Some(report.next_due);
         queue.memory = Some(report.memory);
         queue.consumers = Some(report.consumers);
         let active = self.sole_consumer(report).map(|one| &one.settings);

@@ -15,6 +15,7 @@ use crate::openapi::{Input, Operation};
 use axum::Json;
 use axum::extract::{Path, State};
 use fairlead_engine::auth::needs::Right;
+use fairlead_kernel::Time;
 use fairlead_kernel::Value;
 use fairlead_kernel::message::{HeadEdit, HeadReaders, Message};
 use fairlead_kernel::queue::EntryState;
@@ -62,7 +63,8 @@ impl FromFields for Edit {
         let (is_typed, headers, removed) =
             (fields.flag("typed")?, fields.object("headers")?, fields.words("remove_headers")?);
         // New headers must pass the checks of a publish.
-        checked("", "", &Properties::read(fields)?.encode(is_typed)?, &[])?;
+        // An edited message is not delayed again, so any due time is acceptable.
+        checked("", "", &Properties::read(fields)?.encode(is_typed)?, &[], Time(u64::MAX))?;
         let names: Vec<&str> = headers.names().chain(removed.iter().flatten().map(String::as_str)).collect();
         if names.len() > MAX_CHANGES {
             return Err(Fault::Body(format!(

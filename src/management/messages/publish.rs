@@ -17,6 +17,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use fairlead_amqp_0_9_1::translate::checked_publish;
 use fairlead_engine::auth::needs::Right;
 use fairlead_kernel::MessageView;
+use fairlead_kernel::Time;
 use fairlead_kernel::message;
 use fairlead_kernel::session::Publish;
 use schemars::JsonSchema;
@@ -107,11 +108,12 @@ pub(super) fn checked<'a>(
     routing_key: &'a str,
     head: &'a [u8],
     body: &'a [u8],
+    now: Time,
 ) -> Result<Publish<'a>, Fault> {
     properties::check_short("routing_key", routing_key)?;
     let message =
         MessageView { exchange, routing_key, head, body: message::Body::Slice(body), ..MessageView::EMPTY };
-    checked_publish(SESSION, message).map_err(Fault::Body)
+    checked_publish(SESSION, message, now).map_err(Fault::Body)
 }
 
 /// Publishes a message, and answers when it is confirmed.
@@ -125,7 +127,8 @@ pub(crate) async fn publish(
     let (exchange, NewMessage { routing_key: key, head, payload, payload_encoding, .. }) =
         (name_of(name), message);
     let body = decode_payload(payload, payload_encoding, state.options.configuration.message_size())?;
-    let publish = checked(&exchange, &key, &head, &body)?;
+    let now = state.broker.clock().now();
+    let publish = checked(&exchange, &key, &head, &body, now)?;
     let mut session = Session::open(&state, &manager, vhost.clone())?;
     session.connection.caller().permit(&[Right::Write.topic(&exchange, &key)])?;
     // This comes first, so that a client cannot escape the audit trail by going away.
@@ -133,7 +136,8 @@ pub(crate) async fn publish(
     let published = session.publish(&mut [publish]).await?;
     if published.accepted != [true] {
         // A nack does not say why.
-        let reached = session.connection.queries().queues_reached(&checked(&exchange, &key, &head, &body)?);
+        let reached =
+            session.connection.queries().queues_reached(&checked(&exchange, &key, &head, &body, now)?);
         crate::cluster::check_homes(&state, &vhost, &reached.unwrap_or_default())?;
         return Err(Fault::Body("the message was rejected because a queue is full".to_owned()).into());
     }

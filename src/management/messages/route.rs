@@ -65,8 +65,10 @@ pub(crate) async fn route(
     // Comparing very many bindings would hold up the connections of this thread.
     let task = tokio::task::spawn_blocking(move || {
         // One more step reveals that the route continues.
-        let (publish, max_steps) =
-            (checked(&exchange, &key, &head, &[])?, if explain { explain::MAX_STEPS + 1 } else { 0 });
+        let (publish, max_steps) = (
+            checked(&exchange, &key, &head, &[], state.broker.clock().now())?,
+            if explain { explain::MAX_STEPS + 1 } else { 0 },
+        );
         let (queues, steps) =
             session.connection.queries().explain_route(&publish, max_steps, explain::MAX_BINDINGS)?;
         Ok(Json(Reached { queues, steps: explain.then(|| explain::describe(&steps)).transpose()? }))

@@ -101,7 +101,12 @@ fn render(
         metric.inc_by(*value);
         registry.register(Box::new(metric))?;
     }
-    for (name, help, value) in gauges(overview) {
+    let delayed = (
+        "messages_delayed",
+        "Messages that wait for their due time.",
+        queues.iter().map(|it| it.delayed).sum(),
+    );
+    for (name, help, value) in gauges(overview).into_iter().chain([delayed]) {
         let metric = IntGauge::new(format!("fairlead_{name}"), help)?;
         metric.set(i64::try_from(value).unwrap_or(i64::MAX));
         registry.register(Box::new(metric))?;
@@ -114,7 +119,7 @@ fn render(
     Ok(text)
 }
 
-fn gauges(overview: &Overview) -> [(&'static str, &'static str, u64); 15] {
+fn gauges(overview: &Overview) -> [(&'static str, &'static str, u64); 16] {
     [
         ("uptime_seconds", "Seconds since the broker started.", overview.uptime_seconds),
         ("connections", "Open connections.", overview.connections),
@@ -140,6 +145,7 @@ fn gauges(overview: &Overview) -> [(&'static str, &'static str, u64); 15] {
             overview.branches_prepared,
         ),
         ("message_memory_bytes", "Memory held for messages.", overview.memory_used),
+        ("delayed_memory_bytes", "Memory held for delayed messages.", overview.delayed_memory),
         (
             "message_memory_limit_bytes",
             "Message memory above which publishers are blocked.",
@@ -152,12 +158,13 @@ fn gauges(overview: &Overview) -> [(&'static str, &'static str, u64); 15] {
 
 fn queue_series(registry: &Registry, mut queues: Vec<QueueReport>, bound: usize) -> Result<(), MetricsError> {
     let omitted = queues.len().saturating_sub(bound);
-    queues.sort_by_key(|queue| std::cmp::Reverse(queue.ready + queue.unacknowledged));
+    queues.sort_by_key(|queue| std::cmp::Reverse(queue.ready + queue.unacknowledged + queue.delayed));
     queues.truncate(bound);
     type Gauge = (&'static str, &'static str, fn(&QueueReport) -> u64);
-    let gauges: [Gauge; 5] = [
+    let gauges: [Gauge; 6] = [
         ("queue_messages_ready", "Ready messages of a queue.", |q| q.ready),
         ("queue_messages_unacknowledged", "Unsettled messages of a queue.", |q| q.unacknowledged),
+        ("queue_messages_delayed", "Delayed messages of a queue.", |q| q.delayed),
         ("queue_message_bytes", "Bytes of the bodies in a queue.", |q| q.bytes),
         ("queue_memory_bytes", "Memory used by a queue.", |q| q.memory),
         ("queue_consumers", "Consumers of a queue.", |q| q.consumers),
@@ -254,6 +261,10 @@ fn name_and_help(counter: Counter) -> (&'static str, &'static str) {
         Counter::MessagesUnreadable => {
             ("messages_unreadable", "Messages lost because they could not be read from disk.")
         }
+        Counter::DelayedDue => ("delayed_messages_due", "Delayed messages that have become due."),
+        Counter::DelayedLateness => {
+            ("delayed_lateness_microseconds", "Total time by which delayed messages became ready late.")
+        }
         Counter::QueuesCreated => ("queues_created", "Queues created."),
         Counter::QueuesDeleted => ("queues_deleted", "Queues deleted."),
         Counter::ConnectionsOpened => ("connections_opened", "Connections accepted."),
@@ -305,6 +316,8 @@ mod tests {
             bytes: 0,
             unstored_bytes: 0,
             leaving: 0,
+            delayed: 0,
+            next_due: None,
             ready_bytes: 0,
             memory: 0,
             consumers: 0,

@@ -123,6 +123,13 @@ pub(crate) struct Queue {
     pub(crate) message_bytes_persistent: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) messages_dlx: Option<u64>,
+    /// Messages that wait for their due time or for a retry. `messages` does not include them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) messages_delayed: Option<u64>,
+    /// When the next delayed message is due, in milliseconds since 1970.
+    #[schemars(extend("nullable" = true))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) next_delivery_at: Option<Option<u64>>,
     /// Bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) memory: Option<u64>,

@@ -7,17 +7,21 @@ use crate::connection::closing::code_of;
 use crate::error::{Fault, ProtocolError};
 use crate::session::{AssembledCommand, State};
 use crate::spec::message::{AcceptMode, Transfer};
+use crate::translate::HEAD_READER;
 use crate::translate::{HeadFacts, inspect, stamped, without_body};
 use bytes::Bytes;
+use fairlead_kernel::delay::due_time;
 use fairlead_kernel::ids::{ConnectionId, Origin, SessionId};
 use fairlead_kernel::message::{Body, Message, MessageView};
 use fairlead_kernel::session::{OwnedPublish, Publish};
+use fairlead_kernel::{HeadReader, Time};
 use std::sync::Arc;
 
 /// A decoded transfer that its session has accepted.
 struct ReceivedTransfer<'a> {
     exchange: &'a str,
     facts: HeadFacts<'a>,
+    due: Option<Time>,
     user_id: Option<&'a str>,
     confirm: Option<u64>,
     transacted: bool,
@@ -61,7 +65,7 @@ impl Connection {
             mandatory: false,
             transacted: received.transacted,
             extra_keys: false,
-            due: None,
+            due: received.due,
             independent: false,
             user_id: received.user_id,
             confirm: received.confirm,
@@ -121,7 +125,7 @@ impl Connection {
             mandatory: false,
             transacted: received.transacted,
             extra_keys: false,
-            due: None,
+            due: received.due,
             independent: false,
             user_id: received.user_id.map(Into::into),
             confirm: received.confirm,
@@ -144,9 +148,16 @@ impl Connection {
         let Some(number) = session.completed.next_new() else { return Ok(None) };
         let read = || -> Result<_, Fault> {
             let (_, _, arguments) = split_command(command)?;
-            Ok((Transfer::decode(arguments)?, inspect(head)?))
+            let (transfer, facts) = (Transfer::decode(arguments)?, inspect(head)?);
+            let due = if facts.has_delay {
+                due_time(|name| HEAD_READER.header(head, name), self.timers.now())
+                    .map_err(|error| Fault::invalid(error.to_string()))?
+            } else {
+                None
+            };
+            Ok((transfer, facts, due))
         };
-        let (transfer, facts) = read()
+        let (transfer, facts, due) = read()
             .map_err(|fault| ProtocolError::session(channel, fault, Some(number as u32), Transfer::CODE))?;
         // If it is missing, it means `none` here.
         let accepted = transfer.accept_mode == Some(AcceptMode::EXPLICIT);
@@ -157,6 +168,7 @@ impl Connection {
             exchange: transfer.destination.unwrap_or_default(),
             user_id: facts.user_id.filter(|_| check_user_id).map(user_of),
             facts,
+            due,
             confirm: (!transacted).then_some(number),
             transacted,
         }))

@@ -116,7 +116,8 @@ impl<'a> PublishPrefix<'a> {
         let segment = (WHOLE_SEGMENT, SegmentKind::Header);
         let (header, rest) = take_frame(behind, segment, prefix.channel, frame_max)?;
         prefix.header = header;
-        prefix.facts = inspect(header).ok()?;
+        // The general way handles delayed messages.
+        prefix.facts = inspect(header).ok().filter(|facts| !facts.has_delay)?;
         prefix.bytes = bytes.get(..bytes.len() - rest.len())?;
         Some((prefix, rest))
     }

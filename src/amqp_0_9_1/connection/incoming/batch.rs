@@ -7,6 +7,7 @@
 //! takes the owned publishes right after.
 
 use crate::spec::basic;
+use fairlead_kernel::Time;
 use fairlead_kernel::session::Publish;
 
 /// The publishes in one read buffer.
@@ -42,6 +43,7 @@ pub(crate) struct HeadFacts<'a> {
     pub(crate) persistent: bool,
     pub(crate) priority: u8,
     pub(crate) time_to_live: Option<u64>,
+    pub(crate) due: Option<Time>,
     pub(crate) extra_keys: bool,
     pub(crate) user_id: Option<&'a str>,
 }

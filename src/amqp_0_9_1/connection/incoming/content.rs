@@ -66,7 +66,7 @@ impl Connection {
                 "message size {body_size} is larger than configured max size {maximum}"
             )));
         }
-        inspect(properties)
+        inspect(properties, self.timers.now())
     }
 
     /// Handles a header whose method came in an earlier read.
@@ -169,7 +169,7 @@ impl Connection {
             mandatory: method.mandatory,
             transacted,
             extra_keys: head.facts.extra_keys,
-            due: None,
+            due: head.facts.due,
             independent: false,
             user_id: head.facts.user_id,
             confirm,

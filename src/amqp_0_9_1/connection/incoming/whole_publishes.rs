@@ -49,7 +49,7 @@ impl Connection {
                 }
             };
             let Some(content) = Content::find(behind, &known, self.frame_max) else { break };
-            let Some(publish) = self.accept(&content, &known) else { break };
+            let Some(publish) = self.accept(&content, &known, now) else { break };
             batch.complete.push(publish);
             rest = content.rest;
         }
@@ -62,12 +62,17 @@ impl Connection {
 
     /// Returns the publish, if nothing about it or its channel is special.
     #[inline]
-    fn accept<'a>(&mut self, content: &Content<'a>, prefix: &PublishPrefix<'a>) -> Option<Publish<'a>> {
+    fn accept<'a>(
+        &mut self,
+        content: &Content<'a>,
+        prefix: &PublishPrefix<'a>,
+        now: Time,
+    ) -> Option<Publish<'a>> {
         let method = &prefix.method;
         let facts = if content.properties == [0, 0] {
             HeadFacts::default()
         } else {
-            inspect(content.properties).ok().filter(|found| !found.direct_reply)?.facts
+            inspect(content.properties, now).ok().filter(|found| !found.direct_reply)?.facts
         };
         if method.immediate || content.body.len() as u64 > self.config.message_size_max {
             return None;
@@ -99,7 +104,7 @@ impl Connection {
             mandatory: method.mandatory,
             transacted,
             extra_keys: facts.extra_keys,
-            due: None,
+            due: facts.due,
             independent: false,
             user_id: facts.user_id,
             confirm,

@@ -21,11 +21,11 @@ impl Connection {
     }
 
     pub(super) fn reject(&mut self, number: u16, method: &basic::Reject) -> Result<(), Fault> {
-        self.settle(number, method.delivery_tag, false, refused(method.requeue))
+        self.settle(number, method.delivery_tag, false, refused(method.requeue, REQUEUED))
     }
 
     pub(super) fn nack(&mut self, number: u16, method: &basic::Nack) -> Result<(), Fault> {
-        self.settle(number, method.delivery_tag, method.multiple, refused(method.requeue))
+        self.settle(number, method.delivery_tag, method.multiple, refused(method.requeue, Outcome::Nacked))
     }
 
     fn settle(&mut self, number: u16, tag: u64, multiple: bool, outcome: Outcome) -> Result<(), Fault> {
@@ -74,8 +74,8 @@ impl Connection {
     }
 }
 
-fn refused(requeue: bool) -> Outcome {
-    if requeue { REQUEUED } else { Outcome::Rejected }
+fn refused(requeue: bool, requeued: Outcome) -> Outcome {
+    if requeue { requeued } else { Outcome::Rejected }
 }
 
 fn unknown_tag(tag: u64) -> Fault {

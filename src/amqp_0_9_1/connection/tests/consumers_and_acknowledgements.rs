@@ -276,7 +276,7 @@ fn rejected_and_requeued_deliveries_are_settled_as_such() {
     let back = Outcome::Released { delivered: true };
     assert_eq!(
         client.requests(),
-        [settle(Outcome::Rejected, &[1]), settle(back, &[2, 3]), settle(back, &[4, 5])]
+        [settle(Outcome::Rejected, &[1]), settle(Outcome::Nacked, &[2, 3]), settle(back, &[4, 5])]
     );
     assert_eq!(client.received(), ["1 basic.recover-ok"]);
 }
@@ -353,10 +353,7 @@ fn a_transaction_keeps_publishes_and_acknowledgements_until_commit() {
         [
             Request::Rollback,
             Request::Commit {
-                settlements: vec![
-                    (Outcome::Accepted, list(&[1, 2, 4])),
-                    (Outcome::Released { delivered: true }, list(&[3])),
-                ]
+                settlements: vec![(Outcome::Accepted, list(&[1, 2, 4])), (Outcome::Nacked, list(&[3])),]
             },
         ]
     );

@@ -397,7 +397,7 @@ proptest! {
         let mut back: Vec<u64> = Vec::new();
         for request in &run.requests {
             match request {
-                Request::Settle { outcome: Outcome::Accepted | Outcome::Rejected | Outcome::Released { .. }, deliveries } => {
+                Request::Settle { outcome: Outcome::Accepted | Outcome::Rejected | Outcome::Released { .. } | Outcome::Nacked, deliveries } => {
                     back.extend(deliveries.iter().map(|delivery| delivery.sequence.0));
                 }
                 Request::CloseSession { unsettled, .. } => back.extend(unsettled.iter().map(|delivery| delivery.sequence.0)),

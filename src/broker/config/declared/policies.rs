@@ -76,6 +76,7 @@ fn read_limit(
         Values::Number(least, most, set) => {
             let number = definition.optional(name, integer(policy_range(least, most)))?;
             match u64::try_from(number) {
+                Ok(_) if is_kept_as_given(name) => return Some(Value::Int64(number)),
                 Ok(number) => set(queue, number),
                 // A limit of -1 is none.
                 Err(_) => return Some(Value::Int64(number)),

@@ -33,6 +33,12 @@ const KEYS = {
   ...QUEUE_SETTINGS,
   'dead-letter-strategy': 'string',
   'requeue-position': 'string',
+  'max-delayed': 'number',
+  'delayed-retry-min': 'number',
+  'delayed-retry-max': 'number',
+  'delayed-retry-multiplier': 'number',
+  'delayed-retry-jitter': 'number',
+  'delayed-retry-type': 'string',
   'alternate-exchange': 'string',
 };
 

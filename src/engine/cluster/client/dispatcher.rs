@@ -33,7 +33,7 @@ impl Dispatcher for Client {
             self.state.lock().behind.entry(session).or_default().push_back(request);
             return None;
         }
-        let asked = Asked::new(session, request, now);
+        let asked = Asked::new(session, self.cluster.fit_request(request), now);
         if requests::follows_publishes(&asked.request)
             && self.state.lock().take_relayed()
             && self.ping_exchange_home(&asked)

@@ -1,7 +1,7 @@
 //! Splits pending outbound records into frames.
 
 use super::wire::{Record, Writer, write_record};
-use crate::cluster::format::EIGHTH_FORMAT;
+use crate::cluster::format::{EIGHTH_FORMAT, NINTH_FORMAT};
 use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
 
@@ -32,6 +32,10 @@ impl Frames {
             let mut record = write(writer);
             if self.format < EIGHTH_FORMAT {
                 remove_new_statistics(&mut record);
+            } else if self.format < NINTH_FORMAT
+                && let Record::Figures(queues, _) = &mut record
+            {
+                queues.iter_mut().for_each(|(_, it)| it.restrict_to_eighth_format());
             }
             record
         });

@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The position of `Figures::oldest_ready`, which follows the [`fields`]. Cluster format 8.
 const OLDEST_READY: usize = 34;
+/// The position of the [`delay_fields`]. Cluster format 9.
+const DELAYS: usize = 35;
 
 /// The values in the order of [`fields`]. A reader ignores values that it does not know, and keeps those that
 /// the sender does not have.
@@ -20,6 +22,7 @@ impl Statistics {
             fields(figures, figures.rare())
                 .map(|field| field.load(Ordering::Relaxed))
                 .chain([oldest_ready])
+                .chain(delay_fields(figures.rare()).map(|field| field.load(Ordering::Relaxed)))
                 .collect(),
         )
     }
@@ -28,11 +31,16 @@ impl Statistics {
         self.0.truncate(OLDEST_READY);
     }
 
+    pub(super) fn restrict_to_eighth_format(&mut self) {
+        self.0.truncate(DELAYS);
+    }
+
     /// Updates the statistics of the queue's proxy.
     pub(super) fn store_in(&self, figures: &Figures) {
         let store = |rare: &RareCounters| {
             fields(figures, rare)
                 .zip(&self.0)
+                .chain(delay_fields(rare).into_iter().zip(self.0.iter().skip(DELAYS)))
                 .for_each(|(field, value)| field.store(*value, Ordering::Relaxed));
         };
         // A proxy also allocates its rare counters only when it needs them.
@@ -45,7 +53,11 @@ impl Statistics {
     }
 }
 
-/// The statistics that other nodes receive. Add new ones after [`OLDEST_READY`].
+fn delay_fields(rare: &RareCounters) -> [&AtomicU64; 2] {
+    [&rare.delayed, &rare.next_due]
+}
+
+/// The statistics that other nodes receive. Add new ones after the [`delay_fields`].
 fn fields<'a>(all: &'a Figures, rare: &'a RareCounters) -> impl Iterator<Item = &'a AtomicU64> {
     let left = &rare.unconsumed;
     let held = [&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers];
@@ -98,6 +110,6 @@ mod tests {
         assert_eq!(found, Vec::from_iter(1..=33));
         assert_eq!(Statistics::of(&all).0[..33], found);
         assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34, "added by format 2");
-        assert_eq!(Statistics::of(&all).0[34..], [35], "added by format 8");
+        assert_eq!(Statistics::of(&all).0[34..], [35, 36, 37], "added by formats 8 and 9");
     }
 }

@@ -4,6 +4,7 @@ use super::Change;
 use super::Map;
 use super::adoption::ADOPTED_RUN;
 use crate::cluster::clustering::Node;
+use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::link::OpenLink;
 use crate::cluster::transaction::held_parts::RecoveredParts;
 use crate::lifecycle::Startup;
@@ -28,6 +29,7 @@ impl Node {
             nodes.format = map.head.format();
         });
         self.cluster.nodes.load().peers.values().for_each(|peer| peer.set_format(map.head.format()));
+        self.services.runtime().delay_budget().set_enabled(map.head.format() >= NINTH_FORMAT);
         if self.own_run() != oldest_run {
             self.services.hosts().clear_histories();
         }

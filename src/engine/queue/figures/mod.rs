@@ -81,12 +81,27 @@ pub(crate) struct RareCounters {
     pub(crate) acquired: AtomicU64,
     pub(crate) transacted_in: Depth,
     pub(crate) transacted_out: Depth,
+    pub(crate) delayed: AtomicU64,
+    /// The earliest due time in milliseconds since 1970, or 0.
+    pub(crate) next_due: AtomicU64,
+    /// The bytes that the node's delay budget has counted for this queue. Other nodes do not receive this value.
+    pub(crate) delayed_memory: AtomicU64,
 }
 
 impl RareCounters {
     pub(crate) fn are_zero(&self) -> bool {
-        let RareCounters { unconsumed, replaced, moved, browsed, acquired, transacted_in, transacted_out } =
-            self;
+        let RareCounters {
+            unconsumed,
+            replaced,
+            moved,
+            browsed,
+            acquired,
+            transacted_in,
+            transacted_out,
+            delayed,
+            next_due,
+            delayed_memory: _,
+        } = self;
         let UnconsumedCounters { rejected, purged, refused, expired, displaced, exhausted, dead_lettered } =
             unconsumed;
         [
@@ -101,6 +116,8 @@ impl RareCounters {
             moved,
             browsed,
             acquired,
+            delayed,
+            next_due,
         ]
         .iter()
         .all(|counter| counter.load(Ordering::Relaxed) == 0)
@@ -192,8 +209,11 @@ impl Figures {
         set(&self.returned, counters.returned);
         self.depth.set(queue.depth());
         set(&self.entered_bytes, queue.entered_bytes());
-        if UnconsumedCounters::any_in(counters) || self.has_rare() {
-            self.rare_for_update().unconsumed.publish(counters);
+        if UnconsumedCounters::any_in(counters) || self.has_rare() || queue.delayed().messages > 0 {
+            let rare = self.rare_for_update();
+            rare.unconsumed.publish(counters);
+            set(&rare.delayed, queue.delayed().messages);
+            set(&rare.next_due, queue.next_due().map_or(0, |due| due.0 / 1_000_000));
         }
         if let Some(rare) = queue.seldom_counters() {
             self.rare_for_update().publish(rare);

@@ -18,7 +18,7 @@ const HOLD: u64 = 25;
 /// The held requeues of one connection, in order.
 #[derive(Debug, Default)]
 pub(crate) struct HeldRequeues {
-    deliveries: Vec<(SessionId, Unsettled)>,
+    deliveries: Vec<((SessionId, Outcome), Unsettled)>,
     /// Set by the timer task.
     is_due: Arc<AtomicBool>,
 }
@@ -32,37 +32,43 @@ impl HeldRequeues {
         held
     }
 
-    /// Whether a delivery went to an active consumer of a queue with a delivery limit.
+    /// Whether a delivery went to an active consumer of a queue with a delivery limit or delayed retries.
     pub(crate) fn applies_to(subscriptions: &Subscriptions, delivery: &Unsettled) -> bool {
         let consumer = delivery.consumer.and_then(|id| subscriptions.get(id));
         // An AMQP 1.0 client says itself whether a delivery has failed.
         consumer.filter(|it| !it.cancelled && !it.has_credit_limit).is_some_and(|consumer| {
             let topology = consumer.cell.host.topology();
-            topology
-                .queue(&consumer.cell.name)
-                .is_some_and(|it| it.effective_limits().delivery_limit.is_some())
+            topology.queue(&consumer.cell.name).map(|it| it.effective_limits()).is_some_and(|limits| {
+                limits.delivery_limit.is_some()
+                    || limits.delays.as_ref().is_some_and(|it| it.retry_min.is_some())
+            })
         })
     }
 
-    pub(crate) fn extend(&mut self, session: SessionId, deliveries: Vec<Unsettled>) {
-        self.deliveries.extend(deliveries.into_iter().map(|delivery| (session, delivery)));
+    pub(crate) fn extend(&mut self, session: SessionId, outcome: Outcome, deliveries: Vec<Unsettled>) {
+        self.deliveries.extend(deliveries.into_iter().map(|delivery| ((session, outcome), delivery)));
     }
 
     pub(crate) fn is_due(&self) -> bool {
         self.is_due.load(Ordering::Acquire)
     }
 
-    /// Removes the requeues of one consumer, and returns them.
+    /// Removes the requeues of one consumer, and returns them as deliveries that have not failed.
     pub(crate) fn split_off(&mut self, consumer: ConsumerId) -> HeldRequeues {
-        let deliveries = self.deliveries.extract_if(.., |(_, it)| it.consumer == Some(consumer)).collect();
+        let deliveries = self
+            .deliveries
+            .extract_if(.., |(_, it)| it.consumer == Some(consumer))
+            .map(|((session, _), it)| ((session, Outcome::Returned), it))
+            .collect();
         HeldRequeues { deliveries, is_due: Arc::default() }
     }
 
-    /// The requests that settle the deliveries with `outcome`.
-    pub(crate) fn requests(&self, outcome: Outcome) -> impl Iterator<Item = (SessionId, Request)> {
-        self.deliveries.chunk_by(|left, right| left.0 == right.0).map(move |of_session| {
+    /// The requests that settle the deliveries.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = (SessionId, Request)> {
+        self.deliveries.chunk_by(|left, right| left.0 == right.0).map(|of_session| {
+            let (session, outcome) = of_session[0].0;
             let deliveries = of_session.iter().map(|(_, delivery)| *delivery).collect();
-            (of_session[0].0, Request::Settle { outcome, deliveries })
+            (session, Request::Settle { outcome, deliveries })
         })
     }
 }

@@ -28,6 +28,7 @@ use crate::session::publish::routing::{FoundQueues, counted_size, find_queues, p
 use crate::session::table::SessionTable;
 use crate::store::with_recorded_position;
 use crate::topology::LockedHistories;
+use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Publish};
 use fairlead_kernel::{MessageView, QueueId, Refusal, Time};
 use std::ops::Range;
@@ -206,6 +207,10 @@ impl Publishing<'_> {
                 && let Err(refusal) = self.caller.permit_user_id(claimed)
             {
                 batch.refuse(index, refusal);
+                continue;
+            }
+            if publish.due.is_some() && !self.caller.services.runtime().delay_budget().is_enabled() {
+                batch.refuse(index, Unavailable::Format("delayed delivery".to_owned()).into());
                 continue;
             }
             if publish.transacted && !is_commit {

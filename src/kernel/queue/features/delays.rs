@@ -6,6 +6,7 @@
 
 use crate::command::{
     Activation, Command, CommandLog, DropReason, NewEntry, SequenceRange, count_of, push_sequence,
+    sequences_of,
 };
 use crate::ids::{Sequence, Time};
 use crate::queue::entries::contents::EntryIndex;
@@ -109,7 +110,7 @@ impl Queue {
 
     /// When a message is offered again whose delivery has just failed. `None` if it does not wait, as in
     /// message groups and last-value queues, whose order a delay would break.
-    pub(crate) fn retry_time(&self, entry_index: EntryIndex, outcome: Outcome, now: Time) -> Option<Time> {
+    fn retry_time(&self, entry_index: EntryIndex, outcome: Outcome, now: Time) -> Option<Time> {
         let settings = self.state.limits.delays.as_ref()?;
         if self.needs_messages() || self.delay_admission == DelayAdmission::Nothing {
             return None;
@@ -171,8 +172,25 @@ impl Queue {
             let expires =
                 self.state.limits.message_ttl.map_or(Time(0), |ttl| turn.now.after_milliseconds(ttl));
             let activation = Activation { first: self.proposed, at: turn.now, expires };
+            self.renumber_declined(&ids, activation.first);
             self.proposed.0 += count_of(&ids);
             self.commit(&Command::Activate { ids: &ids, activation }, turn);
+        }
+    }
+
+    /// A consumer that has declined a message must not receive it under its new sequence either.
+    fn renumber_declined(&mut self, ids: &[SequenceRange], first: Sequence) {
+        if self.consumers.selecting == 0 {
+            return;
+        }
+        let declining = self.consumers.iter().filter(|(_, consumer)| !consumer.declined.is_empty());
+        for slot in declining.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            let Some(consumer) = self.consumers.get_mut(slot) else { continue };
+            for (old, new) in sequences_of(ids).zip(first.0..) {
+                if consumer.declined.remove(&old) {
+                    consumer.declined.insert(Sequence(new));
+                }
+            }
         }
     }
 

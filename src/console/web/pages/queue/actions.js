@@ -58,7 +58,8 @@ export async function deleteQueues(names, done) {
   } catch (error) {
     return announce(messageOf(error));
   }
-  const held = (/** @type {Api.Queue} */ queue) => (queue.messages ?? 0) + (queue.messages_dlx ?? 0);
+  const held = (/** @type {Api.Queue} */ queue) =>
+    (queue.messages ?? 0) + (queue.messages_dlx ?? 0) + (queue.messages_delayed ?? 0);
   const messages = queues.reduce((sum, queue) => sum + held(queue), 0);
   const consumers = queues.reduce((sum, queue) => sum + (queue.consumers ?? 0), 0);
   const what = queues.length > 1 ? plural(queues.length, 'queue') : `queue ${visibleName(queues[0].name)}`;

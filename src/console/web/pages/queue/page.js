@@ -2,7 +2,7 @@
 
 import { path, post } from '../../lib/api.js';
 import { h } from '../../lib/dom.js';
-import { age, bytes, pairs, plain } from '../../lib/format.js';
+import { age, bytes, dateTime, pairs, plain } from '../../lib/format.js';
 import { EVERY, Poll } from '../../lib/poll.js';
 import { go, href, param, queryString } from '../../lib/router.js';
 import { forbids, lacks, session } from '../../lib/session.js';
@@ -104,6 +104,12 @@ function summary(queue, topology) {
       ['Oldest message', amount(queue.oldest_ready_since, age)],
       ['Consumers', amount(queue.consumers)],
     ]),
+    queue.messages_delayed
+      ? totals([
+          ['Delayed', amount(queue.messages_delayed)],
+          ['Next delivery', amount(queue.next_delivery_at, dateTime)],
+        ])
+      : null,
     trafficCharts(queue.message_stats, queue),
     loaded(topology, (data) =>
       graph('Flow', data, { centre, note, link: ({ kind, name }) => objectHref(kind, { vhost, name }) }),

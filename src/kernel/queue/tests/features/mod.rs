@@ -1,6 +1,7 @@
 //! Tests of the optional features of queues and consumers.
 
 pub(crate) mod credit;
+mod delays;
 pub(crate) mod extensions;
 pub(crate) mod groups;
 pub(crate) mod origins;

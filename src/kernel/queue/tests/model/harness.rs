@@ -169,7 +169,10 @@ impl Bench {
     /// Lose the leadership and win it again. Only `surviving` of the proposed commands are applied.
     pub(crate) fn lead_again(&mut self, surviving: usize) {
         self.queue.resign();
-        assert_eq!((self.queue.ready(), self.queue.consumers()), (self.queue.depth(), 0));
+        assert_eq!(
+            (self.queue.ready() + self.queue.delayed(), self.queue.consumers()),
+            (self.queue.depth(), 0)
+        );
         self.apply(surviving);
         self.log.commands.truncate(self.commands().0.len());
         self.step(|queue, turn| queue.take_over(Sequence(u64::MAX), turn)).expect("the queue exists");

@@ -2,6 +2,7 @@
 
 pub(crate) mod against_model;
 pub(crate) mod anything;
+mod delays;
 pub(crate) mod harness;
 pub(crate) mod late;
 pub(crate) mod orders;

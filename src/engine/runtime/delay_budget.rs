@@ -1,0 +1,45 @@
+//! Bounds the memory of delayed messages.
+//!
+//! Consumers cannot free this memory, so a memory alarm that it raised could block all publishers for years.
+
+use fairlead_kernel::queue::DelayAdmission;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// The memory that the delayed messages of all queues and replicas on this node take.
+#[derive(Debug, Default)]
+pub(crate) struct DelayBudget {
+    used: AtomicU64,
+    /// Set while the cluster format cannot hold delayed messages.
+    is_disabled: AtomicBool,
+}
+
+impl DelayBudget {
+    pub(crate) fn used(&self) -> u64 {
+        self.used.load(Ordering::Relaxed)
+    }
+
+    /// Replaces the bytes that were counted for one queue.
+    pub(crate) fn replace(&self, before: u64, after: u64) {
+        if before != after {
+            self.used.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn is_enabled(&self) -> bool {
+        !self.is_disabled.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_enabled(&self, is_enabled: bool) {
+        self.is_disabled.store(!is_enabled, Ordering::Relaxed);
+    }
+
+    /// Retries have a reserve, so that a publisher that uses up the budget does not disable every queue's backoff.
+    #[inline]
+    pub(crate) fn admission(&self, memory_limit: u64) -> DelayAdmission {
+        match self.used() {
+            used if used > memory_limit / 2 || !self.is_enabled() => DelayAdmission::Nothing,
+            used if used > memory_limit / 4 => DelayAdmission::RetriesOnly,
+            _ => DelayAdmission::All,
+        }
+    }
+}
