@@ -4,5 +4,6 @@ pub(crate) mod credit;
 mod delays;
 pub(crate) mod extensions;
 pub(crate) mod groups;
+mod links;
 pub(crate) mod origins;
 mod selectors;
