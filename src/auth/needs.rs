@@ -126,6 +126,8 @@ pub fn of_request(request: &Request) -> Vec<Need<'_>> {
         Request::DeleteQueue { name, .. } => vec![Right::Configure.queue(name)],
         Request::Bind(binding) | Request::BindKey(binding) | Request::Unbind(binding) => to_bind(binding),
         Request::ListBindings { source, destination, key } => to_use_bindings(source, destination, key),
+        Request::CheckPublish { exchange, key: Some(key) } => vec![Right::Write.topic(exchange, key)],
+        Request::CheckPublish { exchange, key: None } => vec![Right::Write.exchange(exchange)],
         // This removes the bindings of others.
         Request::BindAlone(binding) => {
             [to_bind(binding), vec![Right::Configure.exchange(&binding.source)]].concat()

@@ -84,6 +84,7 @@ pub(crate) fn concerns_durable_state(request: &Request) -> bool {
         | Request::ClaimName { .. }
         | Request::ListBindings { .. }
         | Request::LocateQueue { .. }
+        | Request::CheckPublish { .. }
         | Request::RecoverBranches => false,
     }
 }
@@ -360,6 +361,7 @@ impl Connection {
             | Request::ReleaseName { .. }
             | Request::RequireAmqp10
             | Request::ClaimName { .. }
+            | Request::CheckPublish { .. }
             | Request::Unsubscribe { .. } => Ok(Reply::Done),
         }
     }

@@ -294,6 +294,13 @@ pub enum Request {
         /// What happens if another connection holds the name.
         mode: ClaimMode,
     },
+    /// Check that the user may publish to an exchange. Each publish is still checked.
+    CheckPublish {
+        /// The exchange's name.
+        exchange: String,
+        /// The routing key, if all messages will have the same one.
+        key: Option<String>,
+    },
     /// Ask which nodes store a queue. The connection's own node replies, from its metadata.
     LocateQueue {
         /// The queue's name.

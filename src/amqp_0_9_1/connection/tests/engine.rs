@@ -77,6 +77,7 @@ fn usual_answer(request: &Request) -> Option<Reply> {
         | Request::ClaimName { .. }
         | Request::ListBindings { .. }
         | Request::LocateQueue { .. }
+        | Request::CheckPublish { .. }
         | Request::RecoverBranches => Some(Reply::Done),
     }
 }

@@ -189,6 +189,11 @@ pub(in crate::cluster) enum RequestForm {
         name: String,
     },
     #[serde(skip)]
+    CheckPublish {
+        exchange: String,
+        key: Option<String>,
+    },
+    #[serde(skip)]
     ListBindings {
         source: String,
         destination: Destination,
