@@ -90,6 +90,7 @@ export interface BridgeRemote {
 }
 
 export interface BridgeSource {
+  address?: string;
   arguments?: Record<string, unknown>;
   buffer?: BridgeBuffer;
   declare?: boolean;
@@ -105,6 +106,7 @@ export interface BridgeStart {
 }
 
 export interface BridgeTarget {
+  address?: string;
   arguments?: Record<string, unknown>;
   declare?: boolean;
   exchange?: string;
@@ -991,8 +993,14 @@ export interface PolicyDefinition {
   "dead-letter-exchange"?: string;
   "dead-letter-routing-key"?: string;
   "dead-letter-strategy"?: string;
+  "delayed-retry-jitter"?: number;
+  "delayed-retry-max"?: number;
+  "delayed-retry-min"?: number;
+  "delayed-retry-multiplier"?: number;
+  "delayed-retry-type"?: string;
   "delivery-limit"?: number;
   expires?: number;
+  "max-delayed"?: number;
   "max-length"?: number;
   "max-length-bytes"?: number;
   "message-ttl"?: number;
@@ -1073,6 +1081,7 @@ export interface Queue {
   message_bytes_unacknowledged?: number;
   message_stats?: MessageStats;
   messages?: number;
+  messages_delayed?: number;
   messages_details?: Details;
   messages_dlx?: number;
   messages_ready?: number;
@@ -1080,6 +1089,7 @@ export interface Queue {
   messages_unacknowledged?: number;
   messages_unacknowledged_details?: Details;
   name: string;
+  next_delivery_at?: number | null;
   node: string;
   oldest_ready_since?: number | null;
   online?: string[];
@@ -1285,6 +1295,7 @@ export interface SessionLogin {
 
 export interface Shovel {
   blocked_status: string;
+  dest_address?: string;
   dest_exchange?: string;
   dest_exchange_key?: string;
   dest_protocol: string;
@@ -1295,6 +1306,7 @@ export interface Shovel {
   node: string;
   pending: number;
   reason?: string;
+  src_address?: string;
   src_exchange?: string;
   src_exchange_key?: string;
   src_protocol: string;

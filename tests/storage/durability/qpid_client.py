@@ -42,11 +42,12 @@ class Client(object):
     def count(self, queue):
         return self.session("names").queue_query(queue=str(queue)).message_count
 
-    def put(self, session, queue, body, persistent=True):
+    def put(self, session, queue, body, persistent=True, headers=None):
         session = self.session(session)
         mode = session.delivery_mode.persistent if persistent else session.delivery_mode.non_persistent
         properties = session.delivery_properties(routing_key=str(queue), delivery_mode=mode)
-        session.message_transfer(message=Message(properties, str(body)))
+        more = [session.message_properties(application_headers=headers)] if headers else []
+        session.message_transfer(message=Message(properties, *(more + [str(body)])))
 
     def take(self, session, queue, count):
         """So many bodies, accepted."""

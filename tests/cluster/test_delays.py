@@ -1,0 +1,116 @@
+"""Delayed messages and retries in a cluster: none is lost, and none is early."""
+
+import pika
+import pytest
+
+from cluster.members import free_address, start, together
+from cluster.replicas import are_current, leader_of
+from cluster.test_backup import as_single_broker
+from support import provided
+from support.delays import DELAY, HOUR, TIME, bodies, now, send
+from support.node import binary
+from support.steps import get_one, is_empty
+from support.waiting import until
+
+RETRY = {"x-delayed-retry-min": HOUR}
+NUMBERS = [str(number) for number in range(300)]
+
+
+@pytest.fixture
+def nodes(members):
+    """Three nodes whose classic queues are local. They page a queue out early."""
+    nodes = members.planned(3, replicate="quorum")
+    for node in nodes:
+        node.settings["memory"] = {"queue": "64 KiB"}
+    together(*start(*nodes))
+    until(lambda: are_current(nodes), pause=0.05)
+    return nodes
+
+
+def fill(node):
+    """Adds a retry, and the numbers. Every other number is due within seconds, and a message that waits follows each."""
+    channel = node.channel()
+    send(channel, "q", "retried")
+    channel.basic_nack(get_one(channel, "q", auto_ack=False).method.delivery_tag)
+    channel = node.channel(confirms=False)
+    channel.tx_select()
+    for number in range(len(NUMBERS)):
+        send(channel, "q", number, {TIME: now() + number * 10} if number % 2 else None)
+        send(channel, "q", "waiting", {DELAY: HOUR})
+        if number % 20 == 19:
+            channel.tx_commit()
+
+
+def check(node):
+    channel = node.channel()
+    assert sorted(bodies(channel, "q", len(NUMBERS)), key=int) == NUMBERS
+    assert is_empty(channel, "q")
+    until(lambda: node.queue("q")["messages_delayed"] == len(NUMBERS) + 1, pause=0.05)
+    assert channel.queue_purge("q").method.message_count == len(NUMBERS) + 1
+
+
+def test_delays_survive_the_leader(nodes):
+    nodes[0].channel().queue_declare("q", durable=True, arguments=RETRY | {"x-queue-type": "quorum"})
+    name = until(lambda: leader_of(nodes[0], "q"))
+    leader, publisher, consumer = sorted(nodes, key=lambda node: node.name != name)
+    fill(publisher)
+    leader.kill()
+    check(consumer)
+
+
+def test_delays_survive_a_move_and_a_backup(members, nodes):
+    nodes[0].channel().queue_declare("q", durable=True, arguments=RETRY)
+    fill(nodes[1])
+    nodes[0].ctl("replicate", "q")
+    assert "group" in nodes[0].queue("q")
+    nodes[0].ctl("backup", members.folder / "backup")
+    check(nodes[2])
+    check(as_single_broker(members, members.folder / "backup"))
+
+
+@pytest.mark.long
+def test_delays_reach_a_replica_by_a_snapshot(nodes):
+    c1, c2, c3 = nodes
+    channel = c1.channel()
+    channel.queue_declare("q", durable=True, arguments=RETRY | {"x-queue-type": "quorum"})
+    fill(c1)
+    c3.kill()
+    for _ in range(100):
+        send(channel, "q", "x" * 200_000, {DELAY: HOUR})
+    start(c3)
+    c3.logs("caught up from a snapshot")
+    # Only the new replica can lead afterwards, because the other survivor lacks this message.
+    c2.kill()
+    send(channel, "q", "", {DELAY: HOUR})
+    c1.kill()
+    c3.kill()
+    together(*start(c2, c3))
+    assert sorted(bodies(c3.channel(), "q", len(NUMBERS)), key=int) == NUMBERS
+    assert c3.channel().queue_purge("q").method.message_count == len(NUMBERS) + 102
+
+
+@pytest.mark.long
+def test_delays_are_refused_until_all_nodes_are_upgraded(members):
+    old, new = nodes = members.planned(2)
+    for node in nodes:
+        node.binary, node.amqp = provided("EARLIER_FAIRLEAD"), free_address()
+    together(*start(*nodes))
+
+    def upgrade(node):
+        node.terminate()
+        node.binary = binary()
+        together(node.start(), *nodes)
+
+    upgrade(new)
+    old.channel().queue_declare("q", durable=True)
+    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="delayed delivery needs a newer cluster format"):
+        send(new.channel(), "q", "", {DELAY: HOUR})
+    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="x-delayed-retry-min"):
+        new.channel().queue_declare("retrying", arguments=RETRY)
+    channel = new.channel()
+    send(channel, "q", "nacked")
+    channel.basic_nack(get_one(channel, "q", auto_ack=False).method.delivery_tag)
+    assert bodies(channel, "q", 1) == ["nacked"]
+    upgrade(old)
+    until(lambda: all(node.status()["format"] >= 9 for node in nodes), pause=0.05)
+    send(new.channel(), "q", "", {DELAY: HOUR})
