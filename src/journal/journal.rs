@@ -321,11 +321,15 @@ impl Journal {
         mut each: impl FnMut(Position, Result<&[u8], ReadError>),
     ) {
         let mut reader: Option<Reader> = None;
-        for position in positions {
+        let mut positions = positions.into_iter().peekable();
+        while let Some(position) = positions.next() {
             let at = position.0;
             if at < self.shared.durable.load(Ordering::Acquire) {
                 if !reader.as_ref().is_some_and(|reader| reader.covers(at)) {
                     reader = self.reader_of(at);
+                }
+                if let Some(reader) = &mut reader {
+                    reader.plan(at, positions.peek().map(|next| next.0));
                 }
                 if let Some(Ok(Ok((_, payload)))) = reader.as_mut().map(|reader| reader.record(at)) {
                     each(position, Ok(payload));

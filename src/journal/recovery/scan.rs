@@ -45,6 +45,12 @@ impl Reader {
         Self { read_ahead: READ_AHEAD_FOR_ONE, ..Self::new(file, name, first, limit) }
     }
 
+    /// Reads ahead of `position` only if that reaches the record that is needed next.
+    pub fn plan(&mut self, position: u64, next: Option<u64>) {
+        let is_near = next.is_some_and(|next| next.wrapping_sub(position) < READ_AHEAD as u64);
+        self.read_ahead = if is_near { READ_AHEAD } else { READ_AHEAD_FOR_ONE };
+    }
+
     /// Whether the reader's segment has this position.
     pub fn covers(&self, position: u64) -> bool {
         (self.first..self.limit).contains(&position)
