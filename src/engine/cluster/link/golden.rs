@@ -61,6 +61,7 @@ fn publishes_keep_their_bytes() {
     let sent = [
         Publish { time_to_live: Some(1), confirm: Some(2), priority: 3, mandatory: true, ..plain },
         Publish { extra_keys: true, ..plain },
+        Publish { due: Some(Time(4)), ..plain },
         Publish { message: from(Origin::Amqp091), ..plain },
         Publish { message: from(Origin::Amqp100), ..plain },
     ];
@@ -68,6 +69,7 @@ fn publishes_keep_their_bytes() {
     let golden = unhex(&format!(
         "0100000000000000 0200000000000000 03 01 00 00 00 {LABEL} {CONTENT} \
          {none} {none} 00 00 01 01 00 {CONTENT} \
+         {none} {none} 00 00 02 0400000000000000 01 00 {CONTENT} \
          {none} {none} 00 00 00 00 00 00 00 {names} {CONTENT} \
          {none} {none} 00 00 00 00 00 02 00 {names} {CONTENT}"
     ));

@@ -199,7 +199,7 @@ const FORMAT_1: &[u8] = include_bytes!("../fixtures/format-1/0000000000000000.se
 const FORMAT_2: &[u8] = include_bytes!("../fixtures/format-2/0000000000000000.segment");
 
 /// A data folder with these bytes as its first segment.
-fn disk_with(segment: &[u8]) -> Disk {
+pub(super) fn disk_with(segment: &[u8]) -> Disk {
     let disk = Disk::new(9, 1 << 30);
     let file = disk.create("0000000000000000.segment").unwrap();
     let mut segment = segment.to_vec();
@@ -253,9 +253,12 @@ fn a_data_folder_of_format_1_opens_whole_and_goes_on_in_the_next() {
     let format = |name: &str| {
         let mut header = [0; 12];
         assert_eq!(disk.open(name).unwrap().read_at(&mut header, 0).unwrap(), 12);
-        header[8]
+        u32::from(header[8])
     };
-    assert_eq!([format("0000000000000000.segment"), format("0000000000000001.segment")], [1, 5]);
+    assert_eq!(
+        [format("0000000000000000.segment"), format("0000000000000001.segment")],
+        [1, fairlead_journal::format::VERSION]
+    );
     for opened in [open(&disk.crash(1)), open(&disk.killed())] {
         let mut opened = opened;
         let hosts = opened.broker.administration().virtual_hosts();

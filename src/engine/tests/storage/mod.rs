@@ -5,6 +5,7 @@ mod arguments;
 mod backlogs;
 mod branches;
 mod checkpoints;
+mod delays;
 pub(crate) mod disk;
 pub(crate) mod durable;
 mod emptying_queues;

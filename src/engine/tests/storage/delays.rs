@@ -1,0 +1,84 @@
+//! Delayed messages on a simulated disk, with a simulated clock.
+
+use super::*;
+use crate::{Clock, ClockHand};
+use fairlead_kernel::Time;
+
+const HOUR: u64 = 3_600_000;
+
+/// The queue `q` has a message that was due, a retry in an hour, and a message in two hours. Another was purged.
+const FORMAT_6: &[u8] = include_bytes!("../fixtures/format-6/0000000000000000.segment");
+/// When that journal was written.
+const WRITTEN: Time = Time(1_798_436_805_960_000_000);
+
+fn start(disk: &Disk, hand: &ClockHand) -> Opened {
+    let authentication = Authentication { disabled: true, ..Authentication::default() };
+    let settings = Settings { authentication, queue_memory: QUEUE_MEMORY, ..Settings::default() };
+    open_at(disk, settings, Clock::simulated(hand, 1)).unwrap()
+}
+
+#[test]
+fn a_data_folder_of_format_6_keeps_its_due_times() {
+    for hours in 0..3 {
+        let hand = ClockHand::at(WRITTEN.after_milliseconds(hours * HOUR));
+        let mut opened = start(&administration::disk_with(FORMAT_6), &hand);
+        opened.broker.run_due(hand.now());
+        assert_eq!(drain(&mut opened, "q"), ["due", "retried", "waiting"][..=hours as usize]);
+    }
+}
+
+#[test]
+fn delayed_messages_survive_compaction_and_power_cuts_during_activation() {
+    let (mut disk, hand) = (Disk::new(1, 1 << 30), ClockHand::at(WRITTEN));
+    let mut opened = start(&disk, &hand);
+    let mut client = Client::new(&opened.broker);
+    declare(&mut opened, &mut client, "q");
+    declare(&mut opened, &mut client, "traffic");
+    let (mut expected, filler) = (Vec::new(), "x".repeat(3000));
+    for number in 0..600_u64 {
+        // The messages without a delay go into pages, whose ranges span the others.
+        let (hours, body) = (number % 6, number.to_string());
+        let due = Some(WRITTEN.after_milliseconds(hours * HOUR));
+        client.publish(&[Publish { due, ..persistent("", "q", &body) }]);
+        client.publish(&[persistent("", "traffic", &filler); 10]);
+        sync(&mut opened);
+        expected.push((hours, body));
+    }
+    expected.sort_by_key(|(hours, _)| *hours);
+    ask(&mut opened, &mut client, Request::PurgeQueue { name: "traffic".to_owned() });
+    for hours in 0..6 {
+        assert_eq!(Client::new(&opened.broker).counts_without_walking("q").0, 100 * (hours + 1));
+        maintain(&mut opened, &mut hand.now());
+        hand.advance(HOUR);
+        opened.broker.run_due(hand.now());
+        if hours % 2 == 0 {
+            sync(&mut opened);
+        }
+        disk = disk.crash(hours);
+        opened = start(&disk, &hand);
+        opened.broker.run_due(hand.now());
+        sync(&mut opened);
+    }
+    assert!(disk.used() < 12 << 20, "18 MB were purged, and {} bytes are on the disk", disk.used());
+    assert!(drain(&mut opened, "q").into_iter().eq(expected.into_iter().map(|(_, body)| body)));
+}
+
+#[test]
+fn expiring_messages_are_paged_out_and_still_expire() {
+    let (disk, hand) = (Disk::new(1, 1 << 30), ClockHand::at(WRITTEN));
+    let mut opened = start(&disk, &hand);
+    let mut client = Client::new(&opened.broker);
+    declare(&mut opened, &mut client, "q");
+    for number in 0..3000 {
+        client.publish(&[Publish { time_to_live: Some(1 + number), ..persistent("", "q", "body") }]);
+    }
+    assert!(opened.broker.services().runtime().memory().used() < 60_000);
+    maintain(&mut opened, &mut hand.now());
+    for mut opened in [start(&disk.crash(1), &hand), opened] {
+        hand.advance(1000);
+        opened.broker.run_due(hand.now());
+        sync(&mut opened);
+        let expired = hand.now().since(WRITTEN).as_millis() as u64;
+        assert_eq!(Client::new(&opened.broker).counts("q").0, 3000 - expired);
+    }
+}
