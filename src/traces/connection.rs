@@ -16,7 +16,7 @@ use crate::tracer::{Place, Step, Tracer, context_of, describe_message, set_count
 use fairlead_adapter::Adapter;
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::output::Output;
-use fairlead_kernel::session::{Delivery, Event, Outcome, Publish, Request, Unsettled};
+use fairlead_kernel::session::{Delivery, Event, Outcome, Publish, Request, Unsettled, Verdict};
 use fairlead_kernel::{ConsumerId, Message, MessageView, QueueId, Sequence, SessionId, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,7 +52,8 @@ pub struct ConnectionTraces {
     /// The queues of consumers, and of each session's latest Get.
     queues: BTreeMap<(SessionId, Option<ConsumerId>), String>,
     unconfirmed: BTreeMap<(SessionId, u64), Waiting>,
-    unsettled: BTreeMap<(SessionId, QueueId, Sequence), Waiting>,
+    /// The session comes last, because an AMQP 1.0 transaction settles the deliveries of other sessions.
+    unsettled: BTreeMap<(QueueId, Sequence, SessionId), Waiting>,
 }
 
 impl ConnectionTraces {
@@ -136,6 +137,11 @@ impl ConnectionTraces {
                 Event::Returned { message, .. } if Arc::ptr_eq(message, &ours) => {
                     return set_error(&span, "unroutable");
                 }
+                Event::Verdict { session, number, verdict }
+                    if *session == publish.session && publish.confirm == Some(*number) =>
+                {
+                    return not_taken(&span, verdict);
+                }
                 Event::PublishRefused { session, .. } if *session == publish.session && is_last() => {
                     return set_error(&span, "refused");
                 }
@@ -143,6 +149,10 @@ impl ConnectionTraces {
                     if *session == publish.session
                         && publish.confirm.is_some_and(|number| (*from..=*to).contains(&number)) =>
                 {
+                    // AMQP 1.0 confirms a transacted publish as soon as it is buffered.
+                    if publish.transacted && *accepted {
+                        return set_outcome(&span, "transacted");
+                    }
                     return confirmed(&span, *accepted);
                 }
                 _ => {}
@@ -184,7 +194,7 @@ impl ConnectionTraces {
             && let Some(place) = self.place()
         {
             let span = self.tracer.span(Step::Settle, Some(ours), message);
-            let key = (delivery.session, delivery.queue, delivery.sequence);
+            let key = (delivery.queue, delivery.sequence, delivery.session);
             self.unsettled.insert(key, Waiting { _store: None, span, _place: place });
         }
     }
@@ -197,6 +207,7 @@ impl ConnectionTraces {
             Request::Get { queue, .. } => self.name_queue((session, None), queue),
             Request::Unsubscribe { consumer } => drop(self.queues.remove(&(session, Some(*consumer)))),
             Request::Settle { outcome, deliveries } => self.settle(session, *outcome, deliveries),
+            Request::Modify { deliveries, .. } => self.end_deliveries(session, "modified", deliveries),
             Request::Commit { settlements } => {
                 for (outcome, deliveries) in settlements {
                     self.settle(session, *outcome, deliveries);
@@ -216,6 +227,11 @@ impl ConnectionTraces {
                     confirmed(&waiting.span, accepted);
                 }
             }
+            Event::Verdict { session, number, ref verdict } => {
+                if let Some(waiting) = self.unconfirmed.remove(&(session, number)) {
+                    not_taken(&waiting.span, verdict);
+                }
+            }
             Event::ConsumerCancelled { session, consumer } => {
                 drop(self.queues.remove(&(session, Some(consumer))))
             }
@@ -227,7 +243,7 @@ impl ConnectionTraces {
     pub fn end_session(&mut self, session: SessionId) {
         self.queues.retain(|key, _| key.0 != session);
         self.unconfirmed.retain(|key, _| key.0 != session);
-        self.unsettled.retain(|key, _| key.0 != session);
+        self.unsettled.retain(|key, _| key.2 != session);
     }
 
     fn settle(&mut self, session: SessionId, outcome: Outcome, deliveries: &[Unsettled]) {
@@ -236,8 +252,17 @@ impl ConnectionTraces {
             Outcome::Rejected => "rejected",
             Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked => "released",
         };
+        self.end_deliveries(session, outcome, deliveries);
+    }
+
+    fn end_deliveries(&mut self, session: SessionId, outcome: &'static str, deliveries: &[Unsettled]) {
         for delivery in deliveries {
-            if let Some(waiting) = self.unsettled.remove(&(session, delivery.queue, delivery.sequence)) {
+            let key = |session| (delivery.queue, delivery.sequence, session);
+            let own = self.unsettled.remove_entry(&key(session));
+            let any_session = key(SessionId(0))..=key(SessionId(u16::MAX));
+            if let Some((_, waiting)) =
+                own.or_else(|| self.unsettled.extract_if(any_session, |_, _| true).next())
+            {
                 set_outcome(&waiting.span, outcome);
             }
         }
@@ -263,4 +288,8 @@ impl ConnectionTraces {
 
 fn confirmed(span: &Span, accepted: bool) {
     if accepted { set_outcome(span, "confirmed") } else { set_error(span, "refused") }
+}
+
+fn not_taken(span: &Span, verdict: &Verdict) {
+    set_error(span, if matches!(verdict, Verdict::Unroutable) { "unroutable" } else { "refused" });
 }
