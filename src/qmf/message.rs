@@ -4,9 +4,9 @@ use super::encode::{MapWriter, map_body};
 use bytes::Bytes;
 use fairlead_amqp_0_10::codec::{Composite, Map};
 use fairlead_amqp_0_10::spec::message::{DeliveryProperties, MessageProperties};
-use fairlead_amqp_0_10::translate::{put_header_struct, to_map};
+use fairlead_amqp_0_10::translate::{put_header_struct, shown_message, to_map};
 use fairlead_kernel::message::{HeadReaders, Message};
-use fairlead_kernel::{ConnectionId, Origin, Value};
+use fairlead_kernel::{Body, ConnectionId, MessageView, Origin, Value};
 use std::sync::Arc;
 
 /// The largest request body that is read, in bytes.
@@ -60,12 +60,16 @@ impl Request {
         let reply_to = common.reply_to.map(|(exchange, key)| ReplyTo { exchange, key, correlation_id });
         let opcode = common.headers.iter().find(|(name, _)| name == "qmf.opcode");
         let opcode = opcode.and_then(|(_, value)| value.as_bytes()).unwrap_or_default();
+        // A map of AMQP 1.0 is converted in the same way as for a consumer.
+        let (origin, body) = (message.origin, Body::Segments(&message.body));
+        let (_, converted) =
+            shown_message(&MessageView { origin, head: &message.head, body, ..MessageView::EMPTY }, readers);
         Request {
             from: message.publisher,
             reply_to,
             opcode: String::from_utf8_lossy(opcode).into_owned(),
-            body: (message.body.iter().map(Bytes::len).sum::<usize>() <= BODY_MAX)
-                .then(|| message.body.concat()),
+            body: (body.len() <= BODY_MAX)
+                .then(|| converted.map_or_else(|| message.body.concat(), Vec::from)),
         }
     }
 
