@@ -1,5 +1,6 @@
 //! The annotations that the broker reads or writes, and how annotations correspond to headers.
 
+pub(super) use fairlead_kernel::delay::{DELIVERY_DELAY, DELIVERY_TIME};
 use std::borrow::Cow;
 
 pub(super) const EXCHANGE: &str = "x-exchange";
@@ -11,8 +12,6 @@ pub(super) const DEATHS: &str = "x-opt-deaths";
 pub(super) const KIND: &str = "x-basic-type";
 /// The `app-id` property of the other protocols.
 pub(super) const APP_ID: &str = "x-basic-app-id";
-pub(super) const DELIVERY_TIME: &str = "x-opt-delivery-time";
-pub(super) const DELIVERY_DELAY: &str = "x-opt-delivery-delay";
 /// The kind of JMS destination that `to` names.
 pub(super) const JMS_DESTINATION: &str = "x-opt-jms-dest";
 /// The kind of JMS destination that `reply-to` names.

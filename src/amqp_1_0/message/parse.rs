@@ -1,11 +1,12 @@
 //! Validates an incoming message, and finds what the engine needs to know about it.
 
 use super::sections::Sections;
-use super::values::elements;
+use super::values::{elements, to_value};
 use super::{DEFAULT_PRIORITY, MILLISECOND, names};
 use crate::codec::{DecodeError, Encoded, Map, Reader, Value, code};
 use crate::spec::{Header, Properties, descriptor};
 use fairlead_kernel::Time;
+use fairlead_kernel::delay::{self, InvalidDelay};
 use fairlead_kernel::settings::EXPIRY_MAX;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -192,8 +193,8 @@ impl<'a> Incoming<'a> {
                 Some(names::JMS_DESTINATION) => {
                     self.jms_destination = value.value().as_integer().and_then(|kind| kind.try_into().ok())
                 }
-                Some(names::DELIVERY_TIME) => time = Some(due_time(names::DELIVERY_TIME, value, now)?),
-                Some(names::DELIVERY_DELAY) => delay = Some(due_time(names::DELIVERY_DELAY, value, now)?),
+                Some(names::DELIVERY_TIME) => time = Some(value),
+                Some(names::DELIVERY_DELAY) => delay = Some(value),
                 Some(names::EXTRA_KEYS) if is_key_list(value) => self.extra_keys = true,
                 Some(names::EXTRA_KEYS) => {
                     return Err(MessageError::Invalid(
@@ -204,7 +205,9 @@ impl<'a> Incoming<'a> {
                 _ => {}
             }
         }
-        self.due = time.or(delay).filter(|due| *due > now);
+        if time.is_some() || delay.is_some() {
+            self.due = due_time(time, delay, now)?;
+        }
         Ok(())
     }
 }
@@ -221,18 +224,21 @@ fn is_key_list(value: Encoded<'_>) -> bool {
             .all(|key| key.as_text().is_some_and(|key| key.len() <= usize::from(u8::MAX)))
 }
 
-fn due_time(name: &'static str, value: Encoded<'_>, now: Time) -> Result<Time, MessageError> {
-    let is_absolute = name == names::DELIVERY_TIME;
-    let milliseconds = match value.value() {
-        Value::Timestamp(time) if is_absolute => time,
-        other => {
-            other.as_integer().ok_or(MessageError::Invalid(name, "an integer number of milliseconds"))?
-        }
+fn due_time(
+    time: Option<Encoded<'_>>,
+    delay: Option<Encoded<'_>>,
+    now: Time,
+) -> Result<Option<Time>, MessageError> {
+    let header = |name: &str| {
+        let value = if name == names::DELIVERY_TIME { time? } else { delay? };
+        Some(match value.value() {
+            // The kernel's timestamps have whole seconds, which would make the message due too early.
+            Value::Timestamp(time) if name == names::DELIVERY_TIME => fairlead_kernel::Value::Int64(time),
+            _ => to_value(value).unwrap_or(fairlead_kernel::Value::Void),
+        })
     };
-    let due =
-        if is_absolute { Time(0) } else { now }.after_milliseconds(milliseconds.try_into().unwrap_or(0));
-    if due > now.after_milliseconds(EXPIRY_MAX.unsigned_abs()) {
-        return Err(MessageError::Invalid(name, "a time at most ten years ahead"));
-    }
-    Ok(due)
+    delay::due_time(header, now).map_err(|error| match error {
+        InvalidDelay::Type(name) => MessageError::Invalid(name, "an integer number of milliseconds"),
+        InvalidDelay::TooFar(name) => MessageError::Invalid(name, "a time at most ten years ahead"),
+    })
 }
