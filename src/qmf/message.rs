@@ -1,7 +1,6 @@
 //! Requests and responses, independent of the AMQP version that carries them.
 
 use super::encode::{MapWriter, map_body};
-use bytes::Bytes;
 use fairlead_amqp_0_10::codec::{Composite, Map};
 use fairlead_amqp_0_10::spec::message::{DeliveryProperties, MessageProperties};
 use fairlead_amqp_0_10::translate::{put_header_struct, shown_message, to_map};
