@@ -302,11 +302,8 @@ impl QueueLog {
             }
             Command::Delete => self.write(kind::DELETE, &[], &[]),
             Command::Redeliver { sequence, failures } if self.journaled.messages > 0 => {
-                self.write(
-                    kind::REDELIVER,
-                    &u64::from(failures).to_le_bytes(),
-                    &[SequenceRange::one(sequence)],
-                );
+                let front = u64::from(failures).to_le_bytes();
+                self.write(kind::REDELIVER, &front, &[SequenceRange::one(sequence)]);
             }
             Command::Retry { ids, due } if self.journaled.messages > 0 => {
                 self.write(kind::RETRY, &due.0.to_le_bytes(), ids)
@@ -314,11 +311,8 @@ impl QueueLog {
             Command::Activate { ids, activation: Activation { first, at, expires } }
                 if self.journaled.messages > 0 =>
             {
-                self.write(
-                    kind::ACTIVATE,
-                    [first.0, at.0, expires.0].map(u64::to_le_bytes).as_flattened(),
-                    ids,
-                );
+                let front = [first.0, at.0, expires.0].map(u64::to_le_bytes);
+                self.write(kind::ACTIVATE, front.as_flattened(), ids);
             }
             Command::Unschedule { ids } if self.journaled.messages > 0 => {
                 self.write(kind::UNSCHEDULE, &[], ids)

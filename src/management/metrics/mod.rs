@@ -219,6 +219,7 @@ fn register_if_any(registry: &Registry, family: impl Collector + 'static) -> Res
 }
 
 /// The name of a counter, without prefix and suffix, and its help text.
+#[allow(clippy::too_many_lines, reason = "a table with one entry per counter")]
 fn name_and_help(counter: Counter) -> (&'static str, &'static str) {
     match counter {
         Counter::Published => ("messages_published", "Messages received from publishers."),
