@@ -61,7 +61,7 @@ def survive(here, there, protocols, count, kill_there):
                 kill_there(number)
                 relay.cut()
             recover(flows, f"fault {number}")
-        duplicates = sum(times - 1 for flow in flows for times in flow.consumer.seen.values())
+        duplicates = sum(times - 1 for flow in flows for times in list(flow.consumer.seen.values()))
         print(f"{count} faults, {sum(len(flow.publisher.confirmed) for flow in flows)} confirmed, none lost, {duplicates} duplicates")
         assert [it["parked"] + it["dropped"] for it in here.api.get("bridges")] == [0] * len(flows)
 
