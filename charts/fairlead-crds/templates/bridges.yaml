@@ -96,6 +96,14 @@ spec:
               from:
                 description: "The source: a queue whose messages are moved, or an exchange whose messages are copied."
                 properties:
+                  address:
+                    description: >-
+                      In place of `queue` or `exchange`, an address of a remote whose `protocol` is
+                      `1.0`.
+                    maxLength: 255
+                    minLength: 1
+                    nullable: true
+                    type: string
                   arguments:
                     description: The arguments with which `queue` is declared.
                     type: object
@@ -231,6 +239,7 @@ spec:
                         enum:
                         - 0-9-1
                         - 0-10
+                        - "1.0"
                         nullable: true
                         type: string
                       serverName:
@@ -265,12 +274,14 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: set exactly one of queue and exchange
-                  rule: has(self.queue) != has(self.exchange)
+                - message: set exactly one of queue and exchange, or an address
+                  rule: "has(self.address) ? !has(self.queue) && !has(self.exchange) : has(self.queue) != has(self.exchange)"
                 - message: "vhost is only for a local end: put the virtual host of a remote into its URLs"
                   rule: "!has(self.remote) || !has(self.vhost)"
                 - message: declare requires queue
                   rule: "!has(self.declare) || has(self.queue)"
+                - message: address requires a remote with the protocol 1.0
+                  rule: "!has(self.address) || (has(self.remote) && has(self.remote.protocol) && self.remote.protocol == '1.0')"
                 - message: "exchange requires exactly one of keys and follow: true"
                   rule: "!has(self.exchange) || has(self.keys) != (has(self.follow) && self.follow)"
                 - message: keys, follow and buffer require exchange
@@ -311,6 +322,14 @@ spec:
               to:
                 description: "The target: a queue or an exchange."
                 properties:
+                  address:
+                    description: >-
+                      In place of `queue` or `exchange`, an address of a remote whose `protocol` is
+                      `1.0`.
+                    maxLength: 255
+                    minLength: 1
+                    nullable: true
+                    type: string
                   arguments:
                     description: The arguments with which `queue` is declared.
                     type: object
@@ -400,6 +419,7 @@ spec:
                         enum:
                         - 0-9-1
                         - 0-10
+                        - "1.0"
                         nullable: true
                         type: string
                       serverName:
@@ -434,12 +454,14 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: set exactly one of queue and exchange
-                  rule: has(self.queue) != has(self.exchange)
+                - message: set exactly one of queue and exchange, or an address
+                  rule: "has(self.address) ? !has(self.queue) && !has(self.exchange) : has(self.queue) != has(self.exchange)"
                 - message: "vhost is only for a local end: put the virtual host of a remote into its URLs"
                   rule: "!has(self.remote) || !has(self.vhost)"
                 - message: declare requires queue
                   rule: "!has(self.declare) || has(self.queue)"
+                - message: address requires a remote with the protocol 1.0
+                  rule: "!has(self.address) || (has(self.remote) && has(self.remote.protocol) && self.remote.protocol == '1.0')"
                 - message: key requires exchange
                   rule: "!has(self.key) || has(self.exchange)"
               trustUserId:
@@ -473,7 +495,7 @@ spec:
             - message: vhost cannot be changed
               rule: self.vhost == oldSelf.vhost
             - message: when must be always, unless from.queue is set
-              rule: "!has(self.when) || self.when == 'always' || has(self.from.queue)"
+              rule: "!has(self.when) || self.when == 'always' || has(self.from.queue) || (self.when == 'consumers' && has(self.from.address))"
             - message: "when: consumers requires a local target queue: set to.queue without to.remote"
               rule: "!has(self.when) || self.when != 'consumers' || (has(self.to.queue) && !has(self.to.remote))"
             - message: "from.follow requires a local target exchange: set to.exchange without to.remote"
