@@ -32,7 +32,7 @@ listeners:
   # The product name that the broker reports to AMQP 0-9-1 clients: RabbitMQ or Fairlead. Some clients depend on it:
   # Celery uses it to decide how to prefetch tasks, and NServiceBus to decide whether to start. With RabbitMQ, the
   # broker reports version 3.13.7, whose behaviour it follows, and gives its own name and version in `platform`.
-  # [reload]
+  # AMQP 1.0 clients get the same name, with version 4.2.0, which RabbitMQ's own clients require. [reload]
   product: RabbitMQ
 
 # TLS 1.2 and 1.3. TLS is disabled until a certificate is configured. The broker reloads the certificate and key files
@@ -388,6 +388,12 @@ topology:
   #   arguments         A mapping of binding arguments.
   bindings: []
   #  - {source: orders, destination: invoices, routing_key: "eu.*"}
+
+# Settings that only AMQP 1.0 has; see docs/clients/amqp-1-0.md.
+amqp_1_0:
+  # If true, a link to a missing queue creates it as a durable queue, provided that the user has the configure
+  # permission. Addresses of the form /queues/NAME never create one. [reload]
+  create_queues: true
 
 # Bridges move or copy messages between this broker and others; see docs/operating/bridges.md.
 bridges:

@@ -34,8 +34,16 @@ pub trait Adapter: Send + 'static {
     /// A protocol error, which ends a session or the connection.
     type Error;
 
-    /// The complete publishes in a batch. The driver may take them at any time.
+    /// The complete publishes in a batch. The driver may drain them at any time.
     fn publishes<'a, 'b>(batch: &'b mut Self::Batch<'a>) -> &'b mut Vec<Publish<'a>>;
+    /// Passes the publishes of a batch to `publish`, and removes them. An adapter can complete them here with data that
+    /// is not in the read buffer.
+    #[inline]
+    fn drain_publishes(batch: &mut Self::Batch<'_>, publish: impl FnOnce(&mut [Publish<'_>])) {
+        let publishes = Self::publishes(batch);
+        publish(publishes);
+        publishes.clear();
+    }
     /// Sets the timestamp that the next messages get, in seconds since 1970, if the protocol has one.
     fn set_timestamp(&mut self, _seconds: Option<u64>) {}
     /// The fast path: decodes up to `max` complete publishes at the start of `bytes`. Returns the bytes consumed.

@@ -78,6 +78,11 @@ impl Timers {
         self.send_after = self.heartbeat / per_interval;
     }
 
+    /// Sets separate intervals for the peer's heartbeats and for the broker's. Zero disables either.
+    pub fn set_heartbeats(&mut self, expected: Duration, send_after: Duration) {
+        (self.heartbeat, self.send_after) = (expected, send_after);
+    }
+
     /// Sets the time at which the connection is closed.
     pub fn set_deadline(&mut self, at: Time) {
         self.deadline = Some(at);
@@ -89,7 +94,7 @@ impl Timers {
     }
 
     fn heartbeat_due(&self) -> Option<Time> {
-        (!self.heartbeat.is_zero()).then(|| self.last_sent.after(self.send_after))
+        (!self.send_after.is_zero()).then(|| self.last_sent.after(self.send_after))
     }
 
     /// The peer may be silent for two heartbeat intervals. While it is not read, its heartbeats cannot be

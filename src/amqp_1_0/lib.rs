@@ -2,6 +2,13 @@
 
 pub mod bridging;
 pub mod codec;
+pub mod connection;
+mod context;
+mod error;
 pub mod management;
 pub mod message;
+mod nodes;
+mod procedure;
+mod session;
 pub mod spec;
+mod transactions;

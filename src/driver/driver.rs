@@ -79,7 +79,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
                 let error = match self.adapter.decode_frame(&bytes[consumed..], now, &mut batch) {
                     Decoded::Incomplete => break,
                     Decoded::NeedsFlush => {
-                        self.flush(A::publishes(&mut batch), engine, now);
+                        self.flush(&mut batch, engine, now);
                         continue;
                     }
                     Decoded::Frame { length, session, error } => {
@@ -94,15 +94,15 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
                     }
                 };
                 if let Some(error) = error {
-                    self.flush(A::publishes(&mut batch), engine, now);
+                    self.flush(&mut batch, engine, now);
                     self.adapter.handle_error(error, now);
                 }
             }
             if self.capacity(&mut batch) == 0 || self.adapter.has_request() {
-                self.flush(A::publishes(&mut batch), engine, now);
+                self.flush(&mut batch, engine, now);
             }
         }
-        self.flush(A::publishes(&mut batch), engine, now);
+        self.flush(&mut batch, engine, now);
         self.adapter.finish_batch(&mut batch);
         publish_memory::put_back(std::mem::take(A::publishes(&mut batch)));
         engine.holds_incomplete(self.adapter.incomplete_bytes());
@@ -116,11 +116,10 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
     }
 
     /// Publishes what has collected, then executes the requests that follow it.
-    fn flush(&mut self, publishes: &mut Vec<Publish<'_>>, engine: &mut Connection, now: Time) {
+    fn flush(&mut self, batch: &mut A::Batch<'_>, engine: &mut Connection, now: Time) {
         let mut events = Vec::new();
-        if !publishes.is_empty() {
-            self.publish(engine, publishes, now, &mut events);
-            publishes.clear();
+        if !A::publishes(batch).is_empty() {
+            A::drain_publishes(batch, |publishes| self.publish(engine, publishes, now, &mut events));
         }
         while let Some(owned) = self.adapter.poll_published() {
             self.publish(engine, &mut [owned.as_publish()], now, &mut events);
@@ -169,7 +168,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         if let Some(traces) = &mut self.traces {
             traces.note_request(session, &request);
         }
-        let opens = matches!(request, Request::OpenVirtualHost { .. });
+        let opens = matches!(request, Request::OpenVirtualHost { .. } | Request::RequireAmqp10);
         let logs_in = matches!(
             request,
             Request::Authenticate { .. } | Request::BeginScram { .. } | Request::ContinueScram { .. }

@@ -5,7 +5,8 @@ use crate::config::yaml::section::Shown;
 use std::collections::BTreeSet;
 
 /// Keys and sections that a running broker accepts. All others wait for the next start.
-const RELOADED: [&str; 36] = [
+const RELOADED: [&str; 37] = [
+    "amqp_1_0",
     "authentication",
     "bridges.allowed_hosts",
     "bridges.files",

@@ -94,6 +94,8 @@ pub struct Config {
     pub policies: Vec<VhostPolicy>,
     /// The declared topology.
     pub topology: Topology,
+    /// Whether an AMQP 1.0 address creates the queue that it names.
+    pub create_queues: bool,
     /// Bridges to other brokers.
     pub bridges: Bridges,
     /// The files that it was read from.
@@ -210,6 +212,7 @@ impl Config {
             timeouts: root.section("timeouts", Timeouts::read),
             bridges: root.section("bridges", |section| Bridges::read(section, limits.bridges)),
             limits,
+            create_queues: root.section("amqp_1_0", |section| section.required("create_queues", boolean)),
             memory: root.section("memory", MemoryMarks::read),
             journal: root.section("journal", Journal::read),
             authentication: root.section("authentication", Authentication::read),

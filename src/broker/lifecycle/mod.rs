@@ -311,6 +311,13 @@ fn warn_if_open(config: &Config) {
     }
 }
 
+/// The name of this node in the HTTP API.
+fn node_name(config: &Config) -> String {
+    let host = rustix::system::uname();
+    let name = config.cluster.as_ref().map(|cluster| cluster.name.as_str().into());
+    format!("fairlead@{}", name.unwrap_or(host.nodename().to_string_lossy()))
+}
+
 /// Opens the AMQP port, and prepares everything that its connections need.
 fn listen(
     config: &Config,
@@ -322,6 +329,7 @@ fn listen(
         broker: Arc::clone(broker),
         amqp_0_9_1: ArcSwap::from_pointee(translate::amqp_0_9_1(config, bridges)),
         amqp_0_10: ArcSwap::from_pointee(translate::amqp_0_10(config, bridges, failover.map(|it| it as _))),
+        amqp_1_0: ArcSwap::from_pointee(translate::amqp_1_0(config, bridges, node_name(config))),
         bridges: Arc::clone(bridges),
         qpid_peers: ArcSwap::from_pointee(config.bridges.qpid_peers.clone()),
         sessions: Arc::new(SessionRegistry::new(Arc::clone(broker), translate::detached_limits(config))),
@@ -404,10 +412,8 @@ fn http_options(
     cluster: Option<Arc<fairlead_management::Cluster>>,
     amqp: SocketAddr,
 ) -> fairlead_management::Options {
-    let host = rustix::system::uname();
-    let name = current.config().cluster.as_ref().map(|cluster| cluster.name.as_str().into());
     fairlead_management::Options {
-        node: format!("fairlead@{}", name.unwrap_or(host.nodename().to_string_lossy())).into(),
+        node: node_name(&current.config()).into(),
         cluster,
         bridges: Arc::clone(bridges),
         amqp: Some(amqp),

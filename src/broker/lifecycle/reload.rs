@@ -148,6 +148,8 @@ impl<'a> CurrentConfig<'a> {
         self.keys.tokens.store(tokens);
         service.broker.access_changed();
         service.amqp_0_9_1.store(Arc::new(translate::amqp_0_9_1(&new, &service.bridges)));
+        let node = service.amqp_1_0.load().node.clone();
+        service.amqp_1_0.store(Arc::new(translate::amqp_1_0(&new, &service.bridges, node)));
         let failover = service.amqp_0_10.load().failover.clone();
         service.amqp_0_10.store(Arc::new(translate::amqp_0_10(&new, &service.bridges, failover)));
         service.qpid_peers.store(Arc::new(new.bridges.qpid_peers.clone()));

@@ -4,6 +4,7 @@ use crate::config::{Config, Credential, Management, Mechanism, Product, User, ma
 use fairlead_amqp_0_9_1::connection::{ConnectionConfig, SaslMechanism};
 use fairlead_amqp_0_10::connection as of_0_10;
 use fairlead_amqp_0_10::failover::Failover;
+use fairlead_amqp_1_0::connection as of_1_0;
 use fairlead_bridge::{Bridges, service};
 use fairlead_driver::sessions::DetachedLimits;
 use fairlead_engine::access::DeclaredAccess;
@@ -166,6 +167,35 @@ pub fn amqp_0_10(
     }
 }
 
+/// The settings of AMQP 1.0 connections.
+pub fn amqp_1_0(config: &Config, bridges: &Bridges, node: String) -> of_1_0::ConnectionConfig {
+    let (limits, timeouts) = (&config.limits, &config.timeouts);
+    let of_0_10::ConnectionConfig { mechanisms, allow_plain, check_user_id, identity, .. } =
+        amqp_0_10(config, bridges, None);
+    of_1_0::ConnectionConfig {
+        // RabbitMQ's clients refuse versions below 4.0, and use direct reply-to from 4.2 on.
+        product: product(config.listeners.product, "4.2.0"),
+        node,
+        identity,
+        mechanisms,
+        allow_plain,
+        check_user_id,
+        create_queues: config.create_queues,
+        max_sessions: limits.channels_per_connection,
+        max_links: limits.consumers_per_channel,
+        max_frame_size: limits.frame_size,
+        max_initial_frame_size: limits.pre_authentication_bytes,
+        max_message_size: message_size(config),
+        max_incomplete_bytes: limits.incomplete_message_bytes,
+        max_unsettled: limits.unsettled_per_consumer,
+        heartbeat: timeouts.heartbeat_seconds,
+        acknowledgement_timeout: timeouts.acknowledgement,
+        unread_timeout: timeouts.unread,
+        handshake_timeout: timeouts.handshake,
+        readers: super::READERS,
+    }
+}
+
 /// The limits for detached AMQP 0-10 sessions.
 pub fn detached_limits(config: &Config) -> DetachedLimits {
     let limits = &config.limits;
@@ -190,7 +220,7 @@ pub fn amqp_0_9_1(config: &Config, bridges: &Bridges) -> ConnectionConfig {
         vec![SaslMechanism::Anonymous, SaslMechanism::Plain, SaslMechanism::AmqPlain]
     };
     ConnectionConfig {
-        product: product(config.listeners.product),
+        product: product(config.listeners.product, RABBITMQ_VERSION),
         mechanisms,
         allow_plain: config.authentication.plain_without_tls || !config.authentication.required,
         channel_max: limits.channels_per_connection,
@@ -211,14 +241,14 @@ pub fn amqp_0_9_1(config: &Config, bridges: &Bridges) -> ConnectionConfig {
 }
 
 /// The texts of the server-properties. Whatever product name is configured, they also name Fairlead.
-fn product(product: Product) -> Vec<(String, String)> {
+fn product(product: Product, rabbitmq_version: &str) -> Vec<(String, String)> {
     let version = env!("CARGO_PKG_VERSION");
     let (name, shown, platform) = match product {
-        Product::RabbitMq => ("RabbitMQ", RABBITMQ_VERSION, format!("Fairlead {version}")),
+        Product::RabbitMq => ("RabbitMQ", rabbitmq_version, format!("Fairlead {version}")),
         Product::Fairlead => ("Fairlead", version, "Rust".to_owned()),
     };
     let information =
-        format!("Fairlead {version}, a message broker compatible with RabbitMQ {RABBITMQ_VERSION}");
+        format!("Fairlead {version}, a message broker compatible with RabbitMQ {rabbitmq_version}");
     [
         ("product", name.to_owned()),
         ("version", shown.to_owned()),

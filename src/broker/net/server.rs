@@ -8,8 +8,9 @@ use crate::net::{handshakes, proxy_protocol};
 use arc_swap::ArcSwap;
 use fairlead_adapter::Adapter;
 use fairlead_amqp_0_9_1::connection::{self as of_0_9_1, ConnectionConfig, Peer, SaslMechanism};
-use fairlead_amqp_0_9_1::translate::names::NameKey;
+use fairlead_amqp_0_9_1::translate::names::{NameKey, Names};
 use fairlead_amqp_0_10::connection as of_0_10;
+use fairlead_amqp_1_0::connection as of_1_0;
 use fairlead_bridge::Bridges;
 use fairlead_driver::sessions::{ResumableSessions, SessionRegistry, Sessions, SharedSessions};
 use fairlead_driver::{Driver, End, Pump, PumpSettings};
@@ -75,13 +76,15 @@ pub struct Service {
     pub amqp_0_9_1: ArcSwap<ConnectionConfig>,
     /// The settings of new AMQP 0-10 connections. A reload replaces them.
     pub amqp_0_10: ArcSwap<of_0_10::ConnectionConfig>,
+    /// The settings of new AMQP 1.0 connections. A reload replaces them.
+    pub amqp_1_0: ArcSwap<of_1_0::ConnectionConfig>,
     /// The bridges, which know the broker's identity.
     pub bridges: Arc<Bridges>,
     /// The addresses of the qpidd brokers that may propagate bindings.
     pub qpid_peers: ArcSwap<Vec<IpNet>>,
     /// All AMQP 0-10 sessions by their names.
     pub sessions: Arc<SessionRegistry>,
-    /// Reads the heads of messages of either protocol.
+    /// Reads the heads of messages of every protocol.
     pub readers: HeadReaders,
     /// The key for names that the broker generates.
     pub name_key: NameKey,
@@ -179,7 +182,7 @@ impl Service {
     /// Logs that a client from another machine cannot log in with a password. Without TLS, mechanisms that send
     /// the password in clear text are not offered, and clients end without saying why.
     fn log_mechanisms(&self, connection: &str, protocol: &Sniffed, of_0_9_1: &[SaslMechanism]) {
-        let clear_text: Vec<bool> = if *protocol == Sniffed::Amqp010 {
+        let clear_text: Vec<bool> = if *protocol != Sniffed::Amqp091 {
             self.amqp_0_10
                 .load()
                 .mechanisms
@@ -255,7 +258,7 @@ impl Service {
         }
         let sniffed = sniff::sniff(&mut stream).await?;
         match &sniffed {
-            Sniffed::Amqp091 | Sniffed::Amqp010 => {}
+            Sniffed::Amqp091 | Sniffed::Amqp010 | Sniffed::Amqp10 { .. } => {}
             Sniffed::Closed => {
                 tracing::debug!(%peer, "connection closed before its protocol header");
                 return Ok(None);
@@ -310,7 +313,9 @@ impl Service {
         drop(self.bridges.identity());
         let (connection, now, &Transport { loopback, encrypted, .. }) =
             (engine.id(), self.broker.clock().now(), transport);
-        Ok(if *sniffed == Sniffed::Amqp010 {
+        Ok(if let Sniffed::Amqp10 { uses_sasl } = *sniffed {
+            self.drive(self.adapter_1_0(transport, uses_sasl, &engine)?, SharedSessions, stream, engine)
+        } else if *sniffed == Sniffed::Amqp010 {
             let peer = of_0_10::Peer { connection, loopback, encrypted, nonce: nonce()? };
             let mut config = self.amqp_0_10.load_full();
             if self.qpid_peers.load().iter().any(|network| network.contains(&address.ip())) {
@@ -324,6 +329,24 @@ impl Service {
                 of_0_9_1::Connection::over(transport, self.amqp_0_9_1.load_full(), peer, now, self.name_key);
             self.drive(adapter, SharedSessions, stream, engine)
         })
+    }
+
+    fn adapter_1_0(
+        &self,
+        transport: &Transport,
+        uses_sasl: bool,
+        engine: &Connection,
+    ) -> io::Result<of_1_0::Connection> {
+        let mut names = Names::new(self.name_key, engine.id());
+        let peer = of_1_0::Peer {
+            connection: engine.id(),
+            transport: transport.clone(),
+            uses_sasl,
+            needs_plain: self.broker.needs_plain_logins(),
+            nonce: nonce()?,
+            next_token: Box::new(move || names.next("")),
+        };
+        Ok(of_1_0::Connection::new(self.amqp_1_0.load_full(), peer, self.broker.clock().now()))
     }
 
     fn drive<A: Adapter>(

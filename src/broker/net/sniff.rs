@@ -1,6 +1,6 @@
 //! Recognises the protocol by the first eight bytes of a connection.
 //!
-//! If the header is missing or belongs to another protocol, the broker replies with the newest header that it
+//! If the header is missing or belongs to another protocol, the broker replies with a header that it
 //! supports and closes the socket (0-9-1 spec 4.2.2, 0-10 spec 4.3).
 
 use fairlead_tls::Stream;
@@ -9,6 +9,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use fairlead_amqp_0_9_1::codec::protocol_header::{PROTOCOL_HEADER, Recognised, recognise};
 use fairlead_amqp_0_10::codec::protocol_header::PROTOCOL_HEADER as AMQP_0_10;
+use fairlead_amqp_1_0::codec::frame::{AMQP_HEADER, SASL_HEADER};
+
+/// AMQP 1.0's request to start TLS. It is refused, because clients start TLS before any header.
+const TLS_HEADER: [u8; LENGTH] = *b"AMQP\x02\x01\x00\x00";
 
 /// The length of a protocol header.
 const LENGTH: usize = PROTOCOL_HEADER.len();
@@ -20,6 +24,11 @@ pub enum Sniffed {
     Amqp091,
     /// The header of AMQP 0-10.
     Amqp010,
+    /// A header of AMQP 1.0.
+    Amqp10 {
+        /// Whether it is the header of the SASL layer.
+        uses_sasl: bool,
+    },
     /// The peer closed before it had sent a header.
     Closed,
     /// Something else; these are its first bytes. The peer was told which protocol the broker speaks.
@@ -37,12 +46,18 @@ pub async fn sniff(stream: &mut Stream) -> io::Result<Sniffed> {
         if header[..filled] == AMQP_0_10 {
             return Ok(Sniffed::Amqp010);
         }
-        let may_be_0_10 = AMQP_0_10.starts_with(&header[..filled]);
+        if header[..filled] == AMQP_HEADER || header[..filled] == SASL_HEADER {
+            return Ok(Sniffed::Amqp10 { uses_sasl: header == SASL_HEADER });
+        }
+        let is_incomplete = filled < LENGTH
+            && [AMQP_0_10, AMQP_HEADER, SASL_HEADER, TLS_HEADER]
+                .iter()
+                .any(|it| it.starts_with(&header[..filled]));
         match recognise(&header[..filled]) {
             Recognised::Accepted => return Ok(Sniffed::Amqp091),
-            Recognised::Refused if may_be_0_10 => {}
+            Recognised::Refused if is_incomplete => {}
             Recognised::Refused => {
-                stream.write_all(&PROTOCOL_HEADER).await?;
+                stream.write_all(if header == TLS_HEADER { &SASL_HEADER } else { &PROTOCOL_HEADER }).await?;
                 stream.shutdown().await?;
                 return Ok(Sniffed::Other(header[..filled].into()));
             }
@@ -59,7 +74,7 @@ pub async fn sniff(stream: &mut Stream) -> io::Result<Sniffed> {
 /// Guesses from the first bytes what the client wanted, and says where to find it.
 pub fn hint(sent: &[u8]) -> &'static str {
     match sent {
-        [b'A', b'M', b'Q', b'P', ..] => "unsupported AMQP version, expected 0-9-1 or 0-10",
+        [b'A', b'M', b'Q', b'P', ..] => "unsupported AMQP version, expected 0-9-1, 0-10 or 1.0",
         [0x16, 3, ..] => "TLS on a plaintext port; set tls.certificate and connect to tls.amqp",
         [b'\r', b'\n', b'\r', b'\n', 0, ..] | [b'P', b'R', b'O', b'X', b'Y', ..] => {
             "unexpected PROXY protocol header; set listeners.proxy_protocol to accept it"
@@ -67,7 +82,7 @@ pub fn hint(sent: &[u8]) -> &'static str {
         [b'G', b'E', b'T', b' ', ..] | [b'P', b'O', b'S', b'T', ..] | [b'H', b'E', b'A', b'D', ..] => {
             "HTTP on the AMQP port; connect to listeners.http"
         }
-        _ => "unknown protocol header, expected AMQP 0-9-1 or 0-10",
+        _ => "unknown protocol header, expected AMQP 0-9-1, 0-10 or 1.0",
     }
 }
 
@@ -78,7 +93,7 @@ mod tests {
     #[test]
     fn what_was_wanted_is_guessed_from_the_first_bytes() {
         for (sent, word) in [
-            (&b"AMQP\x03\x01\x00\x00"[..], "0-9-1"),
+            (&b"AMQP\x03\x02\x00\x00"[..], "0-9-1"),
             (b"\x16\x03\x01\x02\x00\x01\x00\x01", "TLS"),
             (b"\r\n\r\n\x00\r\nQ", "listeners.proxy_protocol"),
             (b"GET /api", "listeners.http"),

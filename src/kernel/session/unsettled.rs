@@ -7,6 +7,7 @@
 use crate::ids::{ConsumerId, QueueId, Sequence, Time};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 
 /// A delivery that is not settled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +87,18 @@ impl UnsettledDeliveries {
         self.count -= into.len() - before;
         self.drop_holes();
         into.len() > before
+    }
+
+    /// Removes those deliveries within `tags` for which `take` returns true. The time depends on the deliveries that
+    /// exist, not on the width of the range.
+    #[inline]
+    pub fn take_range(&mut self, tags: RangeInclusive<u64>, mut take: impl FnMut(u64, Unsettled) -> bool) {
+        let start = self.index_behind(tags.start().saturating_sub(1));
+        for tagged in self.deliveries.range_mut(start..).take_while(|tagged| tagged.tag <= *tags.end()) {
+            self.count -=
+                usize::from(tagged.delivery.take_if(|delivery| take(tagged.tag, *delivery)).is_some());
+        }
+        self.drop_holes();
     }
 
     /// Remove a delivery, and also return the time when it left, so that [`Self::put_back`] can undo this.

@@ -1,0 +1,13 @@
+//! Maps the sources and targets of links to queues and exchanges. `docs/clients/amqp-1-0.md` has the rules.
+
+mod address;
+mod dynamic;
+mod filters;
+mod resolver;
+mod source;
+mod subscription;
+
+pub(crate) use address::{Hint, MANAGEMENT, MAX_NAME};
+pub(crate) use dynamic::{DynamicNode, DynamicQueues};
+pub(crate) use resolver::{Resolver, Route, RouteKind};
+pub(crate) use source::{OpenedNode, SourceRequest};

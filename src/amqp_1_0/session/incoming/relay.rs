@@ -1,0 +1,64 @@
+//! Resolves the addresses of messages on anonymous links.
+
+use crate::context::{Context, session_of};
+use crate::error::Fault;
+use crate::message::Incoming;
+use crate::nodes::{Hint, Resolver, Route};
+use crate::procedure::Procedure;
+use crate::session::Action;
+use crate::spec::amqp_error;
+use fairlead_kernel::Time;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const MAX_CACHED: usize = 256;
+/// What a name means changes when queues and exchanges are created or deleted.
+const MAX_AGE: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct Relay {
+    cache: BTreeMap<Box<str>, (Hint, Arc<Route>)>,
+    expires: Time,
+    /// The result for the transfer that is about to be decoded again.
+    pub(super) resolved: Option<Result<Arc<Route>, Fault>>,
+}
+
+impl Relay {
+    /// The route of a message. Returns `None` if the engine has to be asked first.
+    pub(super) fn route(
+        &mut self,
+        message: &Incoming<'_>,
+        channel: u16,
+        cx: &mut Context,
+    ) -> Result<Option<Arc<Route>>, Fault> {
+        let missing = || {
+            Fault::new(
+                amqp_error::PRECONDITION_FAILED,
+                "expected the property 'to', because the link has no target address",
+            )
+        };
+        let (address, hint) =
+            (message.to.ok_or_else(missing)?, Hint::of_jms_destination(message.jms_destination));
+        if cx.timers.now() >= self.expires || self.cache.len() >= MAX_CACHED {
+            self.cache.clear();
+            self.expires = cx.timers.now().after(MAX_AGE);
+        }
+        if let Some(route) = self.resolved.take().transpose()? {
+            self.cache.insert(address.into(), (hint, route));
+        }
+        if let Some((_, route)) = self.cache.get(address).filter(|(cached, _)| *cached == hint) {
+            return Ok(Some(Arc::clone(route)));
+        }
+        let (address, creates_queues) = (address.to_owned(), cx.config.create_queues);
+        let procedure = Procedure::new(session_of(channel), |engine| async move {
+            Action::Resolved(Resolver { engine, creates_queues }.resolve(&address, hint).await)
+        });
+        cx.schedule(channel, Action::Run(procedure));
+        Ok(None)
+    }
+
+    pub(super) fn forget(&mut self) {
+        self.cache.clear();
+    }
+}
