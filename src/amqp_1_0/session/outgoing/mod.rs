@@ -210,13 +210,15 @@ impl Outgoing {
         if let Some(changes) = state.modified.filter(|_| !modified.is_empty()) {
             cx.requests.send(session_of(channel), state::modification(&changes, modified));
         }
-        if let (false, Some(state)) = (is_settled, disposition.state) {
+        if let (false, Some(echoed)) = (is_settled, disposition.state) {
+            // go-amqp would take the client's own error in an echoed `rejected` for a failure to settle.
+            let rejected = state.outcome.filter(|outcome| *outcome == Outcome::Rejected).map(state::encode);
             cx.frames.disposition(
                 channel,
                 role::SENDER,
                 (delivery_id(*tags.start()), delivery_id(*tags.end())),
                 true,
-                state.0,
+                rejected.as_deref().unwrap_or(echoed.0),
             );
         }
         Ok(())
