@@ -134,7 +134,8 @@ def test_a_changed_source_replaces_an_idle_subscription(connect, peer, topic, ch
 
 def test_a_changed_source_is_refused_while_the_subscription_has_consumers(peer, topic, changed):
     first = peer.receiver(topic, "s", **DURABLE, **SHARED)
-    with refused("amqp:resource-locked"):
+    # A shared subscription refuses no-local even without consumers.
+    with refused("amqp:invalid-field" if "no-local" in changed.get("filter", {}) else "amqp:resource-locked"):
         peer.receiver(name="s|2", **changed, **DURABLE, **SHARED)
     peer.publish(topic, "hello")
     assert first.take() == ["hello"]

@@ -42,12 +42,12 @@ abstract class Fixture implements AutoCloseable {
         }
     }
 
-    static void fails(Class<? extends Exception> expected, Action action) {
+    static Exception fails(Class<? extends Exception> expected, Action action) {
         try {
             action.run();
         } catch (Exception error) {
             if (expected.isInstance(error)) {
-                return;
+                return error;
             }
             throw new AssertionError("expected " + expected, error);
         }

@@ -78,7 +78,8 @@ final class JmsTransactions extends JmsFixture {
     void testFullQueueFailsTheCommit() throws Exception {
         send(transacted, queue, "rolled back");
         send(transacted, session.createQueue(name + "-full"), "refused");
-        fails(TransactionRolledBackException.class, transacted::commit);
+        // Qpid JMS reports the standard's condition for a rollback as a JmsTransactionInDoubtException.
+        equal(true, fails(JMSException.class, transacted::commit).getMessage().contains("amqp:transaction:rollback"));
         send(transacted, queue, "following");
         transacted.commit();
         expect(queue, "following");

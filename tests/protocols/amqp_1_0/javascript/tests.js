@@ -7,6 +7,7 @@ import frames from 'rhea/lib/frames.js';
 import terminus from 'rhea/lib/terminus.js';
 
 const { types } = rhea;
+const VALUE_SECTION = Buffer.from([0x00, 0x53, 0x77]);
 const MANUAL = { credit_window: 0, autoaccept: false };
 const [ACCEPTED, REJECTED, COORDINATOR, DECLARE, DISCHARGE, TRANSACTIONAL_STATE] = [0x24, 0x25, 0x30, 0x31, 0x32, 0x34];
 
@@ -159,7 +160,10 @@ async function coordinator(connection) {
   sender.local.attach.target = composite(COORDINATOR);
   await once(sender, 'sendable');
   return async (...command) => {
-    const delivery = sender.send({ body: composite(...command) });
+    // rhea would replace the descriptor of a described body with that of the section.
+    const body = new types.Writer();
+    body.write(composite(...command));
+    const delivery = sender.send(Buffer.concat([VALUE_SECTION, body.toBuffer()]), undefined, 0);
     await once(sender, 'settled');
     return delivery.remote_state;
   };
