@@ -3,7 +3,7 @@
 import os
 import sys
 import uuid
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from types import SimpleNamespace
 from urllib.parse import urlsplit
 
@@ -18,6 +18,7 @@ if "PROTON" in os.environ:
     sys.path.append(os.environ["PROTON"])
 
 from protocols.amqp_1_0.peer import Peer
+from protocols.amqp_1_0.raw import Raw
 
 
 @pytest.fixture(scope="session")
@@ -80,3 +81,10 @@ def class_path(tmp_path_factory):
 def jvm(class_path):
     with programs.Runner([*programs.JAVA, "-cp", class_path, "Runner"]) as runner:
         yield runner
+
+
+@pytest.fixture
+def raw(request):
+    """Like `connect`, but returns a socket on which nothing was sent yet."""
+    with ExitStack() as clients:
+        yield lambda node=None: clients.enter_context(closing(Raw((node or request.getfixturevalue("broker")).port)))
