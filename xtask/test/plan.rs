@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::suites::Suite;
+use super::suites::{Stage, Suite};
 use super::tools::Tool;
 
 /// Every test belongs to exactly one tier. A command runs its tier and those below it.
@@ -67,6 +67,11 @@ impl Job {
     /// Whether this is the suite's lowest tier. It must have tests, while the higher ones may be empty.
     pub fn is_first(&self) -> bool {
         self.tier == self.suite.tier
+    }
+
+    /// Whether the job runs beside the end-to-end suites, on the processor time that they leave unused.
+    pub fn uses_idle_time(&self) -> bool {
+        self.tier == Tier::Extended && self.suite.stage == Stage::Compute && cfg!(target_os = "linux")
     }
 
     /// The pytest marker expression for the job's tests.

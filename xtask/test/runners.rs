@@ -76,8 +76,11 @@ pub fn run(job: &Job, root: &Path, log: &Path, peer: Option<&str>) -> Result<Out
         }
         None => start_brokers(job, root, &mut command)?,
     };
-    let limit =
-        if job.long || std::env::var_os("FAIRLEAD_KILLS").is_some() { LONG_TIME_LIMIT } else { TIME_LIMIT };
+    let limit = if job.long || job.uses_idle_time() || std::env::var_os("FAIRLEAD_KILLS").is_some() {
+        LONG_TIME_LIMIT
+    } else {
+        TIME_LIMIT
+    };
     let status = run_within(logged(log)?.apply(&mut command), limit).map_err(|source| io(root, source))?;
     let status = status.ok_or_else(|| TestError::Endless(limit, log.to_owned()))?;
     // `PYTEST_ADDOPTS="-k NAME"` may deselect every test of a job.
@@ -196,7 +199,11 @@ fn simulation(job: &Job, root: &Path, cluster: bool) -> Command {
     let (extended, long): (u32, u32) = if cluster { (1_000, 2_000) } else { (2_000, 10_000) };
     let seeds = if job.tier == Tier::Long { extended..long } else { 0..extended };
     let profile = if cluster && job.tier != Tier::Long { "release" } else { "dev" };
-    let mut command = Command::new(BROKER.path(root, profile).with_file_name("fairlead-sim"));
+    let binary = BROKER.path(root, profile).with_file_name("fairlead-sim");
+    let mut command = Command::new(if job.uses_idle_time() { Path::new("chrt") } else { &binary });
+    if job.uses_idle_time() {
+        command.args(["--idle", "0"]).arg(binary);
+    }
     command.args(cluster.then_some("--cluster"));
     command.args([format!("--from={}", seeds.start), format!("--seeds={}", seeds.len())]);
     command

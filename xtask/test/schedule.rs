@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use super::outcome::{KnownFailures, Outcome};
 use super::plan::Job;
+use super::suites::Stage;
 use super::summary::Summary;
 use super::tools::Tool;
 use super::{TestError, reports, runners};
@@ -116,13 +118,10 @@ pub fn run(
     summary: &mut Summary,
 ) {
     let log = |job: &Job| logs.join(format!("{job}.log"));
-    let mut finished = 0;
-    // Tier by tier, so that two parts of one suite never run at the same time.
-    let phase = |job: &Job| (job.tier, job.suite.stage);
-    for (tier, stage) in jobs.iter().map(phase).collect::<BTreeSet<_>>() {
-        let staged: Vec<Job> = jobs.iter().filter(|job| phase(job) == (tier, stage)).copied().collect();
+    let progress = Mutex::new((0, summary));
+    let run_all = |staged: &[Job], workers| {
         let work = |job: &Job| runners::run(job, root, &log(job), peer);
-        in_parallel(&staged, stage.workers(), ToString::to_string, work, |job, result, took| {
+        in_parallel(staged, workers, ToString::to_string, work, |job, result, took| {
             let name = job.to_string();
             let outcome = match result {
                 Ok(outcome) => outcome.judged(&name, known),
@@ -131,9 +130,20 @@ pub fn run(
             if !outcome.failed.is_empty() {
                 show_failures(&log(job));
             }
-            finished += 1;
+            let (finished, summary) = &mut *progress.lock().unwrap_or_else(PoisonError::into_inner);
+            *finished += 1;
             println!("[{finished}/{}] {name}: {outcome} ({} s)", jobs.len(), took.as_secs());
             summary.add_suite(name, outcome, took);
+        });
+    };
+    // Tier by tier, so that two parts of one suite never run at the same time.
+    let phase = |job: &Job| (job.tier, if job.uses_idle_time() { Stage::EndToEnd } else { job.suite.stage });
+    for (tier, stage) in jobs.iter().map(phase).collect::<BTreeSet<_>>() {
+        let (idle, staged): (Vec<Job>, Vec<Job>) =
+            jobs.iter().filter(|job| phase(job) == (tier, stage)).copied().partition(Job::uses_idle_time);
+        thread::scope(|scope| {
+            scope.spawn(|| run_all(&idle, Stage::Compute.workers()));
+            run_all(&staged, stage.workers());
         });
     }
 }
