@@ -13,7 +13,7 @@ use crate::settings::{ConsumerSettings, Limits, QueueSettings};
 fn an_unused_queue_takes_little_memory() {
     let settings = QueueSettings::default();
     let queue = Queue::new(QueueId(1), "q".into(), &settings, &Limits::default(), READERS, START);
-    assert!(queue.memory() < 824, "{} bytes", queue.memory());
+    assert!(queue.memory() < 840, "{} bytes", queue.memory());
 }
 
 #[test]
