@@ -316,6 +316,7 @@ impl Adapter for Connection {
     #[inline]
     fn deliver(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
         self.cx.timers.set_now(now);
+        self.cx.repeated_prefix.observe(delivery);
         // The link's attach frame may still be waiting.
         self.transmit(output);
         match self.sessions.by_channel.get_mut(&channel_of(delivery.session)) {

@@ -13,6 +13,7 @@ mod forwarded;
 mod heads;
 mod names;
 mod parse;
+mod repeated;
 mod sections;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ pub use delivery::{encode_delivery, shown_message};
 pub use forwarded::{encode_stored, received_message, republished_head, with_to};
 pub use heads::{HEAD_READER, Heads};
 pub use parse::{Incoming, MAX_HEAD_BYTES, MessageError, parse};
+pub(crate) use repeated::RepeatedPrefix;
 pub use values::{put_value, to_value};
 
 /// The priority of a message whose header has none.
