@@ -335,12 +335,7 @@ impl Connection {
                 self.consuming().subscribe_replies((session, consumer), &token, tag, now)
             }
             Request::Acquire { deliveries } => Ok(self.consuming().acquire(&deliveries, now)),
-            Request::Rollback => {
-                let session = self.sessions.open(session);
-                session.transaction.take(self.caller.services.runtime());
-                session.transactions.rolled_back += 1;
-                Ok(Reply::Done)
-            }
+            Request::Rollback => Ok(self.transacting().roll_back(session)),
             // `dispatch` and `execute_locally` handle these.
             Request::OpenSession
             | Request::Authenticate { .. }

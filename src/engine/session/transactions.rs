@@ -64,6 +64,14 @@ impl Transacting<'_> {
         result.map(drop)
     }
 
+    /// Drops the publishes of a session's transaction.
+    pub(super) fn roll_back(&mut self, session: SessionId) -> Reply {
+        let session = self.publishing.sessions.open(session);
+        session.transaction.take(self.publishing.caller.services.runtime());
+        session.transactions.rolled_back += 1;
+        Reply::Done
+    }
+
     /// Passes each queue its part, and then commits in all queues or in none. The parts of a prepared branch
     /// stay with the queues. `events` receives returned messages and the first refusal.
     fn end(
