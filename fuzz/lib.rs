@@ -5,7 +5,9 @@ mod targets {
     pub mod cluster_frames;
     pub mod connection_0_10;
     pub mod connection_0_9_1;
+    pub mod connection_1_0;
     pub mod decode_0_9_1;
+    pub mod decode_1_0;
     pub mod open_journal;
     pub mod selector;
 }
@@ -14,11 +16,13 @@ mod targets {
 pub type Target = fn(&[u8]);
 
 /// Every target, by the name of its file and of its directory in `corpus`.
-pub const TARGETS: [(&str, Target); 6] = [
+pub const TARGETS: [(&str, Target); 8] = [
     ("cluster_frames", targets::cluster_frames::run),
     ("connection_0_10", targets::connection_0_10::run),
     ("connection_0_9_1", targets::connection_0_9_1::run),
+    ("connection_1_0", targets::connection_1_0::run),
     ("decode_0_9_1", targets::decode_0_9_1::run),
+    ("decode_1_0", targets::decode_1_0::run),
     ("open_journal", targets::open_journal::run),
     ("selector", targets::selector::run),
 ];
