@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-const MAX_CACHED: usize = 256;
+const MAX_CACHED: usize = 2048;
 /// What a name means changes when queues and exchanges are created or deleted.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
