@@ -22,6 +22,12 @@ listeners:
   amqp: "[::]:5672"
   # The address for metrics, health checks and management. Overridden by FAIRLEAD_HTTP and --http.
   http: "[::]:15672"
+  # Which clients may speak AMQP 1.0 over a WebSocket on the HTTP and HTTPS ports: local (those on the broker's
+  # machine), all or none.
+  websocket: local
+  # The origins of the web pages that may open a WebSocket, such as "https://shop.example". With "*", every page may,
+  # but only pages that are listed by name can count as local clients.
+  websocket_origins: []
   # If true, every AMQP connection must begin with a PROXY protocol header (version 1 or 2) that gives the client's
   # address. Enable this only behind a proxy that sends the header: any peer that reaches the port can claim any
   # address.
@@ -125,7 +131,7 @@ timeouts:
   handshake: 10 s
   # How long a consumer may leave a delivery unacknowledged before its channel is closed; up to 365 d. 0 means no limit.
   acknowledgement: 30 min
-  # How long an AMQP 0-9-1 client may go without reading data that the broker has sent. The broker then closes the
+  # How long an AMQP 0-9-1 or 1.0 client may leave the data from the broker unread. The broker then closes the
   # connection and requeues its deliveries. Up to 24 h; 0 means no limit.
   unread: 30 s
   # The maximum time that the broker keeps a detached AMQP 0-10 session that requested a timeout; up to 24 h. With 0,
@@ -231,7 +237,7 @@ authentication:
   # with any password.
   required: true
   # The SASL mechanisms that are offered to clients, in order of preference. EXTERNAL is offered only to clients with a
-  # certificate. SCRAM-SHA-512, SCRAM-SHA-256 and SCRAM-SHA-1 (AMQP 0-10 only) verify the password without sending it.
+  # certificate. SCRAM-SHA-512, SCRAM-SHA-256 and SCRAM-SHA-1 (not in AMQP 0-9-1) do not send the password.
   # PLAIN and AMQPLAIN (AMQP 0-9-1 only) send the password. ANONYMOUS logs any client in as `guest`.
   mechanisms: [EXTERNAL, SCRAM-SHA-256, SCRAM-SHA-1, PLAIN, AMQPLAIN]
   # If true, remote clients may send passwords without TLS. Clients on the broker's machine may always do so.

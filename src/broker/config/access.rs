@@ -1,11 +1,13 @@
 //! The configuration of authentication and users.
 
 use super::permissions::{self, SetLimits};
+use crate::config::yaml::node::Value;
 use crate::config::yaml::section::Section;
-use crate::config::yaml::values::{Secret, boolean, choice, name, secret};
+use crate::config::yaml::values::{Parsed, Secret, boolean, choice, name, secret, text, unexpected};
 use fairlead_engine::access::Holder;
 use fairlead_engine::administration::{Permission, TopicPermission};
 use fairlead_engine::auth::{BadHash, PasswordHash};
+use fairlead_management::WebSocketClients;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -27,6 +29,26 @@ pub enum Mechanism {
     ScramSha512,
     /// The user of the client's certificate.
     External,
+}
+
+pub(super) const WEBSOCKET_CLIENTS: [(&str, WebSocketClients); 3] =
+    [("local", WebSocketClients::Local), ("all", WebSocketClients::All), ("none", WebSocketClients::None)];
+
+/// Reads an origin in the form that browsers send. Any other form would never match.
+pub(super) fn origin(value: &Value) -> Parsed<String> {
+    let origin = text(value)?;
+    let is_valid = origin.split_once("://").is_some_and(|(scheme, host)| {
+        let has_default_port =
+            matches!((scheme, host.rsplit(':').next()), ("http", Some("80")) | ("https", Some("443")));
+        !host.is_empty() && !host.contains(['/', '*']) && !has_default_port
+    });
+    if is_valid || origin == "*" {
+        return Ok(origin);
+    }
+    Err(unexpected(
+        value,
+        "\"*\", or an origin such as https://shop.example without a path or a default port",
+    ))
 }
 
 const MECHANISMS: [(&str, Mechanism); 7] = [

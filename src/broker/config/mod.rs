@@ -40,6 +40,7 @@ pub use sources::{FileVersion, Sources, Stamp};
 pub use tls::Tls;
 pub use yaml::problem::{ConfigError, Problem};
 
+use fairlead_management::WebSocketClients;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -114,6 +115,10 @@ pub struct Listeners {
     pub proxy_protocol: bool,
     /// Whether a connection may busy-poll for its client's reply.
     pub busy_poll: bool,
+    /// Which clients may open a WebSocket on the HTTP ports.
+    pub websocket: WebSocketClients,
+    /// The origins of the web pages that may open a WebSocket.
+    pub websocket_origins: Vec<String>,
     /// The product name for AMQP 0-9-1 clients.
     pub product: Product,
 }
@@ -237,6 +242,8 @@ impl Listeners {
         let listeners = Listeners {
             amqp: section.optional("amqp", address).unwrap_or_else(any),
             http: section.optional("http", address).unwrap_or_else(any),
+            websocket: section.required("websocket", choice(&access::WEBSOCKET_CLIENTS)),
+            websocket_origins: section.values("websocket_origins", access::origin),
             busy_poll: section.required("busy_poll", boolean),
             proxy_protocol: section.required("proxy_protocol", boolean),
             product: section.required("product", choice(&PRODUCTS)),

@@ -370,6 +370,14 @@ fn accept(
             on_plain_port = Tls::Optional(Arc::clone(acceptor));
         }
     }
+    let config = current.config();
+    startup.serve_websockets(fairlead_management::WebSockets {
+        clients: config.listeners.websocket,
+        origins: config.listeners.websocket_origins.clone(),
+        requires_certificate: config.tls.as_ref().is_some_and(|tls| tls.settings.require_client_certificate),
+        trust: current.trust(),
+        server: Arc::<Service>::clone(service),
+    });
     startup.listeners.add("amqp", &plain, None);
     accepting.spawn(Arc::clone(service).accept(plain, on_plain_port));
     Ok((accepting, listeners))

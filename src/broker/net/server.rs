@@ -13,7 +13,7 @@ use fairlead_amqp_0_10::connection as of_0_10;
 use fairlead_amqp_1_0::connection as of_1_0;
 use fairlead_bridge::Bridges;
 use fairlead_driver::sessions::{ResumableSessions, SessionRegistry, Sessions, SharedSessions};
-use fairlead_driver::{Driver, End, Pump, PumpSettings};
+use fairlead_driver::{Driver, End, Pump, PumpSettings, Socket};
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection, Endpoints, LogLimit, explain};
 use fairlead_kernel::message::HeadReaders;
@@ -37,6 +37,9 @@ const TLS_HANDSHAKE: u8 = 22;
 
 /// A connection's task. It returns how the connection has ended, and whether its client had logged in.
 type Task = Pin<Box<dyn Future<Output = (io::Result<End>, bool)> + Send>>;
+
+/// A new connection's task and name; `None` if the client was rejected.
+pub(super) type Greeted = io::Result<Option<(Task, String)>>;
 
 /// Whether the clients of a port speak TLS.
 #[derive(Clone, Debug)]
@@ -105,7 +108,10 @@ impl Service {
                     self.refuse_client(peer);
                 }
                 Ok((stream, peer)) => {
-                    tokio::spawn(Arc::clone(&self).serve(stream, peer, tls.clone()));
+                    let (service, peer, tls) = (Arc::clone(&self), canonical(peer), tls.clone());
+                    tokio::spawn(async move {
+                        service.serve(peer, Box::pin(service.greet(stream, peer, &tls))).await
+                    });
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
@@ -116,7 +122,7 @@ impl Service {
     }
 
     /// Turns a client away because it would take a file that the journal needs.
-    fn refuse_client(&self, peer: SocketAddr) {
+    pub(super) fn refuse_client(&self, peer: SocketAddr) {
         self.broker.counters().add(Counter::ConnectionsRefused, 1);
         if let Some(withheld) = self.may_log() {
             let peer = canonical(peer);
@@ -129,11 +135,14 @@ impl Service {
         }
     }
 
-    async fn serve(self: Arc<Self>, stream: TcpStream, peer: SocketAddr, tls: Tls) {
-        let peer = canonical(peer);
+    /// Runs a connection. `greeting` is boxed, so that the task does not keep the memory of the handshake.
+    pub(super) async fn serve(
+        &self,
+        peer: SocketAddr,
+        greeting: Pin<Box<dyn Future<Output = Greeted> + Send + '_>>,
+    ) {
         let handshake_timeout = self.amqp_0_9_1.load().handshake_timeout;
-        // The future is boxed, so that a connection does not keep the memory of its handshake.
-        let greeted = Box::pin(timeout(handshake_timeout, self.greet(stream, peer, &tls))).await;
+        let greeted = Box::pin(timeout(handshake_timeout, greeting)).await;
         let (task, name) = match greeted {
             Ok(Ok(Some(greeted))) => greeted,
             Ok(Ok(None)) => return,
@@ -169,11 +178,9 @@ impl Service {
                 return;
             }
         };
-        let (broker, turned_away) = (Arc::clone(&self.broker), Arc::clone(&self.turned_away));
-        drop(self);
         let (end, authenticated) = task.await;
         // Clients that have not logged in could fill the log with these lines, so their number is limited.
-        let withheld = if authenticated { None } else { turned_away.pass(broker.clock().now()) };
+        let withheld = if authenticated { None } else { self.may_log() };
         if authenticated || withheld.is_some() {
             log_end(&name, end, authenticated, withheld.flatten());
         }
@@ -222,17 +229,12 @@ impl Service {
 
     /// Whether a log line about a rejected connection may be written. If so, returns how many were left out
     /// since the last one.
-    fn may_log(&self) -> Option<Option<u64>> {
+    pub(super) fn may_log(&self) -> Option<Option<u64>> {
         self.turned_away.pass(self.broker.clock().now())
     }
 
     /// Reads the headers; `None` if the client is turned away.
-    async fn greet(
-        &self,
-        mut stream: TcpStream,
-        peer: SocketAddr,
-        tls: &Tls,
-    ) -> io::Result<Option<(Task, String)>> {
+    async fn greet(&self, mut stream: TcpStream, peer: SocketAddr, tls: &Tls) -> Greeted {
         // Sockets inherit this from the listener on Linux, but not on other systems.
         stream.set_nodelay(true)?;
         let local = canonical(stream.local_addr()?);
@@ -257,7 +259,20 @@ impl Service {
             );
         }
         let sniffed = sniff::sniff(&mut stream).await?;
-        match &sniffed {
+        let endpoints = Endpoints { peer: client.map_or(peer, canonical), local, loopback };
+        self.admit(&sniffed, stream.into(), endpoints, transport).await
+    }
+
+    /// Registers a client whose protocol header was read, unless the header or a limit forbids that.
+    pub(super) async fn admit(
+        &self,
+        sniffed: &Sniffed,
+        stream: Socket,
+        endpoints: Endpoints,
+        transport: Transport,
+    ) -> Greeted {
+        let peer = endpoints.peer;
+        match sniffed {
             Sniffed::Amqp091 | Sniffed::Amqp010 | Sniffed::Amqp10 { .. } => {}
             Sniffed::Closed => {
                 tracing::debug!(%peer, "connection closed before its protocol header");
@@ -273,7 +288,6 @@ impl Service {
                 return Ok(None);
             }
         }
-        let endpoints = Endpoints { peer: client.map_or(peer, canonical), local, loopback };
         if !self.broker.has_joined() {
             // The rest of the handshake needs time, too: it tells the client why it is refused.
             let _ = tokio::time::timeout(
@@ -296,9 +310,9 @@ impl Service {
         tracing::debug!(connection = name, "connection accepted");
         let config = self.amqp_0_9_1.load();
         if !transport.takes_secrets(config.allow_plain) {
-            self.log_mechanisms(&name, &sniffed, &config.mechanisms);
+            self.log_mechanisms(&name, sniffed, &config.mechanisms);
         }
-        Ok(Some((self.task(&sniffed, (&transport, endpoints.peer), stream, engine)?, name)))
+        Ok(Some((self.task(sniffed, (&transport, endpoints.peer), stream, engine)?, name)))
     }
 
     /// Creates the adapter for the client's protocol, and the task that drives it.
@@ -306,7 +320,7 @@ impl Service {
         &self,
         sniffed: &Sniffed,
         (transport, address): (&Transport, SocketAddr),
-        stream: Stream,
+        stream: Socket,
         engine: Connection,
     ) -> io::Result<Task> {
         // This fills the cell from which the adapters send the identity. A node knows it only after it has joined.
@@ -353,7 +367,7 @@ impl Service {
         &self,
         adapter: A,
         sessions: impl Sessions<A>,
-        stream: Stream,
+        stream: Socket,
         engine: Connection,
     ) -> Task {
         let pre_authentication_bytes = self.amqp_0_9_1.load().initial_frame_max as usize;
@@ -374,7 +388,7 @@ fn nonce() -> io::Result<u128> {
 
 /// Turns a mapped IPv6 address back into the IPv4 address that it stands for. Listeners for both see IPv4
 /// clients with mapped addresses.
-fn canonical(address: SocketAddr) -> SocketAddr {
+pub(super) fn canonical(address: SocketAddr) -> SocketAddr {
     match address.ip().to_canonical() {
         IpAddr::V4(v4) => (v4, address.port()).into(),
         // The address is left as it is, so that it keeps its scope.

@@ -3,6 +3,7 @@
 //! If the header is missing or belongs to another protocol, the broker replies with a header that it
 //! supports and closes the socket (0-9-1 spec 4.2.2, 0-10 spec 4.3).
 
+use fairlead_driver::Socket;
 use fairlead_tls::Stream;
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -69,6 +70,23 @@ pub async fn sniff(stream: &mut Stream) -> io::Result<Sniffed> {
         }
         filled += count;
     }
+}
+
+/// Reads the protocol header from a WebSocket, which carries only AMQP 1.0.
+///
+/// # Errors
+/// Reading or writing failed, or the header is that of another protocol.
+pub async fn sniff_websocket(socket: &mut Socket) -> io::Result<Sniffed> {
+    let mut header = [0u8; LENGTH];
+    socket.read_exact(&mut header).await?;
+    if header == AMQP_HEADER || header == SASL_HEADER {
+        return Ok(Sniffed::Amqp10 { uses_sasl: header == SASL_HEADER });
+    }
+    socket.write_all(&SASL_HEADER).await?;
+    socket.shutdown().await?;
+    let text =
+        format!("unsupported protocol header '{}' on a WebSocket, expected AMQP 1.0", header.escape_ascii());
+    Err(io::Error::new(io::ErrorKind::InvalidData, text))
 }
 
 /// Guesses from the first bytes what the client wanted, and says where to find it.
