@@ -1,3 +1,5 @@
+//! Flow control and framing of a session, against frames that a test writes.
+
 use super::{Error, Event, Handle, Session};
 use fairlead_amqp_1_0::codec::frame::{self, AMQP, Frame};
 use fairlead_amqp_1_0::codec::{Composite, Reader};
