@@ -153,6 +153,8 @@ impl World {
                 4..12 => self.hand.advance(self.random.below(3000)),
                 12..35 => self.publish()?,
                 35..65 => self.machines[side].step(self.hand.now()),
+                // A checkpoint that fails leaves the records, which recovery then replays.
+                65..67 => drop(self.machines[side].opened.broker.checkpoint()),
                 _ => self.poll_pump(),
             }
         }

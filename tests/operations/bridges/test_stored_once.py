@@ -12,6 +12,7 @@ import pytest
 
 from cluster.counting import Publisher
 from cluster.members import Members, start, together
+from cluster.replicas import are_current
 from operations.bridges.parts import MANY_FAULTS, ClusterNode, Relay, numbers
 from support.waiting import until
 
@@ -60,10 +61,15 @@ def stack():
 
 
 @pytest.fixture
-def nodes(tmp_path):
+def members(tmp_path):
     (tmp_path / "cluster").mkdir()
     with Members(tmp_path / "cluster") as members:
-        yield together(*start(*members.planned(3, kind=ClusterNode)))
+        yield members
+
+
+@pytest.fixture
+def nodes(members):
+    return together(*start(*members.planned(3, kind=ClusterNode)))
 
 
 def both_paths(stack, here, there, **options):
@@ -93,7 +99,6 @@ def test_messages_in_doubt_are_stored_once_after_a_cut_a_kill_or_a_restart(here,
         here.start()
 
     paths = both_paths(stack, here, there)
-    # A graceful shutdown writes a checkpoint, and a kill leaves only records.
     for fault in [lambda: None, lambda: there.restart(signal.SIGKILL), kill_both, lambda: there.restart(signal.SIGTERM)]:
         interrupt(paths, fault)
     assert [path.stored() for path in paths] == [path.sent for path in paths]
@@ -150,8 +155,44 @@ def test_messages_in_doubt_are_stored_once_after_a_failover(nodes, there, stack,
         together(*nodes)
     for path in paths:
         path.send(1)
-        # The statistics of a new leader lag, so the last message shows that the earlier ones have been sent again.
         assert path.stored() == path.sent
+
+
+@pytest.mark.long
+def test_a_queue_keeps_its_ids_when_it_becomes_replicated(members, there, stack):
+    nodes = together(*start(*members.planned(3, kind=ClusterNode, replicate="quorum")))
+    until(lambda: are_current(nodes), pause=0.05)
+    # The bridges reach these local queues through another node.
+    for queue in ["pull", "push"]:
+        nodes[1].declare(queue)
+    paths = both_paths(stack, there, nodes[0])
+    interrupt(paths, lambda: None)
+    interrupt(paths, lambda: [nodes[0].ctl("replicate", path.queue) for path in paths])
+    for path in paths:
+        path.send(1)
+        assert path.stored() == path.sent
+
+
+@pytest.mark.long
+def test_ids_reach_a_replica_by_a_snapshot(nodes, there, stack):
+    first, second, third = nodes
+    until(lambda: are_current(nodes), pause=0.05)
+    path = Path(stack, there, first, "push")
+    third.kill()
+    path.leave_in_doubt()
+    path.relay.silent = True
+    first.send("push", *["x" * 200_000] * 100)
+    start(third)
+    third.logs("caught up from a snapshot")
+    # Only the new replica can lead afterwards, because the other survivor lacks this message.
+    second.kill()
+    first.send("push", "x")
+    first.kill()
+    third.kill()
+    together(*start(second, third))
+    path.target, path.relay.destination = third, third.port
+    path.relay.cut()
+    assert [body for body in path.stored() if "x" not in body] == path.sent
 
 
 @pytest.mark.long
