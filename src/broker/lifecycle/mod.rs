@@ -421,7 +421,7 @@ fn http_options(
     amqp: SocketAddr,
 ) -> fairlead_management::Options {
     fairlead_management::Options {
-        node: node_name(&current.config()).into(),
+        node: node_name(current.config()).into(),
         cluster,
         bridges: Arc::clone(bridges),
         amqp: Some(amqp),
