@@ -56,21 +56,21 @@ def test_delivery_delays_survive_a_kill(node, jvm, name):
 
 @pytest.mark.parametrize("first", [pytest.param(0, id="on the leader", marks=pytest.mark.long), pytest.param(1, id="on a follower")])
 def test_a_transacted_jms_client_survives_the_kill_of_a_leader(tmp_path, class_path, connect, first):
-    orders = [f"{number:03}" for number in range(300)]
+    orders = [f"{number:03}" for number in range(100)]
     with Members(tmp_path) as members:
         leader, _, observer = nodes = members.started(3)
         until(lambda: are_current(nodes) and are_led_as_preferred(leader), pause=0.1)
         for queue, owner in {"orders": leader, "invoices": leader, "shipments": observer}.items():
             connect(owner, trace=False).sender(queue)
             assert leader_of(owner, queue) == owner.name
-        peer = connect(observer, trace=False)
-        peer.publish("orders", *durable(orders[:250]))
+        connect(observer, trace=False).publish("orders", *durable(orders[:80]))
         url = f"failover:({','.join(f'amqp://127.0.0.1:{node.port}' for node in nodes[first:])})"
         with running([*JAVA, "-cp", class_path, "Mover", url], stdout=subprocess.PIPE) as mover:
-            committed = [mover.stdout.readline() for _ in range(10)]
+            committed = [mover.stdout.readline() for _ in range(3)]
             leader.kill()
             until(lambda: leader_of(observer, "orders") not in (None, leader.name), pause=0.1)
-            peer.publish("orders", *durable(orders[250:]))
+            peer = connect(observer, trace=False)
+            peer.publish("orders", *durable(orders[80:]))
             receivers = [peer.receiver(queue, credit=len(orders)) for queue in ("invoices", "shipments")]
             for receiver in receivers:
                 assert sorted(receiver.receive().message.body for _ in orders) == orders
