@@ -178,8 +178,8 @@ async function acquire(connection, queue, { accept, fail }) {
   await once(receiver, 'receiver_open');
   flow(receiver, 1, { properties: { 'txn-id': id } });
   const [{ delivery }] = await once(receiver, 'message');
-  assert.equal(delivery.remote_state.descriptor.value, TRANSACTIONAL_STATE);
-  assert.deepEqual(delivery.remote_state.value[0].value, id.value);
+  // rhea exposes the fields of a transfer's state, but not its descriptor.
+  assert.deepEqual(delivery.remote_state, [id.value]);
   if (accept) delivery.update(true, composite(TRANSACTIONAL_STATE, id, composite(ACCEPTED)));
   assert.deepEqual(await take(connection, queue), []);
   assert.equal((await control(DISCHARGE, id, fail)).constructor.composite_type, 'accepted');
