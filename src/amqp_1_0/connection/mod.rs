@@ -428,10 +428,11 @@ impl Adapter for Connection {
     }
 
     fn summary(&self) -> ConnectionSummary {
+        let sessions: Vec<_> = self.sessions.by_channel.values().map(|session| session.summary()).collect();
+        let publishes = sessions.iter().any(|session| session.confirm);
         let state = match self.phase {
             Phase::Handshake(_) => "starting",
-            Phase::Open if self.is_stalled() => "blocked",
-            Phase::Open if self.cx.blocked_bytes.is_some() => "blocking",
+            Phase::Open if publishes && self.cx.blocked_bytes.is_some() => "blocked",
             Phase::Open => "running",
             Phase::Ending(_) | Phase::AwaitingClose => "closing",
             Phase::Closed => "closed",
@@ -442,7 +443,7 @@ impl Adapter for Connection {
             state,
             heartbeat: self.cx.config.heartbeat,
             client_properties: self.cx.client.properties.clone(),
-            sessions: self.sessions.by_channel.values().map(|session| session.summary()).collect(),
+            sessions,
         }
     }
 
