@@ -127,7 +127,7 @@ pub static ALL: &[Suite] = &[
     pytest(
         "amqp_1_0",
         "protocols/amqp_1_0",
-        &[(Extended, &[Python, QpidPython, Proton, Amqp10Clients]), (Long, &[Quarkus])],
+        &[(Extended, &[Python, QpidPython, Proton, Amqp10Clients]), (Long, &[Quarkus, EarlierRelease])],
     ),
     pytest("durability", "storage/durability", &[(Core, &[Python]), (Extended, &[QpidPython])]),
     pytest(
