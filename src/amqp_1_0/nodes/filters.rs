@@ -53,7 +53,7 @@ impl Filters {
                 (Kind::NoLocal, _) => filters.no_local = true,
                 (Kind::Selector, Value::String(text) | Value::Symbol(text)) => {
                     filters.selector = Selector::parse(text)
-                        .map_err(|error| Fault::invalid(format_args!("invalid selector: {error}")))?;
+                        .map_err(|error| Fault::invalid(format_args!("invalid {error}")))?;
                 }
                 (Kind::BindingKey, Value::String(text) | Value::Symbol(text)) => {
                     filters.binding_key = Some(checked_name(text)?)

@@ -3,6 +3,7 @@
 use super::address::{Address, Hint, TOPICS, checked_name};
 use crate::error::Fault;
 use crate::procedure::Engine;
+use crate::spec::amqp_error;
 use fairlead_arguments::declare::{REPLY_TO_PREFIX, RESERVED_PREFIX};
 use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Resource;
@@ -81,6 +82,14 @@ impl Resolver {
         match hint {
             Hint::Topic => self.topic(name).await,
             Hint::None if let Some(route) = self.exchange(name, RouteKind::Exchange).await? => Ok(route),
+            // This is more likely a mistyped prefix than the name of a new queue.
+            Hint::None if name.starts_with('/') || name.contains("://") => {
+                let expected = "/queues/, /queue/, /exchanges/, /exchange/, /topic/, queue:// or topic://";
+                Err(Fault::new(
+                    amqp_error::NOT_FOUND,
+                    format_args!("unknown address '{name}'; expected the prefix {expected}"),
+                ))
+            }
             Hint::None | Hint::Queue => self.create_queue(name).await,
         }
     }

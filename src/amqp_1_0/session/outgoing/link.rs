@@ -49,6 +49,9 @@ pub(in crate::session) struct OutgoingLink {
     pub(super) pending: VecDeque<Pending>,
     /// The number of sent deliveries that their queue still holds for this link, also in transactions.
     pub(super) unsettled: u32,
+    /// The highest tag that a rollback has left unsettled. Proton releases such deliveries, which must count as a
+    /// failure, or a message that always causes a rollback would escape the delivery limit.
+    pub(super) last_rolled_back: u64,
     /// Whether the link is ending, and sends nothing more.
     pub(super) is_stopped: bool,
     /// Whether the link is in its session's list of links that wait for the window.
@@ -80,6 +83,7 @@ impl OutgoingLink {
             default_outcome: source.and_then(|source| State::read(source.default_outcome).ok()?.outcome),
             pending: VecDeque::new(),
             unsettled: 0,
+            last_rolled_back: 0,
             is_stopped: false,
             is_waiting: false,
             consumer: Consumer::default(),

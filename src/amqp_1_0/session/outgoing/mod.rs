@@ -195,9 +195,14 @@ impl Outgoing {
             return Ok(());
         }
         let mut modified = Vec::new();
-        self.unsettled.take_range(tags.clone(), |_, delivery| {
+        self.unsettled.take_range(tags.clone(), |tag, delivery| {
             let link = delivery.consumer.and_then(|id| self.links.get_mut(&id));
-            let outcome = state.outcome.or_else(|| link.as_ref()?.default_outcome).unwrap_or(FAILED);
+            let outcome = match state.outcome.or_else(|| link.as_ref()?.default_outcome) {
+                Some(Outcome::Returned) if link.as_ref().is_some_and(|link| tag <= link.last_rolled_back) => {
+                    FAILED
+                }
+                outcome => outcome.unwrap_or(FAILED),
+            };
             match state.modified {
                 Some(_) => modified.push(delivery),
                 None => cx.requests.settle_later(session_of(channel), outcome, delivery),
@@ -243,6 +248,7 @@ impl Outgoing {
                 // The client can still choose another outcome for a delivery that it has not settled.
                 Ending::RolledBack if !is_settled => {
                     self.unsettled.put_back(tag, delivery, cx.timers.now());
+                    link.last_rolled_back = link.last_rolled_back.max(tag);
                     watch_settlements(cx);
                     continue;
                 }

@@ -284,3 +284,9 @@ def test_a_volatile_queue_receives_direct_replies(peer, send):
     send(replies.remote.address)
     reply = replies.receive()
     assert (reply.message.body, reply.delivery.settled) == ("hello", True)
+
+
+@pytest.mark.parametrize("address", ["/topics/news", "topics://news"])
+def test_a_mistyped_prefix_creates_no_queue(peer, address):
+    with refused("amqp:not-found"):
+        peer.sender(address)

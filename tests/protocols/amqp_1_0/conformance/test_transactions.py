@@ -1,7 +1,7 @@
 """Local transactions, in the combinations that JMS cannot express."""
 
 import pytest
-from proton import Delivery, Link, Message, Terminus
+from proton import Delivery, Described, Link, Message, Terminus, ulong
 
 from protocols.amqp_1_0.conformance.checks import refused
 from protocols.amqp_1_0.peer import TRANSACTIONAL_STATE, Transaction, contents
@@ -136,3 +136,16 @@ def test_transactions_are_not_channels(connect, api, queue, name):
     peer.sender(queue).send("hello", transaction)
     assert len(until(lambda: [channel for channel in api.get("channels") if channel["user"] == name])) == 1
     transaction.commit()
+
+
+def test_a_release_after_a_rollback_counts_as_a_failure(peer, transaction, queue):
+    """These are the frames of Proton's `Transaction.accept` and `Transaction.abort`."""
+    peer.publish(queue, "poison")
+    receiver = peer.receiver(queue)
+    received = receiver.receive()
+    received.delivery.local.data = [transaction.id, Described(ulong(Delivery.ACCEPTED), [])]
+    received.delivery.update(TRANSACTIONAL_STATE)
+    peer.flush()
+    transaction.rollback()
+    received.settle(Delivery.RELEASED)
+    assert receiver.receive().message.delivery_count == 1
