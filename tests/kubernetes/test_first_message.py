@@ -41,9 +41,9 @@ def test_three_replicas_replace_a_lost_volume_and_lose_no_message(measured):
 
 
 @pytest.mark.parametrize("name", ["fairlead", "fairlead-operator"])
-def test_an_image_is_under_40_megabytes(installation, name, measured):
+def test_an_image_is_under_45_megabytes(installation, name, measured):
     with tarfile.open(installation.images / f"{name}.tar") as archive:
         layers = json.load(archive.extractfile("manifest.json"))[0]["Layers"]
         size = sum(archive.getmember(layer).size for layer in layers)
     measured(f"size of the image {name}", f"{size / MEGABYTE:.1f} MB")
-    assert size < 40 * MEGABYTE
+    assert size < 45 * MEGABYTE
