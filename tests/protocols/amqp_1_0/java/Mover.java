@@ -5,13 +5,23 @@ import org.apache.qpid.jms.JmsConnectionFactory;
 
 /**
  * Moves messages from "orders" to both "invoices" and "shipments" in transactions, and prints the texts of each committed
- * transaction. It keeps its session and links throughout, so any recovery is the work of the broker or the client library.
+ * transaction. It keeps its session and links unless the client library has reconnected during a transaction.
  */
 final class Mover {
     public static void main(String[] arguments) throws JMSException {
         Connection connection = new JmsConnectionFactory("guest", "guest", arguments[0]).createConnection();
         connection.start();
-        Session session = connection.createSession(Session.SESSION_TRANSACTED);
+        while (true) {
+            try (Session session = connection.createSession(Session.SESSION_TRANSACTED)) {
+                move(session);
+            } catch (TransactionRolledBackException error) {
+                // Qpid JMS never settles what it has received between a reconnection and this error. Closing returns it.
+                System.err.println(error);
+            }
+        }
+    }
+
+    private static void move(Session session) throws JMSException {
         MessageConsumer orders = session.createConsumer(session.createQueue("orders"));
         MessageProducer invoices = session.createProducer(session.createQueue("invoices"));
         MessageProducer shipments = session.createProducer(session.createQueue("shipments"));
@@ -25,6 +35,8 @@ final class Mover {
                 }
                 session.commit();
                 System.out.println(String.join(" ", texts));
+            } catch (TransactionRolledBackException error) {
+                throw error;
             } catch (JMSException error) {
                 System.err.println(error);
                 session.rollback();
