@@ -3,6 +3,7 @@
 mod batch;
 mod control;
 mod link;
+mod pattern;
 mod publisher;
 mod relay;
 mod unconfirmed;
