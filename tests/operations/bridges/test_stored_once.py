@@ -152,6 +152,9 @@ def test_messages_in_doubt_are_stored_once_after_a_failover(nodes, there, stack,
         victim = next(node for node in nodes if leader == f"fairlead@{node.name}")
         interrupt(paths, victim.kill)
         victim.start()
+        for path in paths:
+            # A node gets a new port at each start.
+            path.relay.destination = (there if runner == "cluster" else nodes[0]).port
         together(*nodes)
     for path in paths:
         path.send(1)
