@@ -69,7 +69,7 @@ impl Job {
         self.tier == self.suite.tier
     }
 
-    /// Whether the job runs beside the end-to-end suites, on the processor time that they leave unused.
+    /// Whether the job runs concurrently with the end-to-end suites, at idle CPU priority.
     pub fn uses_idle_time(&self) -> bool {
         self.tier == Tier::Extended && self.suite.stage == Stage::Compute && cfg!(target_os = "linux")
     }

@@ -52,7 +52,7 @@ pub(crate) struct Resolver {
 impl Resolver {
     pub(crate) async fn resolve(&self, address: &str, hint: Hint) -> Result<Arc<Route>, Fault> {
         Ok(Arc::new(match Address::parse(address, hint)? {
-            // A reply to a requester that has gone is unroutable, which is no error of the link.
+            // A reply to a disconnected requester is unroutable, and must not detach the link.
             Address::ExistingQueue(name) if name.starts_with(REPLY_TO_PREFIX) => {
                 Route { kind: RouteKind::Exchange, ..Route::to_queue(name) }
             }
