@@ -128,6 +128,7 @@ def test_delayed_messages_cannot_raise_the_memory_alarm(make_node):
         channel.queue_delete("q")
 
 
+@pytest.mark.extended
 def test_a_prepared_branch_of_amqp_0_10_keeps_its_delay(node, queue, how):
     client = Qpid(node.port)
     assert client.put("invalid", queue, "", True, {DELAY: "soon"}) == {"error": 542}
