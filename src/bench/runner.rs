@@ -31,6 +31,14 @@ pub struct Rounds {
     pub median: Sample,
 }
 
+/// A row whose rounds are still running.
+struct Series {
+    scenario: &'static Scenario,
+    source: usize,
+    target: String,
+    samples: Result<Vec<Sample>, String>,
+}
+
 /// Runs everything. Only an interruption, or a target that cannot be reached at all, ends it early.
 pub struct Runner<'a> {
     /// The targets.
@@ -44,7 +52,7 @@ pub struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    /// Runs all scenarios, in each all rounds, in each round all targets.
+    /// Runs all rounds of all scenarios on all targets.
     pub async fn run(&self) -> Result<Vec<Row>, Error> {
         if self.steps() == 0 {
             return Err(Error::Usage(
@@ -63,8 +71,8 @@ impl Runner<'_> {
             opened.push(if early { Some(interruptible(source.open(self.core, None)).await?) } else { None });
         }
         let mut rows = Vec::new();
-        for scenario in self.scenarios {
-            rows.extend(self.scenario(scenario, &mut opened, &progress).await?);
+        for scenarios in self.scenarios.chunks(if self.settings.interleave { usize::MAX } else { 1 }) {
+            rows.extend(self.interleaved(scenarios, &mut opened, &progress).await?);
         }
         Ok(rows)
     }
@@ -79,25 +87,30 @@ impl Runner<'_> {
         self.scenarios.iter().map(rounds).sum()
     }
 
-    async fn scenario(
+    /// Runs these scenarios round by round.
+    async fn interleaved(
         &self,
-        scenario: &'static Scenario,
+        scenarios: &[&'static Scenario],
         opened: &mut [Option<Target>],
         progress: &Progress,
     ) -> Result<Vec<Row>, Error> {
-        let suited = self.suited(scenario);
-        let mut found: Vec<(String, Result<Vec<Sample>, String>)> =
-            suited.iter().map(|_| (String::new(), Ok(Vec::new()))).collect();
-        let rounds = scenario.rounds(self.settings);
-        for round in 0..rounds {
-            // Every other round goes backwards: what the first leaves behind must not always meet the same.
-            let order: Vec<usize> =
-                if round % 2 == 0 { (0..suited.len()).collect() } else { (0..suited.len()).rev().collect() };
-            for place in order {
-                let (name, samples) = &mut found[place];
+        let mut all = Vec::new();
+        for &scenario in scenarios {
+            let series = |source| Series { scenario, source, target: String::new(), samples: Ok(Vec::new()) };
+            all.extend(self.suited(scenario).into_iter().map(series));
+        }
+        for round in 0..self.settings.rounds {
+            let mut due: Vec<_> =
+                all.iter_mut().filter(|it| round < it.scenario.rounds(self.settings)).collect();
+            // Every other round runs backwards, so that the after-effects of one series do not always hit the same one.
+            if round % 2 == 1 {
+                due.reverse();
+            }
+            for Series { scenario, source, target, samples } in due {
                 if let Ok(taken) = samples {
-                    progress.begin(format!("{} round {} of {rounds} {name}", scenario.name, round + 1));
-                    match self.round(scenario, suited[place], opened, progress, name).await {
+                    let rounds = scenario.rounds(self.settings);
+                    progress.begin(format!("{} round {} of {rounds} {target}", scenario.name, round + 1));
+                    match self.round(scenario, *source, opened, progress, target).await {
                         Ok(sample) => taken.push(sample),
                         Err(Error::Interrupted) => return Err(Error::Interrupted),
                         Err(error) => *samples = Err(error.to_string()),
@@ -106,9 +119,9 @@ impl Runner<'_> {
                 progress.end();
             }
         }
-        let rows = suited.iter().zip(found).map(|(source, (target, samples))| {
+        let rows = all.into_iter().map(|Series { scenario, source, target, samples }| {
             let outcome = samples.map(|samples| Rounds { median: median(&samples), samples });
-            Row { scenario, source: *source, target, outcome }
+            Row { scenario, source, target, outcome }
         });
         let rows: Vec<Row> = rows.collect();
         rows.iter().for_each(|row| say(row, progress));

@@ -15,6 +15,10 @@ pub struct Settings {
     /// Number of runs of each scenario against each target; the medians are reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rounds: u32,
+    /// Run one round of every scenario before the next round, so that scenarios can be compared on a machine whose
+    /// speed varies
+    #[arg(long)]
+    pub interleave: bool,
     /// Consume with acknowledgements. In persistent-*, which otherwise has no consumers, also drain the
     /// queues
     #[arg(long)]

@@ -52,6 +52,7 @@ enum Work {
     Idle(idle::What),
     Stored { body_size: usize, share: u32 },
     Start,
+    Paged { scale: u64, expires: bool },
     Large { queues: usize },
     Restart(AfterRestart),
 }
@@ -97,6 +98,10 @@ scenarios! {
     "first-message-10x", BytesEach, Work::Idle(idle::What::FirstMessages { scale: 10 }), "the same with ten times as many queues (only when named)";
     "queued-messages", BytesEach, Work::Stored { body_size: 16, share: 1 }, "1,000,000 queued messages of 16 B: bytes each";
     "backlog", BytesEach, Work::Stored { body_size: 1024, share: 2 }, "memory while a backlog of 500,000 messages of 1 KB grows";
+    "paged-plain", BacklogPeakResident, Work::Paged { scale: 1, expires: false }, "1,000,000 persistent messages of 100 B: peak memory (only when named)";
+    "paged-plain-10x", BacklogPeakResident, Work::Paged { scale: 10, expires: false }, "the same with ten times as many messages";
+    "paged-expiring", BacklogPeakResident, Work::Paged { scale: 1, expires: true }, "paged-plain with an expiry on each message (only when named)";
+    "paged-expiring-10x", BacklogPeakResident, Work::Paged { scale: 10, expires: true }, "the same with ten times as many messages";
     "1x1-16b", MessagesPerSecond, Work::Flow(flow::Shape::pairs(1, 16)), "1 publisher, 1 queue, 1 consumer, 16 B";
     "1x1-256b", MessagesPerSecond, Work::Flow(flow::Shape::pairs(1, 256)), "the same, 256 B";
     "1x1-1kb", MessagesPerSecond, Work::Flow(flow::Shape::pairs(1, 1024)), "the same, 1 KB (1,024 B)";
@@ -188,6 +193,7 @@ impl Scenario {
             | Work::Logins
             | Work::Shovel
             | Work::Large { .. }
+            | Work::Paged { .. }
             | Work::Restart(_) => false,
             Work::Latency | Work::Idle(_) | Work::Stored { .. } | Work::Start => true,
         }
@@ -216,6 +222,7 @@ impl Scenario {
             Work::Start | Work::Restart(_) => usual && matches!(place, Place::Binary(_)),
             Work::Persistent(_) | Work::Logins => !matches!(place, Place::Relay),
             Work::Queue(_)
+            | Work::Paged { .. }
             | Work::Crowd(_)
             | Work::Calls(_)
             | Work::CloseOwner { .. }
@@ -238,7 +245,12 @@ impl Scenario {
     /// Whether it wants a broker that has done nothing before, where one can be started.
     pub fn wants_fresh(&self) -> bool {
         match self.work {
-            Work::Idle(_) | Work::Stored { .. } | Work::Start | Work::Large { .. } | Work::Restart(_) => true,
+            Work::Idle(_)
+            | Work::Stored { .. }
+            | Work::Start
+            | Work::Large { .. }
+            | Work::Paged { .. }
+            | Work::Restart(_) => true,
             Work::Flow(_)
             | Work::Persistent(_)
             | Work::Queue(_)
@@ -267,7 +279,11 @@ impl Scenario {
     /// How often it is run: what fills memory is measured once, since only the first time counts.
     pub fn rounds(&self, settings: &Settings) -> u32 {
         match self.work {
-            Work::Idle(_) | Work::Stored { .. } | Work::Large { .. } | Work::Restart(_) => 1,
+            Work::Idle(_)
+            | Work::Stored { .. }
+            | Work::Large { .. }
+            | Work::Paged { .. }
+            | Work::Restart(_) => 1,
             Work::Flow(_)
             | Work::Persistent(_)
             | Work::Queue(_)
@@ -302,6 +318,9 @@ impl Scenario {
             Work::Idle(what) => idle::run(what, target, settings, report).await,
             Work::Stored { body_size, share } => {
                 stored::run(body_size, settings.messages / share, target, report).await
+            }
+            Work::Paged { scale, expires } => {
+                stored::run_persistent(u64::from(settings.messages) * scale, expires, target, report).await
             }
             Work::Shovel => shovel::run(target, settings, report).await,
             Work::Start => start::run(target),

@@ -53,7 +53,7 @@ pub async fn run(target: &mut Target, settings: &Settings, report: Report<'_>) -
 }
 
 /// Messages that a publisher of such bodies has unconfirmed at most: about a megabyte.
-fn window(size: usize) -> usize {
+pub fn window(size: usize) -> usize {
     ((1 << 20) / size).clamp(1000, 10_000)
 }
 

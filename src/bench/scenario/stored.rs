@@ -3,15 +3,19 @@
 use super::Report;
 use super::idle::Baseline;
 use super::objects::with_objects;
+use super::restart::{process, window};
+use super::watch::within;
 use crate::error::Error;
-use crate::flow::Batches;
-use crate::measure::{Sample, Stopwatch};
+use crate::flow::{Batches, ConfirmedPublisher};
+use crate::measure::{Metric, Sample, Stopwatch};
 use crate::target::Target;
-use fairlead_client::Connection;
+use crate::wire::Wire;
+use fairlead_amqp_0_9_1::codec::TableWriter;
+use fairlead_client::{Connection, Queue};
 use std::time::{Duration, Instant};
 
 /// How long the broker may take to show that all messages are queued.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// At so many points the growth is noted.
 const POINTS: u64 = 10;
@@ -61,7 +65,7 @@ async fn await_stored(
     expected: u64,
     target: &Target,
 ) -> Result<(), Error> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let state = control.inspect_queue(1, queue).await.map_err(|source| target.failed(source))?;
         let stored = u64::from(state.messages);
@@ -73,9 +77,44 @@ async fn await_stored(
                 target: target.name.clone(),
                 missing: expected - stored,
                 sent: expected,
-                seconds: PATIENCE.as_secs(),
+                seconds: TIMEOUT.as_secs(),
             });
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+}
+
+/// Stores persistent messages in a durable queue, and measures the broker's peak memory. With `expires`, the queue gives
+/// them a time to live.
+pub async fn run_persistent(
+    messages: u64,
+    expires: bool,
+    target: &Target,
+    report: Report<'_>,
+) -> Result<Sample, Error> {
+    const BODY_SIZE: usize = 100;
+    const DAY_IN_MILLISECONDS: i32 = 86_400_000;
+    with_objects(target, async |objects| {
+        let failed = |source| target.failed(source);
+        let (name, mut arguments) = (&objects.name_queues(1).remove(0), TableWriter::new());
+        if expires {
+            arguments.put_i32("x-message-ttl", DAY_IN_MILLISECONDS);
+        }
+        let mut connection = target.connect(0).await?;
+        let queue = Queue { name, durable: true, arguments: arguments.as_table(), ..Queue::default() };
+        connection.declare_queue(1, &queue).await.map_err(failed)?;
+        let publisher =
+            ConfirmedPublisher::new(Wire::Amqp091(connection), name, window(BODY_SIZE), BODY_SIZE, true);
+        let mut publisher = publisher.await.map_err(failed)?;
+        let (stopwatch, mut sample) = (Stopwatch::start(target.process)?, Sample::default());
+        for point in 0..POINTS {
+            report(&format!("{} % stored", point * 100 / POINTS));
+            let count = messages * (point + 1) / POINTS - messages * point / POINTS;
+            within(TIMEOUT, &target.name, async { publisher.store(count).await.map_err(failed) }).await?;
+        }
+        stopwatch.finish(messages, &mut sample)?;
+        sample.put(Metric::BacklogPeakResident, process(target)?.memory()?.peak as f64);
+        Ok(sample)
+    })
+    .await
 }

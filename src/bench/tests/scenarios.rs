@@ -69,7 +69,9 @@ fn calls_are_counted() {
 fn the_costs_of_many_bindings_and_queues_are_measured() {
     check("headers-10000", &[], &["messages_per_second"]);
     check("first-message", &["--queues", "2000"], &["bytes_each"]);
-    check("close-owner", &["--queues", "200"], &["operations_per_second"]);
+    check("close-owner", &["--queues", "300"], &["operations_per_second"]);
+    let both = ["--messages", "5000", "--interleave", "--scenario", "paged-expiring"];
+    check("paged-plain", &both, &["backlog_peak_resident_bytes"]);
 }
 
 #[test]
