@@ -266,6 +266,8 @@ async fn serve(
     let life = Arc::new(Life::default());
     startup.serve_broker(Arc::clone(broker), http_options(&current, (&life, bridges), cluster, address));
     let janitor = tokio::spawn(Arc::clone(broker).run_janitor());
+    // This task ends with the runtime, because closing connections still wait for syncs.
+    tokio::spawn(Arc::clone(broker).run_group_commit());
     let releasing_memory = tokio::spawn(release_memory::run(Arc::clone(broker)));
     service_manager::notify(Stage::Ready);
     tracing::info!("Broker running");

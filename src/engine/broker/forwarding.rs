@@ -197,6 +197,14 @@ impl Broker {
         self.services.queues().pager().inspect(Pager::serve_fetches);
     }
 
+    /// Lets connections that are ready at the same time share a sync, until the future is dropped. Without this task, each
+    /// connection asks for its sync immediately.
+    pub async fn run_group_commit(self: Arc<Self>) {
+        if let Some(store) = self.services.store() {
+            store.run_group_commit().await;
+        }
+    }
+
     /// Serves one pending read, for tests and the simulation. Returns false if there is none.
     pub fn fetch_next(&self, now: Time) -> bool {
         self.services.queues().pager().is_some_and(|pager| pager.fetch_next(now))

@@ -17,6 +17,7 @@ mod checkpoints;
 mod compaction;
 mod figures;
 pub(crate) mod group;
+mod group_commit;
 mod live_state;
 mod queue_log;
 mod reading;
@@ -55,6 +56,7 @@ use fairlead_kernel::session::Event;
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::topology::{Topology, TopologyCommand};
 use fairlead_kernel::{ConnectionId, QueueId};
+use group_commit::GroupCommit;
 use parking_lot::Mutex;
 use records::prepared_branches::PreparedBranches;
 use std::collections::{BTreeSet, HashMap};
@@ -156,7 +158,7 @@ pub(crate) struct Store {
     /// The position of the catalogue's last record.
     changed: AtomicU64,
     durability_waits: Arc<DurabilityWaits>,
-
+    group_commit: GroupCommit,
     prepared: PreparedBranches,
     /// A checkpoint is due when the journal has reached this position.
     checkpoint_at: AtomicU64,
@@ -204,7 +206,7 @@ impl Store {
             node: Mutex::default(),
             changed: AtomicU64::new(0),
             durability_waits,
-
+            group_commit: GroupCommit::default(),
             prepared,
             checkpoint_at: AtomicU64::new(checkpoint_at),
             left: Mutex::default(),
@@ -404,7 +406,14 @@ impl Store {
     /// Send an event to a connection when the record at that position is on disk.
     pub(crate) fn send_when_durable(&self, outbox: &Arc<Outbox>, position: Position, event: Event) {
         self.durability_waits.send_when_durable(outbox, position, event);
-        self.hurry(position);
+        if !self.group_commit.defer(Arc::as_ptr(outbox).addr(), position, self.durable()) {
+            self.hurry(position);
+        }
+    }
+
+    /// See [`Broker::run_group_commit`](crate::Broker::run_group_commit).
+    pub(crate) async fn run_group_commit(&self) {
+        self.group_commit.run(|position| self.journal.hurry(position)).await;
     }
 
     /// Returns a channel that gets a message when the record at that position is on disk, for callers without
