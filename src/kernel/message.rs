@@ -34,10 +34,11 @@ impl<'a> Body<'a> {
 
     /// The length in bytes.
     #[must_use]
+    #[inline]
     pub fn len(&self) -> usize {
         match self {
             Body::Slice(slice) => slice.len(),
-            Body::Segments(segments) => segments.iter().map(Bytes::len).sum(),
+            Body::Segments(segments) => total_length(segments),
         }
     }
 
@@ -46,6 +47,12 @@ impl<'a> Body<'a> {
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
+}
+
+/// This loop stays out of line, so that [`Body::len`] is small enough for the loops over messages.
+#[inline(never)]
+fn total_length(segments: &[Bytes]) -> usize {
+    segments.iter().map(Bytes::len).sum()
 }
 
 /// A borrowed message.

@@ -18,8 +18,8 @@ pub struct Output {
     inline: Vec<u8>,
     /// Shared pieces, each with the number of inline bytes before it.
     shared: Vec<(usize, Bytes)>,
-    /// Bytes of `inline` and `shared` together.
-    total: usize,
+    /// Bytes of `inline` and `shared` that are not written yet.
+    pending: usize,
     /// Bytes that are written.
     written: usize,
     /// Where the next write starts to look, so that it skips what is written.
@@ -40,8 +40,9 @@ struct WrittenPrefix {
 impl Output {
     /// Bytes that are not written yet.
     #[must_use]
+    #[inline]
     pub fn pending(&self) -> usize {
-        self.total - self.written
+        self.pending
     }
 
     /// Append by copying: `write` may only append to the vector.
@@ -49,12 +50,12 @@ impl Output {
     pub fn inline(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         let before = self.inline.len();
         write(&mut self.inline);
-        self.total += self.inline.len() - before;
+        self.pending += self.inline.len() - before;
     }
 
     /// Append shared bytes. Short ones are copied.
     pub fn share(&mut self, bytes: &Bytes) {
-        self.total += bytes.len();
+        self.pending += bytes.len();
         if bytes.len() < SHARE_FROM {
             self.inline.extend_from_slice(bytes);
         } else {
@@ -68,7 +69,7 @@ impl Output {
         let before = self.inline.len();
         self.inline.extend_from_slice(&other.inline);
         self.shared.extend(other.shared.drain(..).map(|(at, bytes)| (before + at, bytes)));
-        self.total += other.total;
+        self.pending += other.pending;
         *other = Output::default();
     }
 
@@ -100,13 +101,12 @@ impl Output {
     /// they have grown beyond `keep` bytes.
     pub fn advance(&mut self, count: usize, keep: usize) {
         self.written += count;
-        debug_assert!(self.written <= self.total);
-        if self.written >= self.total {
+        self.pending -= count;
+        if self.pending == 0 {
             self.inline.clear();
             self.inline.shrink_to(keep);
             self.shared.clear();
             self.shared.shrink_to(keep / size_of::<(usize, Bytes)>());
-            self.total = 0;
             self.written = 0;
             self.written_prefix = WrittenPrefix::default();
         } else {
@@ -128,7 +128,6 @@ impl Output {
         let inline = prefix.inline + behind_prefix;
         self.inline.drain(..inline);
         self.shared.iter_mut().for_each(|(at, _)| *at -= inline);
-        self.total -= prefix.total + behind_prefix;
         self.written -= prefix.total + behind_prefix;
     }
 

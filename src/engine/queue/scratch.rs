@@ -8,6 +8,7 @@ use fairlead_kernel::effect::{Crossing, DeliveryBatch, Effects};
 use fairlead_kernel::topology::Targets;
 use std::cell::Cell;
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::task::Waker;
 
@@ -103,10 +104,17 @@ impl BatchScratch {
         self.assignments.push(Assignment { group, publish: index as u32 });
     }
 
+    /// Adds consecutive publishes to a group.
+    #[inline]
+    pub(crate) fn place_all(&mut self, group: u32, indexes: Range<u32>) {
+        self.groups[group as usize].count += indexes.len() as u32;
+        self.assignments.extend(indexes.map(|publish| Assignment { group, publish }));
+    }
+
     /// Sort the assignments by group. Those of one group keep the order of publishes.
     pub(crate) fn order(&mut self) {
         self.ordered.clear();
-        if self.groups.len() <= 1 {
+        if self.groups.len() <= 1 || self.assignments.is_sorted_by_key(|assignment| assignment.group) {
             self.ordered.extend(self.assignments.iter().map(|assignment| assignment.publish));
             return;
         }

@@ -49,9 +49,14 @@ impl DeliveryTemplate {
 
     /// Writes a delivery of a message that the template [fits](Self::fits).
     #[inline]
-    pub(crate) fn put(&mut self, out: &mut Vec<u8>, tag: u64, redelivered: bool, head: &[u8], body: &[u8]) {
+    pub(crate) fn put(&self, out: &mut Vec<u8>, tag: u64, redelivered: bool, head: &[u8], body: &[u8]) {
         let size = body.len() as u64;
-        let (method, content) = self.frames.split_at_mut(self.head_at);
+        // The copy is patched, because reading a template that was just patched would stall the CPU.
+        let start = out.len();
+        out.extend_from_slice(&self.frames);
+        out.extend_from_slice(body);
+        out.push(FRAME_END);
+        let (method, content) = out[start..start + self.frames.len()].split_at_mut(self.head_at);
         if let Some((tag_bytes, [flag, ..])) = method[self.tag_at..].split_first_chunk_mut() {
             *tag_bytes = tag.to_be_bytes();
             *flag = u8::from(redelivered);
@@ -68,9 +73,5 @@ impl DeliveryTemplate {
         if let Some(size_bytes) = rest.last_chunk_mut() {
             *size_bytes = (size as u32).to_be_bytes();
         }
-        out.reserve(self.frames.len() + body.len() + 1);
-        out.extend_from_slice(&self.frames);
-        out.extend_from_slice(body);
-        out.push(FRAME_END);
     }
 }

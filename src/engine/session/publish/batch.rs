@@ -121,6 +121,22 @@ impl<'b, 'p> Batch<'b, 'p> {
             && self.ended.iter().any(|(ended, indexes)| *ended == session && indexes.contains(&index))
     }
 
+    /// The publish at `index`, and the following ones that have its route and need no checks of their own.
+    #[inline]
+    pub(super) fn run_from(&self, index: usize) -> Range<usize> {
+        let first = &self.publishes[index];
+        let follows = |next: &&Publish<'_>| {
+            // Adapters repeat equal names as the same slices. Other equal names are found by the route cache.
+            std::ptr::eq(first.message.routing_key, next.message.routing_key)
+                && std::ptr::eq(first.message.exchange, next.message.exchange)
+                && (next.transacted, next.user_id) == (first.transacted, first.user_id)
+                && !next.extra_keys
+                && next.due.is_none()
+        };
+        let rest = if self.ended.is_empty() { &self.publishes[index + 1..] } else { &[] };
+        index..index + 1 + rest.iter().take_while(follows).count()
+    }
+
     /// The publish in the form in which a queue takes it.
     #[inline]
     pub(crate) fn entry<'e>(&'e self, index: u32) -> NewEntry<'e>
@@ -150,7 +166,12 @@ impl<'b, 'p> Batch<'b, 'p> {
         let Group { cell, count } = &lists.groups[group];
         let (cell, to) = (Arc::clone(cell), from + *count as usize);
         let mut entries = recycle(std::mem::take(&mut lists.entries));
-        entries.extend(lists.ordered[from..to].iter().map(|index| self.entry(*index)));
+        let (indexes, publishes, now) = (lists.ordered[from..to].iter(), self.publishes, self.now);
+        if self.shares.is_empty() {
+            entries.extend(indexes.map(|index| publishes[*index as usize].entry(now)));
+        } else {
+            entries.extend(indexes.map(|index| self.entry(*index)));
+        }
         (cell, to, entries)
     }
 
@@ -164,6 +185,7 @@ impl<'b, 'p> Batch<'b, 'p> {
     }
 
     /// Share a large body that goes to several queues, so that it is in memory once.
+    #[inline]
     pub(crate) fn share_if_large(&mut self, index: usize) {
         let message = &self.publishes[index].message;
         if message.shared.is_none() && message.body.len() > SHARE_ABOVE {

@@ -28,9 +28,10 @@ use crate::session::publish::routing::{FoundQueues, counted_size, find_queues, p
 use crate::session::table::SessionTable;
 use crate::store::with_recorded_position;
 use crate::topology::LockedHistories;
+use fairlead_kernel::queue::Volume;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Publish};
-use fairlead_kernel::{MessageView, QueueId, Refusal, Time};
+use fairlead_kernel::{QueueId, Refusal, Time};
 use std::ops::Range;
 
 /// Queues that another node has routed a batch to, each with the indexes of its publishes.
@@ -120,18 +121,17 @@ impl Publishing<'_> {
         }
         Scratch::with(|scratch| {
             for (id, ranges) in targets {
-                let indexes = ranges.iter().cloned().flatten();
                 let Some(cell) = batch
                     .queues
                     .get(id)
                     .cloned()
                     .or_else(|| self.caller.services.queues().replies().get_by_id(*id))
                 else {
-                    scratch.batch.missed.extend(indexes);
+                    scratch.batch.missed.extend(ranges.iter().cloned().flatten());
                     continue;
                 };
                 let group = scratch.batch.group(&cell);
-                indexes.for_each(|index| scratch.batch.place(group, index as usize));
+                ranges.iter().for_each(|indexes| scratch.batch.place_all(group, indexes.clone()));
             }
             self.enqueue_and_confirm(&mut batch, scratch, true);
         });
@@ -192,10 +192,10 @@ impl Publishing<'_> {
     ) -> u64 {
         self.publisher.batches += 1;
         let mut taken = 0;
-        // The previous message, if the latest cached route is its route.
-        let mut routed: Option<&MessageView<'_>> = None;
-        let publishes = batch.publishes;
-        for (index, publish) in publishes.iter().enumerate() {
+        let mut next = 0;
+        while let Some(publish) = batch.publishes.get(next) {
+            let index = next;
+            next += 1;
             debug_assert!(
                 is_commit || publish.message.publisher == self.caller.id,
                 "filled in by the adapter"
@@ -221,73 +221,65 @@ impl Publishing<'_> {
                 }
                 continue;
             }
-            taken += 1;
-            let again = routed.is_some_and(|before| same_names(before, &publish.message));
-            routed = self.place_publish(index, again, batch, scratch).then_some(&publish.message);
+            match self.place_by_cache(index, batch, scratch) {
+                Some(end) => next = end,
+                None => self.place_by_topology(index, batch, scratch),
+            }
+            taken += (next - index) as u64;
         }
         self.publisher.routes.end_counts();
         self.publisher.notes.note(self.caller, &scratch.batch.groups, batch.now);
         taken
     }
 
-    /// Place one publish. `again` says that the latest cached route is its route. Returns whether the latest
-    /// cached route is now this publish's route.
+    /// Places the run of publishes that begins at `index`, and returns its end. Returns `None` if its route is not cached.
     #[inline]
-    fn place_publish(
+    fn place_by_cache(
         &mut self,
         index: usize,
-        again: bool,
         batch: &mut Batch<'_, '_>,
         scratch: &mut Scratch,
-    ) -> bool {
-        let publishes = batch.publishes;
-        let publish = &publishes[index];
-        let (exchange, key) = (publish.message.exchange, publish.message.routing_key);
-        let kept = match (publish.extra_keys, again) {
-            (true, _) => None,
-            (false, true) => self.publisher.routes.latest(),
-            (false, false) => self.publisher.routes.find(&batch.topology, exchange, key),
-        };
-        if let Some(route) = kept {
-            route.count(counted_size(batch.caller.services.readers(), &publish.message));
-            let begins = route.batch != self.publisher.batches;
-            if begins {
-                route.batch = self.publisher.batches;
-                for (group, cell) in route.groups.iter_mut().zip(&route.cells) {
-                    *group = scratch.batch.group(cell);
-                }
+    ) -> Option<usize> {
+        let Publish { message, extra_keys: false, .. } = &batch.publishes[index] else { return None };
+        let route = self.publisher.routes.find(&batch.topology, message.exchange, message.routing_key)?;
+        let (run, readers) = (batch.run_from(index), batch.caller.services.readers());
+        let bytes = batch.publishes[run.clone()].iter().map(|it| counted_size(readers, &it.message)).sum();
+        route.count(Volume { messages: run.len() as u64, bytes });
+        let begins = route.batch != self.publisher.batches;
+        if begins {
+            route.batch = self.publisher.batches;
+            for (group, cell) in route.groups.iter_mut().zip(&route.cells) {
+                *group = scratch.batch.group(cell);
             }
-            for group in &route.groups {
-                scratch.batch.place(*group, index);
-            }
-            let queues = route.cells.len();
-            if begins {
-                self.publisher.routes.begin_count();
-            }
-            match queues {
-                0 => batch.unroutable(index),
-                1 => {}
-                _ => batch.share_if_large(index),
-            }
-            return true;
         }
+        for group in &route.groups {
+            scratch.batch.place_all(*group, run.start as u32..run.end as u32);
+        }
+        match route.cells.len() {
+            0 => run.clone().for_each(|index| batch.unroutable(index)),
+            1 => {}
+            _ => run.clone().for_each(|index| batch.share_if_large(index)),
+        }
+        if begins {
+            self.publisher.routes.begin_count();
+        }
+        Some(run.end)
+    }
+
+    /// Places one publish, and caches its route if the topology allows that.
+    fn place_by_topology(&mut self, index: usize, batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
+        let publish = &batch.publishes[index];
         match find_queues(publish, batch, scratch) {
-            Err(refusal) => {
-                batch.refuse(index, refusal);
-                false
-            }
-            Ok(FoundQueues { remembers: true, .. }) => {
-                batch.postponed.push(index as u32);
-                false
-            }
+            Err(refusal) => batch.refuse(index, refusal),
+            Ok(FoundQueues { remembers: true, .. }) => batch.postponed.push(index as u32),
             Ok(FoundQueues { cells, memo, .. }) => {
                 if cells.len() > 1 {
                     batch.share_if_large(index);
                 }
-                let figures = place_in_queues(index, &cells, batch, scratch);
-                let (Some(memo), Some(figures)) = (memo, figures) else { return false };
-                self.publisher.routes.keep((exchange, key), memo, cells, figures);
-                true
+                if let Some((memo, figures)) = memo.zip(place_in_queues(index, &cells, batch, scratch)) {
+                    let names = (publish.message.exchange, publish.message.routing_key);
+                    self.publisher.routes.keep(names, memo, cells, figures);
+                }
             }
         }
     }
@@ -378,11 +370,4 @@ fn names_missing_queue(publish: &Publish<'_>, batch: &Batch<'_, '_>) -> bool {
         && batch.topology.queue(key).is_none()
         && batch.caller.services.queues().replies().find(key).is_none()
         && batch.caller.permit_publish(publish).is_ok()
-}
-
-/// Whether two messages of a batch have the same exchange and key, as the same slices. Adapters repeat equal
-/// names as the same slices. Names that are equal elsewhere are found by the route cache.
-#[inline]
-fn same_names(left: &MessageView<'_>, right: &MessageView<'_>) -> bool {
-    std::ptr::eq(left.routing_key, right.routing_key) && std::ptr::eq(left.exchange, right.exchange)
 }

@@ -39,11 +39,10 @@ impl Route {
         }
     }
 
-    /// Count one more message of `bytes` bytes.
+    /// Counts more messages of the current batch.
     #[inline]
-    pub(crate) fn count(&mut self, bytes: u64) {
-        self.counted.messages += 1;
-        self.counted.bytes += bytes;
+    pub(crate) fn count(&mut self, volume: Volume) {
+        self.counted += volume;
     }
 }
 
@@ -70,12 +69,6 @@ impl RouteCache {
         self.last = place;
         let route = self.table.get_mut(place)?.as_deref_mut()?;
         topology.memo_valid(exchange, key, &mut route.memo).then_some(route)
-    }
-
-    /// The route that was found or stored last.
-    #[inline]
-    pub(crate) fn latest(&mut self) -> Option<&mut Route> {
-        self.table.get_mut(self.last)?.as_deref_mut()
     }
 
     /// Let the latest route count messages of the current batch.

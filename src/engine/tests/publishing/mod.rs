@@ -228,3 +228,19 @@ fn a_large_message_knows_its_publisher_in_every_queue_and_transaction() {
         assert_eq!(publishers, [Some(client.connection.id()); 2]);
     }
 }
+
+#[test]
+fn a_publish_among_others_with_its_route_keeps_its_own_checks() {
+    let broker = broker();
+    let mut client = Client::new(&broker);
+    for queue in ["q", "copy"] {
+        client.declare(queue, QueueSettings::default()).unwrap();
+    }
+    let mut publishes = [publish("", "q", "body"); 10];
+    publishes[3].transacted = true;
+    (publishes[5].extra_keys, publishes[5].message.head) = (true, b"cc=copy");
+    publishes[8].user_id = Some("another user");
+    let events = client.publish(&publishes);
+    assert!(matches!(events[..], [Event::PublishRefused { .. }]), "{events:?}");
+    assert_eq!((client.counts("q").0, client.counts("copy").0), (7, 1));
+}

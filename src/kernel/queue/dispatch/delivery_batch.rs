@@ -4,11 +4,13 @@
 //! connection, by swapping them if the outbox is empty. The connection's task then reads them as
 //! [`Delivery`]s. The fields that consecutive deliveries share are stored once, as a [`Run`].
 
+use crate::command::NewEntry;
 use crate::ids::{ConsumerId, QueueId, Sequence, SessionId, Time};
 use crate::message::{Body, Message, MessageView};
 use crate::queue::entries::chunk::Chunks;
-use crate::queue::entries::labels::Labels;
+use crate::queue::entries::labels::{Labels, same_label};
 use crate::queue::entries::packed::{self, Lengths};
+use crate::queue::entries::volume::Volume;
 use crate::session::Delivery;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
@@ -171,8 +173,7 @@ impl DeliveryBatch {
         }
         let before = self.records.len();
         self.expiries.extend(other.expiries.drain(..).map(|(at, time)| (before + at, time)));
-        let base = to_u32(self.bytes.len());
-        self.bytes.append(&mut other.bytes);
+        let base = self.merge_bytes(&mut other.bytes);
         let labels = self.labels.append(&mut other.labels);
         other.taken_over = None;
         self.records.extend(other.records.drain(..).map(|mut record| {
@@ -191,6 +192,23 @@ impl DeliveryBatch {
             _ => self.runs.append(&mut other.runs),
         }
         self.shared_bytes += std::mem::take(&mut other.shared_bytes);
+    }
+
+    /// Takes the bytes of another batch, and returns their offset. Only the shorter buffer is copied: a large batch
+    /// often follows the single message that was split between two socket reads.
+    fn merge_bytes(&mut self, other: &mut Vec<u8>) -> u32 {
+        let mut base = to_u32(self.bytes.len());
+        if self.records.len() * size_of::<Record>() + self.bytes.len() < other.len() {
+            std::mem::swap(&mut self.bytes, other);
+            for record in &mut self.records {
+                if let Source::Packed { offset, .. } = &mut record.source {
+                    *offset += to_u32(self.bytes.len());
+                }
+            }
+            base = 0;
+        }
+        self.bytes.append(other);
+        base
     }
 
     /// The delivery at the cursor, which moves on; `None` at the end.
@@ -357,6 +375,39 @@ impl DeliveryBatch {
         let offset = to_u32(self.bytes.len());
         packed::pack(message, lengths, label, &mut self.bytes);
         self.push(properties, Source::Packed { offset, label }, to_u32(lengths.packed()) + OVERHEAD)
+    }
+
+    /// Adds the leading `entries` that are small, do not expire, and have the label of `previous`, which must be the
+    /// message that was added last. It stops when their cost reaches `max_cost`. Returns their volume and their cost.
+    #[inline(never)]
+    pub(crate) fn push_alike(
+        &mut self,
+        previous: &MessageView<'_>,
+        entries: &[NewEntry<'_>],
+        max_cost: u32,
+    ) -> (Volume, u32) {
+        let (mut added, mut total_cost) = (Volume::default(), 0);
+        let (Some(&Record { mut sequence, source: Source::Packed { label, .. }, .. }), Some(run)) =
+            (self.records.last(), self.runs.last_mut())
+        else {
+            return (added, total_cost);
+        };
+        for NewEntry { message, expires, .. } in entries {
+            if total_cost >= max_cost || expires.0 != 0 || !same_label(previous, message) {
+                break;
+            }
+            let Some(lengths) = packed::lengths(message) else { break };
+            let source = Source::Packed { offset: to_u32(self.bytes.len()), label };
+            let cost = to_u32(lengths.packed()) + OVERHEAD;
+            sequence.0 += 1;
+            self.records.push(Record { sequence, source, cost, delivery_count: 0, redelivered: false });
+            packed::pack(message, lengths, label, &mut self.bytes);
+            added.add_one(lengths.body());
+            total_cost += cost;
+        }
+        run.count += u32::try_from(added.messages).unwrap_or(u32::MAX);
+        run.cost += u64::from(total_cost);
+        (added, total_cost)
     }
 
     /// Add a delivery that another node has made, with what it has cost there.

@@ -211,6 +211,7 @@ impl Queue {
             let batch = turn.effects.batch(slot, || new_run(*id, settings, consumers, index));
             let Some(consumer) = consumers.at_mut(index) else { break };
             let before = passed;
+            let takes_runs = alone && consumer.credit == u32::MAX && state.contents.whole.is_none();
             while let Some(entry) = entries.get(passed)
                 && consumer.can_take()
                 && !entry.expired_before(turn.now)
@@ -223,6 +224,14 @@ impl Queue {
                 consumer.charge(append_new(batch, sequence, entry, (pass, kind)));
                 sequence.0 += 1;
                 passed += 1;
+                if takes_runs {
+                    let room = u32::try_from(consumer.outbox_room).unwrap_or(0);
+                    let (added, cost) = batch.push_alike(&entry.message, &entries[passed..], room);
+                    consumer.outbox_room -= i64::from(cost);
+                    bytes += added.bytes;
+                    sequence.0 += added.messages;
+                    passed += usize::try_from(added.messages).unwrap_or(usize::MAX);
+                }
             }
             consumers.end_turn(index);
             if passed == before || passed == entries.len() {

@@ -175,3 +175,41 @@ fn each_delivery_has_its_own_expiry_however_batches_are_joined_and_walked() {
         assert_eq!(told, times.repeat(3));
     }
 }
+
+#[test]
+fn one_publish_of_many_messages_is_delivered_like_single_publishes() {
+    let bodies: Vec<_> =
+        (0..200).map(|n| format!("{n},").repeat(if n % 41 == 40 { 500 } else { n % 5 })).collect();
+    let entries: Vec<_> = (0..)
+        .zip(&bodies)
+        .map(|(n, body): (usize, _)| NewEntry {
+            message: MessageView {
+                routing_key: ["a", "b"][n / 17 % 2],
+                ..message(["", "hh", "head"][n % 3], body)
+            },
+            expires: Time(if n % 29 == 28 { u64::MAX } else { 0 }),
+            ..entry("")
+        })
+        .collect();
+    for transfer_window in [1, 1000, 9000, 1 << 20] {
+        let deliver = |batch_size| {
+            let (mut bench, mut outbox) =
+                (Bench::with_log(&QueueSettings::default(), NoLog), DeliveryBatch::default());
+            bench
+                .attach_with(1, &ConsumerSettings::default(), transfer_window, false)
+                .expect("the queue is unused");
+            // The outbox has a short batch when the long one arrives.
+            for entries in [&entries[..2]].into_iter().chain(entries[2..].chunks(batch_size)) {
+                bench.publish(entries);
+                bench.effects.drain_deliveries(|_, batch| outbox.append(batch));
+            }
+            let mut cursor = DeliveryCursor::default();
+            let deliveries = std::iter::from_fn(|| outbox.next(&mut cursor));
+            let deliveries: Vec<_> =
+                deliveries.map(|it| (it.sequence, it.expires, it.message.to_shared())).collect();
+            assert_eq!(deliveries.len() as u64 + bench.queue.ready().messages, 200);
+            (deliveries, outbox.runs().to_vec(), bench.queue.state.contents.entered_bytes)
+        };
+        assert_eq!(deliver(200), deliver(1), "window of {transfer_window} bytes");
+    }
+}
