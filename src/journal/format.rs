@@ -96,12 +96,15 @@ pub fn space(payload: usize) -> u64 {
     (RECORD_HEADER as u64 + payload as u64).next_multiple_of(ALIGNMENT)
 }
 
+/// The library computes the checksum of aligned bytes eight at a time.
+#[repr(align(8))]
+struct AlignedHeader([u8; RECORD_HEADER]);
+
 fn checksum(payload_checksum: u32, header: &[u8; RECORD_HEADER]) -> u32 {
     // For so few bytes, a second call costs more than a copy.
-    let mut covered = [0; RECORD_HEADER - 4];
-    covered[..4].copy_from_slice(&header[..4]);
-    covered[4..].copy_from_slice(&header[8..]);
-    crc32c::crc32c_append(payload_checksum, &covered)
+    let mut covered = AlignedHeader(*header);
+    covered.0.copy_within(..4, 4);
+    crc32c::crc32c_append(payload_checksum, &covered.0[4..])
 }
 
 /// Why bytes are not the expected record.
@@ -181,6 +184,7 @@ pub fn peek_length(bytes: &[u8], position: u64) -> Result<usize, Fault> {
 ///
 /// # Errors
 /// The bytes are not that record. The error is the first difference found.
+#[inline]
 pub fn decode_record(bytes: &[u8], position: u64) -> Result<(RecordHeader, &[u8]), Fault> {
     let length = peek_length(bytes, position)?;
     let needed = RECORD_HEADER + length;

@@ -94,9 +94,7 @@ impl JournaledRecords {
     #[inline]
     pub(super) fn remove(&mut self, message: u64) -> impl Iterator<Item = u64> + use<> {
         self.messages -= 1;
-        // Most queues have no bodies that are stored apart, and this runs for each message.
-        let parts = if self.parts.is_empty() { None } else { self.parts.remove(&message) };
-        std::iter::once(message).chain(parts.into_iter().flatten())
+        std::iter::once(message).chain(self.parts.remove(&message).into_iter().flatten())
     }
 }
 
@@ -469,8 +467,14 @@ impl QueueLog {
         }
         let released = queue.take_released();
         self.journaled.changed |= released.len() > 0;
-        let records = released.flat_map(|position| self.journaled.remove(position));
-        let counted = self.store.journal.release_each(records.map(Position));
+        // Most queues have no bodies that are stored apart, and this runs for each message.
+        let counted = if self.journaled.parts.is_empty() {
+            self.journaled.messages -= released.len() as u64;
+            self.store.journal.release_each(released.map(Position))
+        } else {
+            let records = released.flat_map(|position| self.journaled.remove(position));
+            self.store.journal.release_each(records.map(Position))
+        };
         debug_assert!(counted, "a record was released before");
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::store::Store;
 use crate::store::records::entries::{Page, decode_page};
-use crate::store::records::message::StoredMessage;
+use crate::store::records::message::{PlainMessages, StoredMessage};
 use bytes::Bytes;
 use fairlead_journal::{Position, ReadError};
 use fairlead_kernel::effect::Fetch;
@@ -14,8 +14,7 @@ use std::ops::Range;
 const TRIES: usize = 3;
 
 /// A queue gets its messages whenever this many bytes are read. So they are still in the processor's cache,
-/// and
-/// consumers work while the rest is read.
+/// and consumers work while the rest is read.
 const GROUP_BYTES: usize = 64 << 10;
 
 impl Store {
@@ -92,22 +91,24 @@ impl Group {
         mut lose: impl FnMut(&Fetch, &dyn Display),
     ) {
         let (mut messages, mut others) = (Vec::with_capacity(self.records.len()), Vec::new());
+        let mut plain = PlainMessages::default();
         for (fetch, range) in self.records.drain(..) {
-            let Some(message) = StoredMessage::decode(&self.bytes[range]) else {
+            let record = &self.bytes[range];
+            if let Some(entry) = plain.decode(record) {
+                messages.push((fetch.sequence, entry.message));
+                continue;
+            }
+            let Some(message) = StoredMessage::decode(record) else {
                 lose(&fetch, &format_args!("expected a message at position {}", fetch.position));
                 continue;
             };
-            if message.overlay.is_none() && message.parts.is_empty() {
-                messages.push((fetch.sequence, message.bare_view()));
-                continue;
-            }
             match message.read_body(|position| store.read_with_retries(position)) {
                 Ok(parts) => others.push((fetch.sequence, message, parts)),
                 Err(error) => lose(&fetch, &error),
             }
         }
         messages.extend(others.iter().map(|(sequence, it, parts)| (*sequence, it.entry(parts).message)));
-        messages.sort_by_key(|(sequence, _)| *sequence);
+        messages.sort_unstable_by_key(|(sequence, _)| *sequence);
         take(&messages);
         self.bytes.clear();
     }

@@ -16,6 +16,8 @@ use crate::format::{
 
 /// Bytes to read at a time when reading through a segment.
 const READ_AHEAD: usize = 256 << 10;
+/// Bytes to read at a time for records that are close together. Whatever follows the last of them is read in addition.
+const READ_AHEAD_FOR_SEVERAL: usize = 64 << 10;
 /// Bytes to read for one record, unless it is longer.
 const READ_AHEAD_FOR_ONE: usize = 2048;
 
@@ -47,8 +49,8 @@ impl Reader {
 
     /// Reads ahead of `position` only if that reaches the record that is needed next.
     pub fn plan(&mut self, position: u64, next: Option<u64>) {
-        let is_near = next.is_some_and(|next| next.wrapping_sub(position) < READ_AHEAD as u64);
-        self.read_ahead = if is_near { READ_AHEAD } else { READ_AHEAD_FOR_ONE };
+        let is_near = next.is_some_and(|next| next.wrapping_sub(position) < READ_AHEAD_FOR_SEVERAL as u64);
+        self.read_ahead = if is_near { READ_AHEAD_FOR_SEVERAL } else { READ_AHEAD_FOR_ONE };
     }
 
     /// Whether the reader's segment has this position.
@@ -57,25 +59,32 @@ impl Reader {
     }
 
     /// Up to `length` bytes from a position. There are fewer only at the limit or at the end of the file.
+    #[inline]
     fn bytes(&mut self, position: u64, length: usize) -> io::Result<&[u8]> {
         let length = length.min(usize::try_from(self.limit.saturating_sub(position)).unwrap_or(usize::MAX));
         let window_end = self.window_at + self.window.len() as u64;
         if position < self.window_at || position + length as u64 > window_end {
-            let ahead = usize::try_from(self.limit.saturating_sub(position)).unwrap_or(usize::MAX);
-            let wanted = length.max(self.read_ahead.min(ahead));
-            self.window.resize(wanted, 0);
-            let filled = read_full(&*self.file, &mut self.window, position - self.first)?;
-            self.window.truncate(filled);
-            self.window_at = position;
+            self.move_window(position, length)?;
         }
         let from = (position - self.window_at) as usize;
         Ok(&self.window[from..self.window.len().min(from + length)])
+    }
+
+    #[cold]
+    fn move_window(&mut self, position: u64, length: usize) -> io::Result<()> {
+        let ahead = usize::try_from(self.limit.saturating_sub(position)).unwrap_or(usize::MAX);
+        self.window.resize(length.max(self.read_ahead.min(ahead)), 0);
+        let filled = read_full(&*self.file, &mut self.window, position - self.first)?;
+        self.window.truncate(filled);
+        self.window_at = position;
+        Ok(())
     }
 
     /// The record at a position.
     ///
     /// # Errors
     /// The outer error is one of the disk. The inner one says why there is no record.
+    #[inline]
     pub fn record(&mut self, position: u64) -> io::Result<Result<Found<'_>, Fault>> {
         let left = self.limit.saturating_sub(position);
         let length = match peek_length(self.bytes(position, RECORD_HEADER)?, position) {

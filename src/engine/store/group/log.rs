@@ -7,7 +7,7 @@ use super::entry::{HEADER_BYTES, Sections};
 use super::state::GroupState;
 use super::{kind, stream_of};
 use crate::model::encode_named;
-use crate::store::records::message::{BodyAt, StoredMessage, WHOLE_BODY};
+use crate::store::records::message::{BodyAt, PlainMessages, StoredMessage, WHOLE_BODY};
 use crate::store::{Store, message_records};
 use fairlead_cluster_api::replication::{
     Applied, Entry, EntryId, GroupId, Membership, OnDisk, Payload, ReplicaId, StoredLog, Vote,
@@ -323,7 +323,18 @@ impl GroupLog {
             Payload::Data(data) => {
                 let sections = Sections::of(data)?;
                 stored.positions.reserve_exact(sections.messages.len());
-                sections.messages.iter().try_for_each(|message| self.write_message(message, &mut stored))?;
+                let mut plain = PlainMessages::default();
+                for message in &sections.messages {
+                    if message.len() <= WHOLE_BODY && plain.decode(message).is_some() {
+                        stored.positions.push(self.store.append_live(
+                            self.stream,
+                            kind::MESSAGE,
+                            &[Part::Slice(message)],
+                        ));
+                    } else {
+                        self.write_message(message, &mut stored)?;
+                    }
+                }
                 rest = [&data[..HEADER_BYTES], sections.tail].concat();
                 let pieces = rest.len() / PIECE_BYTES;
                 rest.chunks_exact(PIECE_BYTES)

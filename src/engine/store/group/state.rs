@@ -4,7 +4,7 @@
 use super::entry::{Conversation, Header, Item, QueueCommand, QueueHead, Sections};
 use super::log::{LogEntry, StoredMessages};
 use super::transactions::GroupTransactions;
-use crate::store::records::message::StoredMessage;
+use crate::store::records::message::{PlainMessages, StoredMessage};
 use fairlead_cluster_api::RunId;
 use fairlead_cluster_api::replication::{Applied, Payload};
 use fairlead_kernel::command::{Command, NewEntry};
@@ -13,6 +13,8 @@ use fairlead_kernel::{QueueId, Sequence};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+
+const MISMATCH: &str = "the commands of an entry do not match its messages";
 
 /// The queues of a replica.
 pub(crate) trait ReplicaQueues {
@@ -103,7 +105,12 @@ impl GroupState {
         stored: &StoredMessages,
         queues: &mut impl ReplicaQueues,
     ) -> Result<(), String> {
-        const MISMATCH: &str = "the commands of an entry do not match its messages";
+        let (mut plain, mut entries) =
+            (PlainMessages::default(), Vec::with_capacity(sections.messages.len()));
+        entries.extend(sections.messages.iter().map_while(|message| plain.decode(message)));
+        if entries.len() == sections.messages.len() {
+            return self.apply_commands(sections.items()?, &entries, stored, queues);
+        }
         let messages: Vec<_> = sections
             .messages
             .iter()
@@ -121,8 +128,18 @@ impl GroupState {
                 shared.map_or(entry, |shared| NewEntry { message: Message::view(shared), ..entry })
             })
             .collect();
-        let (mut entries, mut positions) = (&entries[..], &stored.positions[..]);
-        for item in sections.items()? {
+        self.apply_commands(sections.items()?, &entries, stored, queues)
+    }
+
+    fn apply_commands(
+        &mut self,
+        items: Vec<Item>,
+        mut entries: &[NewEntry<'_>],
+        stored: &StoredMessages,
+        queues: &mut impl ReplicaQueues,
+    ) -> Result<(), String> {
+        let mut positions = &stored.positions[..];
+        for item in items {
             let Item::Command(id, command) = item else {
                 self.apply_item(item, queues);
                 continue;

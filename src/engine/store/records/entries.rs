@@ -47,7 +47,8 @@ pub(crate) struct Page {
 
 /// Decode a page. Returns `None` if it is not one.
 pub(crate) fn decode_page(page: &[u8]) -> Option<Page> {
-    let mut read = Page::default();
+    // An entry takes at least four bytes.
+    let mut read = Page { entries: Vec::with_capacity(page.len() / 4), ..Page::default() };
     decode_entries(Fields(page), |entry, parts| {
         if !parts.is_empty() {
             read.parts.insert(entry.position, parts.into());
@@ -176,8 +177,10 @@ pub(crate) fn decode_entries(
         let mut announced = |flag| if flags & flag == 0 { Some(0) } else { get(&mut fields) };
         let [expires, count, priority] = [announced(EXPIRES)?, announced(COUNT)?, announced(PRIORITY)?];
         let due = Time(announced(DUE)?);
-        let parts = announced(PARTS)?;
-        let parts: Option<Vec<u64>> = (0..parts).map(|_| get_difference(&mut fields, position)).collect();
+        let mut parts = Vec::new();
+        for _ in 0..announced(PARTS)? {
+            parts.push(get_difference(&mut fields, position)?);
+        }
         let entry = SavedEntry {
             sequence: Sequence(sequence),
             expires: Time(expires),
@@ -188,7 +191,7 @@ pub(crate) fn decode_entries(
             position,
             message: SavedMessage::Stored { length },
         };
-        each(entry, parts?);
+        each(entry, parts);
     }
     Some(())
 }

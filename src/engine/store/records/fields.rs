@@ -36,6 +36,16 @@ impl<'a> Fields<'a> {
     pub(crate) fn text(&mut self, length: usize) -> Option<&'a str> {
         std::str::from_utf8(self.take(length)?).ok()
     }
+
+    /// A string that probably equals `previous`, which is updated if it does not.
+    #[inline]
+    pub(crate) fn repeated_text(&mut self, length: usize, previous: &mut &'a str) -> Option<&'a str> {
+        let bytes = self.take(length)?;
+        if length != previous.len() || (length > 0 && bytes != previous.as_bytes()) {
+            *previous = std::str::from_utf8(bytes).ok()?;
+        }
+        Some(previous)
+    }
 }
 
 /// A length as 32 bits. Protocols bound lengths far below 4 GiB.

@@ -95,6 +95,72 @@ fn encode_overlay(overlay: &Overlay) -> Vec<u8> {
     encode_named(overlay)
 }
 
+/// The fields at fixed offsets. Those from `exchange` on are lengths.
+struct Front {
+    sequence: Sequence,
+    transaction: u64,
+    expires: Time,
+    publisher: ConnectionId,
+    priority: u8,
+    flags: u8,
+    exchange: u16,
+    routing_key: u16,
+    head: u32,
+    overlay: u32,
+    parts: u32,
+}
+
+impl Front {
+    const BYTES: usize = 50;
+
+    #[inline]
+    fn decode(record: &mut Fields<'_>) -> Option<Front> {
+        let mut fields = Fields(record.take(Front::BYTES)?);
+        Some(Front {
+            sequence: Sequence(fields.long()?),
+            transaction: fields.long()?,
+            expires: Time(fields.long()?),
+            publisher: ConnectionId(fields.long()?),
+            priority: fields.byte()?,
+            flags: fields.byte()?,
+            exchange: fields.short()?,
+            routing_key: fields.short()?,
+            head: fields.word()?,
+            overlay: fields.word()?,
+            parts: fields.word()?,
+        })
+    }
+}
+
+/// Decodes a sequence of plain messages, which contain their body and have no overlay or due time. Repeated names are
+/// validated once and returned as the same slices, which saves a queue from comparing them.
+#[derive(Default)]
+pub(crate) struct PlainMessages<'a> {
+    exchange: &'a str,
+    routing_key: &'a str,
+}
+
+impl<'a> PlainMessages<'a> {
+    /// Returns `None` for any other record, which [`StoredMessage::decode`] has to decode.
+    #[inline]
+    pub(crate) fn decode(&mut self, payload: &'a [u8]) -> Option<NewEntry<'a>> {
+        let mut fields = Fields(payload);
+        let front = Front::decode(&mut fields).filter(|front| front.overlay == 0 && front.parts == 0)?;
+        let message = MessageView {
+            origin: origin(front.flags & !TRANSIENT)?,
+            persistent: front.flags & TRANSIENT == 0,
+            publisher: front.publisher,
+            exchange: fields.repeated_text(front.exchange.into(), &mut self.exchange)?,
+            routing_key: fields.repeated_text(front.routing_key.into(), &mut self.routing_key)?,
+            head: fields.take(front.head as usize)?,
+            body: Body::Slice(fields.0),
+            overlay: None,
+            shared: None,
+        };
+        Some(NewEntry { message, expires: front.expires, due: Time(0), priority: front.priority })
+    }
+}
+
 /// A decoded record of a message.
 #[derive(Debug)]
 pub(crate) struct StoredMessage<'a> {
@@ -119,38 +185,34 @@ pub(crate) struct StoredMessage<'a> {
 
 impl<'a> StoredMessage<'a> {
     /// Decode a record with its body. Returns `None` if it is not a message.
-    #[inline]
     pub(crate) fn decode(payload: &'a [u8]) -> Option<StoredMessage<'a>> {
         let mut fields = Fields(payload);
-        let [sequence, transaction, expires, publisher] =
-            [fields.long()?, fields.long()?, fields.long()?, fields.long()?];
-        let (priority, flags) = (fields.byte()?, fields.byte()?);
+        let front = Front::decode(&mut fields)?;
+        let flags = front.flags;
         let origin = origin(flags & !(SHARED | TRANSIENT | DELAYED))?;
-        let (exchange, routing_key) = (fields.short()?, fields.short()?);
-        let [head, overlay, parts] = [fields.word()?, fields.word()?, fields.word()?];
         let due = Time(if flags & DELAYED == 0 { 0 } else { fields.long()? });
-        let exchange = fields.text(exchange.into())?;
-        let routing_key = fields.text(routing_key.into())?;
-        let head = fields.take(head as usize)?;
-        let overlay = match overlay as usize {
+        let exchange = fields.text(front.exchange.into())?;
+        let routing_key = fields.text(front.routing_key.into())?;
+        let head = fields.take(front.head as usize)?;
+        let overlay = match front.overlay as usize {
             0 => None,
             length => Some(rmp_serde::from_slice(fields.take(length)?).ok()?),
         };
-        let parts = fields.take((parts as usize).checked_mul(8)?)?;
+        let parts = fields.take((front.parts as usize).checked_mul(8)?)?;
         let parts = parts.chunks_exact(8).filter_map(|part| Fields(part).long()).collect();
         let shared = if flags & SHARED == 0 { None } else { Some(fields.long()?) };
         Some(StoredMessage {
-            sequence: Sequence(sequence),
-            transaction,
-            expires: Time(expires),
+            sequence: front.sequence,
+            transaction: front.transaction,
+            expires: front.expires,
             due,
-            priority,
+            priority: front.priority,
             overlay,
             parts,
             shared,
             origin,
             persistent: flags & TRANSIENT == 0,
-            publisher: ConnectionId(publisher),
+            publisher: front.publisher,
             exchange,
             routing_key,
             head,
@@ -216,24 +278,18 @@ impl<'a> StoredMessage<'a> {
     /// The message in the form in which a queue takes it. `segments` has the body if that is in parts.
     pub(crate) fn entry<'m>(&'m self, segments: &'m [bytes::Bytes]) -> NewEntry<'m> {
         let body = if self.parts.is_empty() { Body::Slice(self.body) } else { Body::Segments(segments) };
-        let message = MessageView { body, overlay: self.overlay.as_deref(), ..self.bare_view() };
-        NewEntry { message, expires: self.expires, due: self.due, priority: self.priority }
-    }
-
-    /// The message without its overlay and the parts of its body. It borrows only from the record.
-    #[inline]
-    pub(crate) fn bare_view(&self) -> MessageView<'a> {
-        MessageView {
+        let message = MessageView {
             origin: self.origin,
             persistent: self.persistent,
             publisher: self.publisher,
             exchange: self.exchange,
             routing_key: self.routing_key,
             head: self.head,
-            body: Body::Slice(self.body),
-            overlay: None,
+            body,
+            overlay: self.overlay.as_deref(),
             shared: None,
-        }
+        };
+        NewEntry { message, expires: self.expires, due: self.due, priority: self.priority }
     }
 }
 
@@ -290,6 +346,31 @@ mod tests {
         assert_eq!(read.parts, [10, 20]);
         let segments = [bytes::Bytes::from_static(b"bo"), bytes::Bytes::from_static(b"dy")];
         assert_eq!(read.entry(&segments).message.body.len(), 4);
+    }
+
+    #[test]
+    fn plain_messages_decode_like_others_whatever_precedes_them() {
+        let message =
+            MessageView { exchange: "x", routing_key: "ключ", head: b"head", ..MessageView::EMPTY };
+        let mut first = Vec::new();
+        let entry = NewEntry { message, expires: Time(5), due: Time(0), priority: 3 };
+        encode(&mut first, Sequence(1), 0, &entry, BodyAt::Here);
+        first.extend_from_slice(b"a body that is long enough to be taken for other fields");
+        let owned = |it: NewEntry<'_>| (it.message.to_shared(), it.expires, it.due, it.priority);
+        for bit in 0..first.len() * 8 {
+            let mut second = first.clone();
+            second[bit / 8] ^= 1 << (bit % 8);
+            let mut plain = PlainMessages::default();
+            assert!(plain.decode(&first).is_some());
+            let expected = StoredMessage::decode(&second).filter(|it| {
+                it.overlay.is_none() && it.parts.is_empty() && it.shared.is_none() && it.due.0 == 0
+            });
+            assert_eq!(
+                plain.decode(&second).map(owned),
+                expected.map(|it| owned(it.entry(&[]))),
+                "bit {bit}"
+            );
+        }
     }
 
     #[test]

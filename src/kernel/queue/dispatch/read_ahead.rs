@@ -26,23 +26,23 @@ impl Queue {
     fn fetch_from(&mut self, entry_index: EntryIndex, size_max: usize, effects: &mut Effects) {
         let mut bytes = 0;
         let mut next = Some(entry_index.place);
-        while let Some(place) = next
-            && bytes < READ_AHEAD
-        {
-            let entry_index = EntryIndex { place, ..entry_index };
-            let entry = self.state.contents.at_mut(entry_index);
-            if !matches!(entry.location, MessageLocation::Stored)
-                || entry.has(FETCHING)
-                || !entry.is_ready()
-                || entry.size as usize > size_max
-            {
-                return;
+        let level = &mut self.state.contents.levels[entry_index.level_index];
+        while let Some(place) = next {
+            for entry in level.rest_of_block(place).iter_mut().filter(|entry| entry.is_live()) {
+                if bytes >= READ_AHEAD
+                    || !matches!(entry.location, MessageLocation::Stored)
+                    || entry.has(FETCHING)
+                    || !entry.is_ready()
+                    || entry.size as usize > size_max
+                {
+                    return;
+                }
+                entry.flags |= FETCHING;
+                let Entry { sequence, position, size: length, .. } = *entry;
+                effects.fetches.push(Fetch { sequence, position, length });
+                bytes += length as usize + FETCH_COST;
             }
-            entry.flags |= FETCHING;
-            let Entry { sequence, position, size: length, .. } = *entry;
-            effects.fetches.push(Fetch { sequence, position, length });
-            bytes += length as usize + FETCH_COST;
-            next = self.state.contents.levels[entry_index.level_index].next_live(place);
+            next = level.after_block(place);
         }
     }
 

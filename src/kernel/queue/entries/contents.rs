@@ -155,8 +155,9 @@ impl Contents {
         sequence
     }
 
-    /// Add a saved entry to a level, ready. Its message is in the store.
-    pub(crate) fn add_saved_to_level(&mut self, level_index: usize, saved: &SavedEntry) {
+    /// Add a saved entry to a level, ready. Its message is in the store. With `suspect`, it counts as redelivered.
+    #[inline]
+    pub(crate) fn add_saved_to_level(&mut self, level_index: usize, saved: &SavedEntry, suspect: bool) {
         let SavedMessage::Stored { length: size } = saved.message else { return };
         self.expiring += u64::from(saved.expires.0 != 0);
         self.ready.add_one(size);
@@ -168,7 +169,7 @@ impl Contents {
             size,
             delivery_count: saved.delivery_count,
             priority: saved.priority,
-            flags: if saved.redelivered { REDELIVERED } else { 0 },
+            flags: if saved.redelivered || suspect { REDELIVERED } else { 0 },
         });
     }
 
@@ -433,9 +434,15 @@ impl Contents {
         removed
     }
 
-    /// Keep a message in memory that has come from the store.
-    pub(crate) fn load_message(&mut self, entry_index: EntryIndex, message: &MessageView<'_>) {
-        let (location, _) = keep_message(&mut self.chunks, &mut self.shared_bytes, message, &mut None);
+    /// Keep a message in memory that has come from the store. See [`Chunks::store`] for `alike`.
+    #[inline]
+    pub(crate) fn load_message(
+        &mut self,
+        entry_index: EntryIndex,
+        message: &MessageView<'_>,
+        alike: &mut Option<(u32, u32)>,
+    ) {
+        let (location, _) = keep_message(&mut self.chunks, &mut self.shared_bytes, message, alike);
         let entry = self.at_mut(entry_index);
         entry.location = location;
         entry.flags &= !FETCHING;

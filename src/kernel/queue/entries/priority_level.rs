@@ -54,16 +54,17 @@ impl PriorityLevel {
     #[inline]
     pub(crate) fn push(&mut self, entry: Entry) {
         self.ready += 1;
-        if let Some(block) = self.blocks.back_mut()
-            && block.entries.len() < block.entries.capacity()
-        {
-            block.push(entry);
-        } else {
-            self.make_room(entry.sequence);
-            if let Some(block) = self.blocks.back_mut() {
-                block.push(entry);
-            }
+        self.open_block(entry.sequence).push(entry);
+    }
+
+    /// The last block, with room for an entry that has this sequence.
+    #[inline]
+    fn open_block(&mut self, sequence: Sequence) -> &mut Block {
+        if self.blocks.back().is_none_or(|block| block.entries.len() == block.entries.capacity()) {
+            self.make_room(sequence);
         }
+        let last = self.blocks.len() - 1;
+        &mut self.blocks[last]
     }
 
     #[inline]
@@ -269,6 +270,11 @@ impl PriorityLevel {
     #[inline]
     pub(crate) fn rest_of_block(&mut self, place: Place) -> &mut [Entry] {
         &mut self.blocks[place.block].entries[place.index..]
+    }
+
+    /// The first living entry after the block of `place`.
+    pub(crate) fn after_block(&self, place: Place) -> Option<Place> {
+        self.next_live(Place { index: self.blocks[place.block].entries.len(), ..place })
     }
 
     /// Note that entries from `place` on were acquired through [`PriorityLevel::rest_of_block`]. The cursor

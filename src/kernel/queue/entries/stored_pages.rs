@@ -275,8 +275,7 @@ impl Queue {
         contents.stored_pages.released().pages.push(stored_page.page);
         contents.ready -= stored_page.volume();
         for saved in entries {
-            let redelivered = saved.redelivered || stored_page.redelivered;
-            contents.add_saved_to_level(0, &SavedEntry { redelivered, ..saved.clone() });
+            contents.add_saved_to_level(0, saved, stored_page.redelivered);
         }
     }
 
