@@ -12,6 +12,7 @@ use fairlead_adapter::{Adapter, Decoded};
 use fairlead_engine::{Broker, Connection, Description, SessionDescription, Transactions};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Delivery, Event, Publish, Request};
+use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{SessionId, Time};
 use fairlead_traces::ConnectionTraces;
 use std::ops::ControlFlow;
@@ -24,6 +25,9 @@ pub struct Driver<A, S = SharedSessions> {
     pub(crate) status: ConnectionStatus,
     pub(crate) traces: Option<Box<ConnectionTraces>>,
     budget: PublishBudget,
+    /// The topology before the current iteration's first binding. Keeping it until the reply is written means that the
+    /// client does not wait while the replaced parts are freed.
+    pub(crate) replaced_topology: Option<Arc<Topology>>,
     /// `None` on a single broker.
     pub(crate) deferral: Option<Box<Deferral>>,
 }
@@ -37,6 +41,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             status: ConnectionStatus::new(Arc::clone(broker), Arc::clone(engine.entry())),
             traces: ConnectionTraces::if_on(A::NAME.trim_start_matches("AMQP "), *broker.readers()),
             budget: PublishBudget::default(),
+            replaced_topology: None,
             deferral: broker.is_node().then(Box::default),
         }
     }
@@ -176,6 +181,9 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         if matches!(request, Request::CloseSession { .. }) && self.adapter.is_ending() {
             // Messages that the first session returns must not be delivered to the next one.
             engine.begin_leaving();
+        }
+        if matches!(request, Request::Bind(_) | Request::BindKey(_)) && self.replaced_topology.is_none() {
+            self.replaced_topology = engine.topology();
         }
         if let Some(event) = self.sessions.execute(engine, session, request, now) {
             let refusal = match &event {

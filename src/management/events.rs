@@ -10,13 +10,15 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
+use std::fmt::{self, Write};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::UNIX_EPOCH;
 use tracing::field::{Field, Visit};
 
 const MAX_EVENTS: usize = 1000;
 const MAX_VALUE_BYTES: usize = 512;
+const USUAL_LINE_BYTES: usize = 160;
 
 /// Newest first.
 type History = Mutex<VecDeque<Arc<Line>>>;
@@ -27,28 +29,48 @@ static REFUSALS: History = Mutex::new(VecDeque::new());
 
 struct Line {
     time: u64,
-    fields: Vec<(&'static str, String)>,
+    /// The values of all fields, in one allocation.
+    text: String,
+    fields: Vec<(&'static str, Range<usize>)>,
 }
 
 impl Visit for Line {
     fn record_str(&mut self, field: &Field, value: &str) {
-        let (kept, rest) = value.split_at(value.floor_char_boundary(MAX_VALUE_BYTES));
-        self.fields.push((field.name(), if rest.is_empty() { kept.to_owned() } else { format!("{kept}…") }));
+        let start = self.text.len();
+        self.text.push_str(value);
+        self.end_field(field, start);
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        self.record_str(field, &format!("{value:?}"));
+        let start = self.text.len();
+        // Writing to a string cannot fail.
+        let _ = write!(self.text, "{value:?}");
+        self.end_field(field, start);
     }
 }
 
 impl Line {
+    /// Takes the text from `start` on as the field's value, and shortens it if it is too long.
+    fn end_field(&mut self, field: &Field, start: usize) {
+        if self.text.len() - start > MAX_VALUE_BYTES {
+            self.text.truncate(self.text.floor_char_boundary(start + MAX_VALUE_BYTES));
+            self.text.push('…');
+            self.text.shrink_to_fit();
+        }
+        self.fields.push((field.name(), start..self.text.len()));
+    }
+
+    fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.fields.iter().map(|(name, value)| (*name, &self.text[value.clone()]))
+    }
+
     fn is_refusal(&self) -> bool {
-        self.fields.iter().any(|(name, value)| *name == "audit" && value == "refusal")
+        self.fields().any(|field| field == ("audit", "refusal"))
     }
 
     fn to_event(&self, node: &str) -> Event {
         let mut fields: BTreeMap<_, _> =
-            self.fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
+            self.fields().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         Event {
             time: self.time,
             node: node.to_owned(),
@@ -88,7 +110,11 @@ pub(crate) fn unix_milliseconds() -> u64 {
 
 /// Keeps a line of the audit trail for `/api/events`.
 pub fn record_audit_event(event: &tracing::Event<'_>) {
-    let mut line = Line { time: unix_milliseconds(), fields: Vec::with_capacity(event.fields().count()) };
+    let mut line = Line {
+        time: unix_milliseconds(),
+        text: String::with_capacity(USUAL_LINE_BYTES),
+        fields: Vec::with_capacity(event.fields().count()),
+    };
     event.record(&mut line);
     let line = Arc::new(line);
     for history in [&LINES].into_iter().chain(line.is_refusal().then_some(&REFUSALS)) {

@@ -193,6 +193,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         }
         moved |= self.driver.defer_slow_sessions(now);
         moved |= self.write(context, now)?;
+        self.driver.replaced_topology = None;
         if timeouts_apply && self.unread_due().is_some_and(|due| due <= now) {
             self.driver.status.set_end_reason(|| {
                 "the client did not read from its socket within timeouts.unread".to_owned()

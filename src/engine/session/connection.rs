@@ -25,6 +25,7 @@ use crate::topology::VirtualHost;
 use fairlead_kernel::session::{
     CloseReason, Delivery, Event, Outcome, Properties, Publish, Reply, SessionEnd, Unsettled,
 };
+use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{ConnectionId, Refusal, SessionId, Time};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -186,6 +187,12 @@ impl Connection {
         ready!(self.quota.poll_rate(self.caller.services.runtime(), context));
         ready!(self.dispatcher.poll_room(self.caller.id, context));
         self.publisher.backlog().poll(&self.caller, context)
+    }
+
+    /// The current topology of the connection's virtual host. Returns `None` until that is opened.
+    #[must_use]
+    pub fn topology(&self) -> Option<Arc<Topology>> {
+        Some(arc_swap::Guard::into_inner(self.caller.host()?.topology()))
     }
 
     /// Whether events or deliveries are pending.
