@@ -10,7 +10,7 @@ use crate::queue::Owner;
 use crate::queue::{Placement, QueueCell, RemoteQueues};
 use crate::runtime::Runtime;
 use crate::store::ReplicaVisitor;
-use crate::topology::Change;
+use crate::topology::{Change, VirtualHost};
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::session::Outcome;
 use fairlead_kernel::topology::TopologyCommand;
@@ -104,9 +104,13 @@ impl RemoteQueues for Cluster {
         self.groups.visit_replicas(visit);
     }
 
-    fn commit_deletion(&self, change: &mut Change<'_>, queue: &QueueCell, commands: Vec<TopologyCommand>) {
+    fn commit_deletions(&self, change: &mut Change<'_>, host: &VirtualHost, commands: Vec<TopologyCommand>) {
         // The journal records the deletion at once. The topology changes when the cluster has committed it.
         change.replace(Arc::clone(&change.current), commands);
-        self.propose_deletion(&queue.host, queue.id(), Arc::clone(&queue.name));
+        for command in change.commands() {
+            if let TopologyCommand::DeleteQueue { id, name } = command {
+                self.propose_deletion(host, *id, Arc::clone(name));
+            }
+        }
     }
 }

@@ -5,7 +5,7 @@ use super::leaving::Leaving;
 use crate::model::Place;
 use crate::runtime::Runtime;
 use crate::store::ReplicaVisitor;
-use crate::topology::Change;
+use crate::topology::{Change, VirtualHost};
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::session::Outcome;
 use fairlead_kernel::topology::TopologyCommand;
@@ -107,8 +107,8 @@ pub(crate) trait RemoteQueues: Send + Sync {
     /// Passes each replica of this node to `visit`, while it applies no entry.
     fn visit_replicas(&self, _visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {}
 
-    /// Adds the commands that remove a deleted queue to a topology change.
-    fn commit_deletion(&self, change: &mut Change<'_>, _queue: &QueueCell, commands: Vec<TopologyCommand>) {
+    /// Adds the commands that remove deleted queues to a topology change.
+    fn commit_deletions(&self, change: &mut Change<'_>, _host: &VirtualHost, commands: Vec<TopologyCommand>) {
         change.prepare(commands);
     }
 }

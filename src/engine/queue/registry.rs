@@ -11,6 +11,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// A snapshot of the queues by id.
 pub(crate) type QueueMap = HashTrieMapSync<QueueId, Arc<QueueCell>>;
 
+/// The most children of a node in a [`QueueMap`]. A change copies the nodes on its path and touches the reference count
+/// of each child, which is a cache miss in a large map.
+const DEGREE: u8 = 16;
+
 /// The queues of a broker, and the next id.
 #[derive(Debug)]
 pub(crate) struct QueueRegistry {
@@ -22,7 +26,7 @@ pub(crate) struct QueueRegistry {
 impl Default for QueueRegistry {
     fn default() -> Self {
         QueueRegistry {
-            queues: ArcSwap::from_pointee(QueueMap::new_sync()),
+            queues: ArcSwap::from_pointee(QueueMap::new_sync_with_degree(DEGREE)),
             writer: Mutex::new(()),
             next: AtomicU64::new(1),
         }
@@ -72,8 +76,12 @@ impl QueueRegistry {
     }
 
     pub(crate) fn remove(&self, id: QueueId) {
-        let _writer = self.writer.lock();
-        let next = self.queues.load().remove(&id);
-        self.queues.store(Arc::new(next));
+        self.remove_all(&[id]);
+    }
+
+    pub(crate) fn remove_all(&self, ids: &[QueueId]) {
+        if !ids.is_empty() {
+            self.change(|queues| ids.iter().for_each(|id| _ = queues.remove_mut(id)));
+        }
     }
 }

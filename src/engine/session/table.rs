@@ -29,7 +29,7 @@ pub(crate) struct Session {
     pub(super) is_channel: bool,
     /// Queues that no other session can consume from, declare or delete. They outlive the session unless they
     /// are auto-deleted.
-    pub(super) owned: Vec<Arc<QueueCell>>,
+    pub(super) owned: BTreeMap<QueueId, Arc<QueueCell>>,
     /// Set when the session ends, so that delayed confirms do not reach a later session with the same id.
     ended: Option<Arc<AtomicBool>>,
     pub(super) transactions: Transactions,
@@ -46,7 +46,7 @@ impl Session {
             branches: SessionBranches::default(),
             reply_tokens: BTreeMap::new(),
             is_channel: true,
-            owned: Vec::new(),
+            owned: BTreeMap::new(),
             ended: None,
             transactions: Transactions::default(),
         }
@@ -83,7 +83,7 @@ impl Session {
         for token in self.reply_tokens.values() {
             queues.remove_reply_address(token, now);
         }
-        for cell in &self.owned {
+        for cell in self.owned.values() {
             cell.disown();
             // A queue that was deleted meanwhile has no owner.
             let _ = queues.step(cell, now, |q| q.queue.disown(&mut q.turn));

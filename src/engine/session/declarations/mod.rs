@@ -9,6 +9,7 @@ mod events;
 
 use crate::queue::{DeleteIf, QueueCell, Queues, apply_commands};
 use crate::runtime::events::Disposition;
+use crate::runtime::run_blocking;
 use crate::session::caller::Caller;
 use crate::session::requests::Answer;
 use crate::session::table::SessionTable;
@@ -26,6 +27,9 @@ use std::sync::atomic::Ordering;
 
 /// How often a declaration is retried because its queue is being deleted. Each retry means another deletion.
 const DECLARE_ATTEMPTS: usize = 16;
+
+/// Deleting more queues than this would delay the other connections of the thread by milliseconds.
+const FEW_QUEUES: usize = 256;
 
 /// What a request has done to the topology.
 pub(crate) enum Effect {
@@ -56,10 +60,10 @@ impl Declared {
     }
 
     pub(super) fn delete_exclusive(&mut self, queues: &Queues, now: Time) {
-        for cell in std::mem::take(&mut self.exclusive).into_values() {
-            // The queue may already be deleted.
-            let _ = queues.delete_cell(&cell, DeleteIf::ALWAYS, None, now);
-        }
+        let cells: Vec<_> = std::mem::take(&mut self.exclusive).into_values().collect();
+        let is_long = cells.len() > FEW_QUEUES;
+        let delete = || queues.delete_cells(cells, now);
+        if is_long { run_blocking(delete) } else { delete() }
     }
 }
 
@@ -251,11 +255,9 @@ impl Declarations<'_> {
         if (!cell.is_owned() && cell.figures.consumers.load(Ordering::Relaxed) > 0) || !cell.own(owner) {
             return Err(Refusal::Locked(name.to_owned()));
         }
-        let owned = &mut self.sessions.open(session).owned;
-        if !owned.iter().any(|owned| owned.id() == cell.id()) {
+        if self.sessions.open(session).owned.insert(cell.id(), Arc::clone(&cell)).is_none() {
             // A queue that was deleted meanwhile has no owner.
             let _ = self.caller.services.queues().step(&cell, now, |q| q.queue.own(owner.0));
-            owned.push(cell);
         }
         Ok(())
     }

@@ -108,3 +108,23 @@ fn a_queue_that_destroys_itself_does_so_although_it_is_used() {
     assert!(matches!(events[..], [Event::ConsumerCancelled { .. }]), "{events:?}");
     assert!(!there_is(&mut client));
 }
+
+#[test]
+fn the_exclusive_queues_of_a_connection_are_deleted_together_with_their_bindings_and_messages() {
+    let broker = broker();
+    let (mut owner, mut other) = (Client::new(&broker), Client::new(&broker));
+    other.declare("rescued", QueueSettings::default()).unwrap();
+    other.ask(Request::Bind(binding("amq.direct", "rescued", "key"))).unwrap();
+    for number in 0..300 {
+        let (name, exclusive) = (format!("q{number}"), Some(owner.connection.id()));
+        let alternate = (number % 100 == 0).then(|| "amq.direct".into());
+        owner.declare(&name, QueueSettings { exclusive, alternate, ..QueueSettings::default() }).unwrap();
+        owner.ask(Request::Bind(binding("amq.fanout", &name, ""))).unwrap();
+    }
+    other.publish(&[publish("amq.fanout", "key", "body")]);
+    owner.connection.end(&[], SessionEnd::Broken, owner.now);
+    let topology = other.connection.topology().unwrap();
+    assert_eq!((topology.queue_count(), topology.binding_count()), (1, 1));
+    assert_eq!(broker.services().queues().registry().load().size(), 1);
+    assert_eq!(other.counts("rescued").0, 3);
+}
