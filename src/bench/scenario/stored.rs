@@ -94,6 +94,7 @@ pub async fn run_persistent(
 ) -> Result<Sample, Error> {
     const BODY_SIZE: usize = 100;
     const DAY_IN_MILLISECONDS: i32 = 86_400_000;
+    let process = process(target)?;
     with_objects(target, async |objects| {
         let failed = |source| target.failed(source);
         let (name, mut arguments) = (&objects.name_queues(1).remove(0), TableWriter::new());
@@ -113,7 +114,7 @@ pub async fn run_persistent(
             within(TIMEOUT, &target.name, async { publisher.store(count).await.map_err(failed) }).await?;
         }
         stopwatch.finish(messages, &mut sample)?;
-        sample.put(Metric::BacklogPeakResident, process(target)?.memory()?.peak as f64);
+        sample.put(Metric::BacklogPeakResident, process.memory()?.peak as f64);
         Ok(sample)
     })
     .await

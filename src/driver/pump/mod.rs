@@ -164,6 +164,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
                 Err(error) => break Err(error),
             }
         };
+        self.driver.replaced_topology = None;
         self.finish(end).await
     }
 

@@ -11,8 +11,9 @@ use crate::queue::cell::QueueCell;
 use crate::queue::scratch::Scratch;
 use crate::runtime::counters::Counter;
 use crate::runtime::events::{Actor, BrokerEvent};
+use crate::runtime::run_blocking;
 use crate::store::group::Item;
-use crate::topology::Change;
+use crate::topology::VirtualHost;
 use fairlead_kernel::queue::QueueError;
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::topology::TopologyCommand;
@@ -21,8 +22,10 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The most queues that are deleted while the topology is locked once. Declarations wait meanwhile.
-const DELETIONS_PER_CHANGE: usize = 16_384;
+/// The most queues that leave the topology while it is locked once. Declarations wait meanwhile.
+const DELETIONS_PER_CHANGE: usize = 2048;
+/// Deleting more queues than this one by one would delay the other connections of the thread by milliseconds.
+const FEW_QUEUES: usize = 256;
 
 /// The conditions of a deletion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,17 +41,6 @@ pub struct DeleteIf {
 impl DeleteIf {
     /// No condition.
     pub const ALWAYS: DeleteIf = DeleteIf { unused: false, empty: false, drained: false };
-}
-
-/// A queue that has stopped working, and is still in the topology.
-#[derive(Clone, Copy)]
-struct ClosedQueue<'a> {
-    cell: &'a Arc<QueueCell>,
-    /// The number of ready messages that it had.
-    ready: u64,
-    /// The number of messages that it had in any state.
-    held: u64,
-    is_emptying: bool,
 }
 
 /// A deleted queue whose messages are still leaving.
@@ -118,16 +110,62 @@ impl Queues {
         })
     }
 
-    /// Deletes queues of one virtual host unconditionally. Many of them share each new snapshot of the topology.
-    pub(crate) fn delete_cells(&self, cells: Vec<Arc<QueueCell>>, now: Time) {
-        for cells in cells.chunks(DELETIONS_PER_CHANGE) {
-            Scratch::with(|scratch| {
-                let change = cells[0].host.change();
-                let close = |cell| self.close_queue(scratch, &change, cell, DeleteIf::ALWAYS, now).ok();
-                let closed: Vec<_> = cells.iter().filter_map(close).collect();
-                self.remove_closed(change, &closed, None);
-                self.follow_up(scratch, now);
+    /// Deletes the exclusive queues of a connection that has ended. Some of them may already be deleted.
+    pub(crate) fn delete_exclusive(&self, cells: Vec<Arc<QueueCell>>, now: Time) {
+        let delete_singly = |cell: &Arc<QueueCell>| _ = self.delete_cell(cell, DeleteIf::ALWAYS, None, now);
+        if cells.len() <= FEW_QUEUES {
+            return cells.iter().for_each(delete_singly);
+        }
+        run_blocking(move || {
+            // A queue that reroutes its messages has to wait for the disk in between.
+            let (plain, others): (Vec<_>, Vec<_>) = cells.into_iter().partition(|cell| {
+                group_of(cell.id()).is_none()
+                    && cell.with_log(|queue, _| !queue.is_gone() && queue.alternate_exchange().is_none())
             });
+            others.iter().for_each(delete_singly);
+            // They leave the topology first, so that no publish is routed to a queue that has stopped working.
+            let mut by_name: Vec<_> = plain.iter().map(|cell| (Arc::clone(&cell.name), cell.id())).collect();
+            // Neighbours by name share their path in the topology's tree.
+            by_name.sort_unstable();
+            for queues in by_name.chunks(DELETIONS_PER_CHANGE) {
+                self.remove_from_topology(&plain[0].host, queues);
+            }
+            let mut rest = plain.into_iter();
+            while rest.len() > 0 {
+                self.delete_unrouted(rest.by_ref().take(DELETIONS_PER_CHANGE).collect(), now);
+            }
+        });
+    }
+
+    fn remove_from_topology(&self, host: &VirtualHost, queues: &[(Arc<str>, QueueId)]) {
+        let commands =
+            queues.iter().cloned().map(|(name, id)| TopologyCommand::DeleteQueue { id, name }).collect();
+        let mut change = host.change();
+        let before = Arc::clone(&change.current);
+        self.remote.commit_deletions(&mut change, host, commands);
+        change.publish();
+        let after = Arc::clone(&change.current);
+        drop(change);
+        self.hosts.emit_exchanges_gone(host, &before, &after);
+    }
+
+    /// Deletes local queues that have left the topology and have no alternate exchange.
+    fn delete_unrouted(&self, mut cells: Vec<Arc<QueueCell>>, now: Time) {
+        cells.retain(|cell| {
+            let held = self.step(cell, now, |q| {
+                let held = q.queue.depth().messages;
+                q.queue.delete(false, false, &mut q.turn).map(|_| held)
+            });
+            // Another task may have deleted and counted the queue.
+            held.map(|held| self.deleted_queue_traffic.count_abandoned(held, false)).is_ok()
+        });
+        // The totals lack these queues until they are released, so the old snapshot is freed only afterwards.
+        let _replaced = Arc::clone(&self.registry.load());
+        self.registry.change(|queues| cells.iter().for_each(|cell| _ = queues.remove_mut(&cell.id())));
+        cells.iter().for_each(|cell| self.release_cell(cell));
+        for cell in cells {
+            let (vhost, name) = (Arc::clone(cell.host.name()), Arc::clone(&cell.name));
+            self.runtime.emit(|| BrokerEvent::QueueDeleted { actor: None, vhost, name });
         }
     }
 
@@ -139,84 +177,66 @@ impl Queues {
         actor: Option<Actor>,
         now: Time,
     ) -> Result<u64, Refusal> {
-        let change = cell.host.change();
-        match self.close_queue(scratch, &change, cell, conditions, now) {
-            Ok(closed) => {
-                self.remove_closed(change, &[closed], actor.as_ref());
-                Ok(closed.ready)
+        let mut change = cell.host.change();
+        let record = change.current.queue(&cell.name).filter(|record| record.id() == cell.id());
+        let settings = record.map(|record| Arc::clone(record.settings())).unwrap_or_default();
+        let mut held = 0;
+        let deleted = cell.enter(self, scratch, now, |q| {
+            held = q.queue.depth().messages;
+            if conditions.drained && q.queue.holds_anything() {
+                return Err(Refusal::NotEmpty(cell.name.to_string()).into());
+            }
+            let deleted = q.queue.delete(conditions.unused, conditions.empty, &mut q.turn);
+            let emptying = deleted.is_ok() && q.queue.is_emptying();
+            if emptying {
+                // It is listed while it is locked, so that whoever removes its last message finds it in the
+                // list.
+                self.emptying_queues
+                    .insert(EmptyingQueue { cell: Arc::clone(cell), settings: Arc::clone(&settings) });
+                q.turn.log.open_entry().inspect(|entry| entry.add(&Item::Emptying(cell.id())));
+            }
+            deleted.map(|messages| (messages, emptying))
+        });
+        match deleted {
+            Ok((messages, emptying)) => {
+                let (id, name) = (cell.id(), Arc::clone(&cell.name));
+                let before = Arc::clone(&change.current);
+                // The leader of a replicated queue changes the topology when its group has committed the deletion.
+                if group_of(id).is_none() {
+                    if let (true, Some(store)) = (emptying, &self.store) {
+                        store.record_emptying_queue(cell.host.name(), id, &name, &settings);
+                    }
+                    self.remote.commit_deletions(
+                        &mut change,
+                        &cell.host,
+                        vec![TopologyCommand::DeleteQueue { id, name }],
+                    );
+                }
+                change.publish();
+                let after = Arc::clone(&change.current);
+                drop(change);
+                self.deleted_queue_traffic.count_abandoned(held, emptying);
+                if emptying {
+                    tracing::debug!(
+                        queue = &*cell.name,
+                        vhost = &**cell.host.name(),
+                        messages,
+                        "queue deleted: rerouting its messages to its alternate exchange"
+                    );
+                } else {
+                    self.remove_cell(cell);
+                }
+                self.runtime.emit(|| BrokerEvent::QueueDeleted {
+                    actor,
+                    vhost: Arc::clone(cell.host.name()),
+                    name: Arc::clone(&cell.name),
+                });
+                self.hosts.emit_exchanges_gone(&cell.host, &before, &after);
+                Ok(messages)
             }
             Err(QueueError::Refused(refusal)) => Err(refusal),
             Err(QueueError::QueueGone(_)) => Ok(0),
         }
-    }
-
-    /// The first step of a deletion: the queue stops working if it meets the conditions.
-    fn close_queue<'a>(
-        &self,
-        scratch: &mut Scratch,
-        change: &Change<'_>,
-        cell: &'a Arc<QueueCell>,
-        conditions: DeleteIf,
-        now: Time,
-    ) -> Result<ClosedQueue<'a>, QueueError> {
-        let settings = || {
-            let record = change.current.queue(&cell.name).filter(|record| record.id() == cell.id());
-            record.map(|record| Arc::clone(record.settings())).unwrap_or_default()
-        };
-        let closed = cell.enter(self, scratch, now, |q| {
-            let held = q.queue.depth().messages;
-            if conditions.drained && q.queue.holds_anything() {
-                return Err(QueueError::from(Refusal::NotEmpty(cell.name.to_string())));
-            }
-            let ready = q.queue.delete(conditions.unused, conditions.empty, &mut q.turn)?;
-            let is_emptying = q.queue.is_emptying();
-            if is_emptying {
-                // It is listed while it is locked, so that whoever removes its last message finds it in the
-                // list.
-                self.emptying_queues.insert(EmptyingQueue { cell: Arc::clone(cell), settings: settings() });
-                q.turn.log.open_entry().inspect(|entry| entry.add(&Item::Emptying(cell.id())));
-            }
-            Ok(ClosedQueue { cell, ready, held, is_emptying })
-        })?;
-        if let (true, None, Some(store)) = (closed.is_emptying, group_of(cell.id()), &self.store) {
-            store.record_emptying_queue(cell.host.name(), cell.id(), &cell.name, &settings());
-        }
-        Ok(closed)
-    }
-
-    /// The second step of a deletion: the queues leave the topology and the registry, and their events are raised.
-    fn remove_closed(&self, mut change: Change<'_>, closed: &[ClosedQueue<'_>], actor: Option<&Actor>) {
-        let Some(host) = closed.first().map(|first| &first.cell.host) else { return };
-        let before = Arc::clone(&change.current);
-        // The leader of a replicated queue changes the topology when its group has committed the deletion.
-        let local = closed.iter().map(|it| it.cell).filter(|cell| group_of(cell.id()).is_none());
-        let commands: Vec<_> = local
-            .map(|cell| TopologyCommand::DeleteQueue { id: cell.id(), name: Arc::clone(&cell.name) })
-            .collect();
-        if !commands.is_empty() {
-            self.remote.commit_deletions(&mut change, host, commands);
-        }
-        change.publish();
-        let after = Arc::clone(&change.current);
-        drop(change);
-        closed.iter().for_each(|it| self.deleted_queue_traffic.count_abandoned(it.held, it.is_emptying));
-        self.remove_cells(closed.iter().filter(|it| !it.is_emptying).map(|it| &**it.cell));
-        for &ClosedQueue { cell, ready, is_emptying, .. } in closed {
-            if is_emptying {
-                tracing::debug!(
-                    queue = &*cell.name,
-                    vhost = &**host.name(),
-                    messages = ready,
-                    "queue deleted: rerouting its messages to its alternate exchange"
-                );
-            }
-            self.runtime.emit(|| BrokerEvent::QueueDeleted {
-                actor: actor.cloned(),
-                vhost: Arc::clone(host.name()),
-                name: Arc::clone(&cell.name),
-            });
-        }
-        self.hosts.emit_exchanges_gone(host, &before, &after);
     }
 
     /// Delete queues that steps have found to be unused, or at a limit that ends them whoever uses them, and
@@ -304,20 +324,16 @@ impl Queues {
     }
 
     fn remove_cell(&self, cell: &QueueCell) {
-        self.remove_cells(std::iter::once(cell));
+        if group_of(cell.id()).is_some() { &self.led } else { &self.registry }.remove(cell.id());
+        self.release_cell(cell);
     }
 
-    fn remove_cells<'a>(&self, cells: impl Iterator<Item = &'a QueueCell> + Clone) {
-        let (led, local): (Vec<_>, Vec<_>) =
-            cells.clone().map(QueueCell::id).partition(|id| group_of(*id).is_some());
-        self.led.remove_all(&led);
-        self.registry.remove_all(&local);
-        for cell in cells {
-            self.acknowledgement_timeouts.set(cell.id(), None);
-            self.deleted_queue_traffic.keep_traffic(cell);
-            self.runtime.janitor().remove(cell.id(), &cell.deadline);
-            self.runtime.counters().add(Counter::QueuesDeleted, 1);
-        }
+    /// Removes the timers of a queue that has left its registry, and counts its deletion.
+    fn release_cell(&self, cell: &QueueCell) {
+        self.acknowledgement_timeouts.set(cell.id(), None);
+        self.deleted_queue_traffic.keep_traffic(cell);
+        self.runtime.janitor().remove(cell.id(), &cell.deadline);
+        self.runtime.counters().add(Counter::QueuesDeleted, 1);
     }
 
     /// Go on with an emptying queue that a start has found. It is listed already.

@@ -76,12 +76,6 @@ impl QueueRegistry {
     }
 
     pub(crate) fn remove(&self, id: QueueId) {
-        self.remove_all(&[id]);
-    }
-
-    pub(crate) fn remove_all(&self, ids: &[QueueId]) {
-        if !ids.is_empty() {
-            self.change(|queues| ids.iter().for_each(|id| _ = queues.remove_mut(id)));
-        }
+        self.change(|queues| _ = queues.remove_mut(&id));
     }
 }

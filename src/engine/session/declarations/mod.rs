@@ -9,7 +9,6 @@ mod events;
 
 use crate::queue::{DeleteIf, QueueCell, Queues, apply_commands};
 use crate::runtime::events::Disposition;
-use crate::runtime::run_blocking;
 use crate::session::caller::Caller;
 use crate::session::requests::Answer;
 use crate::session::table::SessionTable;
@@ -27,9 +26,6 @@ use std::sync::atomic::Ordering;
 
 /// How often a declaration is retried because its queue is being deleted. Each retry means another deletion.
 const DECLARE_ATTEMPTS: usize = 16;
-
-/// Deleting more queues than this would delay the other connections of the thread by milliseconds.
-const FEW_QUEUES: usize = 256;
 
 /// What a request has done to the topology.
 pub(crate) enum Effect {
@@ -60,10 +56,7 @@ impl Declared {
     }
 
     pub(super) fn delete_exclusive(&mut self, queues: &Queues, now: Time) {
-        let cells: Vec<_> = std::mem::take(&mut self.exclusive).into_values().collect();
-        let is_long = cells.len() > FEW_QUEUES;
-        let delete = || queues.delete_cells(cells, now);
-        if is_long { run_blocking(delete) } else { delete() }
+        queues.delete_exclusive(std::mem::take(&mut self.exclusive).into_values().collect(), now);
     }
 }
 

@@ -209,7 +209,8 @@ impl Queue {
     }
 
     /// Where rejected and displaced messages go, and all messages when the queue is deleted.
-    pub(crate) fn alternate_exchange(&self) -> Option<&Arc<str>> {
+    #[must_use]
+    pub fn alternate_exchange(&self) -> Option<&Arc<str>> {
         self.extended.as_ref()?.alternate.as_ref()
     }
 
