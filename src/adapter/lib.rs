@@ -7,6 +7,7 @@ mod timers;
 
 pub use timers::Timers;
 
+use fairlead_kernel::effect::Following;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::session::{
@@ -80,6 +81,17 @@ pub trait Adapter: Send + 'static {
     /// The same for a connection with tracing. Do not mark it `#[inline]`: the compiler inlines [`Self::deliver`] into
     /// the driver only if it has one caller there.
     fn deliver_traced(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output);
+    /// Optionally encodes the deliveries after `last`, which was just encoded, until `output` holds `limit` bytes.
+    #[inline]
+    fn deliver_following(
+        &mut self,
+        _last: &Delivery<'_>,
+        _following: &mut Following<'_>,
+        _now: Time,
+        _output: &mut Output,
+        _limit: usize,
+    ) {
+    }
     /// Appends all pending output other than deliveries.
     fn transmit(&mut self, output: &mut Output);
 

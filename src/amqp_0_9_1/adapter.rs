@@ -3,6 +3,7 @@
 use crate::codec::{Payload, frame};
 use crate::connection::{Batch, Connection, ProtocolError, Scope, may_follow_publishes};
 use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError, SessionSummary};
+use fairlead_kernel::effect::Following;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Request, SessionEnd, Unsettled};
@@ -85,6 +86,18 @@ impl Adapter for Connection {
     #[inline]
     fn deliver(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
         self.deliver(delivery, now, output);
+    }
+
+    fn deliver_following(
+        &mut self,
+        last: &Delivery<'_>,
+        following: &mut Following<'_>,
+        now: Time,
+        output: &mut Output,
+        limit: usize,
+    ) {
+        let room = limit.saturating_sub(output.pending());
+        output.inline(|out| self.deliver_by_template(last, following, now, out, room));
     }
 
     fn deliver_traced(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {

@@ -10,6 +10,7 @@ use crate::sessions::{Sessions, SharedSessions};
 use crate::status::ConnectionStatus;
 use fairlead_adapter::{Adapter, Decoded};
 use fairlead_engine::{Broker, Connection, Description, SessionDescription, Transactions};
+use fairlead_kernel::effect::Following;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Delivery, Event, Publish, Request};
 use fairlead_kernel::topology::Topology;
@@ -227,10 +228,13 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
     ) -> bool {
         let adapter = &mut self.adapter;
         let any = match &mut self.traces {
-            None => encode_deliveries(engine, output, limit, reply_bytes, |it, output| {
-                adapter.deliver(it, now, output)
+            None => encode_deliveries(engine, output, limit, reply_bytes, |it, following, output| {
+                adapter.deliver(it, now, output);
+                if it.alike {
+                    adapter.deliver_following(it, following, now, output, limit);
+                }
             }),
-            Some(traces) => encode_deliveries(engine, output, limit, reply_bytes, |it, output| {
+            Some(traces) => encode_deliveries(engine, output, limit, reply_bytes, |it, _, output| {
                 traces.deliver(adapter, it, now, output)
             }),
         };
@@ -338,13 +342,13 @@ pub(crate) fn encode_deliveries(
     output: &mut Output,
     limit: usize,
     reply_bytes: &mut usize,
-    mut encode: impl FnMut(&Delivery<'_>, &mut Output),
+    mut encode: impl FnMut(&Delivery<'_>, &mut Following<'_>, &mut Output),
 ) -> bool {
     let mut any = false;
-    engine.walk_deliveries(|delivery| {
+    engine.walk_deliveries_with(|delivery, following| {
         any = true;
         let before = output.pending();
-        encode(delivery, output);
+        encode(delivery, following, output);
         if delivery.consumer.is_none() {
             *reply_bytes += output.pending() - before;
         }

@@ -4,7 +4,7 @@
 //! queue, it moves the deliveries into outboxes. Then it carries out the other effects, and calls
 //! [`Effects::clear`].
 
-pub use crate::queue::{DeliveryBatch, DeliveryCursor, Run, Slot};
+pub use crate::queue::{DeliveryBatch, DeliveryCursor, Following, Run, Slot};
 
 use crate::ids::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
 use crate::message::{DeathReason, Message};

@@ -425,10 +425,10 @@ impl Amqp010 {
                 continue;
             }
             let any = match traces {
-                None => encode_deliveries(own, output, bound, &mut 0, |it, output| {
+                None => encode_deliveries(own, output, bound, &mut 0, |it, _, output| {
                     adapter.deliver(&Delivery { session, ..*it }, now, output);
                 }),
-                Some(traces) => encode_deliveries(own, output, bound, &mut 0, |it, output| {
+                Some(traces) => encode_deliveries(own, output, bound, &mut 0, |it, _, output| {
                     traces.deliver(adapter, &Delivery { session, ..*it }, now, output);
                 }),
             };

@@ -15,6 +15,7 @@ use crate::translate::{
     fitting_head, is_annotated, needs_rewriting, translated_head, without_largest_headers,
 };
 use bytes::Bytes;
+use fairlead_kernel::effect::Following;
 use fairlead_kernel::ids::{ConsumerId, Origin, SessionId, Time};
 use fairlead_kernel::message::{Body, Message, MessageView};
 use fairlead_kernel::output::Output;
@@ -75,6 +76,33 @@ impl Connection {
         let tag = next_tag(&mut channel.unsettled, delivery, now);
         output.inline(|out| self.template.put(out, tag, delivery.redelivered, message.head, body));
         true
+    }
+
+    /// Encodes about `room` bytes of the deliveries after `last`, as long as they fit its template. This loop does only
+    /// the work that differs from one message to the next.
+    #[inline(never)]
+    pub(crate) fn deliver_by_template(
+        &mut self,
+        last: &Delivery<'_>,
+        following: &mut Following<'_>,
+        now: Time,
+        out: &mut Vec<u8>,
+        room: usize,
+    ) {
+        let Some(channel) = self.channels.get_mut(last.session.0) else { return };
+        let (end, max_body, template) =
+            (out.len().saturating_add(room), payload_max(self.frame_max), &self.template);
+        following.take_alike(|sequence, head, body| {
+            let fits = out.len() < end
+                && template.fits(head, body)
+                && body.len() <= max_body
+                && !needs_rewriting(head, None, false);
+            if fits {
+                let tag = next_tag(&mut channel.unsettled, &Delivery { sequence, ..*last }, now);
+                template.put(out, tag, false, head, body);
+            }
+            fits
+        });
     }
 
     fn deliver_any(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
@@ -185,7 +213,7 @@ impl Connection {
 }
 
 /// Returns the tag of the next delivery.
-#[inline]
+#[inline(always)]
 fn next_tag(unsettled: &mut UnsettledDeliveries, delivery: &Delivery<'_>, now: Time) -> u64 {
     if delivery.acknowledge {
         let Delivery { queue, sequence, consumer, .. } = *delivery;

@@ -48,7 +48,7 @@ impl DeliveryTemplate {
     }
 
     /// Writes a delivery of a message that the template [fits](Self::fits).
-    #[inline]
+    #[inline(always)]
     pub(crate) fn put(&self, out: &mut Vec<u8>, tag: u64, redelivered: bool, head: &[u8], body: &[u8]) {
         let size = body.len() as u64;
         // The copy is patched, because reading a template that was just patched would stall the CPU.

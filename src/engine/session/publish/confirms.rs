@@ -52,15 +52,13 @@ impl HeldConfirms {
 /// Confirm publishes that ask for it, in ranges. Returns the confirms that have to wait.
 pub(super) fn confirm_batch(batch: &mut Batch<'_, '_>, lists: &mut BatchScratch) -> Vec<ConfirmsToDelay> {
     lists.refused.sort_unstable();
-    lists.refused.dedup();
     lists.sort_over_threshold();
-    let mut refused = lists.refused.iter().copied().peekable();
     let mut to_delay = Vec::new();
     let mut open: Option<(SessionId, u64, u64, bool)> = None;
     let mut count = 0;
     for (index, publish) in batch.publishes.iter().enumerate() {
-        let accepted = refused.next_if(|at| *at as usize == index).is_none();
         let Some(number) = publish.confirm else { continue };
+        let accepted = lists.refused.binary_search(&(index as u32)).is_err();
         if batch.comes_after_refusal(index, publish.session) || lists.forwarded.get(index) == Some(&true) {
             continue;
         }

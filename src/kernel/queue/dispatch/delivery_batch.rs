@@ -120,6 +120,41 @@ pub struct DeliveryCursor {
     record: usize,
 }
 
+/// The deliveries of a run that follow the one which is being read.
+#[derive(Debug)]
+pub struct Following<'a> {
+    records: &'a [Record],
+    bytes: &'a [u8],
+    /// The label of the delivery that is being read, unless its message is shared.
+    label: Option<u32>,
+    /// The cost of all deliveries that were read.
+    cost: u64,
+}
+
+impl Following<'_> {
+    /// Offers the sequence, head and body of each first-time delivery that would be marked [`Delivery::alike`], until
+    /// there is another kind or `take` returns false. The declined delivery is read as usual.
+    #[inline]
+    pub fn take_alike(&mut self, mut take: impl FnMut(Sequence, &[u8], &[u8]) -> bool) {
+        let Following { mut records, bytes, label: Some(expected), mut cost } = *self else { return };
+        while let [record, rest @ ..] = records
+            && let Record {
+                source: Source::Packed { offset, label },
+                delivery_count: 0,
+                redelivered: false,
+                ..
+            } = *record
+            && label == expected
+            && let (head, body) = packed::contents(&bytes[offset as usize..])
+            && take(record.sequence, head, body)
+        {
+            records = rest;
+            cost += u64::from(record.cost);
+        }
+        (self.records, self.cost) = (records, cost);
+    }
+}
+
 impl DeliveryBatch {
     /// The number of deliveries in the batch.
     #[must_use]
@@ -176,13 +211,13 @@ impl DeliveryBatch {
         let base = self.merge_bytes(&mut other.bytes);
         let labels = self.labels.append(&mut other.labels);
         other.taken_over = None;
-        self.records.extend(other.records.drain(..).map(|mut record| {
+        self.records.append(&mut other.records);
+        for record in &mut self.records[before..] {
             if let Source::Packed { offset, label } = &mut record.source {
                 *offset += base;
                 *label += labels;
             }
-            record
-        }));
+        }
         match (self.runs.last_mut(), other.runs.first()) {
             (Some(last), Some(first)) if last.continues_with(first) => {
                 last.count += first.count;
@@ -248,47 +283,59 @@ impl DeliveryBatch {
         most: usize,
         mut each: impl FnMut(&Delivery<'a>) -> ControlFlow<()>,
     ) -> usize {
+        self.walk_run_with(cursor, most, |delivery, _| each(delivery))
+    }
+
+    /// Like [`DeliveryBatch::walk_run`], but `each` may also take the deliveries that follow its own.
+    #[inline]
+    pub fn walk_run_with<'a>(
+        &'a self,
+        cursor: &mut DeliveryCursor,
+        most: usize,
+        mut each: impl FnMut(&Delivery<'a>, &mut Following<'a>) -> ControlFlow<()>,
+    ) -> usize {
         let Some(run) = self.runs.get(cursor.run) else { return 0 };
         let most = most.min((run.count - cursor.taken) as usize);
         let rest = self.records.get(cursor.record..).unwrap_or_default();
         let mut delivery = run.delivery();
-        let mut label_of_last = None;
-        let (mut walked, mut cost) = (0, 0);
+        let most = most.min(rest.len());
+        let mut following = Following { records: &rest[..most], bytes: &self.bytes, label: None, cost: 0 };
         let some_expire = !self.expiries.is_empty();
-        for record in rest.iter().take(most) {
+        while let [record, rest @ ..] = following.records {
             if some_expire {
-                delivery.expires = self.expiry_of(cursor.record + walked);
+                delivery.expires = self.expiry_of(cursor.record + most - following.records.len());
             }
-            walked += 1;
-            cost += u64::from(record.cost);
+            following.records = rest;
+            following.cost += u64::from(record.cost);
             delivery.sequence = record.sequence;
             delivery.redelivered = record.redelivered;
             delivery.delivery_count = record.delivery_count;
             match &record.source {
                 Source::Packed { offset, label } => {
                     let (head, body) = packed::contents(&self.bytes[*offset as usize..]);
-                    delivery.alike = label_of_last == Some(*label);
+                    delivery.alike = following.label == Some(*label);
                     if delivery.alike {
                         delivery.message.head = head;
                         delivery.message.body = Body::Slice(body);
                     } else {
-                        label_of_last = Some(*label);
+                        following.label = Some(*label);
                         delivery.message = self.labels.view(*label, head, body);
                     }
                 }
                 Source::Shared(message) => {
-                    label_of_last = None;
+                    following.label = None;
                     delivery.alike = false;
                     delivery.message = Message::view(message);
                 }
             }
-            if each(&delivery).is_break() {
+            if each(&delivery, &mut following).is_break() {
                 break;
             }
         }
+        let walked = most - following.records.len();
         cursor.record += walked;
         cursor.taken += to_u32(walked);
-        cursor.cost += cost;
+        cursor.cost += following.cost;
         walked
     }
 

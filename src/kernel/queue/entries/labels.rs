@@ -56,7 +56,7 @@ impl Label {
 }
 
 /// Whether two messages have the same label. This is cheap if both use the same slices for their names.
-#[inline]
+#[inline(always)]
 pub(crate) fn same_label(left: &MessageView<'_>, right: &MessageView<'_>) -> bool {
     same_text(left.routing_key, right.routing_key)
         && same_text(left.exchange, right.exchange)
@@ -67,7 +67,7 @@ pub(crate) fn same_label(left: &MessageView<'_>, right: &MessageView<'_>) -> boo
 
 #[inline]
 fn same_text(left: &str, right: &str) -> bool {
-    std::ptr::eq(left, right) || left.len() == right.len() && same_bytes(left.as_bytes(), right.as_bytes())
+    left.len() == right.len() && (left.as_ptr() == right.as_ptr() || left.is_empty() || left == right)
 }
 
 impl Labels {

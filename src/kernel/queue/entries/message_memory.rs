@@ -15,7 +15,7 @@ pub(crate) fn to_u32(length: usize) -> u32 {
 }
 
 /// Keep a message in memory. Returns where it is, and the length of its body.
-#[inline]
+#[inline(always)]
 pub(crate) fn keep_message(
     chunks: &mut Chunks,
     shared_bytes: &mut usize,

@@ -49,7 +49,7 @@ pub(crate) fn lengths(message: &MessageView<'_>) -> Option<Lengths> {
 }
 
 /// Append a message to `into`. `lengths` are those that [`lengths`] gave for it.
-#[inline]
+#[inline(always)]
 pub(crate) fn pack(message: &MessageView<'_>, lengths: Lengths, label: u32, into: &mut Vec<u8>) {
     into.extend_from_slice(&(u64::from(label) | u64::from(lengths.0) << 32).to_le_bytes());
     match *message.head {

@@ -51,7 +51,7 @@ impl PriorityLevel {
     }
 
     /// Add a ready entry at the end. Its sequence is higher than all others.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push(&mut self, entry: Entry) {
         self.ready += 1;
         self.open_block(entry.sequence).push(entry);
