@@ -8,6 +8,7 @@ use crate::report::value;
 use crate::scenario::Scenario;
 use crate::settings::Settings;
 use crate::target::{Place, Source, Target};
+use std::time::Duration;
 
 /// What one scenario found on one target.
 #[derive(Clone, Debug)]
@@ -136,6 +137,9 @@ impl Runner<'_> {
         progress: &Progress,
         name: &mut String,
     ) -> Result<Sample, Error> {
+        if self.sources.len() > 1 {
+            interruptible(await_idle(opened)).await?;
+        }
         let mut fresh;
         let startable = matches!(self.sources[source].place, Place::Binary(_));
         let target = if startable && scenario.wants_fresh() {
@@ -155,6 +159,22 @@ impl Runner<'_> {
         target.name.clone_into(name);
         scenario.run(target, self.settings, &|detail| progress.detail(detail)).await
     }
+}
+
+/// Waits briefly until no broker uses CPU time. A slow broker keeps working on its backlog after its round, and would take
+/// half of the core from the next target.
+async fn await_idle(opened: &[Option<Target>]) -> Result<(), Error> {
+    const INTERVAL: Duration = Duration::from_millis(40);
+    const MAX_CHECKS: usize = 100;
+    let cpu_time = || opened.iter().filter_map(|it| it.as_ref()?.process?.cpu_time().ok()).sum::<Duration>();
+    for _ in 0..MAX_CHECKS {
+        let before = cpu_time();
+        tokio::time::sleep(INTERVAL).await;
+        if cpu_time() == before {
+            break;
+        }
+    }
+    Ok(())
 }
 
 fn say(row: &Row, progress: &Progress) {
