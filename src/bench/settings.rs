@@ -43,10 +43,10 @@ pub struct Settings {
     /// Connections in idle-connections
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub connections: u32,
-    /// Queues in idle-queues
+    /// Queues in idle-queues, first-message and close-owner
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub queues: u32,
-    /// Messages in queued-messages; backlog stores half as many
+    /// Messages in queued-messages and paged-*; backlog stores half as many
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(10..=100_000_000))]
     pub messages: u32,
     /// Bytes of the message in large-message, large-message-10 and large-restart
