@@ -2,37 +2,38 @@
 //!
 //! The encoded values are plain data and are written to memory, so an error is a bug. These functions panic
 //! on it, because a missing record would lose data silently.
+//!
+//! All of them write to `dyn Write`, so that each type's encoder is compiled once instead of once per kind of buffer.
 
 use serde::Serialize;
 use std::io::Write;
 
-/// How the fields of a struct are identified. Decoders accept both forms.
-#[derive(Clone, Copy)]
-pub(crate) enum FieldKeys {
-    Names,
-    Positions,
+/// Writes a value with its field names, so that later releases can add fields.
+pub(crate) fn write_named<T: Serialize + ?Sized>(out: &mut dyn Write, value: &T) {
+    expect_written(rmp_serde::encode::write_named(out, value), std::any::type_name::<T>());
 }
 
-pub(crate) fn encode_into(out: &mut impl Write, keys: FieldKeys, value: &(impl Serialize + ?Sized)) {
-    let written = match keys {
-        FieldKeys::Names => rmp_serde::encode::write_named(out, value),
-        FieldKeys::Positions => rmp_serde::encode::write(out, value),
-    };
-    if let Err(error) = written {
-        panic!("cannot encode {}: {error}", std::any::type_name_of_val(value));
-    }
+/// Writes a value without its field names. Decoders accept both forms.
+pub(crate) fn write_compact<T: Serialize + ?Sized>(out: &mut dyn Write, value: &T) {
+    expect_written(rmp_serde::encode::write(out, value), std::any::type_name::<T>());
 }
 
-/// Encodes a value with its field names, so that later releases can add fields.
+/// Returns the bytes that [`write_named`] writes.
 pub(crate) fn encode_named(value: &(impl Serialize + ?Sized)) -> Vec<u8> {
     let mut bytes = Vec::new();
-    encode_into(&mut bytes, FieldKeys::Names, value);
+    write_named(&mut bytes, value);
     bytes
 }
 
-/// Encodes a value without its field names.
+/// Returns the bytes that [`write_compact`] writes.
 pub(crate) fn encode_compact(value: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::new();
-    encode_into(&mut bytes, FieldKeys::Positions, value);
+    write_compact(&mut bytes, value);
     bytes
+}
+
+fn expect_written(result: Result<(), rmp_serde::encode::Error>, type_name: &str) {
+    if let Err(error) = result {
+        panic!("cannot encode {type_name}: {error}");
+    }
 }

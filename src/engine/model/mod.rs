@@ -2,6 +2,7 @@
 
 mod access;
 mod administered;
+mod decoding;
 mod encoding;
 mod explain;
 mod place;
@@ -13,7 +14,8 @@ pub use administered::AnnotationKey;
 pub(crate) use administered::{
     AdministeredChange, AdministeredState, Basis, Grants, HostMetadata, PreviousPassword, User,
 };
-pub(crate) use encoding::{FieldKeys, encode_compact, encode_into, encode_named};
+pub(crate) use decoding::{DecodeError, decode, decode_next};
+pub(crate) use encoding::{encode_compact, encode_named, write_compact, write_named};
 pub use explain::explain;
 pub(crate) use settings::DEFAULT_HOST;
 pub use settings::{DeclaredHost, Settings};

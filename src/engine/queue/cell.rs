@@ -26,7 +26,7 @@ use fairlead_kernel::queue::{Queue, Turn};
 use fairlead_kernel::session::{Event, Outcome, Reply};
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::{ConnectionId, QueueId, Sequence, SessionId, Time};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -185,6 +185,14 @@ impl QueueCell {
         now: Time,
         step: impl FnOnce(&mut LockedQueue<'_>) -> R,
     ) -> R {
+        let mut guard = self.begin_step(queues, scratch);
+        let result = step(&mut guard.entered(&mut scratch.effects, now));
+        self.finish_step(guard, queues, scratch, now);
+        result
+    }
+
+    // This and `finish_step` are separate from `enter`, which is compiled again for each of its many callers.
+    fn begin_step(&self, queues: &Queues, scratch: &mut Scratch) -> MutexGuard<'_, Inner> {
         scratch.effects.clear(KEEP);
         let mut guard = self.inner.lock();
         let inner = &mut *guard;
@@ -192,7 +200,17 @@ impl QueueCell {
         inner.queue.set_delay_admission(
             queues.runtime.delay_budget().admission(queues.runtime.memory().stop_above()),
         );
-        let result = step(&mut inner.entered(&mut scratch.effects, now));
+        guard
+    }
+
+    fn finish_step(
+        self: &Arc<Self>,
+        mut guard: MutexGuard<'_, Inner>,
+        queues: &Queues,
+        scratch: &mut Scratch,
+        now: Time,
+    ) {
+        let inner = &mut *guard;
         inner.deliver(scratch, now);
         if inner.collect_dead_letters(&mut scratch.effects) {
             scratch.dead_letter_queues.push(Arc::clone(self));
@@ -217,7 +235,6 @@ impl QueueCell {
         if !waiting.is_empty() {
             release_confirms(queues, waiting);
         }
-        result
     }
 
     #[inline]

@@ -2,6 +2,7 @@
 //!
 //! Messages stay on disk. Obsolete records are subtracted from the live counts immediately.
 
+use crate::model::decode;
 use crate::store::queue_log::{JournaledRecords, Log, QueueLog};
 use crate::store::records::entries::SavedItem;
 use crate::store::records::fields::Fields;
@@ -141,7 +142,7 @@ impl RecoveredQueue {
     }
 
     fn apply_origins(&mut self, payload: &[u8]) -> Option<()> {
-        self.queue.apply(&Command::Origins(&rmp_serde::from_slice(payload).ok()?), &[]);
+        self.queue.apply(&Command::Origins(&decode(payload).ok()?), &[]);
         Some(())
     }
 

@@ -6,7 +6,7 @@
 
 use super::group::{RecoveredGroup, RecoveredGroups};
 use super::recovered_queue::{RecoveredQueue, release, release_stored_page, unknown};
-use crate::model::{AdministeredChange, AdministeredState};
+use crate::model::{AdministeredChange, AdministeredState, decode};
 use crate::store::checkpoints::EVERY;
 use crate::store::records::catalogue::{CatalogueItem, HostCatalogue};
 use crate::store::records::entries::SavedItem;
@@ -282,7 +282,7 @@ impl Replay for Recovery {
             }
             return Ok(());
         }
-        let (head, host, items): ((u64, u64), Arc<str>, Vec<CatalogueItem>) = rmp_serde::from_slice(&part)
+        let (head, host, items): ((u64, u64), Arc<str>, Vec<CatalogueItem>) = decode(&part)
             .map_err(|error| Rejected(format!("cannot decode a catalogue snapshot: {error}")))?;
         self.last_queue = self.last_queue.max(head.0);
         self.last_transaction = self.last_transaction.max(head.1);
@@ -363,7 +363,7 @@ impl Recovery {
     fn catalogue(&mut self, record: Stored<'_>, live: &mut LiveCounts) -> Result<(), Rejected> {
         match record.kind {
             kind::CHANGES => {
-                let (host, item): (Arc<str>, CatalogueItem) = rmp_serde::from_slice(record.payload)
+                let (host, item): (Arc<str>, CatalogueItem) = decode(record.payload)
                     .map_err(|error| Rejected(format!("cannot decode a catalogue change: {error}")))?;
                 match &item {
                     CatalogueItem::Queue(id, name, settings) => self.add_queue(*id, name, settings)?,

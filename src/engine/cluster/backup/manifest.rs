@@ -4,7 +4,7 @@
 //! CRC-32C of the rest 4 | the manifest, as MessagePack with field names | the cluster metadata
 //! ```
 
-use crate::model::encode_named;
+use crate::model::{decode_next, encode_named};
 use fairlead_cluster_api::NodeId;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -49,8 +49,8 @@ impl Manifest {
             .split_first_chunk()
             .filter(|(checksum, bytes)| u32::from_le_bytes(**checksum) == crc32c::crc32c(bytes))
             .ok_or_else(|| format!("{BACKUP_MANIFEST} is damaged: its checksum does not match"))?;
-        let manifest: Manifest = rmp_serde::from_read(&mut bytes)
-            .map_err(|error| format!("cannot decode {BACKUP_MANIFEST}: {error}"))?;
+        let manifest: Manifest =
+            decode_next(&mut bytes).map_err(|error| format!("cannot decode {BACKUP_MANIFEST}: {error}"))?;
         Ok(Manifest { metadata: bytes.to_vec(), ..manifest })
     }
 }

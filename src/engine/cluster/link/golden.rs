@@ -1,6 +1,7 @@
 //! The bytes of every record of a link, and of the messages in records.
 
 use super::wire::{Reader, Record, Writer, write_record};
+use crate::model::{decode, encode_named};
 use crate::tests::formats::{CURRENT, check, hex, samples, unhex};
 use bytes::BytesMut;
 use fairlead_kernel::effect::Run;
@@ -37,7 +38,7 @@ fn messages<'m>(format: u32, write: impl FnOnce(&mut Writer<'_, 'm>)) -> Vec<u8>
 fn every_record_keeps_its_bytes() {
     let write = |format, record: &Record| {
         // `write_record` consumes its record.
-        let copy = rmp_serde::from_slice(&rmp_serde::to_vec_named(record).unwrap()).unwrap();
+        let copy = decode(&encode_named(record)).unwrap();
         let mut frame = BytesMut::new();
         write_record(&mut frame, format, |_| copy);
         frame.to_vec()

@@ -11,7 +11,7 @@ use crate::cluster::digests::Digests;
 use crate::cluster::format::SECOND_FORMAT;
 use crate::cluster::group::GroupMessage;
 use crate::cluster::link::statistics::Statistics;
-use crate::model::{FieldKeys, encode_into};
+use crate::model::{decode, write_compact, write_named};
 use crate::queue::{QueueCell, TotalTraffic};
 use crate::runtime::events::Actor;
 use crate::session::{Answer, RoutedTargets};
@@ -143,8 +143,8 @@ pub(crate) fn write_record<'m>(
 }
 
 /// Writes MessagePack: fields by position in format 1, and by name from format 2 on. Readers accept both.
-fn encode(out: &mut impl std::io::Write, format: u32, value: &impl Serialize) {
-    encode_into(out, if format < SECOND_FORMAT { FieldKeys::Positions } else { FieldKeys::Names }, value);
+fn encode(out: &mut dyn std::io::Write, format: u32, value: &impl Serialize) {
+    if format < SECOND_FORMAT { write_compact(out, value) } else { write_named(out, value) }
 }
 
 /// Milliseconds until an expiry; `None` if there is none.
@@ -259,7 +259,7 @@ impl<'a> Reader<'a> {
     pub(crate) fn record(&mut self) -> Result<(Record, Reader<'a>), Unreadable> {
         let (messages, record) = (self.number()?, u32::from_le_bytes(self.array()?));
         let messages = Reader::new(self.take(messages)?);
-        Ok((rmp_serde::from_slice(self.take(record.into())?).map_err(unreadable)?, messages))
+        Ok((decode(self.take(record.into())?).map_err(unreadable)?, messages))
     }
 
     /// Read all that is left as publishes of a session, and give them to `take`.
@@ -326,7 +326,7 @@ impl<'a> Reader<'a> {
         let view = MessageView { head: self.bytes()?, body: Body::Slice(self.bytes()?), ..self.last };
         let mut owned = None;
         if has_overlay {
-            let overlay: Overlay = rmp_serde::from_slice(self.bytes()?).map_err(unreadable)?;
+            let overlay: Overlay = decode(self.bytes()?).map_err(unreadable)?;
             owned = Some(MessageView { overlay: Some(&overlay), ..view }.to_shared());
         }
         Ok(Read { view, owned, alike })

@@ -32,8 +32,7 @@ mod tests;
 
 use crate::cluster::format::SECOND_FORMAT;
 use crate::cluster::group::{Layout, LayoutChange};
-use crate::model::group_of;
-use crate::model::{AdministeredChange, AdministeredState, encode_named};
+use crate::model::{AdministeredChange, AdministeredState, decode, encode_named, group_of};
 use crate::store::outlives_restart;
 use adoption::Adoption;
 use fairlead_cluster_api::{Agreed, FIRST_FORMAT, NodeId, RunId, Unreadable};
@@ -249,7 +248,7 @@ impl Map {
                 Vec::new()
             }
             Agreed::Change(run, number, bytes) => {
-                let proposal = rmp_serde::from_slice(bytes).map_err(|error| {
+                let proposal = decode(bytes).map_err(|error| {
                     Unreadable(format!("cannot decode a cluster metadata change: {error}"))
                 })?;
                 let Some(last) = self.head.living.get_mut(&run) else { return Ok(Vec::new()) };

@@ -4,7 +4,7 @@
 //! allocator keeps for each thread that has made one.
 
 use super::{Change, Head, Map};
-use crate::model::{FieldKeys, encode_into};
+use crate::model::{decode, write_named};
 use crc32c::Crc32cWriter;
 use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::topology::{Topology, TopologyCommand};
@@ -63,11 +63,11 @@ impl Map {
         let mut changes = vec![StreamedChange::Other(administered)];
         changes.extend(self.hosts.iter().map(|(host, topology)| StreamedChange::Topology(host, topology)));
         changes.extend(replies.map(StreamedChange::Other));
-        encode_into(&mut BufWriter::new(out), FieldKeys::Names, &(&self.head, changes));
+        write_named(&mut BufWriter::new(out), &(&self.head, changes));
     }
 
     pub(in crate::cluster) fn restore(snapshot: &[u8]) -> Result<Map, Unreadable> {
-        let (head, changes): (Head, Vec<Change>) = rmp_serde::from_slice(snapshot)
+        let (head, changes): (Head, Vec<Change>) = decode(snapshot)
             .map_err(|error| Unreadable(format!("cannot decode a cluster metadata snapshot: {error}")))?;
         let mut map = Map { head, ..Map::default() };
         changes.iter().for_each(|change| map.change(change));

@@ -4,6 +4,7 @@ use super::entry::{Item, QueueHead, Sections};
 use super::kind;
 use super::log::{EntryRecord, LogChange, SavedReplica};
 use super::state::GroupState;
+use crate::model::{decode, decode_next};
 use crate::store::records::describe::{Detail, Details, message_details};
 use crate::store::records::message::StoredMessage;
 use fairlead_cluster_api::replication::EntryId;
@@ -46,7 +47,7 @@ impl GroupDescriber {
                 ("part of a log entry", Vec::new())
             }
             kind::ENTRY => self.entry(record.payload, created)?,
-            kind::CHANGE => change(&rmp_serde::from_slice(record.payload).ok()?),
+            kind::CHANGE => change(&decode(record.payload).ok()?),
             _ => return None,
         })
     }
@@ -61,7 +62,7 @@ impl GroupDescriber {
             let more = more.iter().map(|(name, count)| (*name, *count as u64));
             numbers([("term", id.term), ("index", id.index)].into_iter().chain(more))
         };
-        Some(match rmp_serde::from_read(&mut rest).ok()? {
+        Some(match decode_next(&mut rest).ok()? {
             EntryRecord::Blank(id) => ("blank log entry", with(id, &[])),
             EntryRecord::Membership(id, membership) => {
                 ("membership log entry", with(id, &[("replicas", membership.replicas.len())]))

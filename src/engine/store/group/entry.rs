@@ -10,6 +10,7 @@
 //! the entry in place of a position.
 
 use super::transactions::TransactionItem;
+use crate::model::decode_next;
 use crate::store::records::fields::Fields;
 use crate::store::records::message::{self, BodyAt};
 use fairlead_cluster_api::RunId;
@@ -86,7 +87,7 @@ impl<'a> Sections<'a> {
         let (mut rest, mut items) = (&self.tail[..self.tail.len() - 8], Vec::new());
         while !rest.is_empty() {
             items.push(
-                rmp_serde::from_read(&mut rest)
+                decode_next(&mut rest)
                     .map_err(|error| format!("cannot decode an item of a group's log: {error}"))?,
             );
         }

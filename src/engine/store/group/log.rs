@@ -6,7 +6,7 @@
 use super::entry::{HEADER_BYTES, Sections};
 use super::state::GroupState;
 use super::{kind, stream_of};
-use crate::model::encode_named;
+use crate::model::{DecodeError, decode, encode_named};
 use crate::store::records::message::{BodyAt, PlainMessages, StoredMessage, WHOLE_BODY};
 use crate::store::{Store, message_records};
 use fairlead_cluster_api::replication::{
@@ -93,9 +93,9 @@ pub(super) struct SavedReplica<S> {
 
 impl SavedReplica<GroupState> {
     /// Decodes the joined parts of a checkpoint. Returns `None` while parts are missing.
-    pub(super) fn decode_whole(parts: &[u8]) -> Option<Result<Self, rmp_serde::decode::Error>> {
+    pub(super) fn decode_whole(parts: &[u8]) -> Option<Result<Self, DecodeError>> {
         let (length, saved) = parts.split_first_chunk()?;
-        (u64::from_le_bytes(*length) == saved.len() as u64).then(|| rmp_serde::from_slice(saved))
+        (u64::from_le_bytes(*length) == saved.len() as u64).then(|| decode(saved))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Collects the commands of a leader's queues for the next entries of the group's log.
 
 use super::entry::{HEADER_BYTES, Header, Item, QueueCommand, put_message};
-use crate::model::{FieldKeys, encode_into};
+use crate::model::write_named;
 use crate::store::records::message::BodyAt;
 use crate::store::shared_bodies::SHARE_FROM;
 use bytes::Bytes;
@@ -52,7 +52,7 @@ impl OpenEntry {
     }
 
     pub(crate) fn add(&self, item: &Item) {
-        self.change(|state| encode_into(&mut state.items, FieldKeys::Names, item));
+        self.change(|state| write_named(&mut state.items, item));
     }
 
     pub(in crate::store) fn record(&self, queue: QueueId, command: &Command<'_>) -> Apply {
@@ -69,7 +69,7 @@ impl OpenEntry {
                 }
                 _ => {}
             }
-            encode_into(&mut state.items, FieldKeys::Names, &Item::Command(queue, encoded));
+            write_named(&mut state.items, &Item::Command(queue, encoded));
         });
         Apply::Later
     }

@@ -5,7 +5,7 @@ use super::entry::{HEADER_BYTES, QueueHead, put_message};
 use super::log::{EntryRecord, GroupLog, LogChange, LogEntry, SavedReplica, StoredMessages};
 use super::state::{GroupState, ReplicaQueues};
 use super::{group_of_stream, kind};
-use crate::model::group_of;
+use crate::model::{decode, decode_next, group_of};
 use crate::store::records::message::{BodyAt, StoredMessage};
 use crate::store::recovered_queue::{RecoveredQueue, release, unknown};
 use crate::store::{Log, Store};
@@ -133,8 +133,7 @@ impl RecoveredGroups {
     ) -> Result<(), Rejected> {
         let group = group_of_stream(record.stream);
         if let (Some(group), kind::CHANGE) = (group, record.kind) {
-            let change =
-                rmp_serde::from_slice(record.payload).map_err(|_| unknown("a change of a group's log"))?;
+            let change = decode(record.payload).map_err(|_| unknown("a change of a group's log"))?;
             return self.change(group, change, live, old_pages);
         }
         if let Some(group) = group.and_then(|group| self.groups.get_mut(&group)) {
@@ -312,7 +311,7 @@ impl NextEntry {
     /// Builds the entry that an `ENTRY` record ends.
     fn complete(mut self, mut record: &[u8], live: &mut LiveCounts) -> Option<LogEntry> {
         let (from, mut stored) = (self.from?, StoredMessages::default());
-        let entry = match rmp_serde::from_read(&mut record).ok()? {
+        let entry = match decode_next(&mut record).ok()? {
             EntryRecord::Blank(id) => Entry { id, payload: Payload::Blank },
             EntryRecord::Membership(id, membership) => Entry { id, payload: Payload::Membership(membership) },
             EntryRecord::Data { id, messages, pieces } => {

@@ -7,7 +7,7 @@
 use super::capture::QueueCapture;
 use super::entry::{Ranges, put_message, sequence_ranges, stored_ranges, take_message};
 use super::state::GroupState;
-use crate::model::{FieldKeys, encode_into, encode_named};
+use crate::model::{decode, decode_next, encode_named, write_named};
 use crate::runtime::Runtime;
 use crate::store::records::entries::{decode_page, encode_page};
 use crate::store::records::message::{BodyAt, StoredMessage};
@@ -78,7 +78,7 @@ pub(crate) struct SnapshotWriter {
 }
 
 fn put(out: &mut Vec<u8>, step: &Step) {
-    encode_into(out, FieldKeys::Names, step);
+    write_named(out, step);
 }
 
 impl SnapshotWriter {
@@ -88,8 +88,8 @@ impl SnapshotWriter {
         inventory: &[u8],
         capture: impl FnOnce() -> (GroupState, Vec<QueueCapture>),
     ) -> Result<SnapshotWriter, String> {
-        let inventory = rmp_serde::from_slice(inventory)
-            .map_err(|error| format!("cannot decode a replica's inventory: {error}"))?;
+        let inventory =
+            decode(inventory).map_err(|error| format!("cannot decode a replica's inventory: {error}"))?;
         let segments = store.journal.keep_segments();
         let (state, queues) = capture();
         Ok(SnapshotWriter {
@@ -216,7 +216,7 @@ impl SnapshotReader {
             return Err("the receiver's disk is full".into());
         }
         while !chunk.is_empty() {
-            match rmp_serde::from_read(&mut chunk)
+            match decode_next(&mut chunk)
                 .map_err(|error| TransferError::Failed(format!("{MALFORMED}: {error}")))?
             {
                 Step::State(state) => self.state = Some(*state),

@@ -4,7 +4,7 @@
 //! They have their own stream, with one MessagePack record per change. A checkpoint saves the records that
 //! rebuild the current state from scratch, with many records per part.
 
-use crate::model::{AdministeredChange, AdministeredState, encode_named};
+use crate::model::{AdministeredChange, AdministeredState, decode, encode_named};
 use crate::store::{ADMINISTERED, Store, kind};
 use fairlead_journal::{Need, Part, Rejected};
 use std::sync::atomic::Ordering;
@@ -35,14 +35,14 @@ pub(crate) fn parts(administered: &AdministeredState) -> Vec<Vec<u8>> {
 
 /// Decode a part of a checkpoint.
 pub(crate) fn read_part(part: &[u8]) -> Result<Vec<AdministeredChange>, Rejected> {
-    rmp_serde::from_slice(part).map_err(|error| {
+    decode(part).map_err(|error| {
         Rejected(format!("cannot decode a snapshot of users, permissions and policies: {error}"))
     })
 }
 
 /// Decode a record's change.
 pub(crate) fn read(payload: &[u8]) -> Result<AdministeredChange, Rejected> {
-    rmp_serde::from_slice(payload).map_err(|error| {
+    decode(payload).map_err(|error| {
         Rejected(format!("cannot decode a change to users, permissions or policies: {error}"))
     })
 }

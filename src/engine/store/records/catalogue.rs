@@ -263,6 +263,7 @@ fn key(binding: &Binding) -> Arc<[u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::{decode, encode_named};
     use fairlead_kernel::ConnectionId;
     use fairlead_kernel::extensions::{Extensions, Hysteresis, Marks};
     use fairlead_kernel::settings::{Argument, Limits, MatchMode, Order, Overflow, QueueKind};
@@ -325,9 +326,9 @@ mod tests {
         let settings = Arc::new(QueueSettings::default());
         let earlier = EarlierItem::Bequest(QueueId(1), "q".into(), Arc::clone(&settings));
         let now = CatalogueItem::EmptyingQueue(QueueId(1), "q".into(), settings);
-        let record = rmp_serde::to_vec_named(&earlier).unwrap();
-        assert_eq!(rmp_serde::from_slice::<CatalogueItem>(&record).unwrap(), now);
-        assert_eq!(rmp_serde::to_vec_named(&now).unwrap(), record);
+        let record = encode_named(&earlier);
+        assert_eq!(decode::<CatalogueItem>(&record).unwrap(), now);
+        assert_eq!(encode_named(&now), record);
     }
 
     #[test]
@@ -346,9 +347,8 @@ mod tests {
             limits: limits.clone(),
             arguments: Vec::new(),
         };
-        let record =
-            rmp_serde::to_vec_named(&EarlierItem::Queue(QueueId(1), "q".into(), Box::new(earlier))).unwrap();
-        let read: CatalogueItem = rmp_serde::from_slice(&record).unwrap();
+        let record = encode_named(&EarlierItem::Queue(QueueId(1), "q".into(), Box::new(earlier)));
+        let read: CatalogueItem = decode(&record).unwrap();
         let CatalogueItem::Queue(_, _, settings) = read else { panic!("not a queue") };
         let expected =
             QueueSettings { durable: true, auto_delete: true, order, limits, ..QueueSettings::default() };
@@ -357,12 +357,8 @@ mod tests {
         let extensions = Extensions { fairshare: vec![0, 3], flow, ..Extensions::default() };
         let limits = Limits { overflow: Some(Overflow::DropLowest), ..expected.limits.clone() };
         let now = QueueSettings { extensions: Some(Arc::new(extensions)), limits, ..expected };
-        let record =
-            rmp_serde::to_vec_named(&CatalogueItem::Queue(QueueId(1), "q".into(), Arc::new(now.clone())))
-                .unwrap();
-        let Ok(CatalogueItem::Queue(_, _, read)) = rmp_serde::from_slice(&record) else {
-            panic!("not a queue")
-        };
+        let record = encode_named(&CatalogueItem::Queue(QueueId(1), "q".into(), Arc::new(now.clone())));
+        let Ok(CatalogueItem::Queue(_, _, read)) = decode(&record) else { panic!("not a queue") };
         assert_eq!(*read, now);
     }
 

@@ -5,7 +5,7 @@ use super::catalogue::CatalogueItem;
 use super::entries;
 use super::fields::Fields;
 use super::message::StoredMessage;
-use crate::model::{AdministeredChange, group_of};
+use crate::model::{AdministeredChange, decode, group_of};
 use crate::store::group::{GroupDescriber, QueueHead, group_of_stream};
 use crate::store::{ADMINISTERED, CATALOGUE, kind};
 use fairlead_cluster_api::replication::GroupId;
@@ -61,7 +61,7 @@ impl Describer {
         if stream != CATALOGUE {
             return;
         }
-        if let Ok((_, host, items)) = rmp_serde::from_slice::<Catalogue>(part) {
+        if let Ok((_, host, items)) = decode::<Catalogue>(part) {
             items.iter().for_each(|item| self.learn_item(&host, item));
         }
     }
@@ -102,7 +102,7 @@ impl Describer {
     fn catalogue(&mut self, record: &Stored<'_>) -> Option<Described> {
         match record.kind {
             kind::CHANGES => {
-                let (host, item): (Arc<str>, CatalogueItem) = rmp_serde::from_slice(record.payload).ok()?;
+                let (host, item): (Arc<str>, CatalogueItem) = decode(record.payload).ok()?;
                 self.learn_item(&host, &item);
                 let (kind, mut details) = describe_item(&item);
                 details.insert(0, ("vhost", Detail::Text(host.to_string())));

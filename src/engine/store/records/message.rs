@@ -16,7 +16,7 @@
 //! precedes the exchange in 8 bytes.
 
 use super::fields::{Fields, word};
-use crate::model::encode_named;
+use crate::model::{decode, encode_named};
 use bytes::Bytes;
 use fairlead_journal::{Position, ReadError};
 use fairlead_kernel::command::NewEntry;
@@ -196,7 +196,7 @@ impl<'a> StoredMessage<'a> {
         let head = fields.take(front.head as usize)?;
         let overlay = match front.overlay as usize {
             0 => None,
-            length => Some(rmp_serde::from_slice(fields.take(length)?).ok()?),
+            length => Some(decode(fields.take(length)?).ok()?),
         };
         let parts = fields.take((front.parts as usize).checked_mul(8)?)?;
         let parts = parts.chunks_exact(8).filter_map(|part| Fields(part).long()).collect();

@@ -66,6 +66,7 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::{decode, encode_named};
 
     #[test]
     fn a_branch_of_an_earlier_format_has_no_user() {
@@ -74,9 +75,8 @@ mod tests {
             Prepared(u64, Xid),
         }
         let xid: Xid = "1:61:62".parse().unwrap();
-        let stored =
-            rmp_serde::to_vec_named(&[7, 8].map(|number| Earlier::Prepared(number, xid.clone()))).unwrap();
-        let read: Vec<CatalogueItem> = rmp_serde::from_slice(&stored).unwrap();
+        let stored = encode_named(&[7, 8].map(|number| Earlier::Prepared(number, xid.clone())));
+        let read: Vec<CatalogueItem> = decode(&stored).unwrap();
         assert!(matches!(&read[..], [_, CatalogueItem::Prepared(8, same, None)] if *same == xid));
     }
 }

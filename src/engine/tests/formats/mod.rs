@@ -7,7 +7,7 @@ mod sampler;
 
 pub(crate) use sampler::samples;
 
-use crate::model::encode_named;
+use crate::model::{decode, encode_named};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::path::Path;
@@ -39,7 +39,7 @@ pub(crate) fn check<T: Serialize>(
 
 /// Like [`check`], for a type that the cluster has used since format `first`, encoded with field names.
 pub(crate) fn check_named<T: Serialize + DeserializeOwned>(first: u32, name: &str) {
-    let read = |bytes: &[u8]| rmp_serde::from_slice(bytes).unwrap();
+    let read = |bytes: &[u8]| decode(bytes).unwrap();
     check_since(first, name, &samples::<T>(), |_, value| encode_named(value), read);
 }
 

@@ -4,6 +4,7 @@ use super::super::administration::{permission, put_host, put_policy, put_user};
 use super::*;
 use crate::access::{Holder, Limit, Principal};
 use crate::administration::{Command, Outcome, Permission, TopicPermission};
+use crate::model::decode;
 use crate::{Describer, Detail};
 use fairlead_auth::LoginFault;
 use std::io::IoSlice;
@@ -231,7 +232,7 @@ fn a_data_folder_of_format_2_opens_whole() {
     assert_eq!(may_use("bob"), [false, false], "his were taken away");
     // The record of a user as format 2 has it.
     let old = b"\x81\xa4User\x92\xa3cyd\x84\xa4tags\x90\xa4hash\xc0\xa9verifiers\xc0\xa8built_in\xc2";
-    broker.services().metadata().record(&[rmp_serde::from_slice(old).unwrap()]);
+    broker.services().metadata().record(&[decode(old).unwrap()]);
     assert_eq!(may_use("cyd"), [true, true], "who never had any keeps all");
     administer(&opened, Command::DeletePermission { vhost: "orders".into(), user: "ann".into() });
     assert_eq!(may_use("ann"), [false, false], "who loses the last one has none");

@@ -3,6 +3,7 @@
 mod races;
 
 use super::*;
+use crate::model::{decode, encode_named};
 use crate::tests::formats::{check, samples};
 use fairlead_kernel::settings::QueueSettings;
 
@@ -72,12 +73,7 @@ fn stored_snapshots_and_changes_are_read_and_unknown_ones_are_refused() {
 #[test]
 fn every_proposal_keeps_its_bytes() {
     let proposals: Vec<_> = samples().into_iter().map(|change| Proposal::new(7, change)).collect();
-    check(
-        "proposals.txt",
-        &proposals,
-        |_, proposal| proposal.encode(),
-        |bytes| rmp_serde::from_slice(bytes).unwrap(),
-    );
+    check("proposals.txt", &proposals, |_, proposal| proposal.encode(), |bytes| decode(bytes).unwrap());
 }
 
 #[test]
