@@ -1,7 +1,5 @@
 //! The AMQP 0-10 client against the broker's binary.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, outside test functions")]
-
 use fairlead_client::amqp_0_10::{
     Address, Binding, CommandNumber, Connection, Credentials, Credit, Error, Exchange, Message, Options,
     Queue, Session, SessionEnd, Subscription, UNLIMITED,

@@ -1,10 +1,7 @@
 //! Tests of invalid and oversized input over AMQP 0-10: the sender gets an error, and other clients are not
 //! affected.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, outside test functions")]
-
-mod raw;
-
+use crate::raw::Raw;
 use fairlead_amqp_0_10::codec::frame::{FIRST_FRAME, FIRST_SEGMENT, LAST_FRAME, LAST_SEGMENT};
 use fairlead_amqp_0_10::codec::{SegmentKind, SequenceSetBuffer};
 use fairlead_amqp_0_10::spec::execution::Sync;
@@ -13,7 +10,6 @@ use fairlead_amqp_0_10::spec::queue::{Declare, Query};
 use fairlead_amqp_0_10::spec::session::{CommandPoint, Completed, Gap};
 use fairlead_client::amqp_0_10::{Address, Connection, Message, Options, Queue};
 use fairlead_tests::Broker;
-use raw::Raw;
 
 const OPEN: &str = "authentication: {required: false}\n";
 const SEGMENT: u8 = FIRST_FRAME | LAST_FRAME;

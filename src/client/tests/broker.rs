@@ -1,7 +1,5 @@
 //! Tests of the client against the real broker at `AMQP_URL`. They need that variable to be set.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, outside test functions")]
-
 use fairlead_amqp_0_9_1::codec::Payload;
 use fairlead_amqp_0_9_1::spec::{BasicProperties, Method, basic};
 use fairlead_client::{

@@ -1,11 +1,7 @@
 //! Tests of session resumption through a proxy that cuts connections at any byte: no message is lost or
 //! duplicated.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, outside test functions")]
-
-mod cutting_proxy;
-
-use cutting_proxy::{Numbers, Proxy};
+use crate::cutting_proxy::{Numbers, Proxy};
 use fairlead_client::amqp_0_10::{
     Address, Connection, Credit, DetachedSession, Error, Message, Options, Queue, Session, SessionEnd,
     Subscription, UNLIMITED,

@@ -1,17 +1,13 @@
 //! Appends in whole blocks: with any lengths, to several files in turn, to a reopened file, and at the end of
 //! a file.
 
-#![allow(clippy::expect_used, reason = "a test's helpers fail as its assertions do")]
-
-mod world;
-
 use std::io::IoSlice;
 use std::sync::Arc;
 
+use crate::world::temporary::Temporary;
 use fairlead_journal::backend::File;
 use fairlead_journal::{Backend, Folder};
 use proptest::prelude::*;
-use world::temporary::Temporary;
 
 /// A file of that size which is full of sevens from an earlier use.
 fn used(folder: &Folder, name: &str, size: usize) -> Arc<dyn File> {

@@ -3,13 +3,9 @@
 //! A failing seed is printed. `FAIRLEAD_JOURNAL_SEED=N` runs only that one, `FAIRLEAD_JOURNAL_SEEDS=N` runs
 //! that many.
 
-#![allow(clippy::expect_used, reason = "a test's helpers fail as its assertions do")]
-
-mod world;
-
+use crate::world::World;
 use fairlead_journal::Step;
 use fairlead_journal::backend::simulated::Faults;
-use world::World;
 
 const SEEDS: u64 = 100;
 const ACTIONS: u64 = 700;

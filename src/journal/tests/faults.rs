@@ -1,21 +1,17 @@
 //! Single faults on a simulated disk: damage, a torn end, a full disk, and failed writes, syncs and reads.
 
-#![allow(clippy::expect_used, reason = "a test's helpers fail as its assertions do")]
-
-mod world;
-
 use std::mem::discriminant;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use crate::world::owner::{ITEM, Operation, Owner, SETTLED};
+use crate::world::{ObservedEvents, World, options};
 use fairlead_journal::backend::simulated::{Disk, Faults, Random};
 use fairlead_journal::format::VERSION;
 use fairlead_journal::{
     Backend, Error, Journal, Kind, Need, Part, Position, ReadError, Record, Refused, SegmentId, Space, Step,
     Stopped, StreamId,
 };
-use world::owner::{ITEM, Operation, Owner, SETTLED};
-use world::{ObservedEvents, World, options};
 
 /// A journal with a few segments and some checkpoints, which was stopped in order.
 fn stopped(seed: u64) -> World {

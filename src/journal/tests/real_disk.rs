@@ -1,20 +1,16 @@
 //! The journal in a real directory, with its threads.
 
-#![allow(clippy::expect_used, reason = "a test's helpers fail as its assertions do")]
-
-mod world;
-
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 
+use crate::world::owner::{ITEM, Owner};
+use crate::world::temporary::Temporary;
 use fairlead_journal::format::VERSION;
 use fairlead_journal::{
     Error, Events, Folder, Journal, Need, Opened, Options, Part, Position, Record, Replay, Stopped, StreamId,
 };
 use parking_lot::{Condvar, Mutex};
-use world::owner::{ITEM, Owner};
-use world::temporary::Temporary;
 
 /// Wakes whoever waits for a position.
 #[derive(Clone, Default)]
@@ -139,7 +135,7 @@ fn open_fixture(format: u32) {
     let mut owner = Owner::default();
     let opened = Journal::open(
         Arc::new(temporary.folder()),
-        world::options(),
+        crate::world::options(),
         Box::new(Reached::default()),
         &mut owner,
     );

@@ -1,21 +1,17 @@
 //! Tests of segment retention: live records, checkpoints, compaction and copies.
 
-#![allow(clippy::expect_used, reason = "a test's helpers fail as its assertions do")]
-
-mod world;
-
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::world::owner::{ITEM, MOVED, Owner, SETTLED};
+use crate::world::{ObservedEvents, options};
 use bytes::Bytes;
 use fairlead_journal::backend::simulated::{Disk, DiskOperation};
 use fairlead_journal::{
     Backend, Error, Journal, LiveCounts, Need, Opened, Options, Part, Position, Record, Rejected, Replay,
     SegmentId, Step, Stopped, Stored, StreamId,
 };
-use world::owner::{ITEM, MOVED, Owner, SETTLED};
-use world::{ObservedEvents, options};
 
 fn item(stream: u64) -> Record {
     Record { stream: StreamId(stream), kind: ITEM, live: true, need: Need::Refusable }

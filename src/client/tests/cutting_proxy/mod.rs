@@ -1,7 +1,5 @@
 //! A TCP proxy on loopback that cuts each of its connections after a number of bytes that its seed chooses.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, outside test functions")]
-
 use fairlead_client::amqp_0_10::Address;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,7 +1,5 @@
 //! A raw test client that sends arbitrary frames and reads the responses.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, outside test functions")]
-
 use fairlead_amqp_0_10::codec::frame::{
     self, FIRST_FRAME, FIRST_SEGMENT, HEADER_SIZE, LAST_FRAME, LAST_SEGMENT, put_command_payload,
 };

@@ -2,8 +2,6 @@
 //!
 //! A seed decides what happens. Every check returns its error as text, so that a test can also demand a
 //! failure.
-#![allow(dead_code, reason = "each test file uses a part")]
-
 pub mod owner;
 pub mod temporary;
 
