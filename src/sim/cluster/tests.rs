@@ -114,12 +114,27 @@ fn can_show(bug: Bug, plan: &Plan) -> bool {
     }
 }
 
+/// The seed that has found a rare bug, which is tried first to save the search. A change to the cluster code can make
+/// it miss. The test then searches again, and prints the seed that belongs here.
+fn known_seed(bug: Bug) -> Option<u64> {
+    match bug {
+        Bug::ChainIgnored | Bug::VoidClaimAccepted => Some(9),
+        Bug::EndlessLease => Some(21),
+        Bug::FormerLeaderConfirms | Bug::HorizonIgnored | Bug::TombstoneMissing => Some(50),
+        Bug::LossConfirmed => Some(62),
+        Bug::RefusalNotLogged => Some(139),
+        Bug::VoteForgotten => Some(307),
+        _ => None,
+    }
+}
+
 /// Checks that these invariants find all the bugs that are planted for them.
 fn assert_bugs_are_found(invariants: &[&str]) {
     for (bug, invariant) in Bug::ALL.into_iter().filter(|(_, invariant)| invariants.contains(invariant)) {
         let finds =
             |seed: &u64| run(*seed, bug, false).result.is_err_and(|found| found.invariant == invariant);
-        let Some(seed) = seeds(|plan| can_show(bug, plan)).find(finds) else {
+        let Some(seed) = known_seed(bug).into_iter().chain(seeds(|plan| can_show(bug, plan))).find(finds)
+        else {
             panic!("{invariant} does not find {bug:?}")
         };
         println!("{invariant} finds {bug:?} in seed {seed}");
