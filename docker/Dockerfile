@@ -4,8 +4,8 @@
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /build
 COPY . .
-RUN cargo rustc --release --locked -p fairlead-broker --bin fairlead -- -C target-feature=+crt-static \
-    && install -D -s target/release/fairlead /image/usr/bin/fairlead \
+RUN cargo rustc --profile production --locked -p fairlead-broker --bin fairlead -- -C target-feature=+crt-static \
+    && install -D -s target/production/fairlead /image/usr/bin/fairlead \
     && install -D -m 644 -t /image/usr/share/doc/fairlead LICENSE NOTICE \
     && install -D -m 644 -t /image/etc/ssl/certs /etc/ssl/certs/ca-certificates.crt \
     && mkdir -p /image/var/lib /data

@@ -1,7 +1,6 @@
 """From `helm install` to the first message, and what is promised of what is installed."""
 
 import json
-import tarfile
 import time
 
 import pytest
@@ -10,8 +9,6 @@ from kubernetes.installation import LINES
 from kubernetes.kube import Namespace, run
 from kubernetes.ledger import Ledger
 from kubernetes.replicas import Cluster
-
-MEGABYTE = 1_000_000
 
 
 def test_a_foreign_client_passes_five_stock_lines_within_half_a_minute(installation, timed):
@@ -38,12 +35,3 @@ def test_three_replicas_replace_a_lost_volume_and_lose_no_message(measured):
         cluster.until_replaced(before, 0)
         ledger.until_flowing()
     measured("three replicas have started and replaced a volume after", f"{time.monotonic() - begun:.1f} s")
-
-
-@pytest.mark.parametrize("name", ["fairlead", "fairlead-operator"])
-def test_an_image_is_under_45_megabytes(installation, name, measured):
-    with tarfile.open(installation.images / f"{name}.tar") as archive:
-        layers = json.load(archive.extractfile("manifest.json"))[0]["Layers"]
-        size = sum(archive.getmember(layer).size for layer in layers)
-    measured(f"size of the image {name}", f"{size / MEGABYTE:.1f} MB")
-    assert size < 45 * MEGABYTE

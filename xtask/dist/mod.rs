@@ -13,7 +13,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::image::{AUTHORITIES, BROKER, BUILDER, CERTIFICATES, OPERATOR, Program};
+use crate::image::{AUTHORITIES, BROKER, BUILDER, CERTIFICATES, OPERATOR, PRODUCTION, Program};
 use crate::machine::{self, MachineError, Need, io, need, output, works};
 use crates::Graph;
 
@@ -107,8 +107,8 @@ pub fn run() -> Result<(), DistError> {
 impl Release {
     /// Compiles a program and stages the files of its image. Returns the crates that it contains.
     fn stage(&self, program: &Program) -> Result<Graph, DistError> {
-        program.compile(&self.root, "release")?;
-        program.stage(&self.root, &self.logs, "release", &self.staging.join(program.name))?;
+        program.compile(&self.root, PRODUCTION)?;
+        program.stage(&self.root, &self.logs, PRODUCTION, &self.staging.join(program.name))?;
         let graph = Graph::resolve(&self.root, program)?;
         machine::write(&self.documents(program).join("THIRD-PARTY-LICENSES"), &licences::text(&graph)?)?;
         let certificates = files_in(Path::new(PUBLIC_AUTHORITIES))?;

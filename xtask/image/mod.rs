@@ -1,7 +1,7 @@
 //! `cargo xtask image`: builds the broker and operator images from scratch, with locally built binaries.
 //!
-//! The binaries are static, so an image needs nothing else. The third-party client suites run the same broker
-//! binary. Each image is written to `target/image/NAME.tar`, in the format of `docker load`. docker/image.sh
+//! The binaries are static, so an image needs nothing else. Only CI's images have dynamically linked binaries, with
+//! their libraries. Each image is written to `target/image/NAME.tar`, in the format of `docker load`. docker/image.sh
 //! selects the build tool.
 
 use std::fs;
@@ -11,7 +11,7 @@ use std::process::Command;
 use clap::Args;
 
 use crate::cluster;
-use crate::machine::{self, MachineError, Need, io, need, works};
+use crate::machine::{self, MachineError, Need, io, need, says, works};
 
 /// A program that has an image.
 pub struct Program {
@@ -20,23 +20,26 @@ pub struct Program {
     /// Of the binary and of the image.
     pub name: &'static str,
     dockerfile: &'static str,
-    /// Cargo's profile for it where `release` is asked for.
-    release: &'static str,
+    /// Its own Cargo profile, which replaces `release` and `production`.
+    own_profile: Option<&'static str>,
 }
+
+/// The Cargo profile of everything that is shipped or published.
+pub const PRODUCTION: &str = "production";
 
 /// The broker.
 pub static BROKER: Program = Program {
     package: "fairlead-broker",
     name: "fairlead",
     dockerfile: "docker/Dockerfile",
-    release: "release",
+    own_profile: None,
 };
 /// The Kubernetes operator.
 pub static OPERATOR: Program = Program {
     package: "fairlead-operator",
     name: "fairlead-operator",
     dockerfile: "docker/operator.Dockerfile",
-    release: "operator",
+    own_profile: Some("operator"),
 };
 
 /// A tool that builds images.
@@ -66,8 +69,8 @@ pub struct Arguments {
     /// Give them to the nodes of the cluster that `cargo xtask cluster up` started.
     #[arg(long)]
     load: bool,
-    /// Cargo's profile. `dev` is built faster and makes a large image.
-    #[arg(long, default_value = "release")]
+    /// Cargo's profile. `release` is built faster, and `dev` faster still, but it makes a large and slow image.
+    #[arg(long, default_value = PRODUCTION)]
     profile: String,
 }
 
@@ -135,7 +138,7 @@ impl Program {
     }
 
     fn profile<'a>(&self, asked: &'a str) -> &'a str {
-        if asked == "release" { self.release } else { asked }
+        self.own_profile.filter(|_| ["release", PRODUCTION].contains(&asked)).unwrap_or(asked)
     }
 
     /// The image's name where it is used without a registry.
@@ -172,7 +175,12 @@ impl Program {
     pub fn stage(&self, root: &Path, logs: &Path, profile: &str, context: &Path) -> Result<(), MachineError> {
         let image = context.join("image");
         let binary = image.join("usr/bin").join(self.name);
+        // The libraries of a dynamically linked binary must not remain in the next image.
+        let _absent = fs::remove_dir_all(&image);
         machine::copy(&self.path(root, profile), &binary)?;
+        for library in shared_libraries(&binary) {
+            machine::copy(Path::new(&library), &image.join(&library[1..]))?;
+        }
         for text in ["LICENSE", "NOTICE"] {
             machine::copy(&root.join(text), &image.join("usr/share/doc").join(self.name).join(text))?;
         }
@@ -190,4 +198,10 @@ impl Program {
         build.arg(root.join(self.dockerfile)).arg(context).arg(tag).arg(archive);
         build
     }
+}
+
+/// The absolute paths of the libraries and the loader that a binary needs. A static binary needs none.
+fn shared_libraries(binary: &Path) -> Vec<String> {
+    let report = says("ldd", &[&binary.to_string_lossy()]).unwrap_or_default();
+    report.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect()
 }

@@ -10,6 +10,8 @@ use std::process::{Command, Stdio};
 
 use clap::Args;
 
+use crate::image::PRODUCTION;
+
 const STAGES: [&str; 5] = ["codec", "kernel", "engine", "engine-0-10", "engine-0-10-explicit"];
 /// Rounds of the two runs of a stage.
 const ROUNDS: [u32; 2] = [10, 110];
@@ -62,13 +64,12 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> Result<(), InstructionsError> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), Into::into);
-    let build = ["build", "--release", "--locked", "--quiet", "--package", "fairlead-broker"];
-    let built =
-        Command::new("cargo").args(build).args(["--example", "instructions"]).current_dir(&root).status();
+    let build = ["build", "--profile", PRODUCTION, "--locked", "--quiet", "--package", "fairlead-broker"];
+    let built = crate::machine::cargo(&root).args(build).args(["--example", "instructions"]).status();
     if !built.map_err(|source| io("cargo", source))?.success() {
         return Err(InstructionsError::Build);
     }
-    let program = target.join("release/examples/instructions");
+    let program = target.join(PRODUCTION).join("examples/instructions");
     let record = root.join(RECORD);
     let record = fs::read_to_string(&record).map_err(|source| io(RECORD, source))?;
     let mut grown = None;

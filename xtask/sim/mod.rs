@@ -1,9 +1,15 @@
 //! `cargo xtask sim`: builds the simulation in its own profile, optimised and with all assertions enabled,
 //! and runs it.
 
+use std::path::Path;
+use std::process::Command;
+
 use clap::Args;
 
 use crate::machine;
+
+/// The Cargo profile of the simulation.
+pub const PROFILE: &str = "sim";
 
 /// What can go wrong.
 #[derive(Debug, thiserror::Error)]
@@ -29,9 +35,14 @@ pub struct Arguments {
 /// # Errors
 /// See [`SimError`].
 pub fn run(arguments: &Arguments) -> Result<(), SimError> {
-    let status = machine::cargo(&machine::root())
-        .args(["run", "--quiet", "--locked", "--profile", "sim", "--package", "fairlead-sim", "--"])
-        .args(&arguments.arguments)
-        .status()?;
+    let status =
+        cargo(&machine::root(), "run").args(["--quiet", "--"]).args(&arguments.arguments).status()?;
     if status.success() { Ok(()) } else { Err(SimError::Failed) }
+}
+
+/// The Cargo command that builds or runs the simulation in [`PROFILE`].
+pub fn cargo(root: &Path, action: &str) -> Command {
+    let mut cargo = machine::cargo(root);
+    cargo.args([action, "--locked", "--profile", PROFILE, "--package", "fairlead-sim"]);
+    cargo
 }

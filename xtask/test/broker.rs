@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
+use super::within::cpu_time;
 use super::{TestError, io};
 use crate::machine::logged;
 
@@ -75,6 +76,11 @@ impl Broker {
     /// Whether a line of its log contains `text`.
     pub fn has_logged(&self, text: &str) -> bool {
         lines(&self.log).is_ok_and(|lines| lines.iter().any(|line| line.contains(text)))
+    }
+
+    /// The CPU time that it has used so far.
+    pub fn cpu_time(&self) -> Duration {
+        cpu_time(&self.child)
     }
 
     /// Describes what went wrong if the broker has panicked or exited.

@@ -5,6 +5,7 @@
 //! No test is retried. The last line of the output is the count.
 
 mod broker;
+mod budgets;
 mod nodes;
 mod outcome;
 mod plan;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use super::{TestError, io};
 
@@ -24,6 +25,8 @@ pub struct Outcome {
     pub times: Vec<(f64, String)>,
     /// Lines in which tests report a measurement.
     pub measured: Vec<String>,
+    /// The CPU time of the test program, its brokers and their children. It is zero where the OS does not report it.
+    pub cpu_time: Duration,
 }
 
 impl Outcome {
@@ -60,6 +63,7 @@ impl Outcome {
         self.known += other.known;
         self.times.extend(other.times);
         self.measured.extend(other.measured);
+        self.cpu_time += other.cpu_time;
     }
 
     /// Nothing failed that was not known to.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::suites::{Stage, Suite};
+use super::suites::{Load, Suite};
 use super::tools::Tool;
 
 /// Every test belongs to exactly one tier. A command runs its tier and those below it.
@@ -14,6 +14,31 @@ pub enum Tier {
     Extended,
     /// `--long`.
     Long,
+}
+
+/// The phases run one after another. Only `--long` and the suites of its tier need more than the first one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Phase {
+    /// The core and extended tests. They assert no maximum durations, so they share the machine.
+    Shared,
+    /// Long end-to-end tests. Work that keeps every core busy would disturb their timers.
+    LongEndToEnd,
+    /// Long suites that need the whole machine.
+    Alone,
+    /// Long suites without real timers.
+    LongCompute,
+}
+
+impl Phase {
+    /// How many jobs run at the same time, not counting those that use idle time.
+    pub fn workers(self) -> usize {
+        match self {
+            // More than CI has cores, because end-to-end tests spend much of their time waiting.
+            Phase::Shared => 4,
+            Phase::LongEndToEnd => 3,
+            Phase::Alone | Phase::LongCompute => 1,
+        }
+    }
 }
 
 /// What the command line asks for.
@@ -56,7 +81,7 @@ impl Selection<'_> {
                 suite,
                 tier,
                 long: self.tier == Tier::Long,
-                release: tier > Tier::Core && self.tier > Tier::Core,
+                release: tier > Tier::Core && self.tier == Tier::Long,
             }));
         }
         jobs
@@ -69,9 +94,20 @@ impl Job {
         self.tier == self.suite.tier
     }
 
-    /// Whether the job runs concurrently with the end-to-end suites, at idle CPU priority.
+    /// When the job runs.
+    pub fn phase(&self) -> Phase {
+        match (self.suite.load, self.tier) {
+            // With `--long`, the extended Kubernetes tests enforce their time limits too.
+            (Load::Machine, tier) if self.long || tier == Tier::Long => Phase::Alone,
+            (Load::Compute, Tier::Long) => Phase::LongCompute,
+            (_, Tier::Long) => Phase::LongEndToEnd,
+            (_, Tier::Core | Tier::Extended) => Phase::Shared,
+        }
+    }
+
+    /// Whether the job runs beside the end-to-end suites, at idle CPU priority.
     pub fn uses_idle_time(&self) -> bool {
-        self.tier == Tier::Extended && self.suite.stage == Stage::Compute && cfg!(target_os = "linux")
+        self.phase() == Phase::Shared && self.suite.load == Load::Compute && cfg!(target_os = "linux")
     }
 
     /// The pytest marker expression for the job's tests.
@@ -89,7 +125,9 @@ impl Job {
     pub fn tools(&self) -> impl Iterator<Item = Tool> {
         let broker = if self.release { Tool::ReleaseBroker } else { Tool::TestBuild };
         let needed = self.suite.tools.iter().filter(|(tier, _)| *tier <= self.tier);
-        needed.flat_map(|(_, tools)| tools.iter().copied()).chain([broker])
+        let optimised = self.release || self.tier == Tier::Long;
+        let choose = move |tool| if tool == Tool::Images && optimised { Tool::ReleaseImages } else { tool };
+        needed.flat_map(|(_, tools)| tools.iter().copied()).map(choose).chain([broker])
     }
 }
 
@@ -107,8 +145,10 @@ impl fmt::Display for Job {
 
 #[cfg(test)]
 mod tests {
-    use super::super::suites::ALL;
+    use super::super::nodes::Layout;
+    use super::super::suites::{ALL, Wanted};
     use super::*;
+    use std::collections::BTreeSet;
 
     fn jobs(tier: Tier, skip_core: bool, names: &[&str]) -> Vec<Job> {
         let names: Vec<String> = names.iter().map(ToString::to_string).collect();
@@ -122,9 +162,26 @@ mod tests {
     }
 
     #[test]
-    fn the_two_commands_of_ci_run_every_job_of_all_once() {
-        let ci = [jobs(Tier::Core, false, &[]), jobs(Tier::Extended, true, &[])].concat();
-        assert_eq!(names(ci), names(jobs(Tier::Extended, false, &[])));
+    fn skipping_the_core_tier_leaves_the_other_jobs_of_all() {
+        let both = [jobs(Tier::Core, false, &[]), jobs(Tier::Extended, true, &[])].concat();
+        assert_eq!(names(both), names(jobs(Tier::Extended, false, &[])));
+    }
+
+    #[test]
+    fn ci_has_one_build_and_one_phase_and_covers_replicated_queues() {
+        let ci = jobs(Tier::Extended, false, &[]);
+        let builds = ci.iter().flat_map(Job::tools).filter(|tool| tool.uses_cargo());
+        assert_eq!(BTreeSet::from_iter(builds), [Tool::TestBuild, Tool::Images].into());
+        assert!(ci.iter().all(|job| job.phase() == Phase::Shared));
+        assert!(ci.iter().any(|job| matches!(job.suite.broker, Wanted::Cluster(Layout::FarLeader, _))));
+    }
+
+    #[test]
+    fn kubernetes_tests_that_enforce_time_limits_run_alone_on_optimised_images() {
+        for job in jobs(Tier::Long, false, &["kubernetes", "kubernetes_smoke"]) {
+            assert_eq!(job.phase(), Phase::Alone);
+            assert!(job.tools().any(|tool| tool == Tool::ReleaseImages));
+        }
     }
 
     #[test]

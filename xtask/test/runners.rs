@@ -10,9 +10,9 @@ use super::plan::{Job, Tier};
 use super::suites::Wanted;
 use super::within::run_within;
 use super::{TestError, io, nodes, reports, tools};
-use crate::cluster;
 use crate::image::BROKER;
 use crate::machine::{self, MachineError, logged};
+use crate::{cluster, sim};
 
 /// The directory of the AMQP 0-9-1 tests, with one directory per client language.
 pub const AMQP_0_9_1: &str = "tests/protocols/amqp_0_9_1";
@@ -81,13 +81,14 @@ pub fn run(job: &Job, root: &Path, log: &Path, peer: Option<&str>) -> Result<Out
     } else {
         TIME_LIMIT
     };
-    let status = run_within(logged(log)?.apply(&mut command), limit).map_err(|source| io(root, source))?;
-    let status = status.ok_or_else(|| TestError::Endless(limit, log.to_owned()))?;
+    let ended = run_within(logged(log)?.apply(&mut command), limit).map_err(|source| io(root, source))?;
+    let (status, cpu_time) = ended.ok_or_else(|| TestError::Endless(limit, log.to_owned()))?;
     // `PYTEST_ADDOPTS="-k NAME"` may deselect every test of a job.
     if status.code() == Some(NO_TESTS) && (!job.is_first() || std::env::var_os("PYTEST_ADDOPTS").is_some()) {
         return Ok(Outcome::default());
     }
     let mut outcome = read(&String::from_utf8_lossy(&std::fs::read(log).map_err(|source| io(log, source))?));
+    outcome.cpu_time = cpu_time + brokers.iter().map(Broker::cpu_time).sum::<Duration>();
     outcome.failed.extend(brokers.iter_mut().filter_map(Broker::failure));
     // A run that was aborted must fail even if the only failures that it names are known ones.
     let aborted = !matches!(status.code(), Some(0 | 1 | CARGO_FAILURE));
@@ -193,12 +194,11 @@ fn qpid_python(job: &Job, root: &Path) -> (Command, Report) {
     (command, report)
 }
 
-/// `--long` continues with the seeds after those of `--all`. The first cluster seeds use the release build, which is
-/// four times as fast but has no debug assertions.
+/// `--long` continues with the seeds after those of `--all`. It has enough of them to repay an optimised build.
 fn simulation(job: &Job, root: &Path, cluster: bool) -> Command {
-    let (extended, long): (u32, u32) = if cluster { (1_000, 2_000) } else { (2_000, 10_000) };
-    let seeds = if job.tier == Tier::Long { extended..long } else { 0..extended };
-    let profile = if cluster && job.tier != Tier::Long { "release" } else { "dev" };
+    let (extended, long): (u32, u32) = if cluster { (100, 2_000) } else { (2_000, 10_000) };
+    let (seeds, profile) =
+        if job.tier == Tier::Long { (extended..long, sim::PROFILE) } else { (0..extended, "dev") };
     let binary = BROKER.path(root, profile).with_file_name("fairlead-sim");
     let mut command = Command::new(if job.uses_idle_time() { Path::new("chrt") } else { &binary });
     if job.uses_idle_time() {

@@ -1,5 +1,6 @@
-//! Prepares the tools of all jobs once, then runs the jobs stage by stage and shows the progress.
+//! Prepares the tools of all jobs once, then runs the jobs, longest first, and shows the progress.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -9,10 +10,9 @@ use std::time::{Duration, Instant};
 
 use super::outcome::{KnownFailures, Outcome};
 use super::plan::Job;
-use super::suites::Stage;
 use super::summary::Summary;
 use super::tools::Tool;
-use super::{TestError, reports, runners};
+use super::{TestError, budgets, reports, runners};
 use crate::machine::MachineError;
 
 /// The longest time without a line of output.
@@ -68,7 +68,7 @@ pub fn prepare(
     summary: &mut Summary,
 ) -> Result<BTreeMap<Tool, String>, TestError> {
     let tools: BTreeSet<Tool> = jobs.iter().flat_map(Job::tools).collect();
-    let (builds, downloads): (Vec<Tool>, Vec<Tool>) = tools.iter().partition(|tool| tool.compiles_rust());
+    let (builds, downloads): (Vec<Tool>, Vec<Tool>) = tools.iter().partition(|tool| tool.uses_cargo());
     let one_by_one = |tools: &[Tool]| {
         let mut results = Vec::new();
         let prepare = |tool: &Tool| tool.prepare(root, logs);
@@ -96,7 +96,7 @@ pub fn prepare(
     });
     let mut missing = BTreeMap::new();
     for (tool, result, took) in results {
-        summary.add_set_up(format!("{tool:?}"), took);
+        summary.add_set_up(tool, took);
         let Err(error) = result else { continue };
         if let MachineError::Step { log, .. } = &error {
             show_failures(log);
@@ -132,18 +132,19 @@ pub fn run(
             }
             let (finished, summary) = &mut *progress.lock().unwrap_or_else(PoisonError::into_inner);
             *finished += 1;
-            println!("[{finished}/{}] {name}: {outcome} ({} s)", jobs.len(), took.as_secs());
-            summary.add_suite(name, outcome, took);
+            let (wall, cpu) = (took.as_secs(), outcome.cpu_time.as_secs());
+            println!("[{finished}/{}] {name}: {outcome} ({wall} s, {cpu} s of CPU time)", jobs.len());
+            summary.add_suite(job, outcome, took);
         });
     };
-    // Tier by tier, so that two parts of one suite never run at the same time.
-    let phase = |job: &Job| (job.tier, if job.uses_idle_time() { Stage::EndToEnd } else { job.suite.stage });
-    for (tier, stage) in jobs.iter().map(phase).collect::<BTreeSet<_>>() {
-        let (idle, staged): (Vec<Job>, Vec<Job>) =
-            jobs.iter().filter(|job| phase(job) == (tier, stage)).copied().partition(Job::uses_idle_time);
+    for phase in jobs.iter().map(Job::phase).collect::<BTreeSet<_>>() {
+        let mut jobs: Vec<Job> = jobs.iter().filter(|job| job.phase() == phase).copied().collect();
+        // The longest jobs start first, so that the workers finish together.
+        jobs.sort_by_key(|job| Reverse(budgets::of_job(job)));
+        let (idle, others): (Vec<Job>, Vec<Job>) = jobs.into_iter().partition(Job::uses_idle_time);
         thread::scope(|scope| {
-            scope.spawn(|| run_all(&idle, Stage::Compute.workers()));
-            run_all(&staged, stage.workers());
+            scope.spawn(|| run_all(&idle, 1));
+            run_all(&others, phase.workers());
         });
     }
 }

@@ -17,8 +17,8 @@ pub struct Suite {
     pub runner: Runner,
     /// The broker that is started for it.
     pub broker: Wanted,
-    /// When it runs.
-    pub stage: Stage,
+    /// How it uses the machine, which determines when it runs.
+    pub load: Load,
 }
 
 /// The broker that is started for a suite.
@@ -31,27 +31,15 @@ pub enum Wanted {
     Cluster(Layout, Option<&'static str>),
 }
 
-/// The stages run one after another, so that work which keeps every core busy does not disturb tests with real timers.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stage {
-    /// Suites that use the whole machine, one at a time.
-    Alone,
-    /// End-to-end suites, which mostly wait.
+/// How a suite uses the machine.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Load {
+    /// It starts brokers and clients, and often waits for them.
     EndToEnd,
-    /// Suites that keep one core busy and have no real timers.
+    /// It runs a Kubernetes cluster, of which a machine has only one.
+    Machine,
+    /// It keeps every core busy and has no real timers.
     Compute,
-}
-
-impl Stage {
-    /// How many suites of this stage run at the same time.
-    pub fn workers(self) -> usize {
-        match self {
-            Stage::Alone => 1,
-            // One more than CI has cores, because some suites spend minutes waiting for timeouts.
-            Stage::EndToEnd => 3,
-            Stage::Compute => 2,
-        }
-    }
 }
 
 impl Suite {
@@ -63,15 +51,15 @@ impl Suite {
 
     /// An end-to-end suite whose tests start their own brokers. Its tier is the first one in `tools`.
     const fn new(name: &'static str, runner: Runner, tools: &'static [(Tier, &'static [Tool])]) -> Suite {
-        Suite { name, tier: tools[0].0, tools, runner, broker: Wanted::Nothing, stage: Stage::EndToEnd }
+        Suite { name, tier: tools[0].0, tools, runner, broker: Wanted::Nothing, load: Load::EndToEnd }
     }
 
     const fn on(self, broker: Wanted) -> Suite {
         Suite { broker, ..self }
     }
 
-    const fn stage(self, stage: Stage) -> Suite {
-        Suite { stage, ..self }
+    const fn load(self, load: Load) -> Suite {
+        Suite { load, ..self }
     }
 
     /// The same tests and configuration, in a cluster.
@@ -89,6 +77,7 @@ const fn pytest(name: &'static str, path: &'static str, tools: &'static [(Tier, 
 const QPID_CONFIGURATION: Option<&str> = Some("tests/protocols/amqp_0_10/broker.yaml");
 const WITH_QPID: &[(Tier, &[Tool])] = &[(Extended, &[Python, QpidPython])];
 const WITH_JMS: &[(Tier, &[Tool])] = &[(Extended, &[Python, QpidPython, Jms])];
+const SIMULATION: &[(Tier, &[Tool])] = &[(Extended, &[TestBuild]), (Long, &[OptimisedSimulation])];
 
 const PYTHON: Suite =
     pytest("python", "protocols/amqp_0_9_1/python", &[(Core, &[Python])]).on(Wanted::Single(None));
@@ -103,9 +92,9 @@ const JMS_CASES: Suite = pytest("jms", "protocols/amqp_0_10/jms/test_jms.py::tes
 const AMQP_1_0_CONFORMANCE: Suite =
     pytest("amqp_1_0", "protocols/amqp_1_0/conformance", &[(Extended, &[Python, Proton, Amqp10Clients])]);
 
-/// Every suite. tests/README.md says what each is about. The slow ones come first, so that the workers finish together.
+/// Every suite. tests/README.md says what each is about. Jobs with equal budgets start in this order.
 pub static ALL: &[Suite] = &[
-    Suite::new("rust", Runner::Cargo, &[(Core, &[TestBuild])]).stage(Stage::Alone),
+    Suite::new("rust", Runner::Cargo, &[(Core, &[TestBuild])]),
     QPID_PYTHON,
     pytest("console", "console", &[(Extended, &[Python, QpidPython, Browser])]),
     pytest("differential", "protocols/differential", &[(Long, &[Python, RabbitMq])]),
@@ -166,7 +155,8 @@ pub static ALL: &[Suite] = &[
     JMS_CASES.clustered("jms_far_leader", FarLeader),
     PYTHON.clustered("python_two_nodes", TwoNodes),
     PYTHON.clustered("python_near_leader", NearLeader),
-    PYTHON.clustered("python_far_leader", FarLeader),
+    // Replicated queues are the default in a cluster, so CI runs one conformance suite on them.
+    Suite { tier: Extended, ..PYTHON.clustered("python_far_leader", FarLeader) },
     JAVASCRIPT.clustered("javascript_two_nodes", TwoNodes),
     JAVASCRIPT.clustered("javascript_near_leader", NearLeader),
     JAVASCRIPT.clustered("javascript_far_leader", FarLeader),
@@ -181,28 +171,22 @@ pub static ALL: &[Suite] = &[
         Runner::Kubernetes("kubernetes/test_first_message.py"),
         &[(Extended, &[Python, Images, Kubernetes])],
     )
-    .stage(Stage::Alone),
+    .load(Load::Machine),
     Suite::new(
         "kubernetes",
         Runner::Kubernetes("kubernetes"),
         &[(Long, &[Python, Images, Kubernetes, Prometheus, Seaweed, EarlierRelease, EarlierOperator])],
     )
-    .stage(Stage::Alone),
+    .load(Load::Machine),
     Suite::new(
         "release_charts",
         Runner::Kubernetes("release/charts"),
         &[(Long, &[Python, Distribution, Kubernetes, EarlierRelease, EarlierOperator])],
     )
-    .stage(Stage::Alone),
-    Suite::new(
-        "cluster_simulation",
-        Runner::Simulation { cluster: true },
-        &[(Extended, &[ReleaseSimulation]), (Long, &[TestBuild])],
-    )
-    .stage(Stage::Compute),
-    Suite::new("fuzz", Runner::Fuzz, &[(Long, &[Fuzzer])]).stage(Stage::Compute),
-    Suite::new("simulation", Runner::Simulation { cluster: false }, &[(Extended, &[TestBuild])])
-        .stage(Stage::Compute),
+    .load(Load::Machine),
+    Suite::new("cluster_simulation", Runner::Simulation { cluster: true }, SIMULATION).load(Load::Compute),
+    Suite::new("fuzz", Runner::Fuzz, &[(Long, &[Fuzzer])]).load(Load::Compute),
+    Suite::new("simulation", Runner::Simulation { cluster: false }, SIMULATION).load(Load::Compute),
 ];
 
 /// The suites that can run against any broker.

@@ -1,9 +1,12 @@
-//! The end of the output: where the time went, which tests failed, and the count.
+//! The end of the output: where the time went, which steps exceeded their budgets, which tests failed, and the count.
 
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use super::budgets;
 use super::outcome::Outcome;
+use super::plan::Job;
+use super::tools::Tool;
 
 /// How many of the slowest tests are listed.
 const SLOWEST: usize = 20;
@@ -13,6 +16,7 @@ pub struct Summary {
     begun: Instant,
     set_ups: Vec<(f64, String)>,
     suites: Vec<(f64, String)>,
+    warnings: Vec<String>,
     /// All suites together.
     pub total: Outcome,
 }
@@ -20,18 +24,24 @@ pub struct Summary {
 impl Summary {
     /// Starts the clock.
     pub fn start() -> Summary {
-        Summary { begun: Instant::now(), set_ups: Vec::new(), suites: Vec::new(), total: Outcome::default() }
+        let (set_ups, suites, warnings, total) = Default::default();
+        Summary { begun: Instant::now(), set_ups, suites, warnings, total }
     }
 
     /// Records a build or an installation.
-    pub fn add_set_up(&mut self, name: String, took: Duration) {
+    pub fn add_set_up(&mut self, tool: Tool, took: Duration) {
+        let name = format!("{tool:?}");
+        self.warnings.extend(budgets::warning(&name, took, budgets::of_tool(tool)));
         self.set_ups.push((took.as_secs_f64(), name));
     }
 
     /// Records a suite that has run.
-    pub fn add_suite(&mut self, name: String, outcome: Outcome, took: Duration) {
+    pub fn add_suite(&mut self, job: &Job, outcome: Outcome, took: Duration) {
+        let name = job.to_string();
+        self.warnings.extend(budgets::warning(&name, took, budgets::of_job(job).filter(|_| !job.long)));
+        self.suites
+            .push((took.as_secs_f64(), format!("{name} ({} s of CPU time)", outcome.cpu_time.as_secs())));
         self.total.add(&name, outcome);
-        self.suites.push((took.as_secs_f64(), name));
     }
 }
 
@@ -52,6 +62,7 @@ impl fmt::Display for Summary {
         table(f, "slowest tests (Rust tests by test binary)", &self.total.times, SLOWEST)?;
         writeln!(f)?;
         self.total.measured.iter().try_for_each(|line| writeln!(f, "{line}"))?;
+        self.warnings.iter().try_for_each(|warning| writeln!(f, "{warning}"))?;
         self.total.not_set_up.iter().try_for_each(|reason| writeln!(f, "NOT RUN {reason}"))?;
         self.total.failed.iter().try_for_each(|name| writeln!(f, "FAILED {name}"))?;
         write!(f, "finished in {} s\n{}", self.begun.elapsed().as_secs(), self.total)

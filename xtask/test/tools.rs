@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use super::runners::AMQP_0_9_1;
 use crate::image::{BROKER, OPERATOR};
 use crate::machine::{self, GO, MachineError, Need, io, need, says, step, works};
-use crate::{cluster, dist, fuzz};
+use crate::{cluster, dist, fuzz, sim};
 
 const PYTHON: Need = Need {
     name: "Python 3.10 or newer with venv",
@@ -125,12 +125,14 @@ const EARLIER_RELEASE: &str = "2b5480d";
 pub enum Tool {
     /// The Rust tests, with the broker, the simulation and the examples in the same profile.
     TestBuild,
-    /// The broker as its image has it.
-    ReleaseBroker,
-    /// The simulation in the same profile.
-    ReleaseSimulation,
-    /// The images of broker and operator.
+    /// The images of broker and operator, with binaries that share their libraries with [`Tool::TestBuild`].
     Images,
+    /// The broker in the `release` profile, linked statically.
+    ReleaseBroker,
+    /// The images with optimised binaries. They replace those of [`Tool::Images`].
+    ReleaseImages,
+    /// The simulation in its own profile.
+    OptimisedSimulation,
     /// The files that `cargo xtask dist` writes, and Helm 4.
     Distribution,
     /// The broker of [`EARLIER_RELEASE`].
@@ -184,8 +186,8 @@ pub enum Tool {
 }
 
 impl Tool {
-    /// Whether preparing it runs Cargo, which keeps every core busy.
-    pub fn compiles_rust(self) -> bool {
+    /// Whether preparing it runs Cargo, which keeps every core busy, or needs Cargo's output.
+    pub fn uses_cargo(self) -> bool {
         self < Tool::Python
     }
 
@@ -197,23 +199,19 @@ impl Tool {
         let installer = Installer { root, logs, name: format!("{self:?}") };
         let clients = root.join(AMQP_0_9_1);
         match self {
-            Tool::TestBuild => installer.run(
-                machine::cargo(root)
-                    .args(["build", "--workspace", "--locked", "--tests", "--examples"])
-                    .args(["--bin", "fairlead", "--bin", "fairlead-sim"]),
-            ),
+            Tool::TestBuild => installer.run(test_build(root).arg("--timings")),
+            Tool::Images => {
+                installer.run(test_build(root).args(["--bin", OPERATOR.name]))?;
+                installer.images("dev")
+            }
             Tool::ReleaseBroker => installer.run(&mut BROKER.cargo(root, "release")),
-            // With the broker's package, the crates get the same features as for the broker, and are compiled only once.
-            Tool::ReleaseSimulation => installer.run(
-                machine::cargo(root)
-                    .args(["build", "--locked", "--release", "--bin", "fairlead-sim"])
-                    .args(["--package", "fairlead-sim", "--package", "fairlead-broker"]),
-            ),
-            Tool::Images => [&BROKER, &OPERATOR].iter().try_for_each(|program| {
-                need(&ROOT, logs)?;
-                installer.run(&mut program.cargo(root, "release"))?;
-                program.image(root, logs, "release", None).map(drop)
-            }),
+            Tool::ReleaseImages => {
+                [&BROKER, &OPERATOR]
+                    .iter()
+                    .try_for_each(|it| installer.run(&mut it.cargo(root, "release")))?;
+                installer.images("release")
+            }
+            Tool::OptimisedSimulation => installer.run(&mut sim::cargo(root, "build")),
             Tool::Distribution => installer.distribution(),
             Tool::Kubernetes => installer.kubernetes(),
             Tool::EarlierRelease => installer.script("earlier-release", EARLIER_RELEASE),
@@ -259,6 +257,15 @@ impl Tool {
             Tool::DebianRoot => installer.debian_root(),
         }
     }
+}
+
+/// Always for the whole workspace with its tests: fewer packages would select other features, and be compiled again.
+fn test_build(root: &Path) -> Command {
+    let mut cargo = machine::cargo(root);
+    cargo.args(["build", "--workspace", "--locked", "--lib", "--tests", "--examples"]);
+    // `--bins` would replace the running xtask.
+    cargo.args(["--bin", BROKER.name, "--bin", "fairlead-sim"]);
+    cargo
 }
 
 /// The directory in which a tool is installed.
@@ -457,6 +464,11 @@ impl Installer<'_> {
             go.args(["build", "-o"]).arg(directory(self.root, name)).arg(".");
             self.run(go.current_dir(self.root.join("tests/clients/libraries").join(name)))
         })
+    }
+
+    fn images(&self, profile: &str) -> Result<(), MachineError> {
+        need(&ROOT, self.logs)?;
+        [&BROKER, &OPERATOR].iter().try_for_each(|it| it.image(self.root, self.logs, profile, None).map(drop))
     }
 
     fn distribution(&self) -> Result<(), MachineError> {

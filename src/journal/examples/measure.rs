@@ -3,7 +3,7 @@
 //! One thread appends records of 1 KB, with a limited number of unconfirmed ones. Then a plain loop writes
 //! and syncs the same bytes as many times. They take turns, and the medians are printed.
 //!
-//!     cargo run --release -p fairlead-journal --example measure -- FOLDER [ROUNDS [WINDOW...]]
+//!     cargo run --profile production -p fairlead-journal --example measure -- FOLDER [ROUNDS [WINDOW...]]
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;

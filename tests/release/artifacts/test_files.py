@@ -59,6 +59,13 @@ def test_the_binary_of_the_archive_is_static_and_keeps_a_message(make_node, tmp_
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
+def test_an_image_is_under_45_megabytes(program):
+    with tarfile.open(distribution.image(program)) as image:
+        layers = json.load(image.extractfile("manifest.json"))[0]["Layers"]
+        assert sum(image.getmember(layer).size for layer in layers) < 45_000_000
+
+
+@pytest.mark.parametrize("program", PROGRAMS)
 def test_an_image_trusts_exactly_the_public_authorities(program):
     def certificates(text):
         return set(re.findall(r"-----BEGIN CERTIFICATE-----(.*?)-----END", text, re.S))

@@ -23,8 +23,8 @@ fn build() -> Result<PathBuf, String> {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")));
     command.args(["build", "--quiet", "--package", "fairlead-broker", "--target-dir"]).arg(target_folder);
-    if profile_folder.file_name().is_some_and(|name| name == "release") {
-        command.arg("--release");
+    if let Some(profile) = profile_folder.file_name().filter(|name| *name != "debug") {
+        command.arg("--profile").arg(profile);
     }
     let output = command.output().map_err(|error| format!("cargo does not start: {error}"))?;
     if !output.status.success() {
