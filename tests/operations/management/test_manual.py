@@ -5,6 +5,7 @@ The pages follow these conventions:
 - A `sh` block holds commands. A `text` block right after it holds their exact output.
 - A `python` block starts with a comment that names its file. The test saves the block under that name.
 - A `fairlead` command without a subcommand starts the broker. If the broker is running, the test stops it with SIGINT first.
+- `cargo run --release` stands for `fairlead`. The test runs its own build of that binary instead.
 
 The broker listens on loopback ports that the OS chooses, and the test substitutes them for the default ports.
 Commands that compile or download are not executed. `CHECKED` verifies that everything they refer to exists.
@@ -26,6 +27,7 @@ from support.waiting import TIMEOUT
 PAGES = ["README.md", "docs/tutorial.md"]
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```\n", re.M | re.S)
 STARTS_BROKER = re.compile(r"fairlead( --data-dir \S+)?")
+CARGO_RUN = re.compile(r"^cargo run --release( --quiet --(?= )|$)")
 DEFAULT_ADDRESS = "localhost:5672"
 
 
@@ -38,6 +40,12 @@ def check_cargo_install():
     assert (ROOT / "Cargo.lock").is_file()
     version = re.search(r'^rust-version = "(.+)"', read("Cargo.toml"), re.M)[1]
     assert f"Rust {version} or later" in read("README.md")
+
+
+def check_cargo_run():
+    assert 'default-members = ["src/broker"]' in read("Cargo.toml")
+    assert read("src/broker/Cargo.toml").count("[[bin]]") == 1
+    check_cargo_install()
 
 
 def check_cargo_xtask_test():
@@ -94,6 +102,9 @@ class Reader(Node):
 
     def run(self, command):
         """Runs one command and returns its standard output."""
+        if CARGO_RUN.match(command):
+            check_cargo_run()
+            command = CARGO_RUN.sub("fairlead", command)
         if command in CHECKED:
             CHECKED[command]()
         elif STARTS_BROKER.fullmatch(command):
