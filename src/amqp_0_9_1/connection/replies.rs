@@ -148,6 +148,7 @@ impl Connection {
             }
         }
         self.send_cancels();
+        self.cancel_consumers_for_shutdown();
         self.close_if_sessions_ended();
     }
 

@@ -10,7 +10,7 @@
 use super::Connection;
 use super::closing::ClosingMessage;
 use super::replies::OnReply;
-use crate::channel::{Channel, Mode, State};
+use crate::channel::{Mode, State};
 use crate::error::ProtocolError;
 use crate::spec::basic;
 use fairlead_kernel::ids::{SessionId, Time};
@@ -21,6 +21,8 @@ use fairlead_kernel::session::Request;
 pub(super) struct Shutdown {
     /// The message for the client in the end.
     closing_message: ProtocolError,
+    /// The channels whose consumers have not been cancelled yet.
+    uncancelled: Vec<u16>,
     unfinished: Unfinished,
     /// When `unfinished` has changed last.
     moved: Time,
@@ -48,18 +50,37 @@ impl Connection {
                 now,
             );
         }
-        let consumers = |channel: &Channel| {
-            let number = channel.number;
-            channel.consumers.ids().map(move |consumer| (number, consumer)).collect::<Vec<_>>()
+        let until = now.after(self.config.stop_finish);
+        let uncancelled = self.channels.iter().map(|channel| channel.number).collect();
+        self.shutdown =
+            Some(Box::new(Shutdown { closing_message, uncancelled, unfinished, moved: now, until }));
+        self.continue_shutdown(now);
+    }
+
+    /// During a shutdown, cancels the consumers of each channel as soon as it waits for no reply.
+    ///
+    /// The reply to a cancellation would overtake one that waits for the disk, and would be mistaken for it. The client
+    /// could then get tx.commit-ok before its transaction is stored.
+    pub(super) fn cancel_consumers_for_shutdown(&mut self) {
+        let Some(mut shutdown) = self.shutdown.take() else { return };
+        shutdown.uncancelled.retain(|number| {
+            let is_waiting = self.awaits_reply(SessionId(*number));
+            if !is_waiting {
+                self.cancel_consumers(*number);
+            }
+            is_waiting
+        });
+        self.shutdown = Some(shutdown);
+    }
+
+    fn cancel_consumers(&mut self, number: u16) {
+        let Some(channel) = self.channels.get_mut(number).filter(|it| it.state == State::Open) else {
+            return;
         };
-        let open = self.channels.iter().filter(|channel| channel.state == State::Open);
-        for (number, consumer) in open.flat_map(consumers).collect::<Vec<_>>() {
+        for consumer in channel.consumers.ids().collect::<Vec<_>>() {
             let on_reply = OnReply::Unsubscribed { consumer, tag: Box::default(), no_wait: true };
             self.ask(SessionId(number), Request::Unsubscribe { consumer }, basic::Cancel::ID, on_reply);
         }
-        let until = now.after(self.config.stop_finish);
-        self.shutdown = Some(Box::new(Shutdown { closing_message, unfinished, moved: now, until }));
-        self.continue_shutdown(now);
     }
 
     /// Checks whether the client still has work to finish and makes progress. Otherwise it is told that the
@@ -68,6 +89,7 @@ impl Connection {
         if self.shutdown.is_none() {
             return;
         }
+        self.cancel_consumers_for_shutdown();
         let (unfinished, idle_timeout) = (self.unfinished(), self.config.stop_patience);
         let Some(shutdown) = &mut self.shutdown else { return };
         if unfinished != shutdown.unfinished {

@@ -14,11 +14,14 @@ pub(super) struct Engine {
     pub(super) requests: Vec<(u16, Request)>,
     /// Whether a get finds a message. It then has no reply, and the test sends the delivery.
     pub(super) has_messages: bool,
+    /// Whether a commit waits for the disk. It then has no reply, and the test sends one.
+    pub(super) is_disk_slow: bool,
 }
 
 impl Engine {
     pub(super) fn execute(&mut self, session: SessionId, request: Request) -> Option<Event> {
         let usual = usual_answer(&request).filter(|reply| !(self.has_messages && *reply == Reply::Empty));
+        let usual = usual.filter(|_| !(self.is_disk_slow && matches!(request, Request::Commit { .. })));
         self.requests.push((session.0, request));
         let usual = usual?;
         let result = self.script.pop_front().unwrap_or(Ok(usual));

@@ -2,9 +2,9 @@
 
 use super::test_client::{TestClient, TestDelivery, message};
 use super::{check, check_in};
-use crate::spec::{BasicProperties, basic, confirm, connection};
+use crate::spec::{BasicProperties, basic, confirm, connection, tx};
 use fairlead_kernel::ids::SessionId;
-use fairlead_kernel::session::{CloseReason, Event, Request};
+use fairlead_kernel::session::{CloseReason, Event, Reply, Request};
 
 #[test]
 fn shutdown_is_announced_after_the_last_confirms() {
@@ -91,6 +91,23 @@ fn a_worker_may_acknowledge_what_it_has() {
     assert_eq!(settled, 2);
     client.send(0, &connection::CloseOk);
     assert!(client.connection.is_closed());
+}
+
+#[test]
+fn a_commit_is_not_answered_by_the_cancellation_of_a_consumer() {
+    let mut client = TestClient::open();
+    client.engine.is_disk_slow = true;
+    client.send(1, &tx::Select);
+    client.send(1, &basic::Consume { queue: "q", consumer_tag: "t", ..Default::default() });
+    client.deliver(&TestDelivery::default());
+    client.publish("", "q", &Default::default(), b"");
+    client.send(1, &tx::Commit);
+    stop(&mut client);
+    client.wait(0);
+    assert_eq!(client.received(), [""; 0]);
+    client.event(Event::Reply { session: SessionId(1), result: Ok(Reply::Done) });
+    assert_eq!(client.received(), ["1 tx.commit-ok"]);
+    assert!(matches!(client.requests()[..], [Request::Unsubscribe { .. }]));
 }
 
 #[test]
