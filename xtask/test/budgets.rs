@@ -11,29 +11,29 @@ use super::tools::Tool;
 /// The budget in seconds of a job that is not listed, and of installing a tool.
 const DEFAULT: u64 = 110;
 /// The budget in seconds of compiling the workspace.
-const BUILD: u64 = 900;
+const BUILD: u64 = 800;
 
 /// The budgets in seconds of the slower jobs, by the names in the output.
 const JOBS: &[(&str, u64)] = &[
     ("rust", 900),
     ("cluster", 800),
+    ("python_far_leader", 550),
+    ("console", 500),
     ("qpid_python", 450),
-    ("security", 450),
-    ("console", 400),
-    ("amqp_1_0", 400),
-    ("bridges", 330),
+    ("amqp_1_0", 420),
+    ("durability-extended", 330),
+    ("durability", 330),
+    ("management", 300),
     ("architectures", 300),
-    ("management", 280),
-    ("durability", 260),
-    ("python_far_leader", 250),
-    ("cluster-extended", 220),
-    ("durability-extended", 200),
-    ("reconnect", 180),
-    ("libraries", 150),
+    ("bridges", 300),
+    ("security", 280),
+    ("cluster-extended", 270),
+    ("reconnect", 260),
+    ("libraries", 210),
+    ("qpid_tools", 150),
     ("kubernetes_smoke", 130),
-    ("qpid_tools", 120),
     // These two get only idle CPU time, so they finish last.
-    ("cluster_simulation", 1500),
+    ("cluster_simulation", 1900),
     ("simulation", 200),
 ];
 

@@ -36,7 +36,8 @@ impl Phase {
             // More than CI has cores, because end-to-end tests spend much of their time waiting.
             Phase::Shared => 4,
             Phase::LongEndToEnd => 3,
-            Phase::Alone | Phase::LongCompute => 1,
+            Phase::Alone => 1,
+            Phase::LongCompute => 2,
         }
     }
 }
