@@ -33,7 +33,7 @@ mod tests;
 
 pub use administration::SettingsError;
 pub use broker::Broker;
-pub use broker::{Bridging, OpenError, Opened, QueueDemand, Storage};
+pub use broker::{Bridging, OpenError, Opened, QueueDemand, RestoreError, Storage};
 pub use connections::{ConsumerDescription, Description, Endpoints, Entry, SessionDescription, Transactions};
 pub use fairlead_auth as auth;
 pub use management::{clients, details, operations, report, samples, search};
@@ -51,6 +51,6 @@ pub use session::Caller;
 pub use session::Connection;
 pub use session::Queries;
 pub use store::{
-    CLUSTER_FOLDER, Described, Describer, Detail, Fatal, Interrupt, JOURNAL_FOLDER, Snapshot, SnapshotError,
-    has_belonged_to_node, holds_data, missing,
+    CLUSTER_FOLDER, COPY_MARKER, Described, Describer, Detail, Fatal, Interrupt, JOURNAL_FOLDER, Snapshot,
+    SnapshotError, has_belonged_to_node, holds_data, mark_as_copy, mark_if_unopened, missing,
 };

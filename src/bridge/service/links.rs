@@ -95,6 +95,11 @@ impl LinkMonitor {
 
 async fn log_in(bridges: &Bridges, key: Key) -> Result<(), String> {
     let Bridges { broker, definitions, .. } = bridges;
+    if bridges.has_hold(Component::QpidLink, &key) {
+        return Err(
+            "paused by a restore; resume one of its routes, or delete the link and add it again".to_owned()
+        );
+    }
     let (record, _) = definitions.find(Component::QpidLink, &key).ok_or("the link was closed")?;
     let link = from_json::<Link>(&definitions.reveal(Component::QpidLink, &key, &record)?)?;
     // Only the route's remote is used.

@@ -3,12 +3,14 @@
 //! - `definitions`: validates and stores what clients define. `store`, `vault`: the stored form. `owner`: who may do what.
 //! - `catalog`: the bridges that should exist. `placement`: the node that runs each.
 //! - `supervisor`, `runner`: their tasks. `links`: the state of Qpid's links.
+//! - `restored`: pauses the bridges of restored data.
 
 mod catalog;
 mod definitions;
 mod links;
 mod owner;
 mod placement;
+mod restored;
 mod runner;
 mod settings;
 pub(crate) mod store;
@@ -19,6 +21,7 @@ pub use catalog::{Bridge, FederationLink, Interface, is_reserved};
 pub use definitions::{Definitions, Error, Listed, Outcome, Prepared, Proposal, Start};
 pub use links::{LinkMonitor, LinkState};
 pub use owner::Owner;
+pub use restored::holds_for_restore;
 pub(crate) use settings::SharedSettings;
 pub use settings::{ConfiguredBridge, Settings};
 pub use store::StoreError;
@@ -34,7 +37,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use store::{Control, Record};
+use store::Control;
 use supervisor::Supervisor;
 use tokio::task::JoinHandle;
 
@@ -222,7 +225,12 @@ impl Bridges {
             statuses.extend(report.statuses.into_iter().map(located));
         }
         let observe = |bridge: &Arc<Bridge>| {
-            observed(Arc::clone(bridge), statuses.remove(&(bridge.key.clone(), bridge.revision.clone())))
+            let reported = statuses.remove(&(bridge.key.clone(), bridge.revision.clone()));
+            let mut observed = observed(Arc::clone(bridge), reported);
+            if self.is_held(bridge) {
+                observed.status.error.get_or_insert_with(|| restored::EXPLANATION.to_owned());
+            }
+            observed
         };
         catalog.bridges.values().map(observe).collect()
     }
@@ -256,13 +264,8 @@ impl Bridges {
             Action::Restart => (control.finished, control.restarts) = (None, control.restarts + 1),
         };
         self.change_control(key, change).await?;
-        if let (Action::Resume, Some((component, key))) = (action, &bridge.record)
-            && let Some((record, is_durable)) =
-                self.definitions.find(*component, key).filter(|(it, _)| it.paused)
-        {
-            self.definitions
-                .replace(*component, key, Some(Record { paused: false, ..record }), is_durable)
-                .await?;
+        if action == Action::Resume {
+            self.resume_definitions(&bridge).await?;
         }
         definitions::audit(Some(by), what, key, None);
         Ok(())

@@ -4,6 +4,7 @@
 //! | Topic after `bridges/` | Name | Value |
 //! |---|---|---|
 //! | `definitions/COMPONENT` | The definition's name | [`Record`] |
+//! | `holds/COMPONENT` | The definition's name | `true`, from a restore until the definition is resumed |
 //! | `controls` | The bridge's name | [`Control`] |
 //! | `bindings/DIGEST/`, with a digest of the bridge's name | A digest of the binding | [`Binding`] |
 
@@ -31,7 +32,7 @@ pub(super) struct Record {
     pub(super) value: Json,
     pub(super) secrets: Sealed,
     pub(super) owner: Owner,
-    /// Whether it was created paused, and has not been resumed since.
+    /// Whether it was created paused or was restored, and has not been resumed since.
     pub(super) paused: bool,
 }
 
@@ -72,6 +73,19 @@ pub(super) fn record_key(component: Component, key: &Key) -> AnnotationKey {
     key_in(&format!("definitions/{}", component.name()), key)
 }
 
+/// The key of a definition's hold. It is `None` if `record` is not the key of a definition.
+pub(super) fn hold_key(record: &AnnotationKey) -> Option<AnnotationKey> {
+    let component = record.topic.strip_prefix(BRIDGE_TOPICS)?.strip_prefix("definitions/")?;
+    Some(AnnotationKey { topic: format!("{BRIDGE_TOPICS}holds/{component}").into(), ..record.clone() })
+}
+
+/// The deletion of the hold, if a change resumes or deletes a definition.
+fn ended_hold((key, value): &Change) -> Option<Change> {
+    let hold = hold_key(key)?;
+    let record = value.as_deref().and_then(|json| serde_json::from_str::<Record>(json).ok());
+    record.is_none_or(|record| !record.paused).then_some((hold, None))
+}
+
 pub(super) fn control_key(key: &Key) -> AnnotationKey {
     key_in("controls", key)
 }
@@ -110,7 +124,9 @@ pub(super) fn count(broker: &Broker) -> usize {
 }
 
 /// Stores changes together, and waits until they are on disk.
-pub(super) async fn write(broker: &Broker, changes: Vec<Change>) -> Result<(), StoreError> {
+pub(super) async fn write(broker: &Broker, mut changes: Vec<Change>) -> Result<(), StoreError> {
+    let ended = Vec::from_iter(changes.iter().filter_map(ended_hold));
+    changes.extend(ended);
     broker.administration().administer(Command::Annotate(changes), None).await?.on_disk().await?;
     Ok(())
 }

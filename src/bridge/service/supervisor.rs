@@ -2,7 +2,7 @@
 
 use super::catalog::{Bridge, Catalog};
 use super::placement::Nodes;
-use super::{Bridges, Placed, runner};
+use super::{Bridges, Placed, restored, runner};
 use crate::ends::{AllowedHost, Dialer, Grant};
 use crate::pump::{Job, Key, Status};
 use parking_lot::Mutex;
@@ -42,6 +42,8 @@ struct Slot {
     task: Option<Task>,
     /// Whether the bridge was placed here at the last check. This node then cleans up after its deletion.
     is_placed: bool,
+    /// Whether a restore has paused the bridge. A buffer queue at a remote then belongs to the original broker.
+    is_held: bool,
 }
 
 pub(super) struct Supervisor {
@@ -126,6 +128,7 @@ impl Supervisor {
             // A link that is only left out for the limit is not deleted.
             if slot.task.is_none() && std::mem::take(&mut slot.is_placed) && !catalog.is_truncated {
                 let launch = launch_of(&self.bridges, &slot.bridge, identity);
+                let launch = launch.filter(|it| !slot.is_held || it.job.route.from.remote().is_none());
                 let dialer = launch.map(|launch| dialer_of(&self.bridges, &launch));
                 let handle = tokio::spawn(runner::clean_up(
                     Arc::clone(&self.bridges),
@@ -147,8 +150,23 @@ impl Supervisor {
         if let Some(error) = bridge.problem().filter(|_| !is_known) {
             tracing::warn!(vhost = &*bridge.key.0, bridge = &*bridge.key.1, error, "a bridge cannot run");
         }
-        let new = || Slot { bridge: Arc::clone(bridge), status: Arc::default(), task: None, is_placed: true };
+        let new = || Slot {
+            bridge: Arc::clone(bridge),
+            status: Arc::default(),
+            task: None,
+            is_placed: true,
+            is_held: false,
+        };
         let slot = self.slots.entry(bridge.key.clone()).or_insert_with(new);
+        let was_held = std::mem::replace(&mut slot.is_held, bridges.is_held(bridge));
+        if slot.is_held && !was_held {
+            tracing::warn!(
+                vhost = &*bridge.key.0,
+                bridge = &*bridge.key.1,
+                "a bridge is {}",
+                restored::EXPLANATION
+            );
+        }
         let wanted = launch.filter(|_| !bridge.paused && !bridge.is_finished());
         let is_running = slot.task.as_ref().and_then(|task| task.running.as_ref()).map(|(launch, _)| launch)
             == wanted.as_ref();

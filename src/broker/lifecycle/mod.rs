@@ -11,6 +11,7 @@
 //! - `node`: starts and stops the cluster node.
 //! - `release_memory`: returns free memory to the OS.
 //! - `reload`: reads the configuration again.
+//! - `restored`: handles the first startup on restored data.
 //! - `service_manager`: notifies systemd of the broker's state.
 //! - `signals`: waits for signals.
 //! - `storage`: opens the journal and runs its threads.
@@ -24,6 +25,7 @@ mod management;
 mod node;
 mod release_memory;
 mod reload;
+mod restored;
 mod service_manager;
 mod signals;
 mod storage;
@@ -94,6 +96,17 @@ pub enum StartError {
         /// The reason.
         source: fairlead_journal::Error,
     },
+    /// The file that marks restored data cannot be created or deleted.
+    #[error("data_dir: cannot change {}: {source}", file.display())]
+    CopyMarker {
+        /// The path of the file.
+        file: PathBuf,
+        /// The reason.
+        source: io::Error,
+    },
+    /// The bridges of restored data cannot be paused.
+    #[error("data_dir: cannot record that the data was restored: {0}")]
+    Restore(#[from] fairlead_engine::RestoreError),
     /// Certificates or keys cannot be used.
     #[error(transparent)]
     Keys(#[from] keys::KeysError),
@@ -143,6 +156,8 @@ impl StartError {
             | StartError::Randomness(_)
             | StartError::DataFolder { .. }
             | StartError::Journal { .. }
+            | StartError::CopyMarker { .. }
+            | StartError::Restore(_)
             | StartError::Listener { .. } => false,
         }
     }
@@ -196,6 +211,7 @@ async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> R
     let mut signals = Signals::new()?;
     let keys = Keys::read(&config)?;
     let bridge_settings = translate::bridges(&config)?;
+    restored::recognize(&config.data_dir)?;
     let credentials = node::prepare(&config)?;
     make_data_folder(&config.data_dir)?;
     let progress = Progress::default();
@@ -215,6 +231,7 @@ async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> R
     };
     let (broker, journal) = opened.inspect_err(|_| http.abort())?;
     let served = async {
+        restored::record(&config.data_dir, &broker).await?;
         let running = node::start(&config, credentials, &broker, &startup.listeners)?;
         let current =
             CurrentConfig::new(config, keys, running.as_ref().map(|it| it.node().clone()), overrides, levels);

@@ -1,6 +1,7 @@
 //! `fairlead backup create`: copies the exports of all brokers to the storage, and then writes the manifest.
 
 use super::LOCATION_HELP;
+use super::identity::OtherData;
 use super::manifest::{self, File, Header, MANIFEST, Manifest, OWNER, PARTS_PREFIX, Summary};
 use super::outcome::{Failure, Outcome, Reason, printable, shortened};
 use super::repository::Repository;
@@ -28,7 +29,7 @@ pub(super) struct Create {
     /// The name of the backup; if it exists, nothing is copied [default: the time and a random suffix]
     #[arg(long)]
     name: Option<String>,
-    /// After a success, delete all but the newest N backups of the same source
+    /// After a success, delete all but the newest N backups of the same source and data id
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
     /// A label that separates these backups from others in the location [default: the identity of the broker]
@@ -45,7 +46,7 @@ pub(super) struct Create {
 struct Attempt<'a> {
     repository: &'a Repository,
     name: &'a str,
-    label: &'a str,
+    header: Header,
     /// A random number, which also identifies the exports.
     id: u64,
     /// The directory with the parts.
@@ -76,10 +77,13 @@ impl Create {
         });
         let repository = Repository::open(&self.location)?;
         let backup = self.find_or_create(&repository, &name, id, &urls)?;
-        let pruned = self.keep.map_or(Ok(()), |keep| repository.prune(&backup, keep.get()));
+        let inventory = repository.inventory();
+        let other_data = inventory.as_ref().ok().and_then(|it| OtherData::find(&backup, &it.complete));
+        other_data.iter().for_each(|other| eprintln!("warning: {}", other.warning()));
+        let pruned = self.keep.map_or(Ok(()), |keep| repository.prune(inventory?, &backup, keep.get()));
         let warning = pruned.err().map(|it| shortened(&format!("cannot delete old backups: {}", it.message)));
         warning.iter().for_each(|warning| eprintln!("warning: {warning}"));
-        Ok(Outcome { backup, location: repository.storage.location(), warning })
+        Ok(Outcome { backup, location: repository.storage.location(), warning, other_data })
     }
 
     fn find_or_create(
@@ -89,29 +93,37 @@ impl Create {
         id: u64,
         urls: &[(String, String)],
     ) -> Result<Summary, Failure> {
-        if let Some(label) = &self.source
-            && let Some(backup) = existing(repository, name, label)?
-        {
-            return Ok(backup);
-        }
-        let source = Source::find(&self.target, urls)?;
-        let label = self.source.as_ref().unwrap_or(&source.identity);
-        if let Some(backup) = existing(repository, name, label)? {
+        let source = match (Source::find(&self.target, urls), &self.source) {
+            // Repeating a command that has succeeded needs no broker.
+            (Err(failure), Some(label)) => {
+                return existing(repository, name, &Header::new(label, None))?.ok_or(failure);
+            }
+            (source, _) => source?,
+        };
+        let header = Header::new(self.source.as_ref().unwrap_or(&source.identity), source.data_id.clone());
+        if let Some(backup) = existing(repository, name, &header)? {
             return Ok(backup);
         }
         let (parts, interruption) = (format!("{PARTS_PREFIX}{id:016x}"), Interruption::watch());
-        Attempt { repository, name, label, id, parts, interruption }.run(&source)
+        Attempt { repository, name, header, id, parts, interruption }.run(&source)
     }
 }
 
 /// The backup with this name, if an earlier command has completed it.
-fn existing(repository: &Repository, name: &str, label: &str) -> Result<Option<Summary>, Failure> {
+fn existing(repository: &Repository, name: &str, own: &Header) -> Result<Option<Summary>, Failure> {
     let Some(manifest) = repository.manifest(name)? else { return Ok(None) };
-    if manifest.header.source != label {
+    if manifest.header.source != own.source {
         let other = &manifest.header.source;
         return Err(
             Reason::NameInUse.because(format!("the backup {name} belongs to another source, {other}"))
         );
+    }
+    if let (Some(other), Some(own)) = (&manifest.header.data_id, &own.data_id)
+        && other != own
+    {
+        let message =
+            format!("the backup {name} has the data id {other}, but the broker has {own}; use another name");
+        return Err(Reason::NameInUse.because(message));
     }
     repository.check_parts(name, &manifest)?;
     eprintln!("the backup {name} is already complete");
@@ -123,13 +135,13 @@ impl Attempt<'_> {
         let (started_at, mut exports) = self.reserve(source)?;
         let files = exports.iter().map(Export::files).collect::<Result<Vec<_>, _>>()?;
         // The reservation excludes other backups of this broker, so their parts are leftovers.
-        match self.repository.sweep(self.label, &self.parts) {
+        match self.repository.sweep(&self.header, &self.parts) {
             Err(failure) if failure.reason == Reason::StorageUnreachable => return Err(failure),
             Err(failure) => eprintln!("warning: cannot delete leftovers: {}", printable(&failure.message)),
             Ok(()) => {}
         }
         let manifest = self.upload(&mut exports, files).and_then(|files| {
-            let (header, parts) = (Header::new(self.label), self.parts.clone());
+            let (header, parts) = (self.header.clone(), self.parts.clone());
             let (broker_version, nodes) = (source.version.clone(), source.nodes);
             let manifest = Manifest { header, started_at, broker_version, nodes, parts, files };
             self.repository.check_parts(self.name, &manifest).map(|()| manifest)
@@ -148,7 +160,7 @@ impl Attempt<'_> {
             Some(_) => self.clean_up(),
             None => {}
         }
-        existing(self.repository, self.name, self.label)?.ok_or_else(|| {
+        existing(self.repository, self.name, &self.header)?.ok_or_else(|| {
             Reason::StorageError.because("the storage has accepted the manifest, but does not have it")
         })
     }
@@ -172,7 +184,7 @@ impl Attempt<'_> {
     /// Copies the files of each export, and adds their checksums. Only the last export stays reserved.
     fn upload(&self, exports: &mut Vec<Export>, lists: Vec<Vec<File>>) -> Result<Vec<File>, Failure> {
         let (storage, directory) = (&self.repository.storage, format!("{}/{}", self.name, self.parts));
-        storage.put(&format!("{directory}/{OWNER}"), encode(&Header::new(self.label))?)?;
+        storage.put(&format!("{directory}/{OWNER}"), encode(&self.header)?)?;
         let mut transfer = Transfer::new("uploaded", lists.iter().flatten().map(|file| file.length).sum());
         let (mut all, mut first_number) = (Vec::new(), 0);
         for mut files in lists {

@@ -22,16 +22,24 @@ const VERSION: u32 = 1;
 const NAME_BYTES: usize = 253;
 
 /// The fields that the manifests and owner files of all format versions have.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Header {
     format: String,
     format_version: u32,
     pub(super) source: String,
+    /// The identity of the broker's data. Earlier releases record none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) data_id: Option<String>,
 }
 
 impl Header {
-    pub(super) fn new(source: &str) -> Header {
-        Header { format: FORMAT.to_owned(), format_version: VERSION, source: source.to_owned() }
+    pub(super) fn new(source: &str, data_id: Option<String>) -> Header {
+        Header { format: FORMAT.to_owned(), format_version: VERSION, source: source.to_owned(), data_id }
+    }
+
+    /// Whether a backup with this header may delete the leftovers that have the owner file `other`.
+    pub(super) fn owns(&self, other: &Header) -> bool {
+        other == self || *other == Header::new(&self.source, None)
     }
 }
 
@@ -79,6 +87,7 @@ pub(super) struct Summary {
     pub(super) nodes: usize,
     pub(super) broker_version: String,
     pub(super) source: String,
+    pub(super) data_id: Option<String>,
 }
 
 /// Whether a text is safe as one component of a path or an object key.
@@ -148,6 +157,11 @@ impl Manifest {
         if !has_time || !has_origin || !is_name(&self.parts) || self.files.is_empty() {
             return Err(format!("{MANIFEST} has no valid time, source, version, parts or files"));
         }
+        if self.header.data_id.as_deref().is_some_and(|id| id.len() > 64 || !is_name(id)) {
+            return Err(format!(
+                "{MANIFEST} has an invalid data_id, expected at most 64 letters, digits or '-'"
+            ));
+        }
         for File { path, length, size, sha256 } in &self.files {
             if path.split('/').count() > 3 || !path.split('/').all(is_name) {
                 return Err(format!("{MANIFEST} has the path {path:?}, expected a path inside the backup"));
@@ -167,6 +181,7 @@ impl Manifest {
             nodes: self.nodes,
             broker_version: self.broker_version.clone(),
             source: self.header.source.clone(),
+            data_id: self.header.data_id.clone(),
         }
     }
 }
@@ -198,6 +213,7 @@ mod tests {
             ("8388609", "18446744073709551615", Reason::BackupDamaged),
             (r#","bb""#, "", Reason::BackupDamaged),
             ("2026-12-27", "yesterday", Reason::BackupDamaged),
+            (r#""nodes""#, r#""data_id":"a b","nodes""#, Reason::BackupDamaged),
             ("]}]}", "", Reason::BackupDamaged),
             (r#""format_version":1"#, r#""format_version":2"#, Reason::BackupUnsupported),
             ("fairlead-backup", "other", Reason::BackupUnsupported),

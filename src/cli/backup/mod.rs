@@ -4,12 +4,14 @@
 //! - `create`, `restore`: the two directions
 //! - `source`: finds the brokers, and reads their exports
 //! - `repository`: finds and deletes the backups in a location
+//! - `identity`: tells the backups of different data apart
 //! - `manifest`: the objects of one backup
 //! - `storage`: reads and writes objects in a bucket or a directory
 //! - `transfer`: copies parts concurrently, and shows the progress
 //! - `outcome`: the result of a command, and the reasons for failures
 
 mod create;
+mod identity;
 mod manifest;
 mod outcome;
 mod repository;
@@ -105,7 +107,10 @@ impl Backup {
         if self.json {
             return Ok(format!("{}\n", Value::Array(rows)));
         }
-        Ok(table::render(&["name", "started_at", "bytes", "nodes", "broker_version", "source"], &rows))
+        Ok(table::render(
+            &["name", "started_at", "bytes", "nodes", "broker_version", "source", "data_id"],
+            &rows,
+        ))
     }
 
     /// Writes the result file, and returns the text for standard output.

@@ -1,5 +1,6 @@
 //! The result of a command. Other programs, such as the operator, depend on its field names and reasons.
 
+use super::identity::OtherData;
 use super::manifest::Summary;
 use crate::escape::{escaped, is_invisible};
 use serde::{Deserialize, Serialize};
@@ -14,9 +15,12 @@ pub(super) struct Outcome {
     #[serde(flatten)]
     pub(super) backup: Summary,
     pub(super) location: String,
-    /// Why old backups could not be deleted, although the new one is complete.
+    /// Why old backups could not be deleted, although the new one is complete, or why another backup may be the
+    /// right one to restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) warning: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) other_data: Option<OtherData>,
 }
 
 /// The kinds of failure. docs/operating/backups.md describes them.
@@ -39,6 +43,7 @@ pub(super) enum Reason {
     BackupInProgress,
     NameInUse,
     BackupNotFound,
+    BackupAmbiguous,
     BackupDamaged,
     BackupUnsupported,
     DataDirectoryNotEmpty,

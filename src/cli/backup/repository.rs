@@ -41,7 +41,14 @@ impl Repository {
 
     /// The manifest of a backup, or `None` if it has none.
     pub(super) fn manifest(&self, name: &str) -> Result<Option<Manifest>, Failure> {
-        let bytes = self.storage.get(&format!("{name}/{MANIFEST}"))?;
+        let key = format!("{name}/{MANIFEST}");
+        let mut bytes = self.storage.get(&key)?;
+        // Parts without a manifest are deleted, so one response is not enough evidence that it is missing.
+        if bytes.is_none() && self.storage.list(name)?.objects.iter().any(|(object, _)| object == MANIFEST) {
+            let contradiction =
+                || Reason::StorageError.because(format!("the storage lists {key}, but does not return it"));
+            bytes = Some(self.storage.get(&key)?.ok_or_else(contradiction)?);
+        }
         bytes.map(|bytes| Manifest::parse(name, &bytes)).transpose()
     }
 
@@ -79,14 +86,15 @@ impl Repository {
         Ok(inventory)
     }
 
-    /// Deletes the backups of the source of `own` that are older than its newest `keep` complete ones, except `own`.
-    pub(super) fn prune(&self, own: &Summary, keep: usize) -> Result<(), Failure> {
-        let Inventory { mut complete, unusable } = self.inventory()?;
-        complete.retain(|backup| backup.source == own.source);
+    /// Deletes the backups with the source and data of `own` that are older than the newest `keep` complete ones,
+    /// except `own`.
+    pub(super) fn prune(&self, inventory: Inventory, own: &Summary, keep: usize) -> Result<(), Failure> {
+        let Inventory { mut complete, unusable } = inventory;
+        complete.retain(|backup| own.is_same_series(backup));
         let Some(excess) = complete.len().checked_sub(keep) else { return Ok(()) };
         let broken = unusable.iter().filter_map(|(_, backup)| backup.as_ref());
         let broken =
-            broken.filter(|it| it.source == own.source && it.started_at < complete[excess].started_at);
+            broken.filter(|it| own.is_same_series(it) && it.started_at < complete[excess].started_at);
         for Summary { name, .. } in complete[..excess].iter().chain(broken).filter(|it| it.name != own.name) {
             let Some(manifest) = self.manifest(name)? else { continue };
             eprintln!("deleting the old backup {name}");
@@ -97,8 +105,8 @@ impl Repository {
         Ok(())
     }
 
-    /// Deletes the parts of a source that no manifest refers to. No other backup of that source may be running.
-    pub(super) fn sweep(&self, source: &str, own_parts: &str) -> Result<(), Failure> {
+    /// Deletes the parts of this owner that no manifest refers to. No other backup of that owner may be running.
+    pub(super) fn sweep(&self, own: &Header, own_parts: &str) -> Result<(), Failure> {
         for name in self.names()? {
             let mut attempts = self.storage.list(&name)?.directories;
             attempts.retain(|parts| parts.starts_with(PARTS_PREFIX) && is_name(parts) && parts != own_parts);
@@ -111,7 +119,8 @@ impl Repository {
             };
             for parts in attempts.iter().filter(|parts| Some(*parts) != used.as_ref()) {
                 let owner = self.storage.get(&format!("{name}/{parts}/{OWNER}"))?;
-                if owner.and_then(|bytes| serde_json::from_slice(&bytes).ok()) == Some(Header::new(source)) {
+                if owner.and_then(|bytes| serde_json::from_slice(&bytes).ok()).is_some_and(|it| own.owns(&it))
+                {
                     eprintln!("deleting the leftovers in {name}/{parts}");
                     self.delete_parts(&name, parts)?;
                 }

@@ -4,15 +4,16 @@
 //! A broker refuses a data directory that has the staging directory, so it is created first and deleted last.
 
 use super::LOCATION_HELP;
+use super::identity;
 use super::manifest::{self, Manifest, damaged};
-use super::outcome::{Failure, Outcome, Reason, printable};
+use super::outcome::{Failure, Outcome, Reason, printable, shortened};
 use super::repository::Repository;
 use super::storage;
 use super::transfer::Transfer;
 use crate::journal::{READERS, progress};
 use clap::Args;
-use fairlead_engine::JOURNAL_FOLDER;
 use fairlead_engine::cluster::{MergeError, merge_backup};
+use fairlead_engine::{JOURNAL_FOLDER, mark_as_copy};
 use fairlead_journal::{Backend, Error, Folder, ReadOnlyFolder, Stopped};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -125,12 +126,14 @@ impl Restore {
 
     fn restore(&self, location: String, work: &Path) -> Result<Outcome, Failure> {
         let repository = Repository::open(&self.location)?;
-        let name = self.name.clone().map_or_else(|| self.newest(&repository), Ok)?;
+        let (name, warning) =
+            self.name.clone().map_or_else(|| self.newest(&repository), |name| Ok((name, None)))?;
+        warning.iter().for_each(|warning| eprintln!("warning: {warning}"));
         let manifest = repository.manifest(&name)?.ok_or_else(|| {
             Reason::BackupNotFound.because(format!("{location} has no complete backup with the name {name}"))
         })?;
         repository.check_parts(&name, &manifest)?;
-        let outcome = Outcome { backup: manifest.summary(&name), location, warning: None };
+        let outcome = Outcome { backup: manifest.summary(&name), location, warning, other_data: None };
         check_space(work, outcome.backup.bytes)?;
         let (copy, merged) = (work.join("copy"), work.join("merged"));
         download(&repository, (&name, &manifest), &copy)?;
@@ -141,6 +144,7 @@ impl Restore {
             merge(&name, &copy, &merged)?;
             merged.join(JOURNAL_FOLDER)
         };
+        mark_as_copy(&journal).map_err(failed("mark", &journal))?;
         let receipt = self.directory.join(RECEIPT);
         let written =
             File::create(&receipt).and_then(|mut file| writeln!(file, "{}", serde_json::json!(outcome)));
@@ -149,10 +153,12 @@ impl Restore {
         sync(&self.directory)?;
         fs::rename(&journal, self.directory.join(JOURNAL_FOLDER)).map_err(failed("move", &journal))?;
         sync(&self.directory)?;
+        eprintln!("any stored bridges will start paused; `fairlead ctl bridges resume --all` starts them");
         Ok(outcome)
     }
 
-    fn newest(&self, repository: &Repository) -> Result<String, Failure> {
+    /// The name of the backup to restore by default, and a warning about that choice.
+    fn newest(&self, repository: &Repository) -> Result<(String, Option<String>), Failure> {
         let inventory = repository.inventory()?;
         let is_wanted = |source: &String| self.source.as_ref().is_none_or(|wanted| wanted == source);
         let unusable =
@@ -173,7 +179,8 @@ impl Restore {
                 .unwrap_or_else(|| Reason::BackupNotFound.because(none)));
         };
         inventory.warn_about_unusable();
-        Ok(newest.name.clone())
+        let wanted = Vec::from_iter(inventory.complete.iter().filter(|backup| is_wanted(&backup.source)));
+        Ok((newest.name.clone(), identity::check_default(newest, &wanted)?.as_deref().map(shortened)))
     }
 }
 

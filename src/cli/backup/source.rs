@@ -1,5 +1,6 @@
 //! Finds the brokers that a backup must read, and reads their exports over the HTTP API.
 
+use super::identity::CLUSTER_SOURCE;
 use super::manifest::{File, Part};
 use super::outcome::{Failure, Reason};
 use crate::api::{Api, CtlError, Target};
@@ -22,6 +23,7 @@ struct Description {
     name: String,
     version: String,
     cluster: Option<String>,
+    data_id: Option<String>,
     members: Vec<Member>,
 }
 
@@ -36,6 +38,8 @@ struct Member {
 pub(super) struct Source {
     /// Distinguishes this broker or cluster from others that use the same location.
     pub(super) identity: String,
+    /// The identity of the data. A broker of an earlier release reports none.
+    pub(super) data_id: Option<String>,
     pub(super) version: String,
     /// The number of nodes of a cluster. It is 0 for a single broker.
     pub(super) nodes: usize,
@@ -138,7 +142,7 @@ impl Source {
     pub(super) fn find(target: &Target, urls: &[(String, String)]) -> Result<Source, Failure> {
         let api = Api::new(target).map_err(|error| Reason::InvalidArgument.because(error.to_string()))?;
         let first = Broker { api, node: None };
-        let Description { name, version, cluster, mut members } =
+        let Description { name, version, cluster, data_id, mut members } =
             describe(&first.api).map_err(|error| first.failure(&error))?;
         let incomplete = |message| Err(Reason::ClusterIncomplete.because(message));
         if cluster.is_none() && !members.is_empty() {
@@ -151,7 +155,7 @@ impl Source {
         }
         let Some(cluster) = cluster else {
             let identity = format!("{name} at {}", first.api.authority());
-            return Ok(Source { identity, version, nodes: 0, brokers: vec![first] });
+            return Ok(Source { identity, data_id, version, nodes: 0, brokers: vec![first] });
         };
         if let Some(Member { name, .. }) = members.iter().find(|member| !member.up) {
             return incomplete(format!("node {name} is unavailable, and a backup needs all members"));
@@ -165,13 +169,32 @@ impl Source {
             Broker::of_member(&first.api, member, url, &cluster)
         });
         let brokers = brokers.collect::<Result<_, _>>()?;
-        Ok(Source { identity: format!("cluster {cluster}"), version, nodes: members.len(), brokers })
+        Ok(Source {
+            identity: format!("{CLUSTER_SOURCE}{cluster}"),
+            data_id,
+            version,
+            nodes: members.len(),
+            brokers,
+        })
+    }
+
+    /// Checks that the data was not replaced since [`Source::find`]. A later replacement ends the exports.
+    fn check_data_id(&self) -> Result<(), Failure> {
+        let Some(broker) = self.brokers.first() else { return Ok(()) };
+        let found = describe(&broker.api).map_err(|error| broker.failure(&error))?.data_id;
+        if found.zip(self.data_id.as_ref()).is_some_and(|(found, expected)| found != *expected) {
+            return Err(
+                Reason::BrokerError.because("the broker's data was replaced while the backup started")
+            );
+        }
+        Ok(())
     }
 
     /// Reserves an export on every broker. In a cluster, it also has the nodes choose the moment of the backup.
     pub(super) fn reserve(&self, id: u64) -> Result<Vec<Export>, Failure> {
         let exports = self.brokers.iter().map(|broker| Export::reserve(broker, id));
         let exports = exports.collect::<Result<Vec<_>, _>>()?;
+        self.check_data_id()?;
         if let Some(Export { broker, path, .. }) = exports.first().filter(|_| self.nodes > 0) {
             broker.api.post(&format!("{path}/cut"), &json!({})).map_err(|error| broker.failure(&error))?;
         }

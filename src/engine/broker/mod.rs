@@ -1,10 +1,12 @@
 //! Wires the engine's components together, and runs the timer task.
 
 mod bridging;
+mod data_id;
 mod forwarding;
 mod open;
 
 pub use bridging::{Bridging, QueueDemand};
+pub use data_id::RestoreError;
 pub use open::{OpenError, Opened, Storage};
 
 use crate::administration::{Administration, SettingsError};

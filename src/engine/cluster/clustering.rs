@@ -2,7 +2,7 @@
 //! knows which of the two the broker is.
 
 use super::transaction::branches::{end_prepared, prepared_branches};
-use crate::administration::{JournalLog, MetadataLog};
+use crate::administration::{AnnotationKey, JournalLog, MetadataLog};
 use crate::cluster::NodeAddresses;
 use crate::cluster::client::Client;
 use crate::cluster::client::mailbox::Mailbox;
@@ -52,6 +52,15 @@ impl Clustering {
         adoption: Option<Adoption>,
     ) -> Clustering {
         Clustering(Some(Arc::new(Cluster::new(settings, recovered, adoption))))
+    }
+
+    /// Changes annotations in the data that this node's cluster has yet to adopt, if there is any.
+    pub(crate) fn annotate_adoption(&self, changes: Vec<(AnnotationKey, Option<Arc<str>>)>) {
+        if let Some(cluster) = &self.0
+            && let Some(adoption) = &mut *cluster.adoption.lock()
+        {
+            adoption.annotate(changes);
+        }
     }
 
     pub(crate) fn remote_queues(&self) -> Arc<dyn RemoteQueues> {

@@ -41,7 +41,7 @@ pub(crate) use recovered_queue::RecoveredQueue;
 pub(crate) use recovery::{Recovered, RecoveredQueues, TransactionOutcome, recover, recover_copy};
 pub use recovery::{has_belonged_to_node, holds_data, missing};
 pub(crate) use shared_bodies::with_shared_bodies;
-pub use snapshot::{Snapshot, SnapshotError};
+pub use snapshot::{COPY_MARKER, Snapshot, SnapshotError, mark_as_copy, mark_if_unopened};
 pub(crate) use snapshot::{prepare_folder, write_journal};
 pub use waiting_for_disk::{NotOnDisk, PendingWrite};
 

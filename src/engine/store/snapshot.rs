@@ -1,6 +1,6 @@
 //! Snapshots of a running broker's data directory. Another broker can start from a snapshot.
 
-use super::{JOURNAL_FOLDER, Store};
+use super::{CLUSTER_FOLDER, JOURNAL_FOLDER, Store};
 use fairlead_journal::{Folder, JournalExport, KeptSegments, Pause, Position};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,6 +10,8 @@ use std::{fs, io};
 const UNFINISHED: &str = "journal.unfinished";
 /// The lock file of an open journal. A copy has none.
 const LOCK: &str = "lock";
+/// The empty file that marks a journal as a copy, until a broker has recorded the restore.
+pub const COPY_MARKER: &str = "restored";
 
 /// A finished copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +96,30 @@ pub(crate) fn write_journal<T, E: From<SnapshotError>>(
     })
 }
 
+/// Durably creates the [`COPY_MARKER`] in the directory of a journal.
+///
+/// # Errors
+/// The directory cannot be written.
+pub fn mark_as_copy(journal: &Path) -> io::Result<()> {
+    fs::File::create(journal.join(COPY_MARKER))?.sync_all()?;
+    fs::File::open(journal)?.sync_all()
+}
+
+/// Marks a single broker's journal that was never opened in this data directory. Only the missing lock file
+/// identifies the copies that earlier releases have made.
+///
+/// # Errors
+/// The directory cannot be written.
+pub fn mark_if_unopened(data_dir: &Path) -> io::Result<()> {
+    let journal = data_dir.join(JOURNAL_FOLDER);
+    let mut files = journal.read_dir().into_iter().flatten().flatten();
+    let has_segments = files.any(|file| file.path().extension().is_some_and(|it| it == "segment"));
+    let is_known = [journal.join(LOCK), journal.join(COPY_MARKER), data_dir.join(CLUSTER_FOLDER)];
+    if has_segments && !is_known.iter().any(|path| path.exists()) { mark_as_copy(&journal) } else { Ok(()) }
+}
+
 fn finish_journal(folder: &Path, unfinished: &Path) -> Result<(), SnapshotError> {
+    mark_as_copy(unfinished).map_err(io_error("marking", unfinished))?;
     let lock = unfinished.join(LOCK);
     fs::remove_file(&lock).map_err(io_error("removing", &lock))?;
     let journal = folder.join(JOURNAL_FOLDER);

@@ -38,6 +38,8 @@ pub(crate) struct Bridge {
     /// The definition as it was given, with its secrets masked. Its form depends on the origin.
     definition: Value,
     paused: bool,
+    /// Whether a restore has paused it, and it has not been resumed since.
+    paused_by_restore: bool,
     /// The node that runs it.
     node: Option<Arc<str>>,
     /// The source and its broker, for display.
@@ -58,6 +60,7 @@ impl Bridge {
             owner: bridge.owner.name().cloned(),
             definition: bridge.definition.clone(),
             paused: bridge.paused,
+            paused_by_restore: state.options.bridges.is_held(bridge),
             node: node_of(state, observed),
             source: route.map(|it| format!("{} at {}", it.source, it.from)),
             target: route.map(|it| format!("{} at {}", it.target, it.to)),

@@ -48,7 +48,7 @@ impl Default for Exports {
 /// Shows which brokers a backup must read.
 pub(crate) async fn source(State(state): State<AppState>, _: Administrator) -> Json<ExportSource> {
     let status = state.options.cluster.as_ref().map(|cluster| cluster.status());
-    Json(ExportSource::new(&state.options.node, status))
+    Json(ExportSource::new(&state.options.node, state.broker.data_id(), status))
 }
 
 /// Reserves an export. Repeating the request has no effect.

@@ -13,6 +13,8 @@ pub(crate) struct ExportSource {
     version: &'static str,
     /// The identity of the cluster. It is null for a single broker, and for a node that has not joined.
     cluster: Option<String>,
+    /// The identity of the data, which changes when the data is lost or restored. It is null for a node that has not joined.
+    data_id: Option<String>,
     /// All members of the cluster. The list is empty for a single broker.
     members: Vec<ExportMember>,
 }
@@ -26,15 +28,21 @@ struct ExportMember {
 }
 
 impl ExportSource {
-    pub(crate) fn new(broker: &str, status: Option<Status>) -> ExportSource {
+    pub(crate) fn new(broker: &str, data_id: Option<String>, status: Option<Status>) -> ExportSource {
         let version = env!("CARGO_PKG_VERSION");
         let Some(Status { name, cluster, nodes, .. }) = status else {
-            return ExportSource { name: broker.to_owned(), version, cluster: None, members: Vec::new() };
+            return ExportSource {
+                name: broker.to_owned(),
+                version,
+                cluster: None,
+                data_id,
+                members: Vec::new(),
+            };
         };
         let members = nodes.into_iter().filter(|node| node.id.is_some() || node.name == name).map(|node| {
             ExportMember { up: node.state == NodeState::Up, name: node.name, address: node.address }
         });
-        ExportSource { members: members.collect(), name, version, cluster }
+        ExportSource { members: members.collect(), name, version, cluster, data_id }
     }
 }
 

@@ -1,7 +1,7 @@
 //! A location that is a prefix in an S3 bucket. Every object is written with one request, so a failure leaves no
 //! multipart upload behind.
 
-use super::http::{NoResponse, Refusal};
+use super::http::{NO_SUCH_KEY, NoResponse, Refusal};
 use super::{Listing, Storage, settings};
 use crate::backup::outcome::{Failure, Reason};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -32,6 +32,10 @@ fn has_status(error: &Error, status: StatusCode) -> bool {
     cause::<Refusal>(error).is_some_and(|refusal| refusal.status == status)
 }
 
+fn is_missing(error: &Error) -> bool {
+    cause::<Refusal>(error).is_some_and(|refusal| refusal.code.as_deref() == Some(NO_SUCH_KEY))
+}
+
 /// The reason for a refusal, and a remedy.
 fn classify(refusal: &Refusal) -> (Reason, &'static str) {
     let code = refusal.code.as_deref().unwrap_or_default();
@@ -47,6 +51,7 @@ fn classify(refusal: &Refusal) -> (Reason, &'static str) {
         | (_, "InvalidToken" | "ExpiredToken" | "InvalidIdentityToken" | "ExpiredTokenException") => {
             (Reason::StorageAccessDenied, "; check the credentials and their permissions")
         }
+        (404, "") => (Reason::StorageError, "; check the endpoint, and any proxy in front of the server"),
         (502..=504, _) => (Reason::StorageUnreachable, ""),
         _ => (Reason::StorageError, ""),
     }
@@ -115,11 +120,8 @@ impl Storage for Bucket {
         let path = self.path(key)?;
         match self.runtime.block_on(async { self.client.get(&path).await?.bytes().await }) {
             Ok(bytes) => Ok(Some(bytes.into())),
-            Err(error) => match self.failure("read", &path, &error) {
-                failure if failure.reason == Reason::BucketNotFound => Err(failure),
-                _ if has_status(&error, StatusCode::NOT_FOUND) => Ok(None),
-                failure => Err(failure),
-            },
+            Err(error) if is_missing(&error) => Ok(None),
+            Err(error) => Err(self.failure("read", &path, &error)),
         }
     }
 

@@ -19,6 +19,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 const ERROR_BYTES: u64 = 64 << 10;
+/// The only error code that means that an object does not exist.
+pub(super) const NO_SUCH_KEY: &str = "NoSuchKey";
 
 /// A response that is not a success.
 #[derive(Debug, thiserror::Error)]
@@ -91,7 +93,9 @@ impl HttpService for Client {
         let code =
             error_code(&String::from_utf8_lossy(&read_bytes(&mut body, ERROR_BYTES).unwrap_or_default()));
         let is_transient = matches!(status.as_u16(), 408 | 409 | 429 | 500 | 502..=504)
-            || code.as_deref() == Some("RequestTimeout");
+            || code.as_deref() == Some("RequestTimeout")
+            // A proxy without a route to the server also responds with 404.
+            || (status == StatusCode::NOT_FOUND && !matches!(code.as_deref(), Some(NO_SUCH_KEY | "NoSuchBucket")));
         Err(HttpError::new(kind(is_transient), Refusal { host, status, code }))
     }
 }

@@ -7,7 +7,7 @@
 
 use super::{Change, Map, Proposal, declarations};
 use crate::cluster::Cluster;
-use crate::model::{AdministeredChange, AdministeredState};
+use crate::model::{AdministeredChange, AdministeredState, AnnotationKey};
 use fairlead_cluster_api::{NodeId, RunId, Unreadable};
 use fairlead_kernel::topology::{TopologyCommand, TopologySnapshot};
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,12 @@ impl Adoption {
         };
         (!adoption.administered.iter().all(is_default) || adoption.commands().next().is_some())
             .then_some(adoption)
+    }
+
+    /// Sets or deletes annotations as part of the adoption.
+    pub(crate) fn annotate(&mut self, changes: Vec<(AnnotationKey, Option<Arc<str>>)>) {
+        self.administered
+            .extend(changes.into_iter().map(|(key, value)| AdministeredChange::Annotation(key, value)));
     }
 
     fn commands(&self) -> impl Iterator<Item = &TopologyCommand> {

@@ -1,0 +1,38 @@
+"""A false report of a missing manifest neither destroys a backup nor hides it."""
+
+import itertools
+
+import pytest
+
+from storage.object_storage.servers import changed, refusal, serving
+
+pytestmark = pytest.mark.long
+
+
+def hiding(seaweed, name, responses):
+    """A proxy that has these responses to requests for a manifest, and forwards everything else."""
+    remaining = iter(responses)
+
+    def handle(request):
+        is_hidden = request.command == "GET" and request.path.endswith(f"{name}/fairlead-backup.json")
+        return (is_hidden and next(remaining, None)) or request.forward(seaweed.endpoint)
+
+    return serving(handle)
+
+
+@pytest.mark.parametrize("responses", [[(404, b"404 page not found", {})] * 2, [refusal(404, "NoSuchKey")]], ids=["proxy", "server"])
+def test_a_stray_404_is_retried(backups, node, make_node, seaweed, responses):
+    backups.create(node, "--name", "monday")
+    with hiding(seaweed, "monday", responses) as url:
+        changed(backups, AWS_ENDPOINT_URL=url).create(node, "--name", "tuesday")
+    assert backups.names() == ["monday", "tuesday"]
+    with hiding(seaweed, "tuesday", responses) as url:
+        assert changed(backups, AWS_ENDPOINT_URL=url).restore(make_node())["name"] == "tuesday"
+
+
+def test_a_manifest_that_is_listed_is_never_treated_as_missing(backups, node, make_node, seaweed):
+    backups.create(node, "--name", "monday")
+    with hiding(seaweed, "monday", itertools.repeat(refusal(404, "NoSuchKey"))) as url:
+        changed(backups, AWS_ENDPOINT_URL=url).create(node, "--name", "tuesday")
+        changed(backups, AWS_ENDPOINT_URL=url).restore(make_node(), reason="StorageError")
+    assert backups.names() == ["monday", "tuesday"]
