@@ -499,9 +499,13 @@ Resources:
         ServerSideEncryptionConfiguration: [{ServerSideEncryptionByDefault: {SSEAlgorithm: AES256}}]
       PublicAccessBlockConfiguration:
         {BlockPublicAcls: true, BlockPublicPolicy: true, IgnorePublicAcls: true, RestrictPublicBuckets: true}
-      # A backup that is killed cannot abort its upload, and S3 charges for the parts.
+      # BackupRole cannot delete versions, so a deleted or overwritten backup can be recovered for 14 days.
+      VersioningConfiguration: {Status: Enabled}
       LifecycleConfiguration:
-        Rules: [{Status: Enabled, AbortIncompleteMultipartUpload: {DaysAfterInitiation: 2}}]
+        Rules:
+          # A backup that is killed cannot abort its upload, and S3 charges for the parts.
+          - {Status: Enabled, AbortIncompleteMultipartUpload: {DaysAfterInitiation: 2}}
+          - {Status: Enabled, NoncurrentVersionExpiration: {NoncurrentDays: 14}, ExpiredObjectDeleteMarker: true}
   BackupBucketPolicy:
     Type: AWS::S3::BucketPolicy
     DeletionPolicy: Retain

@@ -31,6 +31,9 @@ def account(tmp_path_factory):
         f"export AWS_DEFAULT_REGION=eu-west-1; STACK=trial ZONES={','.join(ZONES)} ADMIN_CIDR=203.0.113.7/32",
         commands(PAGE, "Create the stack"),
         f"""echo '{{"address": "'$ADDRESS'", "vpc": "'$VPC'", "bucket": "'$BUCKET'"}}' > {shlex.quote(str(results / "variables"))}""",
+        # The last step must delete old versions and delete markers too.
+        "aws s3api put-bucket-versioning --bucket $BUCKET --versioning-configuration Status=Enabled",
+        "echo messages | aws s3 cp - s3://$BUCKET/fairlead/expired && aws s3 rm s3://$BUCKET/fairlead/expired",
         "echo messages | aws s3 cp - s3://$BUCKET/fairlead/first",
         inventory("created"),
         commands(PAGE, "Check that they are gone"),
@@ -92,6 +95,12 @@ def test_a_role_of_pods_trusts_one_service_account_and_changes_only_named_resour
             assert all(action.split(":")[1].startswith(("Describe", "Get")) for action in listed(statement["Action"])), statement
     bucket = f"arn:aws:s3:::{account['variables']['bucket']}"
     assert [statement["Resource"] for statement in roles["fairlead", "fairlead-backup"]] == [bucket, f"{bucket}/*"]
+
+
+def test_the_backup_role_cannot_delete_a_backup_for_good():
+    template = (ROOT / "config/ec2/stack.yaml").read_text()
+    assert "VersioningConfiguration: {Status: Enabled}" in template
+    assert "s3:DeleteObjectVersion" not in template
 
 
 def test_deleting_the_stack_keeps_the_backups_until_the_last_step(account):
