@@ -32,6 +32,11 @@ impl Findings {
         }
     }
 
+    /// Whether a problem with this reason was recorded.
+    pub fn has_reported(&self, reason: &str) -> bool {
+        self.troubles.iter().any(|trouble| trouble.reason == reason)
+    }
+
     /// Records a warning, unless another pod has reported the same.
     pub fn warn(&mut self, warning: String) {
         if !self.status.warnings.contains(&warning) {

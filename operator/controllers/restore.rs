@@ -7,19 +7,32 @@ use super::apply::{kind, patch_named, remove};
 use super::backup::outcome::{self, Success};
 use super::findings::Findings;
 use super::{members, missing, task_pod};
+use crate::broker_client::{BrokerClient, ReadResult};
 use crate::crd::BrokerCluster;
 use crate::error::Error;
+use crate::events::{self, EventType};
 use crate::resources::{backup_pod, quantity, stateful_set};
 use crate::status::Health;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{Api, PostParams};
 use kube::{Client, ResourceExt};
+use serde::Deserialize;
 use serde_json::json;
 
 /// The annotation of a claim with the name of the restored backup. It is empty until the restore is complete.
 const RESTORED: &str = "fairlead.dev/restored-backup";
 /// The annotation with the UID of the BrokerCluster that has completed the restore.
 const RESTORED_BY: &str = "fairlead.dev/restored-by";
+/// The most bridges that a warning names.
+const NAMED_BRIDGES: usize = 10;
+
+#[derive(Deserialize)]
+struct ListedBridge {
+    vhost: String,
+    name: String,
+    #[serde(default)]
+    paused_by_restore: bool,
+}
 
 /// Takes the next step of a restore, and returns its state. Returns `None` if the brokers may start.
 ///
@@ -70,6 +83,9 @@ pub async fn reconcile(
         let change =
             json!({ "metadata": { "annotations": { RESTORED: success.name, RESTORED_BY: cluster.uid() } } });
         patch_named::<PersistentVolumeClaim>(client, cluster, &claim, change).await?;
+        if let Some(warning) = &success.warning {
+            events::publish(client, cluster, EventType::Warning, "Suspicious", warning).await;
+        }
         return Ok(Some(running));
     }
     if let Some(failure) = outcome::failure(&pod) {
@@ -91,6 +107,25 @@ pub fn warn_if_skipped(cluster: &BrokerCluster, findings: &mut Findings) {
     if cluster.spec.restore.is_some() && findings.status.restored_backup.is_none() {
         findings.warn("spec.restore was not applied, because this BrokerCluster has the volumes of an earlier one: use another name to restore the backup".into());
     }
+}
+
+/// Warns about the bridges that a restore has paused. Other steps report a broker that does not respond.
+pub async fn warn_about_bridges(cluster: &BrokerCluster, broker: &BrokerClient, findings: &mut Findings) {
+    if cluster.spec.restore.is_none() && findings.status.restored_backup.is_none() {
+        return;
+    }
+    let listed = broker.get::<Vec<ListedBridge>>("/api/bridges?columns=vhost,name,paused_by_restore").await;
+    let Ok(ReadResult::Found(mut bridges)) = listed else { return };
+    bridges.retain(|bridge| bridge.paused_by_restore);
+    if bridges.is_empty() {
+        return;
+    }
+    let names = bridges.iter().take(NAMED_BRIDGES).map(|it| format!("{:?} in {:?}", it.name, it.vhost));
+    findings.warn(format!(
+        "the restore has paused bridges, so that they take no messages from the original broker: apply their Bridge resources, or run `fairlead ctl bridges resume`; {} paused, including {}",
+        bridges.len(),
+        Vec::from_iter(names).join(", ")
+    ));
 }
 
 async fn create_claim(client: &Client, cluster: &BrokerCluster, name: &str) -> Result<(), Error> {

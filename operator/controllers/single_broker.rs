@@ -5,7 +5,7 @@ use super::broker_objects::{self, Files};
 use super::configuration::{self, ConfigurationState};
 use super::findings::Findings;
 use super::pods::{self, PodState};
-use super::{diagnosis, members, missing, refused_configuration};
+use super::{diagnosis, members, missing, refused_configuration, restore, volumes};
 use crate::brokers::Broker;
 use crate::context::Context;
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
@@ -94,6 +94,8 @@ async fn check_configuration(
     let compared = compare(cluster, &broker, &wanted, &mut findings.status).await;
     if compared.is_ok() {
         diagnosis::ask_broker(cluster, &broker, &pod.name_any(), findings).await;
+        volumes::check_data(cluster, &broker.client, findings).await;
+        restore::warn_about_bridges(cluster, &broker.client, findings).await;
     }
     let status = &findings.status;
     match compared {

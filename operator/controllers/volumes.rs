@@ -1,8 +1,9 @@
-//! Expands the volumes of a BrokerCluster, and notices when a single broker has lost its volume.
+//! Expands the volumes of a BrokerCluster, and notices when a single broker has lost its volume or its data.
 
 use super::apply::patch_named;
 use super::findings::Findings;
 use super::{members, restore};
+use crate::broker_client::{BrokerClient, ReadResult};
 use crate::crd::BrokerCluster;
 use crate::error::Error;
 use crate::resources::config_map::sha256;
@@ -12,9 +13,10 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::{Api, Client, ResourceExt};
-use serde_json::json;
+use serde_json::{Value, json};
 
 const CANNOT_GROW: &str = "VolumeCannotGrow";
+const VOLUME_LOST: &str = "VolumeLost";
 
 /// Compares the volume claims with the spec and with the previous status.
 ///
@@ -27,15 +29,22 @@ pub async fn reconcile(
     findings: &mut Findings,
 ) -> Result<(), Error> {
     let claims = members::claims(client, cluster).await?;
-    if is_cluster {
-        // The members of a cluster recognize their volumes themselves.
-        findings.status.volume_id = None;
-    } else if let Some(volume) = claims
-        .get(&0)
-        .filter(|claim| !restore::is_unfinished(claim))
-        .and_then(|claim| claim.spec.as_ref()?.volume_name.as_deref())
+    let first = claims.get(&0).filter(|claim| !restore::is_unfinished(claim));
+    // A single broker's volume has the only copy of its data until a cluster has adopted it.
+    if (!is_cluster || findings.status.volume_id.is_some())
+        && let Some(volume) = first.and_then(|claim| claim.spec.as_ref()?.volume_name.as_deref())
     {
-        check_identity(cluster, volume, findings);
+        check_volume(cluster, volume, findings);
+    }
+    if is_cluster && findings.status.cluster_id.is_some() && !findings.has_reported(VOLUME_LOST) {
+        // The members of a cluster recognize their volumes themselves.
+        (findings.status.volume_id, findings.status.data_id) = (None, None);
+    }
+    // A cluster becomes a single broker only if its volumes are gone.
+    if let Some(lost) = findings.status.cluster_id.clone().filter(|_| !is_cluster)
+        && require_consent(cluster, &lost, "other data", findings)
+    {
+        findings.status.cluster_id = None;
     }
     for claim in claims.values().filter(|claim| claim.metadata.deletion_timestamp.is_none()) {
         let outcome = resize(client, cluster, claim, findings).await;
@@ -44,17 +53,44 @@ pub async fn reconcile(
     Ok(())
 }
 
-fn check_identity(cluster: &BrokerCluster, volume: &str, findings: &mut Findings) {
-    let (id, pod) = (&sha256(volume)[..16], stateful_set::pod_name(&cluster.name_any(), 0));
-    let lost =
-        findings.status.volume_id.as_ref().filter(|known| *known != id).map(|known| format!("{pod}/{known}"));
-    match lost.filter(|entry| !cluster.spec.accept_data_loss.contains(entry)) {
-        Some(entry) => findings.report(Health::degraded(
-            "VolumeLost",
-            format!("pod '{pod}' has another volume than before, without the earlier messages: restore a backup, or add \"{entry}\" to spec.acceptDataLoss"),
-        )),
-        None => findings.status.volume_id = Some(id.into()),
+fn check_volume(cluster: &BrokerCluster, volume: &str, findings: &mut Findings) {
+    let id = &sha256(volume)[..16];
+    if let Some(known) = findings.status.volume_id.clone().filter(|known| known != id) {
+        if !require_consent(cluster, &known, "another volume", findings) {
+            return;
+        }
+        // One entry accepts the loss of both the volume and its data.
+        findings.status.data_id = None;
     }
+    findings.status.volume_id = Some(id.into());
+}
+
+/// Notices that a single broker has other data on the same volume, as after the replacement of a local disk.
+pub async fn check_data(cluster: &BrokerCluster, broker: &BrokerClient, findings: &mut Findings) {
+    if findings.has_reported(VOLUME_LOST) {
+        return;
+    }
+    let Ok(ReadResult::Found(source)) = broker.get::<Value>("/api/journal/exports").await else { return };
+    // A restore changes only the rest of the id, so restoring a backup onto the volume ends the report.
+    let Some(id) = source["data_id"].as_str().and_then(|id| id.get(..16)) else { return };
+    let lost = findings.status.data_id.clone().filter(|known| known != id);
+    if lost.is_none_or(|lost| require_consent(cluster, &lost, "other data", findings)) {
+        findings.status.data_id = Some(id.into());
+    }
+}
+
+/// Returns whether the spec accepts the loss of the volume or the data with this id, and reports the loss otherwise.
+fn require_consent(cluster: &BrokerCluster, lost: &str, found: &str, findings: &mut Findings) -> bool {
+    let pod = stateful_set::pod_name(&cluster.name_any(), 0);
+    let entry = format!("{pod}/{lost}");
+    let is_accepted = cluster.spec.accept_data_loss.contains(&entry);
+    if !is_accepted {
+        findings.report(Health::degraded(
+            VOLUME_LOST,
+            format!("pod '{pod}' has {found} than before, without the earlier messages: restore a backup, or add \"{entry}\" to spec.acceptDataLoss"),
+        ));
+    }
+    is_accepted
 }
 
 /// The requested and the actual size of a claim that has its volume.

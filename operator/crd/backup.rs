@@ -50,7 +50,7 @@ pub struct BackupSpec {
     #[serde(default)]
     pub suspend: bool,
     /// How many backups of this resource to keep. Older ones are deleted after each successful backup. By default,
-    /// all are kept.
+    /// all are kept. Backups with another data id, such as those from before a loss of the volumes, are never deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 10_000))]
     pub keep: Option<i32>,
@@ -79,6 +79,7 @@ pub struct Restore {
     /// Where the backup is stored, as in the Backup resource that has taken it.
     pub storage: BackupStorage,
     /// The name of the backup, as in `status.lastBackup.name` of a Backup. Defaults to the newest complete backup.
+    /// It is required if one Backup has stored unrelated data there, for example before and after a loss of the volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), pattern(r"^[A-Za-z0-9][-._A-Za-z0-9]*$"))]
     pub backup: Option<String>,

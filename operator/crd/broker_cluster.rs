@@ -55,8 +55,9 @@ pub struct BrokerClusterSpec {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub upgrade_paused: bool,
     /// The lost volumes whose messages you give up. The operator then replaces the member of a cluster, or stops
-    /// reporting the loss of a single broker's volume. Each entry has the form `POD/ID`, and the condition `Degraded`
-    /// names the required entries. An entry applies to one volume only, so it has no effect on a later loss.
+    /// reporting the loss of a single broker's volume or of all volumes of a cluster. Each entry has the form `POD/ID`,
+    /// or `NAME/ID` for all volumes, and the condition `Degraded` names the required entries. An entry applies to one
+    /// loss only, so it has no effect on a later one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(max = 80), pattern(r"^[-a-z0-9]+/[0-9a-f]{16}$")))]
     pub accept_data_loss: Vec<String>,

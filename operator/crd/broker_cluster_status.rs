@@ -53,10 +53,17 @@ pub struct BrokerClusterStatus {
     /// Identifies the volume of a single broker, so that the operator notices its loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume_id: Option<String>,
+    /// Identifies the data of a single broker, so that the operator notices if its volume is erased.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_id: Option<String>,
+    /// The id of the cluster, so that the operator notices the loss of all volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<String>,
     /// The name of the backup from which the broker has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_backup: Option<String>,
-    /// Warnings about settings that are valid but probably unintended, and about a certificate that expires soon.
+    /// Warnings about settings that are valid but probably unintended, about a certificate that expires soon, and
+    /// about bridges that a restore has paused.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

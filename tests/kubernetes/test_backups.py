@@ -8,6 +8,7 @@ from kubernetes.broker import Broker, declared
 from kubernetes.kube import Namespace, Refused
 from kubernetes.ledger import PERSISTENT, QUEUE, Consumer, Ledger
 from kubernetes.replicas import Cluster, eventually
+from kubernetes.test_bridges import bridge, publish, secret, until_received, until_state
 from support.seaweed import ACCESS_KEY, PORT_COUNT, SECRET_KEY, Seaweed
 
 pytestmark = pytest.mark.timeout(600)
@@ -104,6 +105,66 @@ def test_a_schedule_writes_to_a_volume_and_keeps_the_newest_backups(broker, name
     assert eventually(lambda: (found := copy.http("GET", "queues", "/", "kept"))[0] == 200 and found[1], "the queue")["messages"] == 0
     assert "spec.restore was not applied" in copy.resource()["status"]["warnings"][0]
     namespace.kubectl("delete", "brokercluster/copy", "backup/often")
+
+
+def test_the_loss_of_all_volumes_is_reported_and_the_good_backup_survives(server, place):
+    storage = s3(server, "lost")
+    with Cluster(place).example() as cluster:
+        store_keys(place)
+        with cluster.connect("shop") as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            channel.basic_publish("", QUEUE, b"kept", PERSISTENT)
+        back_up(cluster, "nightly", storage=storage, schedule="0 3 * * *", suspend=True, keep=1)
+        eventually(lambda: place.get("cronjob", "nightly-backup"), "the CronJob")
+        place.kubectl("create", "job", "one", "--from=cronjob/nightly-backup")
+        good, lost = until_complete(place, "nightly"), cluster.status()["clusterId"]
+
+        cluster.lose_volumes(0, 1, 2)
+        status = cluster.until_status(lambda it: f'"cluster/{lost}"' in it["Degraded"]["message"], "the loss of all volumes")
+        assert (status["Degraded"]["reason"], status["Degraded"]["status"], status["Ready"]["status"]) == ("VolumeLost", "True", "False")
+        cluster.change(acceptDataLoss=[f"cluster/{lost}"])
+        assert cluster.until_settled()["clusterId"] != lost
+        place.kubectl("create", "job", "two", "--from=cronjob/nightly-backup")
+        assert good in place.until_degraded("backup", "nightly", "DataReplaced")
+
+        copy = Broker(place, "copy").apply(restore={"storage": storage})
+        assert good in copy.until_degraded("BackupAmbiguous")
+        copy.apply(restore={"storage": storage, "backup": good}).until_healthy()
+        assert eventually(lambda: (found := copy.http("GET", "queues", "/", QUEUE))[0] == 200 and found[1], "the queue")["messages"] == 1
+
+
+def test_a_restored_copy_runs_no_bridge_until_a_resource_asks_for_it(server, place):
+    source, storage = Broker(place, "source").make(), s3(server, "bridged")
+    store_keys(place)
+    source.declare("User", "mover", access="All")
+    source.declare("Queue", "orders", deletionPolicy="Delete")
+    address, password = f"{place.address('source')}:5672", place.secret("mover-binding")["password"]
+
+    def add_bridge(cluster):
+        cluster.change(bridges={"allowedHosts": [address]})
+        place.apply(secret(f"{cluster.name}-login", cluster.name, username="mover", password=password))
+        remote = {"urls": [f"amqp://{address}/%2F"], "credentials": {"secretName": f"{cluster.name}-login"}}
+        resource = bridge(cluster.name, {"remote": remote, "queue": "orders"}, {"queue": "orders", "declare": True})
+        resource["spec"].update(name="orders", clusterRef={"name": cluster.name})
+        place.apply(resource)
+        until_state(place, cluster.name, "running")
+
+    def is_warned():
+        return any('"orders"' in warning for warning in copy.resource()["status"].get("warnings", []))
+
+    original = Broker(place).make()
+    original.declare("User", "app", access="All")
+    add_bridge(original)
+    back_up(original, "once", storage=storage)
+    until_complete(place, "once")
+    copy = Broker(place, "copy").make(restore={"storage": storage})
+    eventually(is_warned, "a warning about the paused bridge")
+    bodies = [str(number).encode() for number in range(20)]
+    publish(source, "mover", "orders", *bodies)
+    until_received(original, "orders", *bodies)
+    add_bridge(copy)
+    eventually(lambda: not is_warned(), "the end of the warning")
 
 
 def test_each_problem_of_a_backup_is_named_and_does_not_disturb_the_broker(server, broker, namespace):

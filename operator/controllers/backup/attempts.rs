@@ -104,14 +104,8 @@ impl Attempts {
 
     /// The result of a Job. A failed attempt is reported at once, although the Job may still try again.
     fn result(&self, job: &Job) -> Option<Health> {
-        if let Some(Success { name, warning, .. }) = self.pods_of(job).find_map(Success::of) {
-            let complete = Health::ready(format!("backup '{name}' is complete"));
-            return Some(
-                warning
-                    .into_iter()
-                    .map(|it| Health::degraded("RetentionFailed", it))
-                    .fold(complete, Health::and),
-            );
+        if let Some(success) = self.pods_of(job).find_map(Success::of) {
+            return Some(success.health());
         }
         if condition(job, "Complete").is_some() {
             return Some(Health::ready(format!("Job '{}' has completed a backup", job.name_any())));

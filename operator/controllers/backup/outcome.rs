@@ -15,8 +15,18 @@ pub struct Success {
     pub name: String,
     started_at: Time,
     bytes: i64,
-    /// Why older backups could not be deleted.
+    /// Why older backups could not be deleted, or why another backup may be the right one to restore.
     pub warning: Option<String>,
+    other_data: Option<OtherData>,
+}
+
+/// The stored backups of the same Backup that have another data id.
+#[derive(Deserialize)]
+struct OtherData {
+    backups: usize,
+    /// Whether one is of a broker whose data the current broker has not inherited.
+    unrelated: bool,
+    newest: String,
 }
 
 #[derive(Deserialize)]
@@ -29,6 +39,24 @@ impl Success {
     /// The result of a pod, if it has succeeded.
     pub fn of(pod: &Pod) -> Option<Self> {
         serde_json::from_str(pods::result(pod)?).ok()
+    }
+
+    /// The state of a Backup whose last attempt has this result.
+    pub fn health(self) -> Health {
+        let complete = format!("backup '{}' is complete", self.name);
+        let health = match self.other_data {
+            None => Health::ready(complete),
+            Some(OtherData { backups, unrelated: false, .. }) => Health::ready(format!(
+                "{complete}; backups from before a restore or an upgrade, which spec.keep never deletes: {backups}"
+            )),
+            Some(OtherData { newest, .. }) => {
+                let message = format!(
+                    "{complete}, but the earlier backup '{newest}' has other data, so the broker may have lost its messages: restore that backup, or end this report by deleting the earlier backups or by changing spec.storage"
+                );
+                Health::ready(complete).and(Health::degraded("DataReplaced", message))
+            }
+        };
+        self.warning.into_iter().map(|it| Health::degraded("RetentionFailed", it)).fold(health, Health::and)
     }
 
     /// The backup as the status describes it. The API server keeps only whole seconds.
@@ -51,4 +79,26 @@ pub fn failure(pod: &Pod) -> Option<Health> {
             Health::degraded("Failed", format!("pod '{}' exited with code {code}: {text}", pod.name_any()))
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn health(other_data: &Value) -> Health {
+        let result = json!({ "name": "new", "started_at": "2026-01-31T02:00:00.118Z", "bytes": 1, "other_data": other_data });
+        serde_json::from_value::<Success>(result).unwrap().health()
+    }
+
+    #[test]
+    fn only_backups_of_unrelated_data_degrade_a_backup() {
+        assert_eq!(health(&Value::Null).message, "backup 'new' is complete");
+        let related = health(&json!({ "backups": 2, "unrelated": false, "newest": "good" }));
+        assert!(!related.degraded && related.message.ends_with("never deletes: 2"));
+        let replaced = health(&json!({ "backups": 2, "unrelated": true, "newest": "good" }));
+        assert!(
+            replaced.degraded && replaced.reason == "DataReplaced" && replaced.message.contains("'good'")
+        );
+    }
 }

@@ -18,11 +18,13 @@ const SET: &str = "/apis/apps/v1/namespaces/shop/statefulsets/broker";
 const CONFIG_MAP: &str = "/api/v1/namespaces/shop/configmaps/broker-config";
 const POD: &str = "/api/v1/namespaces/shop/pods/broker-0";
 
-/// The files that a broker has read: those in force, and those that it refused.
+/// What a broker has read: the files in force, the files that it refused, and its data.
 #[derive(Clone, Default)]
 struct Read {
     in_force: Vec<String>,
     refused: Vec<String>,
+    data_id: Option<String>,
+    bridges: Vec<Value>,
 }
 
 async fn broker(State(read): State<Arc<Mutex<Read>>>, uri: Uri) -> (StatusCode, String) {
@@ -35,6 +37,8 @@ async fn broker(State(read): State<Arc<Mutex<Read>>>, uri: Uri) -> (StatusCode, 
         .then(|| json!({ "message": "limits.quues: unknown key", "files": files(read.refused) }));
     let answer = match uri.path() {
         "/api/overview" => json!({ "product_version": "1.0" }),
+        "/api/journal/exports" => json!({ "data_id": read.data_id }),
+        "/api/bridges" => json!(read.bridges),
         _ => json!({ "files": files(read.in_force), "error": error }),
     };
     (StatusCode::OK, answer.to_string())
@@ -114,6 +118,16 @@ impl Fixture {
         std::mem::take(&mut self.kubernetes.lock().unwrap().writes)
     }
 
+    /// Gives the broker a volume, and a data id that repeats `digit`. Returns the resulting reason.
+    async fn attach(&self, volume: &str, digit: &str) -> String {
+        let claim = json!({ "metadata": { "name": "data-broker-0" }, "spec": { "volumeName": volume } });
+        let path = "/api/v1/namespaces/shop/persistentvolumeclaims/data-broker-0";
+        self.kubernetes.lock().unwrap().objects.insert(path.into(), claim);
+        self.broker.lock().unwrap().data_id = Some(digit.repeat(16));
+        self.reconcile().await;
+        self.ready().0
+    }
+
     fn configure(&self, config: Value) {
         change(&self.kubernetes, CLUSTER, json!({ "spec": { "config": config } }));
     }
@@ -165,7 +179,7 @@ async fn a_refused_configuration_is_rolled_back_and_a_corrected_one_is_tried() {
 
     fixture.configure(json!({ "limits": { "quues": null, "queues": 1 } }));
     fixture.reconcile().await;
-    *fixture.broker.lock().unwrap() = Read { in_force: fixture.written(), refused: Vec::new() };
+    *fixture.broker.lock().unwrap() = Read { in_force: fixture.written(), ..Read::default() };
     fixture.reconcile().await;
     assert!(fixture.file().contains("queues: 1"));
     assert_eq!(fixture.ready().0, "Ready");
@@ -235,4 +249,30 @@ async fn the_keys_of_kubernetes_join_the_issuers_and_stay_when_they_cannot_be_re
     assert_eq!(issuers[0], json!({ "issuer": "shop" }));
     assert_eq!([&issuers[1]["issuer"], &issuers[1]["kind"]], ["cluster", "kubernetes"]);
     assert_eq!(issuers[1]["jwks"], keys.to_string());
+}
+
+#[tokio::test]
+async fn an_erased_or_replaced_volume_is_reported_until_one_entry_accepts_the_loss() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.attach("first", "a").await, "Ready");
+    for (volume, data) in [("first", "b"), ("second", "c")] {
+        for _ in 0..2 {
+            assert_eq!(fixture.attach(volume, data).await, "VolumeLost");
+        }
+        let entry = fixture.ready().1.split('"').nth(1).unwrap().to_owned();
+        change(&fixture.kubernetes, CLUSTER, json!({ "spec": { "acceptDataLoss": [entry] } }));
+        assert_eq!(fixture.attach(volume, data).await, "Ready");
+        assert_eq!(fixture.object(CLUSTER)["status"]["dataId"], data.repeat(16));
+    }
+}
+
+#[tokio::test]
+async fn the_bridges_that_a_restore_has_paused_are_named() {
+    let fixture = Fixture::new().await;
+    change(&fixture.kubernetes, CLUSTER, json!({ "status": { "restoredBackup": "monday" } }));
+    let bridge = |name, is_paused| json!({ "vhost": "/", "name": name, "paused_by_restore": is_paused });
+    fixture.broker.lock().unwrap().bridges = vec![bridge("orders", true), bridge("resumed", false)];
+    fixture.reconcile().await;
+    let warnings = fixture.object(CLUSTER)["status"]["warnings"].to_string();
+    assert!(warnings.contains("orders") && !warnings.contains("resumed"), "{warnings}");
 }

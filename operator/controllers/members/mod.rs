@@ -17,7 +17,7 @@ use super::apply::{find, kind};
 use super::broker_objects::{self, Files};
 use super::configuration::{self, ConfigurationState, WantedFile};
 use super::findings::Findings;
-use super::{diagnosis, pods, refused_configuration};
+use super::{diagnosis, pods, refused_configuration, restore};
 use crate::context::Context;
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
 use crate::error::Error;
@@ -101,6 +101,10 @@ pub async fn reconcile(
             diagnosis::ask_broker(cluster, &contact.broker, &state.pod_name(*ordinal), findings).await;
         }
     }
+    let informed = state.view().and_then(|view| contacts.get(&stateful_set::ordinal(&view.name)?));
+    if let Some(Ok(contact)) = informed {
+        restore::warn_about_bridges(cluster, &contact.broker.client, findings).await;
+    }
     let tls = files.as_ref().ok().map(|files| &files.tls);
     context.brokers.forget_if_stale(cluster, pods, tls).await;
 
@@ -123,12 +127,15 @@ pub async fn reconcile(
 
 fn describe(state: &State, findings: &mut Findings) {
     let quorum = conditions::cluster_quorum(state);
-    findings.serves = quorum.holds != Some(false) && state.ready_pods() > 0;
+    // Tools that wait for Ready must not mistake an empty successor for the cluster.
+    findings.serves =
+        quorum.holds != Some(false) && state.ready_pods() > 0 && state.unaccepted_replacement().is_none();
     findings.quorum = Some(quorum);
     findings.has_update_failed = conditions::has_update_failed(state);
     if let Some(view) = state.view() {
         findings.status.members = view.members().map(|member| member.name.clone()).collect();
     }
+    findings.status.cluster_id = state.cluster_id();
     findings.status.leader = state.view().and_then(|view| view.leader.clone());
 }
 

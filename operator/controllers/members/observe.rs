@@ -148,6 +148,7 @@ impl Inventory {
             wanted: usize::try_from(cluster.spec.replicas).unwrap_or_default(),
             is_paused: cluster.spec.upgrade_paused,
             accepted_losses: cluster.spec.accept_data_loss.clone(),
+            known_cluster: cluster.status.as_ref().and_then(|status| status.cluster_id.clone()),
             size: stateful_set::size(set),
             is_set_current: set["status"]["observedGeneration"] == set["metadata"]["generation"],
             pods: self.pods.iter().map(pod_state).collect(),

@@ -58,6 +58,7 @@ pub fn plan(state: &State) -> Plan {
     let rules = [
         scaling::stop,
         split,
+        lost_volumes::report_replaced_cluster,
         scaling::withdraw_growth,
         scaling::clean_up,
         scaling::grow,

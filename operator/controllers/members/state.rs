@@ -16,6 +16,8 @@ pub struct State {
     pub is_paused: bool,
     /// `spec.acceptDataLoss`.
     pub accepted_losses: Vec<String>,
+    /// `status.clusterId`, which is the only trace of a cluster that has lost all its volumes.
+    pub known_cluster: Option<String>,
     /// The replicas of the StatefulSet.
     pub size: usize,
     /// Whether Kubernetes has processed the latest change of the StatefulSet.
@@ -122,6 +124,23 @@ impl State {
         self.views().max_by_key(|view| {
             (view.is_authoritative(), view.leader.as_ref() == Some(&view.name), view.applied)
         })
+    }
+
+    /// The entry that `spec.acceptDataLoss` lacks, if the pods have formed another cluster than the known one.
+    pub fn unaccepted_replacement(&self) -> Option<String> {
+        let (known, found) = (self.known_cluster.as_ref()?, self.view()?.cluster.as_ref()?);
+        Some(format!("{}/{known}", self.name))
+            .filter(|entry| known != found && !self.accepted_losses.contains(entry))
+    }
+
+    /// The next value of `status.clusterId`. It stays until the user has accepted the loss of that cluster.
+    pub fn cluster_id(&self) -> Option<String> {
+        let is_settled =
+            |view: &&View| view.is_authoritative() && self.views().all(|it| it.cluster == view.cluster);
+        match self.view().filter(is_settled) {
+            Some(view) if self.unaccepted_replacement().is_none() => view.cluster.clone(),
+            _ => self.known_cluster.clone(),
+        }
     }
 
     /// Why a member cannot stop without an outage. Every other pod is asked, because two pods may both reach the

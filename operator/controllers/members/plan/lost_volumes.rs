@@ -1,4 +1,4 @@
-//! The rule for members whose pod has come back with an empty volume. Such a pod can join as a new member once the
+//! The rules for members whose pod has come back with an empty volume. Such a pod can join as a new member once the
 //! old member is removed.
 
 use super::super::state::{Member, State};
@@ -6,6 +6,16 @@ use super::{Plan, Step, await_pod};
 use crate::resources::stateful_set;
 
 const REPLACING: &str = "ReplacingMember";
+
+/// Pods that have all lost their volumes bootstrap a new cluster. No step is taken for that cluster without consent,
+/// because a step could delete a remaining volume of the old one.
+pub fn report_replaced_cluster(state: &State) -> Option<Plan> {
+    let tokens = [state.unaccepted_replacement()?];
+    let message = format!(
+        "all volumes were lost, and the pods have formed a new cluster without the earlier messages: restore the volumes or a backup, or continue without them by setting spec.acceptDataLoss to {tokens:?}"
+    );
+    Some(Plan::blocked("VolumeLost", message))
+}
 
 /// Removes the members that have lost their volumes. If that can lose messages, it requires the user's consent.
 pub fn replace_members(state: &State) -> Option<Plan> {

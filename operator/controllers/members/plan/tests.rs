@@ -372,3 +372,35 @@ fn moving_queues_delay_the_end_of_an_operation_but_no_update() {
     assert_eq!(world.settle().len(), 3);
     world.rests("MovingQueues", "becoming replicated: 2");
 }
+
+#[test]
+fn the_loss_of_all_volumes_is_reported_until_it_is_accepted() {
+    let mut world = World::new(3);
+    world.state.known_cluster = world.observe().cluster_id();
+    // The id outlasts the time in which no pod responds.
+    assert_eq!(world.state.cluster_id().as_deref(), Some("c"));
+    world.view.cluster = Some("d".into());
+    world.state.claims.insert(3, Claim { has_volume: true, is_terminating: false });
+    world.rests("VolumeLost", r#"["mq/c"]"#);
+    assert_eq!(world.observe().cluster_id().as_deref(), Some("c"));
+
+    world.state.accepted_losses = vec!["mq/c".into()];
+    assert_eq!(world.settle(), [Step::DeleteClaim(3)]);
+    world.state.known_cluster = world.observe().cluster_id();
+    world.rests("Ready", "all 3");
+    world.view.cluster = Some("e".into());
+    world.rests("VolumeLost", r#"["mq/d"]"#);
+    // The volumes are attached again.
+    world.view.cluster = Some("d".into());
+    world.rests("Ready", "all 3");
+}
+
+#[test]
+fn one_lost_volume_of_a_known_cluster_needs_no_consent() {
+    let mut world = World::new(3);
+    world.state.known_cluster = world.observe().cluster_id();
+    world.lose_volume(0);
+    world.pod(0).view = Some(View { name: name(0), ..View::default() });
+    assert_eq!(world.settle(), [Step::Forget(name(0))]);
+    assert_eq!(world.observe().cluster_id(), world.state.known_cluster);
+}
