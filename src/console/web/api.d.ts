@@ -47,6 +47,7 @@ export interface Bridge {
   owner: string | null;
   parked: number;
   paused: boolean;
+  paused_by_restore: boolean;
   source: string | null;
   source_consumers: number | null;
   state: "starting" | "running" | "idle" | "blocked" | "retrying" | "paused" | "finished";
@@ -428,6 +429,7 @@ export interface ExportParameters {
 
 export interface ExportSource {
   cluster: string | null;
+  data_id: string | null;
   members: ExportMember[];
   name: string;
   version: string;
