@@ -58,8 +58,9 @@ spec:
               acceptDataLoss:
                 description: |-
                   The lost volumes whose messages you give up. The operator then replaces the member of a cluster, or stops
-                  reporting the loss of a single broker's volume. Each entry has the form `POD/ID`, and the condition `Degraded`
-                  names the required entries. An entry applies to one volume only, so it has no effect on a later loss.
+                  reporting the loss of a single broker's volume or of all volumes of a cluster. Each entry has the form `POD/ID`,
+                  or `NAME/ID` for all volumes, and the condition `Degraded` names the required entries. An entry applies to one
+                  loss only, so it has no effect on a later one.
                 items:
                   maxLength: 80
                   pattern: ^[-a-z0-9]+/[0-9a-f]{16}$
@@ -1279,9 +1280,9 @@ spec:
                 nullable: true
                 properties:
                   backup:
-                    description: >-
-                      The name of the backup, as in `status.lastBackup.name` of a Backup. Defaults to
-                      the newest complete backup.
+                    description: |-
+                      The name of the backup, as in `status.lastBackup.name` of a Backup. Defaults to the newest complete backup.
+                      It is required if one Backup has stored unrelated data there, for example before and after a loss of the volumes.
                     maxLength: 253
                     nullable: true
                     pattern: ^[A-Za-z0-9][-._A-Za-z0-9]*$
@@ -1492,6 +1493,10 @@ spec:
                   example after an upgrade of the operator.
                 nullable: true
                 type: string
+              clusterId:
+                description: The id of the cluster, so that the operator notices the loss of all volumes.
+                nullable: true
+                type: string
               conditions:
                 default: []
                 description: >-
@@ -1575,6 +1580,12 @@ spec:
                 required:
                 - sha256
                 type: object
+              dataId:
+                description: >-
+                  Identifies the data of a single broker, so that the operator notices if its
+                  volume is erased.
+                nullable: true
+                type: string
               endpoints:
                 description: The addresses that clients connect to, as HOST:PORT.
                 nullable: true
@@ -1650,9 +1661,9 @@ spec:
                 nullable: true
                 type: string
               warnings:
-                description: >-
-                  Warnings about settings that are valid but probably unintended, and about a
-                  certificate that expires soon.
+                description: |-
+                  Warnings about settings that are valid but probably unintended, about a certificate that expires soon, and
+                  about bridges that a restore has paused.
                 items:
                   type: string
                 type: array

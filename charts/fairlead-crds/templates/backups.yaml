@@ -63,7 +63,7 @@ spec:
               keep:
                 description: |-
                   How many backups of this resource to keep. Older ones are deleted after each successful backup. By default,
-                  all are kept.
+                  all are kept. Backups with another data id, such as those from before a loss of the volumes, are never deleted.
                 format: int32
                 maximum: 10000.0
                 minimum: 1.0
