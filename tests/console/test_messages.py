@@ -41,7 +41,8 @@ def test_a_dead_letter_is_fixed_in_six_actions_by_keyboard(node, console):
     activate("button", "Retry edited message")
     expect(console.rows("Messages")).to_have_count(4)
 
-    _, properties, body = node.channel().basic_get("payments.charge")
+    method, properties, body = node.channel().basic_get("payments.charge")
+    assert (method.exchange, method.routing_key) == ("orders", "order.placed")
     assert (body.decode(), properties.headers["x-edited-by"]) == (FIXED, "guest")
     properties.headers = {name: value for name, value in properties.headers.items() if not name.startswith("x-")}
     assert properties == shop.order(2)[1]

@@ -172,11 +172,19 @@ pub struct Selection {
     /// Only messages that match this selector, such as "region = 'eu'"
     #[arg(long)]
     selector: Option<String>,
+    /// Keep each message's exchange and routing key; a dead letter gets those with which it failed [default: the
+    /// destination's name becomes the key]
+    #[arg(long)]
+    keep_routing_key: bool,
 }
 
 impl Selection {
     fn transfer(&self, call: &Call<'_>, verb: &str, mut body: Value) -> Result<String, CtlError> {
         (body["count"], body["selector"]) = (json!(self.count), json!(self.selector));
+        // An older broker refuses the field, even if it is false.
+        if self.keep_routing_key {
+            body["keep_routing_key"] = json!(true);
+        }
         let answer = call.api.post(&format!("{}/{verb}", self.queue.path(Kind::Queues)), &body)?;
         let (moved, from) = (call.messages(&answer["moved"])?, self.queue.words("queue"));
         let output =

@@ -35,6 +35,8 @@ pub struct Caller {
     pub(super) authorization: Authorization,
     /// See [`Connection::exclude_queues`](crate::Connection::exclude_queues).
     pub(super) excluded_queues: Option<Arc<BTreeSet<String>>>,
+    /// See [`Connection::set_target_queue`](crate::Connection::set_target_queue).
+    pub(super) target_queue: Option<Box<str>>,
 }
 
 impl Caller {
@@ -49,6 +51,7 @@ impl Caller {
             host: None,
             authorization,
             excluded_queues: None,
+            target_queue: None,
         }
     }
 
@@ -216,7 +219,10 @@ impl Caller {
     }
 
     /// Checks the `user-id` property of a message.
-    pub(super) fn permit_user_id(&self, claimed: &str) -> Result<(), Refusal> {
+    ///
+    /// # Errors
+    /// It names another user, and the caller is not an impersonator.
+    pub fn permit_user_id(&self, claimed: &str) -> Result<(), Refusal> {
         match self.user.as_deref() {
             Some(user) if user == claimed || self.authorization.impersonates() => Ok(()),
             user => Err(self.refused(Refusal::UserId {

@@ -138,6 +138,14 @@ impl Connection {
         self.publisher.forget_routes();
     }
 
+    /// Sends this connection's publishes to this queue alone. They keep their exchange and routing key, but are not
+    /// routed by them, so the exchange need not exist. A publish needs write access to the default exchange, and also to
+    /// its own exchange and key, because consumers may trust those.
+    pub fn set_target_queue(&mut self, name: &str) {
+        self.caller.target_queue = Some(name.into());
+        self.publisher.forget_routes();
+    }
+
     /// Releases the confirms of a batch. Call this after every [`Connection::publish_batch`] and the
     /// settlements that arrived with it. Confirms whose records are on disk are appended to `events`, and the
     /// others are sent later.

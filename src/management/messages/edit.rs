@@ -34,6 +34,9 @@ pub(crate) struct Edit {
     id: String,
     /// A queue in the same virtual host. The default is the queue that last dead-lettered the message.
     destination: Option<String>,
+    /// Keep the exchange and routing key. A dead letter gets those with which it failed in the destination.
+    #[serde(default)]
+    keep_routing_key: bool,
     /// The new body.
     payload: Option<String>,
     payload_encoding: Option<PayloadEncoding>,
@@ -58,7 +61,16 @@ impl FromFields for Edit {
     fn read(fields: &Fields) -> Result<Self, Fault> {
         check_names(
             fields,
-            &["id", "destination", "payload", "payload_encoding", "typed", "headers", "remove_headers"],
+            &[
+                "id",
+                "destination",
+                "keep_routing_key",
+                "payload",
+                "payload_encoding",
+                "typed",
+                "headers",
+                "remove_headers",
+            ],
         )?;
         let (is_typed, headers, removed) =
             (fields.flag("typed")?, fields.object("headers")?, fields.words("remove_headers")?);
@@ -80,6 +92,7 @@ impl FromFields for Edit {
         Ok(Edit {
             id: fields.needed_text("id")?,
             destination: fields.text("destination")?,
+            keep_routing_key: fields.flag("keep_routing_key")?,
             payload: fields.text("payload")?,
             payload_encoding: fields.choice("payload_encoding", &PAYLOAD_ENCODINGS)?,
             _typed: is_typed,
@@ -155,7 +168,7 @@ pub(crate) async fn edit(
             )
         })?;
         apply(Arc::make_mut(&mut found.message), &changes, &readers)?;
-        let mut transfer = Transfer::new(session, finder);
+        let mut transfer = Transfer::new(session, finder, edit.keep_routing_key);
         let sent = transfer.send(&destination, vec![found]).await;
         transfer.session.audit("edited", &queue, Some(&destination), transfer.report.moved);
         sent?;

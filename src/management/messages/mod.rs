@@ -10,6 +10,7 @@
 //! - `filters`, `finder`: select messages in a queue of any node.
 //! - `properties`, `typed`: convert message properties to and from JSON.
 
+mod address;
 mod edit;
 mod filters;
 mod finder;

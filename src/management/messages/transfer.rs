@@ -6,7 +6,7 @@
 use super::filters::Filters;
 use super::finder::{Finder, PAGE_TIME, WHOLE_MESSAGES};
 use super::session::{BATCH_MESSAGES, Received, SESSION, Session};
-use super::{Failure, QueueRequest};
+use super::{Failure, QueueRequest, address};
 use crate::answers::Fault;
 use crate::api::fields::{Fields, FromFields};
 use axum::Json;
@@ -19,6 +19,7 @@ use fairlead_kernel::session::{Outcome, Publish};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// No batch begins after this time, so that the last one can be confirmed within the session's.
@@ -56,6 +57,7 @@ pub(super) struct Transfer {
     pub(super) session: Session,
     finder: Finder,
     skipped_bytes: usize,
+    keeps_routing_key: bool,
     pub(super) report: Report,
 }
 
@@ -64,27 +66,35 @@ pub(super) struct Transfer {
 pub(crate) struct Move {
     /// The name of a queue in the same virtual host.
     destination: String,
+    /// Keep the exchange and routing key. A dead letter gets those with which it failed in the destination.
+    #[serde(default)]
+    keep_routing_key: bool,
     #[serde(flatten)]
     selection: Selection,
 }
 
 impl FromFields for Move {
     fn read(fields: &Fields) -> Result<Self, Fault> {
-        let selection = Selection::read(fields, &["destination"])?;
-        Ok(Move { destination: fields.needed_text("destination")?, selection })
+        let selection = Selection::read(fields, &["destination", "keep_routing_key"])?;
+        let keep_routing_key = fields.flag("keep_routing_key")?;
+        Ok(Move { destination: fields.needed_text("destination")?, keep_routing_key, selection })
     }
 }
 
 /// The dead letters to return to the queues that dead-lettered them.
 #[derive(JsonSchema)]
 pub(crate) struct Retry {
+    /// Keep the exchange and routing key. A dead letter gets those with which it failed in the destination.
+    #[serde(default)]
+    keep_routing_key: bool,
     #[serde(flatten)]
     selection: Selection,
 }
 
 impl FromFields for Retry {
     fn read(fields: &Fields) -> Result<Self, Fault> {
-        Ok(Retry { selection: Selection::read(fields, &[])? })
+        let selection = Selection::read(fields, &["keep_routing_key"])?;
+        Ok(Retry { keep_routing_key: fields.flag("keep_routing_key")?, selection })
     }
 }
 
@@ -125,22 +135,28 @@ impl FromFields for Discard {
 
 /// Moves ready messages to the queue `destination`.
 pub(crate) async fn move_to(request: QueueRequest<Move>) -> Result<Json<Report>, Failure> {
-    let QueueRequest { state, manager, vhost, queue, body: Move { destination, selection } } = request;
+    let QueueRequest {
+        state,
+        manager,
+        vhost,
+        queue,
+        body: Move { destination, keep_routing_key, selection },
+    } = request;
     if destination == queue {
         return Err(
             Fault::Body("destination is the source queue, expected a different queue".to_owned()).into()
         );
     }
     let session = Session::open(&state, &manager, vhost)?;
-    state.reading_slots.run(run(session, queue, Action::Move(destination), selection)).await
+    state.reading_slots.run(run(session, queue, Action::Move(destination), selection, keep_routing_key)).await
 }
 
 /// Moves dead letters to the queues that last dead-lettered them.
 pub(crate) async fn retry(request: QueueRequest<Retry>) -> Result<Json<Report>, Failure> {
-    let QueueRequest { state, manager, vhost, queue, body: Retry { selection } } = request;
+    let QueueRequest { state, manager, vhost, queue, body: Retry { keep_routing_key, selection } } = request;
     state
         .reading_slots
-        .run(run(Session::open(&state, &manager, vhost)?, queue, Action::Retry, selection))
+        .run(run(Session::open(&state, &manager, vhost)?, queue, Action::Retry, selection, keep_routing_key))
         .await
 }
 
@@ -149,7 +165,7 @@ pub(crate) async fn discard(request: QueueRequest<Discard>) -> Result<Json<Repor
     let QueueRequest { state, manager, vhost, queue, body: Discard { selection } } = request;
     state
         .reading_slots
-        .run(run(Session::open(&state, &manager, vhost)?, queue, Action::Discard, selection))
+        .run(run(Session::open(&state, &manager, vhost)?, queue, Action::Discard, selection, false))
         .await
 }
 
@@ -158,6 +174,7 @@ async fn run(
     source: String,
     action: Action,
     selection: Selection,
+    keeps_routing_key: bool,
 ) -> Result<Json<Report>, Failure> {
     let Selection { count, paged: is_paged, filters } = selection;
     let (done, destination, collect) = match &action {
@@ -174,7 +191,7 @@ async fn run(
         destination.map(|destination| room(&session, destination)).transpose()?;
         finder.begin(&mut session, is_paged).await?;
     }
-    let mut transfer = Transfer::new(session, finder);
+    let mut transfer = Transfer::new(session, finder, keeps_routing_key);
     let mut stopped = transfer.all(&action, count).await.err().map(|failure| failure.to_string());
     let Transfer { session, finder, report, .. } = transfer;
     session.audit(done, &source, destination, report.moved);
@@ -200,8 +217,8 @@ fn room(session: &Session, queue: &str) -> Result<Volume, Failure> {
 }
 
 impl Transfer {
-    pub(super) fn new(session: Session, finder: Finder) -> Transfer {
-        Transfer { session, finder, skipped_bytes: 0, report: Report::default() }
+    pub(super) fn new(session: Session, finder: Finder, keeps_routing_key: bool) -> Transfer {
+        Transfer { session, finder, skipped_bytes: 0, keeps_routing_key, report: Report::default() }
     }
 
     /// Works until it has taken `count` messages, the queue has ended or the time is over.
@@ -286,9 +303,28 @@ impl Transfer {
         (queue != self.finder.queue && room(&self.session, &queue).is_ok()).then_some(queue)
     }
 
+    /// Sets the exchange and the routing key with which the messages enter this queue and no other.
+    fn address(&mut self, queue: &str, messages: &mut [Received]) -> Result<(), Failure> {
+        self.session.connection.set_target_queue(queue);
+        for message in messages.iter_mut().map(|it| Arc::make_mut(&mut it.message)) {
+            if self.keeps_routing_key {
+                address::restore(message, queue, self.session.broker.readers().of(message.origin));
+                // A refusal in the middle of a batch would leave the messages before it in both queues.
+                self.session
+                    .connection
+                    .caller()
+                    .permit(&[Right::Write.topic(&message.exchange, &message.routing_key)])?;
+            } else {
+                (message.exchange, message.routing_key) = ("".into(), queue.into());
+            }
+        }
+        Ok(())
+    }
+
     /// Moves browsed messages to one queue, as far as it has room.
     pub(super) async fn send(&mut self, queue: &str, mut messages: Vec<Received>) -> Result<(), Failure> {
         self.session.broker.figures_caught_up().await;
+        self.address(queue, &mut messages)?;
         let (room, readers) = (room(&self.session, queue)?, *self.session.broker.readers());
         let (wanted, mut taken) = (messages.len(), Volume::default());
         messages.retain(|it| {
@@ -303,7 +339,7 @@ impl Transfer {
             self.finder.verify(&mut self.session).await?;
         }
         self.report.skipped += (fitting - messages.len()) as u64;
-        let mut publishes: Vec<_> = messages.iter().map(|it| publish_to(&self.session, queue, it)).collect();
+        let mut publishes: Vec<_> = messages.iter().map(|it| as_publish(&self.session, it)).collect();
         let published = self.session.publish(&mut publishes).await?;
         if published.returned {
             return Err(Failure::Unavailable(format!("queue '{queue}' no longer exists")));
@@ -320,10 +356,8 @@ impl Transfer {
     }
 }
 
-/// The message as it goes through the default exchange to this queue and no other.
-fn publish_to<'a>(session: &Session, queue: &'a str, received: &'a Received) -> Publish<'a> {
-    let message =
-        MessageView { exchange: "", routing_key: queue, shared: None, ..Message::view(&received.message) };
+fn as_publish<'a>(session: &Session, received: &'a Received) -> Publish<'a> {
+    let message = MessageView { shared: None, ..Message::view(&received.message) };
     let reader = session.broker.readers().of(message.origin);
     // Its own time to live begins again. That of the source does not follow it.
     let expires = message.overlay.is_none_or(|overlay| !overlay.expiry_removed);

@@ -6,6 +6,7 @@ use crate::runtime::run_blocking;
 use crate::session::caller::Caller;
 use crate::session::publish::batch::Batch;
 use crate::topology::ExchangeCounters;
+use fairlead_auth::needs::Right;
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::Volume;
 use fairlead_kernel::router::{Routable, STEPS_MAX};
@@ -36,6 +37,9 @@ pub(crate) fn find_queues(
 ) -> Result<FoundQueues, Refusal> {
     let (caller, services) = (batch.caller, batch.caller.services());
     caller.permit_publish(publish)?;
+    if let Some(name) = &caller.target_queue {
+        return find_target_queue(name, batch);
+    }
     let message = &publish.message;
     if message.exchange.is_empty()
         && let Some(cell) = services.queues().replies().find(message.routing_key)
@@ -75,6 +79,14 @@ pub(crate) fn find_queues(
     let memo = routed.memo.filter(|_| complete && internal.is_none());
     cells.extend(internal);
     Ok(FoundQueues { cells, memo, remembers: routed.remembers })
+}
+
+/// See [`Connection::set_target_queue`](crate::Connection::set_target_queue).
+#[cold]
+fn find_target_queue(name: &str, batch: &Batch<'_, '_>) -> Result<FoundQueues, Refusal> {
+    batch.caller.permit(&[Right::Write.exchange("")])?;
+    let cell = batch.topology.queue(name).and_then(|queue| batch.queues.get(&queue.id()).cloned());
+    Ok(FoundQueues { cells: cell.into_iter().collect(), memo: None, remembers: false })
 }
 
 /// The missed publishes that reached no queue at all, each with its queues by the newest topology.
@@ -128,7 +140,8 @@ pub(crate) fn count_message(
     message: &MessageView<'_>,
     is_routed: bool,
 ) -> Option<Arc<ExchangeCounters>> {
-    let counters = caller.host()?.exchange_counters(message.exchange);
+    let exchange = if caller.target_queue.is_some() { "" } else { message.exchange };
+    let counters = caller.host()?.exchange_counters(exchange);
     counters
         .count(Volume { messages: 1, bytes: counted_size(caller.services.readers(), message) }, is_routed);
     Some(counters)

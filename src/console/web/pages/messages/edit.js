@@ -12,7 +12,7 @@ import { queueUrl, suggestNames } from '../../ui/objects.js';
 import { callout, muted, preformatted } from '../../ui/parts.js';
 import { bodyOf, deathsOf, headersOf, SHOWN_BYTES } from './content.js';
 import { Scan } from './scan.js';
-import { NEW_KEY } from './transfer.js';
+import { KEEP_KEY } from './transfer.js';
 
 /** @import {Entry} from '../../ui/entries.js' */
 /** @import {Named} from '../../ui/objects.js' */
@@ -84,7 +84,7 @@ export function editMessage(queue, message, done) {
   const { original, encoding, ending } = editableBody(message);
   const [death] = deathsOf(message);
   const origin = death?.queue ?? queue.name;
-  const form = new Form({ payload: original, destination: origin });
+  const form = new Form({ payload: original, destination: origin, keepKey: 'on' });
   const { values } = form;
   const suggestions = suggestNames(lifetime.signal, () => ['queues', queue.vhost, values.destination]);
   const headers = Entries.ofHeaders(Object.entries(headersOf(message)).filter(([name]) => !HISTORY.test(name)));
@@ -96,6 +96,7 @@ export function editMessage(queue, message, done) {
     post(`${queueUrl(queue)}/edit`, {
       id,
       destination: values.destination,
+      keep_routing_key: !!values.keepKey,
       typed: true,
       headers: headers.value((entry) => !linesBefore.has(lineOf(entry))),
       remove_headers: [...namesBefore.difference(new Set(headers.rows.map(({ name }) => name)))],
@@ -148,8 +149,9 @@ export function editMessage(queue, message, done) {
       form.input('destination', 'Destination queue', {
         required: true,
         suggestions: suggestions(),
-        hint: `The original is removed only after the destination queue has confirmed the message. ${NEW_KEY}`,
+        hint: 'The original is removed only after the destination queue has confirmed the message.',
       }),
+      form.checkbox('keepKey', KEEP_KEY),
     ],
     footer: () => [h('h3', {}, 'Changes'), preformatted('Changes', changes())],
     submit: () => (death && values.destination === origin ? 'Retry edited message' : 'Send edited message'),

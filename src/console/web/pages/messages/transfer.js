@@ -12,7 +12,7 @@ import { Scan } from './scan.js';
 /** @import {Named} from '../../ui/objects.js' */
 /** @import {Filters} from './scan.js' */
 
-export const NEW_KEY = 'The routing key becomes the name of that queue.';
+export const KEEP_KEY = 'Keep the original exchange and routing key, instead of using the queue name as the key';
 
 export const OPERATIONS = {
   retry: {
@@ -59,7 +59,7 @@ function census(lifetime, queue, filters) {
 export async function openTransfer(operation, queues, filters, changed) {
   const { verb, past, effect } = OPERATIONS[operation];
   const lifetime = new AbortController();
-  const form = new Form({ destination: '' });
+  const form = new Form({ destination: '', keepKey: 'on' });
   const suggestions = suggestNames(
     lifetime.signal,
     () => operation === 'move' && ['queues', queues[0].vhost, form.values.destination],
@@ -74,7 +74,8 @@ export async function openTransfer(operation, queues, filters, changed) {
     post(`${queueUrl(queue)}/${operation}`, {
       ...filters,
       until: scan.pages[0]?.until,
-      ...(operation === 'move' && form.values),
+      ...(operation === 'move' && { destination: form.values.destination }),
+      ...(operation !== 'discard' && { keep_routing_key: !!form.values.keepKey }),
       ...more,
     });
 
@@ -118,9 +119,10 @@ export async function openTransfer(operation, queues, filters, changed) {
         '.',
         !ids && ' Messages that arrive from now on are not affected.',
       ),
-      h('p.muted', {}, effect, operation !== 'discard' && ` ${NEW_KEY}`),
+      h('p.muted', {}, effect),
       operation === 'move' &&
         form.input('destination', 'Destination queue', { required: true, suggestions: suggestions() }),
+      operation !== 'discard' && form.checkbox('keepKey', KEEP_KEY),
       uncounted()?.scan.view(),
       hasStarted &&
         h(
