@@ -311,6 +311,7 @@ impl Topology {
             policy::merge(&limits, &it.limits)
                 .with_keys(it.other_keys.iter().map(|(key, value)| (key.as_str(), value)))
         });
+        let merged = policy::protect_parked(name, settings, merged);
         let merged = (merged != settings.limits).then(|| Arc::new(merged));
         let [regular, operator] = found.map(|policy| policy.map(|it| it.name.as_str().into()));
         let has_policy = regular.is_some() || operator.is_some();

@@ -6,8 +6,9 @@
 //! exchange. Of the operator policies, the first one that applies to a queue is also selected, and can only
 //! lower its limits.
 
+use crate::hops::is_parking_queue;
 use crate::pattern::Pattern;
-use crate::settings::{Limits, QueueKind};
+use crate::settings::{Limits, Overflow, QueueKind, QueueSettings};
 use serde::{Deserialize, Serialize};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -172,7 +173,8 @@ impl Policy {
     }
 
     pub(super) fn applies_to_queue(&self, name: &str, kind: QueueKind) -> bool {
-        self.applies_to.has_queues(kind) && self.is_for(name)
+        let is_exempt = self.kind == PolicyKind::Regular && is_parking_queue(name);
+        self.applies_to.has_queues(kind) && !is_exempt && self.is_for(name)
     }
 
     pub(super) fn applies_to_exchange(&self, name: &str) -> bool {
@@ -204,6 +206,19 @@ pub(super) fn in_order(policies: impl IntoIterator<Item = Policy>) -> Arc<[Polic
     ordered
         .sort_by(|left, right| right.priority.cmp(&left.priority).then_with(|| left.name.cmp(&right.name)));
     ordered.into()
+}
+
+/// A parking queue has the only copy of its messages, so an operator policy may only make it refuse more of them. The
+/// `merged` limits of other queues are returned unchanged.
+pub(super) fn protect_parked(name: &str, settings: &QueueSettings, merged: Limits) -> Limits {
+    if !is_parking_queue(name) {
+        return merged;
+    }
+    let (declared, Limits { max_messages, max_bytes, .. }) = (settings.declared_limits(), merged);
+    if (max_messages, max_bytes) == (declared.max_messages, declared.max_bytes) {
+        return declared;
+    }
+    Limits { max_messages, max_bytes, overflow: Some(Overflow::Reject), ..declared }
 }
 
 /// The limits of a queue that was declared with `declared` under a policy with `policy`. Of two numbers the
