@@ -461,5 +461,7 @@ bridges:
   #   consumer_priority    The priority of the bridge's consumer at the source. The default is 0.
   #   trust_user_id        If true, messages keep their user id.
   #   skip_bridged_queues  If true, copies stay out of the queues that other bridges fill from the same broker.
+  #   keep_routing_key     If true, messages enter the local target queue with their own exchange and routing key.
+  #   wait_for_room        If true, messages wait until they fit under the length limits of the local target queue.
   routes: []
   #  - {name: orders, from: {remote: old, queue: orders}, to: {queue: orders}}

@@ -45,6 +45,14 @@ pub struct Route {
     pub trust_user_id: bool,
     /// Whether copies stay out of the queues that other bridges fill from the same broker.
     pub skip_bridged_queues: bool,
+    /// Whether messages enter the local target queue with their own exchange and routing key.
+    pub keep_routing_key: bool,
+    /// Whether messages wait until they fit under the length limits of the local target queue.
+    pub wait_for_room: bool,
+    /// Whether the bridge is deleted when its source queue does not exist.
+    pub delete_with_source: bool,
+    /// RabbitMQ's shovels do not detect loops, so a shovel may move a message repeatedly, and parks a looping copy.
+    pub is_shovel: bool,
     /// What is added to each message.
     pub marks: Marks,
 }
@@ -142,13 +150,15 @@ pub enum When {
     Once,
 }
 
-/// The changes that shovels and Qpid's routes make to messages.
+/// The changes that shovels, federation and Qpid's routes make to messages.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Marks {
     /// The entry that is prepended to the header `x-shovelled`.
     pub shovelled: Option<Value>,
     /// Whether the header `x-shovelled-timestamp` is set.
     pub timestamp: bool,
+    /// Whether the headers `x-original-exchange` and `x-original-routing-key` are set.
+    pub original_address: bool,
     /// Encoded AMQP 0-9-1 properties, which replace those of each message.
     pub properties: Option<Vec<u8>>,
     /// A name that is added to the trace.
@@ -174,6 +184,10 @@ impl Route {
             max_hops: MAX_HOPS,
             trust_user_id: false,
             skip_bridged_queues: false,
+            keep_routing_key: false,
+            wait_for_room: false,
+            delete_with_source: false,
+            is_shovel: false,
             marks: Marks::default(),
         }
     }
@@ -224,6 +238,12 @@ impl Route {
             "an exchange is copied continuously, expected a source queue for `consumers` or `once`"
         } else if self.when == When::Consumers && self.local_target_queue().is_none() {
             "`consumers` watches the target's consumers, expected a local target queue"
+        } else if (self.keep_routing_key || self.wait_for_room) && self.local_target_queue().is_none() {
+            "keep_routing_key or wait_for_room is set, expected a local target queue"
+        } else if self.delete_with_source
+            && !matches!(self.source, Source::Queue(Queue { declare: None, .. }))
+        {
+            "delete_with_source is set, expected a source queue without declare"
         } else if exchange.is_some_and(|it| it.keys.is_none()) && self.local_target_exchange().is_none() {
             "`follow` mirrors the target's bindings, expected a named local target exchange"
         } else if over_0_10

@@ -1,7 +1,9 @@
 //! RabbitMQ's federation: upstreams, sets of them, and the policies that apply them to exchanges and queues.
 
 use super::fields::Fields;
-use crate::route::{Buffer, MAX_WINDOW, PRIORITY, Place, Queue, Route, Source, SourceExchange, Target, When};
+use crate::route::{
+    Buffer, MAX_WINDOW, Marks, PRIORITY, Place, Queue, Route, Source, SourceExchange, Target, When,
+};
 use fairlead_kernel::Value;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::settings::{EXPIRY_MAX, ExchangeKind};
@@ -93,6 +95,7 @@ impl Upstream {
                 Route::new((from, Source::Queue(source)), (to, Target::Queue(Queue { name, declare: None })));
             Route {
                 when: When::Consumers,
+                marks: Marks { original_address: true, ..Marks::default() },
                 consumer_arguments: vec![(PRIORITY.to_owned(), Value::Int32(-1))],
                 ..route
             }

@@ -39,6 +39,15 @@ pub struct Definition {
     pub trust_user_id: Option<bool>,
     /// Whether copies stay out of the local queues that other bridges fill from the same broker.
     pub skip_bridged_queues: Option<bool>,
+    /// Whether messages enter the local target queue with their own exchange and routing key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_routing_key: Option<bool>,
+    /// Whether messages wait until they fit under the length limits of the local target queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wait_for_room: Option<bool>,
+    /// Whether the bridge is deleted when its source queue does not exist.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delete_with_source: Option<bool>,
 }
 
 /// The source of a bridge: a queue, an exchange or an address.
@@ -364,6 +373,9 @@ impl Definition {
                 .collect(),
             trust_user_id: self.trust_user_id == Some(true),
             skip_bridged_queues: self.skip_bridged_queues == Some(true),
+            keep_routing_key: self.keep_routing_key == Some(true),
+            wait_for_room: self.wait_for_room == Some(true),
+            delete_with_source: self.delete_with_source == Some(true),
             ..route
         }
         .checked()

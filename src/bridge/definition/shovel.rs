@@ -39,6 +39,7 @@ pub(crate) fn route(value: &Json, (vhost, name): (&str, &str), identity: &str) -
     let mut route = Route::new((from, source(&mut fields)?), (to, target(&mut fields)?));
     let prefetch = fields.number("src-prefetch-count", 0..=u32::MAX.into())?.filter(|count| *count > 0);
     route.window = prefetch.map_or(MAX_WINDOW, |count| count.min(MAX_WINDOW.into()) as u32);
+    route.is_shovel = true;
     route.consumer_tag = fields.name("src-consumer-name")?;
     route.consumer_arguments = fields.arguments("src-consumer-args")?;
     (route.when, route.count) = match fields.take("src-delete-after").unwrap_or("never".into()) {

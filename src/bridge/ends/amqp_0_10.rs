@@ -3,7 +3,8 @@
 //! The protocol has no mandatory flag, and qpidd drops what it cannot route. A batch of transfers to a queue is
 //! therefore followed by a passive declaration of that queue, and counts as confirmed only when that has succeeded.
 
-use super::socket::{Decoded, Session, check_size, malformed};
+use super::socket::{Decoded, Session, malformed};
+use super::unreadable;
 use crate::pump::end::{Cause, Depth, Event, Failure, Request, Room};
 use bytes::Bytes;
 use fairlead_amqp_0_10::codec::frame::{self, FIRST_FRAME, FIRST_SEGMENT, LAST_FRAME, LAST_SEGMENT, Segment};
@@ -11,7 +12,7 @@ use fairlead_amqp_0_10::codec::{Composite, Frame, Map, Reader, SegmentKind, Sequ
 use fairlead_amqp_0_10::spec::message::{AcceptMode, AcquireMode, CreditUnit, FlowMode};
 use fairlead_amqp_0_10::spec::{Command, Control, connection, exchange, execution, message, queue, session};
 use fairlead_amqp_0_10::translate::{kind_name, map_content, received_message};
-use fairlead_kernel::Message;
+use fairlead_kernel::{Body, Message, MessageView};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -25,6 +26,8 @@ struct Assembly {
     command: Vec<u8>,
     header: Vec<u8>,
     body: Vec<u8>,
+    /// The event for a message whose remaining frames are skipped.
+    held: Option<Event>,
 }
 
 /// The numbers of our commands, and which of them the broker has completed.
@@ -65,6 +68,11 @@ pub(super) struct Amqp010 {
     /// The name of the subscription, and whether it gets credit.
     destination: Option<String>,
     is_flowing: bool,
+    /// The window that is granted once the subscription has stopped.
+    next_window: Option<u32>,
+    /// How many of the oldest unsettled deliveries belong to an earlier window, and so return no credit.
+    uncredited: usize,
+    has_held: bool,
 }
 
 impl Amqp010 {
@@ -105,6 +113,9 @@ impl Amqp010 {
             unsettled: VecDeque::new(),
             destination: None,
             is_flowing: false,
+            next_window: None,
+            uncredited: 0,
+            has_held: false,
         };
         (session, out)
     }
@@ -136,6 +147,18 @@ impl Amqp010 {
         );
     }
 
+    fn open_window(&mut self, window: u32, out: &mut Vec<u8>) {
+        self.grant(CreditUnit::BYTE, u32::MAX, out);
+        self.grant(CreditUnit::MESSAGE, window, out);
+        (self.is_flowing, self.uncredited) = (true, self.unsettled.len());
+    }
+
+    fn close_window(&mut self, next_window: Option<u32>, out: &mut Vec<u8>) {
+        let destination = self.destination.clone();
+        self.send(&message::Stop { destination: destination.as_deref() }, out);
+        (self.is_flowing, self.next_window) = (false, next_window);
+    }
+
     fn end_subscription(&mut self, out: &mut Vec<u8>) {
         if let Some(destination) = self.destination.take() {
             self.send(&message::Cancel { destination: Some(&destination) }, out);
@@ -143,7 +166,9 @@ impl Amqp010 {
     }
 
     fn subscribe(&mut self, queue: &str, tag: &str, out: &mut Vec<u8>) {
-        self.end_subscription(out);
+        if self.destination.is_some() {
+            return;
+        }
         let (destination, accept_mode) = (Some(tag), Some(AcceptMode::EXPLICIT));
         let acquire_mode = Some(AcquireMode::PRE_ACQUIRED);
         self.send(
@@ -239,18 +264,28 @@ impl Amqp010 {
         Ok(())
     }
 
+    fn take(&mut self, transfer: Assembly, room: &mut Room) -> Event {
+        if let Some(held) = transfer.held {
+            self.has_held = true;
+            return held;
+        }
+        self.unsettled.push_back(self.next_received - 1);
+        let (head, body) = (Bytes::from(transfer.header), [Bytes::from(transfer.body)]);
+        let Ok(message) = received_message(head.clone(), body.to_vec()) else {
+            let (head, body) = (&unreadable::wrapped(&head), Body::Segments(&body));
+            let wrapped = MessageView { head, body, ..MessageView::EMPTY }.to_shared();
+            room.take(&wrapped);
+            return Event::Malformed(wrapped, unreadable::PROPERTIES);
+        };
+        room.take(&message);
+        Event::Delivery(Arc::new(message))
+    }
+
     fn command(&mut self, whole: Assembly, room: &mut Room, events: &mut Vec<Event>) -> Result<(), Failure> {
         let (code, _, arguments) = frame::split_command(&whole.command).map_err(malformed)?;
         self.next_received += 1;
         match Command::decode(code, arguments).map_err(malformed)? {
-            Command::MessageTransfer(_) => {
-                let message = Arc::new(
-                    received_message(whole.header.into(), vec![whole.body.into()]).map_err(malformed)?,
-                );
-                self.unsettled.push_back(self.next_received - 1);
-                room.take(&message);
-                events.push(Event::Delivery(message));
-            }
+            Command::MessageTransfer(_) => events.push(self.take(whole, room)),
             Command::ExecutionResult(it) => {
                 let (value, pending) =
                     (it.value.unwrap_or_default(), self.pending.as_mut().ok_or_else(|| malformed(()))?);
@@ -267,10 +302,7 @@ impl Amqp010 {
                     self.confirm_below(self.sent.floor.min(failed.unwrap_or(u64::MAX)), events);
                 }
                 // Every exception ends the session, so no caller may go on as it does after a refused inspection.
-                return Err(Failure {
-                    cause: if failure.cause == Cause::Message { Cause::Message } else { Cause::Other },
-                    ..failure
-                });
+                return Err(if self.pending.is_some() { Failure::other(failure.text) } else { failure });
             }
             _ => {}
         }
@@ -286,13 +318,16 @@ impl Amqp010 {
             SegmentKind::Header => &mut assembly.header,
             SegmentKind::Body => &mut assembly.body,
         };
-        let length = frame.payload.len();
-        if frame.kind == SegmentKind::Body {
-            check_size((segment.len() + length) as u64, self.max_message_size)?;
-        } else if segment.len() + length > MAX_SEGMENT {
-            return Err(malformed(()));
+        let (length, limit) = (segment.len() + frame.payload.len(), self.max_message_size);
+        match frame.kind {
+            _ if assembly.held.is_some() => {}
+            SegmentKind::Body if length as u64 > limit => assembly.held = Some(unreadable::large_body(limit)),
+            SegmentKind::Header if length > MAX_SEGMENT => {
+                assembly.held = Some(unreadable::large_head(MAX_SEGMENT))
+            }
+            SegmentKind::Control | SegmentKind::Command if length > MAX_SEGMENT => return Err(malformed(())),
+            _ => segment.extend_from_slice(frame.payload),
         }
-        segment.extend_from_slice(frame.payload);
         Ok(frame.has(LAST_SEGMENT | LAST_FRAME).then(|| std::mem::take(assembly)))
     }
 }
@@ -363,15 +398,10 @@ impl Session for Amqp010 {
             }
             Request::Consume { queue, tag, window, .. } => {
                 self.subscribe(queue, tag, out);
-                self.grant(CreditUnit::BYTE, u32::MAX, out);
-                self.grant(CreditUnit::MESSAGE, *window, out);
-                self.is_flowing = true;
+                self.open_window(*window, out);
             }
-            Request::Cancel => {
-                let destination = self.destination.clone();
-                self.send(&message::Stop { destination: destination.as_deref() }, out);
-                self.is_flowing = false;
-            }
+            Request::Resize(window) => self.close_window(Some(*window), out),
+            Request::Cancel => self.close_window(None, out),
         }
         self.pending = Some(Pending { command: self.sync(out), subject, result: None });
     }
@@ -410,8 +440,10 @@ impl Session for Amqp010 {
             set.push(range[0] as u32, range[range.len() - 1] as u32);
         }
         self.send(&message::Accept { transfers: Some(set.as_set()) }, out);
-        if self.is_flowing {
-            self.grant(CreditUnit::MESSAGE, count as u32, out);
+        let credit = count.saturating_sub(self.uncredited);
+        self.uncredited -= count - credit;
+        if self.is_flowing && credit > 0 {
+            self.grant(CreditUnit::MESSAGE, credit as u32, out);
         }
     }
 
@@ -455,8 +487,11 @@ impl Session for Amqp010 {
         if self.reported < self.next_received {
             self.report_completed(out);
         }
+        if let Some(window) = self.next_window.take_if(|_| self.pending.is_none()) {
+            self.open_window(window, out);
+        }
         // The subscription ends only after its deliveries are settled, because a broker may release them with it.
-        if !self.is_flowing && self.pending.is_none() && self.unsettled.is_empty() {
+        if !self.is_flowing && self.pending.is_none() && self.unsettled.is_empty() && !self.has_held {
             self.end_subscription(out);
         }
         Ok(decoded)

@@ -1,40 +1,43 @@
 //! The client side of AMQP 0-9-1 for a bridge. Messages use one channel. Declarations use another one, because a
 //! failed declaration closes its channel.
 
-use super::socket::{Decoded, Session, check_size, malformed};
+use super::content::{Arriving, DELIVER};
+use super::socket::{Decoded, Session, malformed};
 use crate::pump::end::{Depth, Event, Failure, Request, Room};
+use crate::route::Arguments;
 use bytes::Bytes;
+use fairlead_amqp_0_9_1::codec::Payload;
 use fairlead_amqp_0_9_1::codec::frame::{self, CONTENT_HEAD_SIZE, ENVELOPE_SIZE, encode_method};
-use fairlead_amqp_0_9_1::codec::{Payload, TableWriter, Value, properties};
-use fairlead_amqp_0_9_1::spec::{
-    BasicProperties, CLASS_BASIC, Method, basic, channel, confirm, connection, exchange, queue,
-};
+use fairlead_amqp_0_9_1::spec::{CLASS_BASIC, Method, basic, channel, confirm, connection, exchange, queue};
 use fairlead_amqp_0_9_1::translate::{exchange_type_of, table_of};
-use fairlead_kernel::{ConnectionId, Message, Origin};
+use fairlead_kernel::Message;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 const MESSAGES: u16 = 1;
 const DECLARATIONS: u16 = 2;
-/// The most memory that is reserved for a body before it arrives, in bytes.
-const MAX_RESERVED: u64 = 1 << 20;
 
-/// A delivered or returned message whose content is arriving.
-struct Arriving {
-    /// The delivery tag. A returned message has none.
-    tag: Option<u64>,
-    exchange: Box<str>,
-    routing_key: Box<str>,
-    /// The properties and the size of the body, once the content header has arrived.
-    header: Option<(Bytes, u64)>,
-    body: Vec<u8>,
+/// The fields of the last [`Request::Consume`].
+#[derive(Default)]
+struct Subscription {
+    queue: String,
+    tag: String,
+    arguments: Arguments,
 }
 
+#[derive(Default)]
 pub(super) struct Amqp091 {
     frame_max: u32,
     max_message_size: u64,
     arriving: Option<Arriving>,
+    subscription: Subscription,
+    /// The tag of the current consumer, and the number of consumers so far.
     consumer_tag: String,
+    consumers: u64,
+    /// Whether the next `basic.consume-ok` is followed by the cancellation of the previous consumer.
+    is_resizing: bool,
+    /// Whether a delivery is held, which a cumulative acknowledgement would include.
+    has_held: bool,
     unsettled: VecDeque<u64>,
     confirms: bool,
     blocked: Option<String>,
@@ -48,21 +51,33 @@ impl Amqp091 {
         [MESSAGES, DECLARATIONS]
             .into_iter()
             .for_each(|number| encode_method(&mut out, number, &channel::Open));
-        let (consumer_tag, unsettled) = Default::default();
-        let (arriving, blocked) = (None, None);
-        (
-            Amqp091 {
-                frame_max,
-                max_message_size,
-                arriving,
-                consumer_tag,
-                unsettled,
-                confirms: false,
-                blocked,
-                is_closing: false,
-            },
-            out,
-        )
+        (Amqp091 { frame_max, max_message_size, ..Amqp091::default() }, out)
+    }
+
+    /// Starts a consumer, and returns the tag of the previous one.
+    fn consume(&mut self, window: u32, out: &mut Vec<u8>) -> String {
+        let Subscription { queue, tag, arguments } = &self.subscription;
+        self.consumers += 1;
+        // A quorum queue remembers a cancelled consumer by its tag while it has unsettled deliveries.
+        let tag = if self.is_resizing || self.has_held {
+            format!("{}.{}", &tag[..tag.floor_char_boundary(230)], self.consumers)
+        } else {
+            tag.clone()
+        };
+        let (prefetch_count, table) = (window.try_into().unwrap_or(u16::MAX), table_of(arguments));
+        encode_method(out, MESSAGES, &basic::Qos { prefetch_count, ..Default::default() });
+        let consume =
+            basic::Consume { queue, consumer_tag: &tag, arguments: table.as_table(), ..Default::default() };
+        encode_method(out, MESSAGES, &consume);
+        std::mem::replace(&mut self.consumer_tag, tag)
+    }
+
+    fn begin_content(&mut self, arriving: Arriving) -> Result<Option<Event>, Failure> {
+        if self.is_closing || self.arriving.replace(arriving).is_none() {
+            Ok(None)
+        } else {
+            Err(malformed(()))
+        }
     }
 
     fn method(
@@ -71,21 +86,13 @@ impl Amqp091 {
         method: Method<'_>,
         out: &mut Vec<u8>,
     ) -> Result<Option<Event>, Failure> {
-        let mut begin = |tag, exchange: &str, routing_key: &str| {
-            let arriving = Arriving {
-                tag,
-                exchange: exchange.into(),
-                routing_key: routing_key.into(),
-                header: None,
-                body: Vec::new(),
-            };
-            self.arriving.replace(arriving).map_or(Ok(None), |_| Err(malformed(())))
-        };
         let confirmed =
             |to, multiple, accepted| Event::Confirmed { from: if multiple { 0 } else { to }, to, accepted };
         Ok(Some(match method {
-            Method::BasicDeliver(it) => return begin(Some(it.delivery_tag), it.exchange, it.routing_key),
-            Method::BasicReturn(it) => return begin(None, it.exchange, it.routing_key),
+            Method::BasicReturn(it) => {
+                return self.begin_content(Arriving::returned(it.exchange, it.routing_key));
+            }
+            Method::BasicConsumeOk(_) if std::mem::take(&mut self.is_resizing) => return Ok(None),
             Method::BasicAck(it) => confirmed(it.delivery_tag, it.multiple, true),
             Method::BasicNack(it) => confirmed(it.delivery_tag, it.multiple, false),
             Method::QueueDeclareOk(it) => Event::Reply(Ok(Depth {
@@ -121,49 +128,20 @@ impl Amqp091 {
 
     fn content(&mut self, payload: Payload<'_>, room: &mut Room) -> Result<Option<Event>, Failure> {
         let arriving = self.arriving.as_mut().ok_or_else(|| malformed(()))?;
-        match (payload, &arriving.header) {
-            (Payload::Header { body_size, properties, .. }, None) => {
-                check_size(body_size, self.max_message_size)?;
-                arriving.header = Some((Bytes::copy_from_slice(properties), body_size));
-                arriving.body.reserve_exact(body_size.min(MAX_RESERVED) as usize);
-            }
-            (Payload::Body(part), Some((_, size))) if (arriving.body.len() + part.len()) as u64 <= *size => {
-                arriving.body.extend_from_slice(part);
-            }
-            _ => return Err(malformed(())),
+        arriving.add(payload, self.frame_max as usize, self.max_message_size)?;
+        let Some(whole) = self.arriving.take_if(|it| it.is_complete()) else { return Ok(None) };
+        let (tag, event) = (whole.tag, whole.into_event());
+        if let Event::Delivery(message) | Event::Malformed(message, _) = &event {
+            self.unsettled.extend(tag);
+            room.take(message);
         }
-        let is_complete =
-            |it: &mut Arriving| it.header.as_ref().is_some_and(|(_, size)| *size == it.body.len() as u64);
-        let Some(Arriving { tag, exchange, routing_key, header: Some((head, _)), body }) =
-            self.arriving.take_if(is_complete)
-        else {
-            return Ok(None);
-        };
-        let scanned = properties::scan(&head).ok();
-        let message = Arc::new(Message {
-            origin: Origin::Amqp091,
-            persistent: scanned.is_none_or(|it| it.delivery_mode == Some(2)),
-            publisher: ConnectionId(0),
-            exchange,
-            routing_key,
-            head: if scanned.is_some() { head } else { wrapped(&head) },
-            body: vec![body.into()],
-            overlay: None,
-        });
-        let Some(tag) = tag else { return Ok(Some(Event::Returned(message))) };
-        self.unsettled.push_back(tag);
-        room.take(&message);
-        Ok(Some(if scanned.is_some() { Event::Delivery(message) } else { Event::Malformed(message) }))
+        self.has_held |= matches!(event, Event::Held(_));
+        Ok(Some(event))
     }
 }
 
-/// Properties that hold undecodable ones in a header. RabbitMQ, for example, allows deeper nesting than this broker.
-fn wrapped(malformed: &[u8]) -> Bytes {
-    let (mut headers, mut head) = (TableWriter::new(), Vec::new());
-    headers.put("x-bridge-properties", Value::Bytes(malformed));
-    BasicProperties { headers: Some(headers.as_table()), delivery_mode: Some(2), ..Default::default() }
-        .encode(&mut head);
-    head.into()
+fn cancel(consumer_tag: &str, out: &mut Vec<u8>) {
+    encode_method(out, MESSAGES, &basic::Cancel { consumer_tag, no_wait: false });
 }
 
 impl Session for Amqp091 {
@@ -221,22 +199,16 @@ impl Session for Amqp091 {
                 }
             }
             Request::Consume { queue, tag, window, arguments, .. } => {
-                let (prefetch_count, table) = ((*window).try_into().unwrap_or(u16::MAX), table_of(arguments));
-                encode_method(out, MESSAGES, &basic::Qos { prefetch_count, ..Default::default() });
-                let consume = basic::Consume {
-                    queue,
-                    consumer_tag: tag,
-                    arguments: table.as_table(),
-                    ..Default::default()
-                };
-                encode_method(out, MESSAGES, &consume);
-                self.consumer_tag.clone_from(tag);
+                self.subscription =
+                    Subscription { queue: queue.clone(), tag: tag.clone(), arguments: arguments.clone() };
+                self.consume(*window, out);
             }
-            Request::Cancel => encode_method(
-                out,
-                MESSAGES,
-                &basic::Cancel { consumer_tag: &self.consumer_tag, no_wait: false },
-            ),
+            // A consumer's prefetch count cannot be changed, so a second consumer takes over.
+            Request::Resize(window) => {
+                self.is_resizing = true;
+                cancel(&self.consume(*window, out), out);
+            }
+            Request::Cancel => cancel(&self.consumer_tag, out),
         }
     }
 
@@ -268,8 +240,11 @@ impl Session for Amqp091 {
     }
 
     fn accept(&mut self, count: usize, out: &mut Vec<u8>) {
-        if let Some(delivery_tag) = self.unsettled.drain(..count).next_back() {
-            encode_method(out, MESSAGES, &basic::Ack { delivery_tag, multiple: true });
+        let multiple = !self.has_held;
+        for delivery_tag in
+            self.unsettled.drain(..count).skip(if multiple { count.saturating_sub(1) } else { 0 })
+        {
+            encode_method(out, MESSAGES, &basic::Ack { delivery_tag, multiple });
         }
     }
 
@@ -294,16 +269,16 @@ impl Session for Amqp091 {
         out: &mut Vec<u8>,
     ) -> Result<Decoded, Failure> {
         let mut consumed = 0;
-        while let Some((frame, length)) =
-            frame::decode(&input[consumed..], self.frame_max).map_err(malformed)?
-        {
+        // A content header cannot be split, so brokers exceed the agreed frame size for large properties.
+        let frame_max = self.frame_max.max(self.max_message_size.try_into().unwrap_or(u32::MAX));
+        while let Some((frame, length)) = frame::decode(&input[consumed..], frame_max).map_err(malformed)? {
             let event = match frame.payload {
-                Payload::Method(payload) => match Method::decode(payload).map_err(malformed)? {
-                    Method::BasicDeliver(_) if room.is_full() => {
-                        return Ok(Decoded { consumed, is_stalled: true });
+                Payload::Method(payload) => match payload.strip_prefix(&DELIVER) {
+                    Some(_) if room.is_full() => return Ok(Decoded { consumed, is_stalled: true }),
+                    Some(arguments) => {
+                        self.begin_content(Arriving::delivered(arguments).map_err(malformed)?)?
                     }
-                    Method::BasicDeliver(_) | Method::BasicReturn(_) if self.is_closing => None,
-                    method => self.method(frame.channel, method, out)?,
+                    None => self.method(frame.channel, Method::decode(payload).map_err(malformed)?, out)?,
                 },
                 Payload::Header { .. } | Payload::Body(_) if !self.is_closing => {
                     self.content(frame.payload, room)?

@@ -4,6 +4,7 @@ use crate::pump::end::{Cause, Depth, End, Event, Failure, Peer, Product, Request
 use crate::route::{Arguments, PRIORITY};
 use fairlead_amqp_0_9_1::translate::{Declared, declared_binding, declared_exchange, declared_queue};
 use fairlead_engine::access::Principal;
+use fairlead_engine::auth::needs::Right;
 use fairlead_engine::events::Actor;
 use fairlead_engine::{Broker, Connection, explain};
 use fairlead_kernel::refusal::{Bound, Resource};
@@ -43,6 +44,11 @@ pub struct LocalEnd {
     request: Option<Request>,
     described: Option<(Resource, String)>,
     consumer: ConsumerId,
+    /// The queue and the settings of the last consumer.
+    subscription: (String, ConsumerSettings),
+    /// Whether the next reply is followed by that to the cancellation of the previous consumer.
+    is_resizing: bool,
+    has_target_queue: bool,
     unsettled: VecDeque<Unsettled>,
     /// The deliveries that precede the reply to a subscription with origin ids. Until the reply, their generation
     /// may not be on disk, so a crash could give them other ids.
@@ -55,10 +61,19 @@ pub struct LocalEnd {
 fn failure(refusal: &Refusal) -> Failure {
     let cause = match refusal {
         Refusal::NotFound(..) => Cause::NotFound,
-        Refusal::UserId { .. } | Refusal::TooMany { bound: Bound::RoutingSteps, .. } => Cause::Message,
+        Refusal::TooMany { bound: Bound::RoutingSteps, .. } => Cause::Message,
         _ => Cause::Other,
     };
     Failure { cause, text: explain(refusal) }
+}
+
+fn publish_failure(refusal: &Refusal) -> Failure {
+    match refusal {
+        Refusal::Forbidden(_) | Refusal::Internal(_) => {
+            Failure { cause: Cause::Forbidden, text: explain(refusal) }
+        }
+        _ => failure(refusal),
+    }
 }
 
 impl LocalEnd {
@@ -98,6 +113,9 @@ impl LocalEnd {
             request: None,
             described: None,
             consumer: ConsumerId(0),
+            subscription: Default::default(),
+            is_resizing: false,
+            has_target_queue: false,
             unsettled: VecDeque::new(),
             early_deliveries: None,
             accepted: 0,
@@ -139,22 +157,47 @@ impl LocalEnd {
             Request::Bind(queue, it) => engine::Request::Bind(binding(queue, it)?),
             Request::Unbind(queue, it) => engine::Request::Unbind(binding(queue, it)?),
             Request::Consume { queue, tag, window, arguments, origin_ids } => {
-                self.early_deliveries = origin_ids.then(Vec::new);
-                self.consumer = ConsumerId(self.consumer.0.wrapping_add(1));
-                let (priority, window) = (priority(&arguments)?, Some(window));
                 let settings = ConsumerSettings {
                     tag,
                     acknowledge: true,
-                    priority,
-                    window,
+                    priority: priority(&arguments)?,
                     arguments,
                     origin_ids,
                     ..Default::default()
                 };
-                engine::Request::Subscribe { consumer: self.consumer, queue, settings: Box::new(settings) }
+                self.subscription = (queue, settings);
+                self.subscribe(window)
             }
+            Request::Resize(window) => self.subscribe(window),
             Request::Cancel => engine::Request::Unsubscribe { consumer: self.consumer },
         })
+    }
+
+    fn subscribe(&mut self, window: u32) -> engine::Request {
+        let (queue, settings) = self.subscription.clone();
+        self.early_deliveries = settings.origin_ids.then(Vec::new);
+        self.consumer = ConsumerId(self.consumer.0.wrapping_add(1));
+        let settings = Box::new(ConsumerSettings { window: Some(window), ..settings });
+        engine::Request::Subscribe { consumer: self.consumer, queue, settings }
+    }
+
+    /// Checks the permissions that depend on the message. A refusal by the engine would end the connection, and the
+    /// other unconfirmed messages would be sent twice.
+    fn permit(&self, message: &Message) -> Result<(), Refusal> {
+        let caller = self.connection.caller();
+        let target = if self.has_target_queue { "" } else { &*message.exchange };
+        // The parking queue must take a message that was rejected for its user id.
+        if message.overlay.as_ref().is_some_and(|it| it.expiry_removed) {
+            return Ok(());
+        }
+        if let Some(claimed) = self.broker.readers().of(message.origin).common(&message.head).user_id {
+            caller.permit_user_id(&String::from_utf8_lossy(&claimed))?;
+        }
+        // If the whole target is forbidden, the engine refuses the publish, and the bridge waits.
+        if caller.permit(&[Right::Write.exchange(target)]).is_err() {
+            return Ok(());
+        }
+        caller.permit(&[Right::Write.topic(&message.exchange, &message.routing_key)])
     }
 
     fn settle(&mut self, now: Time) {
@@ -169,12 +212,7 @@ impl LocalEnd {
         }
     }
 
-    fn as_publish<'a>(
-        &self,
-        message: &'a Arc<Message>,
-        number: u64,
-        user_id: Option<&'a str>,
-    ) -> Publish<'a> {
+    fn as_publish<'a>(&self, message: &'a Arc<Message>, number: u64) -> Publish<'a> {
         let mut view = MessageView { publisher: self.connection.id(), ..Message::view(message) };
         if let [body] = &message.body[..]
             && body.len() <= SMALL
@@ -194,10 +232,10 @@ impl LocalEnd {
             priority: reader.priority(view.head),
             mandatory: true,
             transacted: false,
-            extra_keys: !reader.extra_keys(view.head, false).is_empty(),
+            extra_keys: !self.has_target_queue && !reader.extra_keys(view.head, false).is_empty(),
             due: None,
             independent: false,
-            user_id,
+            user_id: None,
             confirm: Some(number),
         }
     }
@@ -208,19 +246,9 @@ impl LocalEnd {
             && self.connection.poll_caught_up(context).is_ready()
         {
             let messages: Vec<_> = self.outgoing.drain(..self.outgoing.len().min(BATCH)).collect();
-            // The parking queue must take a message that was rejected for its user id.
-            let claimed_user = |message: &Arc<Message>| {
-                let is_checked =
-                    self.is_restricted && message.overlay.as_ref().is_none_or(|it| !it.expiry_removed);
-                let user_id = is_checked
-                    .then(|| self.broker.readers().of(message.origin).common(&message.head).user_id);
-                user_id.flatten().map(|id| String::from_utf8_lossy(&id).into_owned())
-            };
-            let users: Vec<_> = messages.iter().map(claimed_user).collect();
-            let numbered = messages.iter().zip(&users).zip(self.published + 1..);
-            let publishes: Vec<_> = numbered
-                .map(|((message, user), number)| self.as_publish(message, number, user.as_deref()))
-                .collect();
+            let numbered = messages.iter().zip(self.published + 1..);
+            let publishes: Vec<_> =
+                numbered.map(|(message, number)| self.as_publish(message, number)).collect();
             self.published += messages.len() as u64;
             self.connection.publish_batch(&publishes, now, answers);
             self.connection.tell_confirms(answers);
@@ -232,6 +260,7 @@ impl LocalEnd {
             events.extend(self.early_deliveries.take().into_iter().flatten());
         }
         events.push(match event {
+            engine::Event::Reply { result: Ok(_), .. } if std::mem::take(&mut self.is_resizing) => return Ok(()),
             engine::Event::Reply { result, .. } => Event::Reply(match (result, self.described.take()) {
                 (Ok(Reply::QueueDescribed(Some(it))), _) => Ok(Depth { messages: it.messages, consumers: it.consumers.into() }),
                 (Ok(Reply::QueueDescribed(None) | Reply::ExchangeDescribed(None)), Some((kind, name))) => {
@@ -241,7 +270,7 @@ impl LocalEnd {
             }),
             engine::Event::Confirmed { from, to, accepted, .. } => Event::Confirmed { from, to, accepted },
             engine::Event::Returned { message, .. } => Event::Returned(message),
-            engine::Event::PublishRefused { refusal, .. } => return Err(failure(&refusal)),
+            engine::Event::PublishRefused { refusal, .. } => return Err(publish_failure(&refusal)),
             engine::Event::ConsumerCancelled { .. } => return Err(Failure::other("the queue was deleted or is unavailable")),
             engine::Event::Close { reason: CloseReason::NotAllowed(why) | CloseReason::NodeLost(why) | CloseReason::Operator(why) } => {
                 return Err(Failure::other(why));
@@ -316,6 +345,10 @@ impl End for LocalEnd {
         if size > limit {
             return Err(format!("the message has {size} bytes, but limits.message_size is {limit}"));
         }
+        if self.is_restricted {
+            self.connection.check_access(self.broker.clock().now());
+            self.permit(message).map_err(|refusal| explain(&refusal))?;
+        }
         self.outgoing.push_back(Arc::clone(message));
         Ok(())
     }
@@ -326,6 +359,11 @@ impl End for LocalEnd {
 
     fn exclude_queues(&mut self, names: &Arc<BTreeSet<String>>) {
         self.connection.exclude_queues(Arc::clone(names));
+    }
+
+    fn set_target_queue(&mut self, name: &str) {
+        self.connection.set_target_queue(name);
+        self.has_target_queue = true;
     }
 
     fn blocked(&self) -> Option<String> {
@@ -348,14 +386,19 @@ impl End for LocalEnd {
         self.connection.queries().check_host().map_err(|refusal| failure(&refusal))?;
         self.connection.check_access(now);
         let mut answers = Vec::new();
+        let replaced = matches!(self.request, Some(Request::Resize(_))).then_some(self.consumer);
         // A cancellation precedes the settlements, and a new consumer follows them.
-        if self.request != Some(Request::Cancel) {
+        if self.request != Some(Request::Cancel) && replaced.is_none() {
             self.settle(now);
         }
         match self.request.take().map(|request| self.translate(request)) {
             Some(Ok(request)) => answers.extend(self.connection.execute(SESSION, request, now)),
             Some(Err(text)) => events.push(Event::Reply(Err(Failure::other(text)))),
             None => {}
+        }
+        if let Some(consumer) = replaced {
+            self.is_resizing = true;
+            answers.extend(self.connection.execute(SESSION, engine::Request::Unsubscribe { consumer }, now));
         }
         self.settle(now);
         self.flush(context, now, &mut answers);

@@ -57,15 +57,6 @@ pub(super) fn malformed<T>(_: T) -> Failure {
     Failure::other("the broker sent data that violates the protocol")
 }
 
-/// Checks the size of an arriving message against the limit in bytes.
-pub(super) fn check_size(size: u64, limit: u64) -> Result<(), Failure> {
-    if size <= limit { Ok(()) } else { Err(too_large(limit)) }
-}
-
-pub(super) fn too_large(limit: u64) -> Failure {
-    Failure::other(format!("a message is larger than {limit} bytes (limits.incomplete_message_bytes)"))
-}
-
 pub(super) struct RemoteEnd<S> {
     stream: Stream,
     session: S,

@@ -1,8 +1,9 @@
 //! Paces a bridge with `when: consumers`, so that it takes only what the consumers of its target queue keep up with.
 //!
 //! A message is never given back to the source, because that could count against its delivery limit. The bridge
-//! instead limits what it takes. It withholds settlements while the target queue has a backlog, cancels its consumer if
-//! the backlog lasts, and sizes its window by the consumers' speed.
+//! instead limits what it takes. It withholds settlements while the target queue has a backlog, narrows its window to
+//! one message if the backlog lasts, and otherwise sizes it by the consumers' speed. It keeps its consumer for as long as
+//! the target queue has one, because the source may be an auto-delete queue.
 
 use fairlead_engine::QueueDemand;
 use fairlead_kernel::Time;
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 /// How often the window is adjusted.
 const REVIEW_EVERY: Duration = Duration::from_millis(250);
-/// A backlog that lasts this long cancels the consumer.
+/// A backlog that lasts this long narrows the window to one message.
 const MAX_BACKLOG: Duration = Duration::from_millis(100);
 /// The factor by which the window changes.
 const STEP: u32 = 4;
@@ -75,7 +76,7 @@ impl Demand {
         if now.since(self.reviewed) >= REVIEW_EVERY {
             self.review(now);
         }
-        let window = (self.has_consumers && !is_overloaded).then_some(self.window);
+        let window = self.has_consumers.then_some(if is_overloaded { 1 } else { self.window });
         Pace { window, holds_settlements: window.is_some() && self.backlog_since.is_some() }
     }
 
@@ -104,13 +105,13 @@ mod tests {
     }
 
     #[test]
-    fn a_backlog_first_holds_settlements_and_then_cancels() {
-        let mut demand = Demand::new(1000);
+    fn a_backlog_first_holds_settlements_and_then_narrows_the_window() {
+        let mut demand = Demand { window: 16, ..Demand::new(1000) };
         assert_eq!(update(&mut demand, 0, 0, 0), Pace::default());
-        assert_eq!(update(&mut demand, 10, 0, 1), Pace { window: Some(1), holds_settlements: false });
-        assert_eq!(update(&mut demand, 20, 1, 1), Pace { window: Some(1), holds_settlements: true });
-        assert_eq!(update(&mut demand, 120, 1, 1), Pace::default());
-        assert_eq!(update(&mut demand, 130, 0, 1).window, Some(1));
+        assert_eq!(update(&mut demand, 10, 0, 1), Pace { window: Some(16), holds_settlements: false });
+        assert_eq!(update(&mut demand, 20, 1, 1), Pace { window: Some(16), holds_settlements: true });
+        assert_eq!(update(&mut demand, 120, 1, 1), Pace { window: Some(1), holds_settlements: true });
+        assert_eq!(update(&mut demand, 130, 0, 1).window, Some(4));
     }
 
     #[test]

@@ -22,10 +22,12 @@ pub trait End: Send {
     /// # Errors
     /// This end can never take the message, for the given reason.
     fn publish(&mut self, message: &Arc<Message>) -> Result<(), String>;
-    /// Settles the oldest `count` deliveries.
+    /// Settles the oldest `count` deliveries, not counting the [held](Event::Held) ones.
     fn accept(&mut self, count: usize);
     /// Keeps publishes out of these queues. Only a local end can do that.
     fn exclude_queues(&mut self, _names: &Arc<BTreeSet<String>>) {}
+    /// Sends all publishes to this queue, whatever their exchange and routing key are. Only a local end can do that.
+    fn set_target_queue(&mut self, _name: &str) {}
     /// Why the broker takes no messages at the moment.
     fn blocked(&self) -> Option<String>;
     /// Does all pending work, takes deliveries while there is `room`, and registers the waker. Call this at least
@@ -133,6 +135,9 @@ pub enum Request {
         /// Whether deliveries should have origin ids in their overlays.
         origin_ids: bool,
     },
+    /// Gives the consumer a new window, in which the deliveries so far do not count. The caller settles those next.
+    /// The queue has a consumer throughout, because it may be an auto-delete queue.
+    Resize(u32),
     /// Stops the deliveries. None follows the reply.
     Cancel,
 }
@@ -153,8 +158,10 @@ pub enum Event {
     Reply(Result<Depth, Failure>),
     /// A delivery.
     Delivery(Arc<Message>),
-    /// A delivery whose properties cannot be decoded. They are in a header of this message, or in its body for AMQP 1.0.
-    Malformed(Arc<Message>),
+    /// A delivery that cannot be decoded, in a form that can be parked, and the reason.
+    Malformed(Arc<Message>, &'static str),
+    /// A delivery was skipped for this reason. It stays unsettled for as long as the connection lasts.
+    Held(String),
     /// This message has reached no queue. Its confirm follows.
     Returned(Arc<Message>),
     /// The broker has stored or refused the publishes `from..=to`. Earlier confirms of some of them stay valid.
@@ -233,6 +240,12 @@ impl Failure {
         Failure { cause: Cause::Other, text: text.into() }
     }
 
+    /// Whether a queue certainly does not exist. The same code is also sent while the node of a queue is down.
+    pub(crate) fn is_missing_queue(&self) -> bool {
+        self.cause == Cause::NotFound
+            && (self.text.contains("no queue '") || self.text.ends_with("not found"))
+    }
+
     /// This failure as the result of a request, which no message can have caused.
     pub(crate) fn of_request(self) -> Failure {
         if self.cause == Cause::Message { Failure::other(self.text) } else { self }
@@ -241,8 +254,14 @@ impl Failure {
     /// Classifies a reply code. The codes do not tell a rejected message from a full broker, so the
     /// phrases of RabbitMQ and Fairlead decide that.
     pub(crate) fn of_peer(code: u16, text: &str) -> Failure {
-        const REJECTIONS: [&str; 5] =
-            ["message size", "invalid message", "invalid expiration", "user_id", "user id"];
+        const REJECTIONS: [&str; 6] = [
+            "message size",
+            "invalid message",
+            "invalid expiration",
+            "user_id",
+            "user id",
+            "access to topic",
+        ];
         let cause = match code {
             404 => Cause::NotFound,
             311 => Cause::Message,

@@ -10,9 +10,14 @@ use fairlead_engine::Broker;
 use fairlead_kernel::Time;
 use std::sync::Arc;
 use std::task::Context;
+use std::time::Duration;
 
 /// How often the depth of the source queue is read, in milliseconds.
 const INSPECT_EVERY: u64 = 2000;
+/// How long a change of the window waits for the old window to fill.
+const FILL_TIMEOUT: Duration = Duration::from_millis(250);
+/// The longest time that a settlement is withheld. A broker ends a consumer that does not settle for minutes.
+const MAX_WITHHELD: Duration = Duration::from_secs(30);
 
 /// The kinds of request whose replies are treated differently.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,6 +25,7 @@ enum Pending {
     Inspection,
     Unbinding,
     Cancellation,
+    Resizing,
     Other,
 }
 
@@ -33,6 +39,16 @@ pub(super) enum Arrival {
     Loss,
 }
 
+/// The deliveries of one connection that were skipped. See [`Event::Held`].
+#[derive(Default)]
+pub(super) struct Held {
+    pub(super) count: u64,
+    /// Why the last one was skipped.
+    pub(super) reason: Option<String>,
+    /// How many of them take up the current window.
+    in_window: usize,
+}
+
 pub(super) struct Intake {
     pub(super) link: Link,
     broker: Arc<Broker>,
@@ -44,9 +60,14 @@ pub(super) struct Intake {
     /// The deliveries that are not settled yet, and how many of the oldest of them are done.
     unsettled: usize,
     done: usize,
+    withheld_since: Option<Time>,
+    resize_due_since: Option<Time>,
+    pub(super) held: Held,
     next_inspection: Time,
     /// The last depth of the source queue that this connection has read.
     pub(super) depth: Option<Depth>,
+    /// The consumers at that time, without the bridge's.
+    pub(super) other_consumers: u64,
     /// Whether the next consumer asks for origin ids.
     pub(super) origin_ids: bool,
     events: Vec<Event>,
@@ -63,6 +84,10 @@ impl Intake {
             window: None,
             unsettled: 0,
             done: 0,
+            withheld_since: None,
+            resize_due_since: None,
+            held: Held::default(),
+            other_consumers: 0,
             next_inspection: Time(0),
             depth: None,
             origin_ids: false,
@@ -104,6 +129,7 @@ impl Intake {
                 self.link.fail(&Failure { cause: Cause::Other, ..failure }, now);
                 (self.mirror, self.pending, self.window, self.depth) = (None, None, None, None);
                 (self.unsettled, self.done, self.next_inspection) = (0, 0, Time(0));
+                (self.withheld_since, self.held) = (None, Held::default());
                 arrivals.push(Arrival::Loss);
                 true
             }
@@ -117,14 +143,24 @@ impl Intake {
         if self.window.is_none() {
             self.settle();
         }
+        let is_resize_due = self
+            .window
+            .zip(pace.window)
+            .is_some_and(|(current, wanted)| current != wanted || self.held.in_window > 0);
+        self.resize_due_since = is_resize_due.then(|| self.resize_due_since.unwrap_or(now));
         if self.pending.is_none()
             && let Some((pending, request)) = self.next_request(context, now, pace)?
         {
             self.pending = Some(pending);
             self.link.end().into_iter().for_each(|end| end.request(request.clone()));
+            if pending == Pending::Resizing {
+                self.settle();
+            }
         }
-        // A settlement makes room for another delivery, so a due cancellation must precede it.
-        if self.window.is_none() || (self.window == pace.window && !pace.holds_settlements) {
+        // A settlement makes room for another delivery, so a due cancellation or change of the window must precede it.
+        let is_steady = self.window == pace.window && !is_resize_due && !pace.holds_settlements;
+        let is_overdue = self.done > 0 && now.since(*self.withheld_since.get_or_insert(now)) >= MAX_WITHHELD;
+        if self.window.is_none() || is_steady || is_overdue {
             self.settle();
         }
         Ok(())
@@ -135,7 +171,18 @@ impl Intake {
         if let Some(end) = self.link.end().filter(|_| self.done > 0) {
             end.accept(self.done);
             self.unsettled -= std::mem::take(&mut self.done);
+            self.withheld_since = None;
+            self.link.note_success();
         }
+    }
+
+    /// An end may need a second consumer for a new window. Both would get messages, possibly out of order, unless the
+    /// window of the first one is full.
+    fn may_resize(&self, now: Time) -> bool {
+        let is_full =
+            self.window.is_some_and(|window| self.unsettled + self.held.in_window >= window as usize);
+        self.done == self.unsettled
+            && self.resize_due_since.is_some_and(|since| is_full || now.since(since) >= FILL_TIMEOUT)
     }
 
     fn next_request(
@@ -144,8 +191,14 @@ impl Intake {
         now: Time,
         pace: Pace,
     ) -> Result<Option<(Pending, Request)>, Failure> {
-        if self.window.take_if(|window| Some(*window) != pace.window).is_some() {
+        if self.window.take_if(|_| pace.window.is_none()).is_some() {
             return Ok(Some((Pending::Cancellation, Request::Cancel)));
+        }
+        // A new window brings that many messages at once, so a target with a backlog gets only the smallest one.
+        let wanted = pace.window.filter(|window| *window == 1 || !pace.holds_settlements);
+        if let Some(window) = wanted.filter(|_| self.may_resize(now)) {
+            (self.window, self.resize_due_since, self.held.in_window) = (Some(window), None, 0);
+            return Ok(Some((Pending::Resizing, Request::Resize(window))));
         }
         if let (Some(mirror), Source::Exchange(exchange)) = (&mut self.mirror, &self.job.route.source)
             && let Some(request) = mirror.next_request(context, exchange, now)?
@@ -155,10 +208,9 @@ impl Intake {
             return Ok(Some((pending, request)));
         }
         // A new consumer's window does not count the deliveries of the previous one, so these are settled first.
-        let may_consume =
-            self.window.is_none() && self.unsettled == 0 && self.is_ready() && !pace.holds_settlements;
-        if let Some(window) = pace.window.filter(|_| may_consume) {
-            self.window = Some(window);
+        let may_consume = self.window.is_none() && self.unsettled == 0 && self.is_ready();
+        if let Some(window) = wanted.filter(|_| may_consume) {
+            (self.window, self.held.in_window) = (Some(window), 0);
             let (queue, tag) = (self.job.source_queue(), self.job.consumer_tag());
             let (arguments, origin_ids) = (self.job.route.consumer_arguments.clone(), self.origin_ids);
             return Ok(Some((
@@ -191,14 +243,21 @@ impl Intake {
 
     fn handle(&mut self, event: Event, now: Time, arrivals: &mut Vec<Arrival>) -> Result<(), Failure> {
         match event {
-            Event::Delivery(_) | Event::Malformed(_) => {
-                self.link.note_success();
+            Event::Delivery(_) | Event::Malformed(..) => {
                 self.unsettled += 1;
                 arrivals.push(Arrival::Message(event));
+            }
+            Event::Held(reason) => {
+                self.held = Held {
+                    count: self.held.count + 1,
+                    reason: Some(reason),
+                    in_window: self.held.in_window + 1,
+                };
             }
             Event::Reply(result) => match (self.pending.take(), result) {
                 (Some(Pending::Inspection), Ok(depth)) => {
                     self.depth = Some(depth);
+                    self.other_consumers = depth.consumers.saturating_sub(self.window.is_some().into());
                     arrivals.push(Arrival::Depth(depth));
                 }
                 // The bridge works without knowing its backlog, and each refusal is logged by the other broker.

@@ -31,6 +31,8 @@ pub(super) struct Link {
     pub(super) failures: u64,
     /// The last failure, until the connection is open again.
     pub(super) error: Option<String>,
+    /// Whether the last attempt to connect found that its queue does not exist.
+    pub(super) lacks_queue: bool,
     random: u64,
 }
 
@@ -52,6 +54,7 @@ impl Link {
             recent_failures: 0,
             failures: 0,
             error: None,
+            lacks_queue: false,
             random: seed | 1,
         }
     }
@@ -61,6 +64,7 @@ impl Link {
         if matches!(self.phase, Phase::Waiting(until) if until <= now) {
             self.phase = Phase::Connecting((self.open)(self.attempts), now.after_milliseconds(OPEN_TIMEOUT));
             self.attempts += 1;
+            self.lacks_queue = false;
         }
         let Phase::Connecting(connecting, deadline) = &mut self.phase else { return false };
         match connecting.as_mut().poll(context) {
@@ -68,7 +72,10 @@ impl Link {
                 (self.phase, self.error) = (Phase::Up(end, now), None);
                 return true;
             }
-            Poll::Ready(Err(failure)) => self.fail(&failure, now),
+            Poll::Ready(Err(failure)) => {
+                self.lacks_queue = failure.is_missing_queue();
+                self.fail(&failure, now);
+            }
             Poll::Pending if *deadline <= now => {
                 self.fail(&Failure::other(format!("no reply within {} s", OPEN_TIMEOUT / 1000)), now);
             }

@@ -10,11 +10,13 @@
 //!
 //! - `end`: the interface of a connection. `link`: its retries. `setup`: its declarations.
 //! - `intake`, `mirror`, `demand`: the consumer, the bindings of a buffer queue, and the pace of `when: consumers`.
-//! - `stamp`: changes to messages, and loop prevention.
-//! - `outlet`: publishes and confirms. `ledger`: the messages in flight.
+//! - `stamp`, `fingerprint`: changes to messages, and loop prevention.
+//! - `outlet`: publishes and confirms. `capacity`: the room in a local target queue. `ledger`: the messages in flight.
 
+mod capacity;
 mod demand;
 pub mod end;
+mod fingerprint;
 mod intake;
 mod ledger;
 mod link;
@@ -26,11 +28,12 @@ mod status;
 
 pub use status::{State, Status};
 
-use crate::route::{MAX_WINDOW, Place, Route, Source, Target, When};
+use crate::route::{MAX_WINDOW, Place, Route, Source, When};
+use capacity::Capacity;
 use demand::{Demand, Pace};
 use end::{Connector, Event, Failure, Product, Role, Room};
 use fairlead_engine::Broker;
-use fairlead_kernel::{Origin, Time};
+use fairlead_kernel::Time;
 use intake::{Arrival, Intake};
 use ledger::Ledger;
 use link::Link;
@@ -99,7 +102,13 @@ impl Job {
     /// The queue for undeliverable messages, in the bridge's virtual host.
     #[must_use]
     pub fn parking_queue(&self) -> String {
-        fitted(format!("bridge.{}.parked", self.key.1))
+        let name = fitted(format!("bridge.{}.parked", self.key.1));
+        // Policies and alerts recognise the queue by its suffix, so a shortened name needs it too.
+        if name.ends_with(".parked") {
+            name
+        } else {
+            format!("{}.parked", &name[..name.floor_char_boundary(248)])
+        }
     }
 
     fn consumer_tag(&self) -> String {
@@ -114,6 +123,8 @@ pub enum Ending {
     Stopped,
     /// A bridge with [`When::Once`] has moved its messages.
     Finished,
+    /// The source queue of a bridge with [`Route::delete_with_source`] does not exist.
+    SourceDeleted,
 }
 
 #[derive(Clone, Copy)]
@@ -180,10 +191,9 @@ impl Pump {
     #[must_use]
     pub fn new(broker: Arc<Broker>, job: Arc<Job>, connector: Arc<dyn Connector>) -> Pump {
         let (route, link) = (&job.route, |role| open_link(&broker, &job, &connector, role));
-        let queue = if let Target::Queue(queue) = &route.target { Some(queue.name.clone()) } else { None };
         Pump {
             intake: Intake::new(link(Role::Source), Arc::clone(&broker), Arc::clone(&job)),
-            target: Outlet::new(link(Role::Target), queue),
+            target: Outlet::of_target(link(Role::Target), &route.target),
             parking: None,
             stamper: None,
             ledger: Ledger::default(),
@@ -201,6 +211,14 @@ impl Pump {
     pub fn stop(&mut self, now: Time) {
         if matches!(self.phase, Phase::Running) {
             self.phase = Phase::Draining(now.after(DRAIN_TIMEOUT));
+        }
+    }
+
+    /// Switches between [`When::Consumers`] and [`When::Always`]. A restart would end the consumer, and so delete an
+    /// auto-delete source queue.
+    pub fn follow_consumers(&mut self, follows: bool) {
+        if follows != self.demand.is_some() {
+            self.demand = follows.then(|| Demand::new(self.job.route.window));
         }
     }
 
@@ -229,7 +247,8 @@ impl Pump {
         let wanted = (self.pace(now), self.room());
         let mut is_busy = self.intake.poll(context, now, wanted, &mut arrivals);
         arrivals.into_iter().for_each(|arrival| self.admit(arrival, now));
-        is_busy |= self.target.poll(context, now, &mut outcomes) || !outcomes.is_empty();
+        let capacity = Capacity::of_target(&self.broker, &self.job.route);
+        is_busy |= self.target.poll(context, now, capacity, &mut outcomes) || !outcomes.is_empty();
         let is_copy = matches!(self.job.route.source, Source::Exchange(_));
         for (number, outcome) in outcomes.drain(..) {
             match outcome {
@@ -239,7 +258,8 @@ impl Pump {
                 Outcome::Rejected(reason) => self.park(number, &reason),
             }
         }
-        is_busy |= self.parking.as_mut().is_some_and(|parking| parking.poll(context, now, &mut outcomes));
+        is_busy |=
+            self.parking.as_mut().is_some_and(|parking| parking.poll(context, now, None, &mut outcomes));
         // The parking queue takes any message. If it did not, the message would stay unsettled at its source.
         for (number, _) in outcomes.into_iter().filter(|(_, outcome)| *outcome == Outcome::Stored) {
             self.finish(number, |counts| &mut counts.parked);
@@ -269,7 +289,9 @@ impl Pump {
 
     /// The number of messages that `once` has yet to settle. It is 0 while the total is unknown.
     fn remaining(&self) -> Option<u64> {
-        self.once.as_ref().map(|once| once.total.unwrap_or(0).saturating_sub(once.settled))
+        self.once
+            .as_ref()
+            .map(|once| once.total.unwrap_or(0).saturating_sub(once.settled + self.intake.held.count))
     }
 
     fn pace(&mut self, now: Time) -> Pace {
@@ -311,12 +333,8 @@ impl Pump {
                     None => debug_assert!(false, "there is no room without a stamper"),
                 }
             }
-            Arrival::Message(Event::Malformed(message)) => {
+            Arrival::Message(Event::Malformed(message, reason)) => {
                 let number = self.ledger.push(message, now);
-                let reason = match self.job.route.from.protocol() {
-                    Some(Origin::Amqp100) => "the message cannot be decoded; its sections are in the body",
-                    _ => "the properties cannot be decoded; they are in the header x-bridge-properties",
-                };
                 self.park(number, reason);
             }
             Arrival::Message(_) => {}
@@ -352,7 +370,10 @@ impl Pump {
         let is_complete = |once: &Once| {
             once.total.is_some_and(|total| once.settled >= total) || once.empty_inspections >= 2
         };
-        if is_empty && self.once.as_ref().is_some_and(is_complete) {
+        if is_empty && self.job.route.delete_with_source && self.intake.link.lacks_queue {
+            return Some(Ending::SourceDeleted);
+        }
+        if is_empty && self.intake.held.count == 0 && self.once.as_ref().is_some_and(is_complete) {
             return Some(Ending::Finished);
         }
         let Phase::Draining(deadline) = self.phase else { return None };
@@ -366,8 +387,8 @@ impl Pump {
     pub fn next_deadline(&self, now: Time) -> Time {
         let of_parts = [
             self.intake.next_deadline(now),
-            self.target.next_deadline(),
-            self.parking.as_ref().and_then(Outlet::next_deadline),
+            self.target.next_deadline(now),
+            self.parking.as_ref().and_then(|parking| parking.next_deadline(now)),
             self.demand.as_ref().map(Demand::next_check),
         ];
         of_parts.into_iter().flatten().filter(|time| *time > now).fold(now.after(TICK), Time::min)
@@ -400,14 +421,23 @@ impl Pump {
         } else {
             (state == State::Blocked).then_some("target: the broker does not confirm messages")
         };
+        let full = self.target.full_queue().map(|queue| format!("target: the queue '{queue}' is full"));
+        let held = self
+            .intake
+            .held
+            .reason
+            .as_ref()
+            .map(|it| format!("source: {it}, so it stays unacknowledged there"));
         Status {
             state,
-            error: failure.or(alarm).or(delay.map(str::to_owned)),
+            error: failure.or(alarm).or(full).or(delay.map(str::to_owned)).or(held),
+            held: self.intake.held.count,
             failures: links().map(|link| link.failures).sum(),
             unconfirmed: self.ledger.len() as u64,
             oldest_unconfirmed_seconds: age.as_secs_f64(),
             backlog: self.intake.depth.map(|depth| depth.messages),
             source_consumers: self.intake.depth.map(|depth| depth.consumers),
+            other_consumers: self.intake.depth.map(|_| self.intake.other_consumers),
             ..self.counts.clone()
         }
     }

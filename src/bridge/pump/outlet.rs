@@ -4,8 +4,10 @@
 //! message is in flight, and each confirm allows one more. A broker that rejects a message closes the channel without
 //! naming it, so the unconfirmed messages are then sent one at a time.
 
+use super::capacity::{Capacity, Fit};
 use super::end::{Cause, Event, Failure, Room, size_of_message};
 use super::link::Link;
+use crate::route::Target;
 use fairlead_kernel::{Message, Time};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,6 +17,8 @@ use std::task::Context;
 const PAUSES: (u64, u64) = (50, 5000);
 /// The size that every broker is assumed to take, in bytes.
 const SAFE_SIZE: usize = 8 << 10;
+/// How often a full queue is checked for room, in milliseconds.
+const CHECK_ROOM_EVERY: u64 = 20;
 
 /// What has become of a message.
 #[derive(Debug, PartialEq, Eq)]
@@ -39,6 +43,10 @@ pub(super) struct Outlet {
     pub(super) link: Link,
     /// The target queue. A message that is returned then means that this queue is gone.
     queue: Option<String>,
+    /// Whether each message names its own exchange, so that a missing or forbidden one concerns only that message.
+    has_many_exchanges: bool,
+    /// Whether the next message waits for room in the target queue.
+    lacks_room: bool,
     /// Ordered by number.
     waiting: VecDeque<Parcel>,
     /// The publishes of this connection from number `first` on. Confirmed ones are `None`.
@@ -63,6 +71,8 @@ impl Outlet {
         Outlet {
             link,
             queue,
+            has_many_exchanges: false,
+            lacks_room: false,
             waiting: VecDeque::new(),
             sent: VecDeque::new(),
             first: 1,
@@ -73,6 +83,14 @@ impl Outlet {
             paused_until: None,
             pauses: 0,
             events: Vec::new(),
+        }
+    }
+
+    pub(super) fn of_target(link: Link, target: &Target) -> Outlet {
+        let queue = if let Target::Queue(queue) = target { Some(queue.name.clone()) } else { None };
+        Outlet {
+            has_many_exchanges: matches!(target, Target::Exchange { name: None, .. }),
+            ..Outlet::new(link, queue)
         }
     }
 
@@ -93,13 +111,14 @@ impl Outlet {
         &mut self,
         context: &mut Context<'_>,
         now: Time,
+        capacity: Option<Capacity>,
         outcomes: &mut Vec<(u64, Outcome)>,
     ) -> bool {
         let is_new = self.link.poll_open(context, now);
         if self.paused_until.take_if(|until| *until <= now).is_some() {
             self.limit = 1;
         }
-        self.send(outcomes);
+        self.send(capacity, outcomes);
         let Some(end) = self.link.end() else { return false };
         let mut events = std::mem::take(&mut self.events);
         let polled = end.poll(context, now, &mut Room::default(), &mut events);
@@ -112,15 +131,28 @@ impl Outlet {
         is_new || has_events
     }
 
-    fn send(&mut self, outcomes: &mut Vec<(u64, Outcome)>) {
+    fn send(&mut self, mut capacity: Option<Capacity>, outcomes: &mut Vec<(u64, Outcome)>) {
+        self.lacks_room = false;
+        // The depth of the queue may not include the unconfirmed messages yet.
+        if self.unconfirmed > 0 && capacity.as_ref().is_some_and(|it| it.waits) {
+            return;
+        }
         let Some(end) = self.link.end().filter(|_| self.paused_until.is_none()) else { return };
         while let Some(next) = self.waiting.front() {
             let is_probe = next.is_suspect || size_of_message(&next.message) > 2 * self.largest_stored;
             if self.unconfirmed >= self.limit || (self.unconfirmed > 0 && (is_probe || self.is_probing)) {
                 return;
             }
+            let published = match capacity.as_mut().map_or(Fit::Now, |it| it.reserve(&next.message)) {
+                Fit::Now => end.publish(&next.message),
+                Fit::Never(reason) => Err(reason),
+                Fit::Later => {
+                    self.lacks_room = true;
+                    return;
+                }
+            };
             let Some(parcel) = self.waiting.pop_front() else { return };
-            match end.publish(&parcel.message) {
+            match published {
                 Ok(()) => {
                     self.sent.push_back(Some(Parcel { is_returned: false, ..parcel }));
                     (self.unconfirmed, self.is_probing) = (self.unconfirmed + 1, is_probe);
@@ -151,7 +183,7 @@ impl Outlet {
                     self.note_progress();
                 }
             }
-            (Event::Reply(_) | Event::Delivery(_) | Event::Malformed(_), _) => {
+            (Event::Reply(_) | Event::Delivery(_) | Event::Malformed(..) | Event::Held(_), _) => {
                 return Err(Failure::other("the broker sent a reply or a delivery that was not requested"));
             }
         }
@@ -175,8 +207,17 @@ impl Outlet {
         match failure {
             None => Ok(Outcome::Unroutable),
             Some(Failure { cause: Cause::NotFound, .. }) if names_queue => Ok(Outcome::Unroutable),
-            Some(Failure { cause: Cause::Message, text }) => Ok(Outcome::Rejected(text.clone())),
+            Some(failure) if self.is_rejection(failure) => Ok(Outcome::Rejected(failure.text.clone())),
             Some(failure) => Err(failure.clone()),
+        }
+    }
+
+    /// Whether the failure is caused by one message, so that the others can pass.
+    fn is_rejection(&self, failure: &Failure) -> bool {
+        match failure.cause {
+            Cause::Message => true,
+            Cause::NotFound | Cause::Forbidden => self.has_many_exchanges,
+            Cause::Other => false,
         }
     }
 
@@ -223,7 +264,7 @@ impl Outlet {
 
     /// Drops the connection. The unconfirmed messages are sent again on the next one.
     pub(super) fn fail(&mut self, failure: &Failure, now: Time, outcomes: &mut Vec<(u64, Outcome)>) {
-        let is_rejection = failure.cause == Cause::Message;
+        let is_rejection = self.is_rejection(failure);
         for parcel in std::mem::take(&mut self.sent).into_iter().flatten() {
             if is_rejection && self.unconfirmed == 1 {
                 outcomes.push((parcel.number, Outcome::Rejected(failure.text.clone())));
@@ -232,7 +273,8 @@ impl Outlet {
             }
         }
         (self.first, self.unconfirmed, self.limit) = (1, 0, 1);
-        self.link.fail(failure, now);
+        let cause = if is_rejection { Cause::Message } else { failure.cause };
+        self.link.fail(&Failure { cause, ..failure.clone() }, now);
     }
 
     /// Whether the broker has refused the last message that it has answered for.
@@ -240,7 +282,13 @@ impl Outlet {
         self.pauses > 0
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Time> {
-        self.link.retry_at().or(self.paused_until)
+    /// The target queue, while a message waits for room in it.
+    pub(super) fn full_queue(&self) -> Option<&str> {
+        self.queue.as_deref().filter(|_| self.lacks_room)
+    }
+
+    pub(super) fn next_deadline(&self, now: Time) -> Option<Time> {
+        let check = self.lacks_room.then(|| now.after_milliseconds(CHECK_ROOM_EVERY));
+        self.link.retry_at().or(self.paused_until).or(check)
     }
 }

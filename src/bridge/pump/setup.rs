@@ -64,7 +64,12 @@ pub(super) async fn source(end: &mut dyn End, clock: &Clock, job: &Job) -> Resul
 
 pub(super) async fn target(end: &mut dyn End, clock: &Clock, job: &Job) -> Result<(), Failure> {
     match &job.route.target {
-        Target::Queue(queue) => ensure_queue(end, clock, queue.clone()).await,
+        Target::Queue(queue) => {
+            if job.route.keep_routing_key {
+                end.set_target_queue(&queue.name);
+            }
+            ensure_queue(end, clock, queue.clone()).await
+        }
         Target::Exchange { name: Some(name), .. } if !name.is_empty() => {
             if !job.skipped.queues.is_empty() {
                 end.exclude_queues(&job.skipped.queues);

@@ -2,6 +2,7 @@
 
 use super::Job;
 use super::end::{Peer, Product};
+use super::fingerprint::{self, Fingerprint};
 use crate::route::{Arguments, MAX_HOPS, Place, Route, Source, Target};
 use bytes::Bytes;
 use fairlead_amqp_0_9_1::codec::TableWriter;
@@ -20,6 +21,7 @@ const EXTRA_KEYS: &str = "CC";
 /// The source has applied this delay, and the target would apply it again.
 const DELAY: &str = "x-opt-delivery-delay";
 const SHOVELLED: &str = "x-shovelled";
+const ORIGINAL_ADDRESS: [&str; 2] = ["x-original-exchange", "x-original-routing-key"];
 
 /// What happens to a message that has arrived.
 pub(super) enum Verdict {
@@ -102,28 +104,17 @@ impl Stamper {
         let origin = origin.unwrap_or(message.origin);
         let (head, body) = self.flattened(message, origin);
         let header = |name| self.readers.of(origin).header(&head, name);
-        let trace = header(TRACE_HEADER);
-        let trace = trace.as_ref().and_then(Value::as_bytes).map(String::from_utf8_lossy).unwrap_or_default();
-        let mut headers = Vec::new();
-        if let Source::Exchange(exchange) = &route.source {
-            let upstreams = header(hops::RECEIVED_FROM);
-            let upstreams = hops::entries(upstreams.as_ref());
-            if self.has_been_at_target(&trace, upstreams)
-                || hops::copies(&trace, upstreams) >= route.max_hops.into()
-            {
-                return Verdict::Drop;
-            }
-            if self.source.product == Product::RabbitMq {
-                headers.push(prepended(hops::RECEIVED_FROM, &self.upstream_entry(&exchange.name), upstreams));
-            }
-        } else if hops::count_in_trace(&trace, Resource::Queue) >= MAX_HOPS.into() {
-            return Verdict::Park(format!(
-                "bridges have moved the message {MAX_HOPS} times, so they probably form a loop"
-            ));
+        let print = Fingerprint::of_body(message, self.readers.of(message.origin));
+        let known_key = if matches!(route.source, Source::Address(_)) { "" } else { &*message.routing_key };
+        let is_new =
+            header(fingerprint::HEADER).is_some_and(|it| print.with_key(known_key).differs_from(&it));
+        let mut headers = match self.trace_headers(header, is_new) {
+            Ok(headers) => headers,
+            Err(verdict) => return verdict,
+        };
+        if route.marks.original_address && (is_new || header(ORIGINAL_ADDRESS[1]).is_none()) {
+            headers.extend(address_headers(ORIGINAL_ADDRESS, message));
         }
-        let trace =
-            if trace.is_empty() { self.appended.clone() } else { format!("{trace},{}", self.appended) };
-        headers.push((TRACE_HEADER.to_owned(), Value::Text(trace)));
         if let Some(entry) = &route.marks.shovelled {
             headers.push(prepended(SHOVELLED, entry, hops::entries(header(SHOVELLED).as_ref())));
         }
@@ -131,32 +122,79 @@ impl Stamper {
             headers.push(("x-shovelled-timestamp".to_owned(), Value::Int64(now.seconds().cast_signed())));
         }
         let (exchange, key) = match &route.target {
+            Target::Queue(_) if route.keep_routing_key => (&*message.exchange, None),
             Target::Queue(queue) => ("", Some(queue.name.as_str())),
             Target::Address(_) => ("", Some("")),
             Target::Exchange { name, key } => (name.as_deref().unwrap_or(&message.exchange), key.as_deref()),
         };
         let removed_headers = if key.is_some() { &[EXTRA_KEYS, DELAY][..] } else { &[DELAY] };
         let (key, properties) = (key.unwrap_or(&message.routing_key), route.marks.properties.as_deref());
+        headers.push(print.with_key(key).to_header());
         let edit = Edit { origin, exchange, key, headers, removed_headers, properties };
         let overlay =
             Message::view(message).origin_id().filter(|_| self.keeps_origin_ids()).map(Overlay::of_origin);
         Verdict::Forward(Arc::new(Message { overlay, ..self.edited(message, &head, body, edit) }))
     }
 
+    /// The headers that record this hop, or the verdict on a message in a loop. If the message `is_new`, what bridges
+    /// have recorded in its headers belongs to another message.
+    fn trace_headers(
+        &self,
+        header: impl Fn(&'static str) -> Option<Value>,
+        is_new: bool,
+    ) -> Result<Arguments, Verdict> {
+        let (route, mut headers) = (&self.job.route, Vec::new());
+        let trace = header(TRACE_HEADER).filter(|_| !is_new);
+        let trace = trace.as_ref().and_then(Value::as_bytes).map(String::from_utf8_lossy).unwrap_or_default();
+        let received_from = header(hops::RECEIVED_FROM);
+        let mut upstreams = hops::entries(received_from.as_ref()).to_vec();
+        upstreams.retain(|entry| !is_new || hops::field(entry, hops::IN_TRACE).is_none());
+        let mut is_repeated = false;
+        if let Source::Exchange(exchange) = &route.source {
+            if self.has_been_at_target(&trace, &upstreams)
+                || hops::copies(&trace, &upstreams) >= route.max_hops.into()
+            {
+                let reason =
+                    "the message has been at the target or was copied too often, so it is probably in a loop";
+                return Err(if route.is_shovel { Verdict::Park(reason.to_owned()) } else { Verdict::Drop });
+            }
+            if self.source.product == Product::RabbitMq {
+                upstreams.insert(0, self.upstream_entry(&exchange.name));
+            }
+        } else if route.is_shovel {
+            // A retry loop passes its shovel any number of times, and must not make the trace grow.
+            is_repeated = hops::trace_names(&trace).any(|name| name == self.appended);
+        } else if hops::count_in_trace(&trace, Resource::Queue) >= MAX_HOPS.into() {
+            return Err(Verdict::Park(format!(
+                "bridges have moved the message {MAX_HOPS} times, so they probably form a loop"
+            )));
+        }
+        if upstreams != hops::entries(received_from.as_ref()) {
+            headers.push((hops::RECEIVED_FROM.to_owned(), Value::List(upstreams)));
+        }
+        if !is_repeated {
+            let separator = if trace.is_empty() { "" } else { "," };
+            headers
+                .push((TRACE_HEADER.to_owned(), Value::Text(format!("{trace}{separator}{}", self.appended))));
+        }
+        Ok(headers)
+    }
+
     /// The message for the parking queue. It loses its trace and its expiry, so that it waits for an operator and can
-    /// then be moved back.
+    /// then be moved back. It is stored whatever its delivery mode is, as it would be in a quorum queue.
     pub(super) fn park(&self, message: &Arc<Message>, reason: &str) -> Arc<Message> {
-        let texts =
-            [("reason", reason), ("exchange", &message.exchange), ("routing-key", &message.routing_key)];
-        let headers =
-            texts.map(|(name, text)| (format!("x-bridge-{name}"), Value::Text(text.to_owned()))).to_vec();
-        let (origin, key, removed_headers) =
-            (message.origin, &self.job.parking_queue(), &[EXTRA_KEYS, TRACE_HEADER]);
+        let mut headers = vec![("x-bridge-reason".to_owned(), Value::Text(reason.to_owned()))];
+        headers.extend(address_headers(hops::PARKED_ADDRESS, message));
+        // An AMQP 0-10 head keeps the original key, which its consumers see after the message is moved back.
+        let key = &*message.routing_key;
+        let (origin, removed_headers) = (message.origin, &[EXTRA_KEYS, TRACE_HEADER]);
         let edit = Edit { origin, exchange: "", key, headers, removed_headers, properties: None };
         let (head, body) = self.flattened(message, origin);
         let parked = self.edited(message, &head, body, edit);
         Arc::new(Message {
             overlay: Some(Box::new(Overlay { expiry_removed: true, ..Overlay::default() })),
+            persistent: true,
+            routing_key: self.job.parking_queue().into(),
             ..parked
         })
     }
@@ -246,6 +284,11 @@ impl Stamper {
             overlay: None,
         }
     }
+}
+
+fn address_headers([exchange, key]: [&str; 2], message: &Message) -> [(String, Value); 2] {
+    [(exchange, &message.exchange), (key, &message.routing_key)]
+        .map(|(name, text)| (name.to_owned(), Value::Text(text.to_string())))
 }
 
 fn prepended(name: &str, entry: &Value, entries: &[Value]) -> (String, Value) {

@@ -51,6 +51,8 @@ pub struct Status {
     pub forwarded: u64,
     /// The messages that went to the parking queue.
     pub parked: u64,
+    /// The messages that are too large to read, and stay unacknowledged at the source.
+    pub held: u64,
     /// The copies that were unroutable or in a loop.
     pub dropped: u64,
     /// The failed connections and connection attempts.
@@ -63,4 +65,6 @@ pub struct Status {
     pub backlog: Option<u64>,
     /// The consumers of that queue, including the bridge.
     pub source_consumers: Option<u64>,
+    /// The consumers of that queue, without the bridge.
+    pub other_consumers: Option<u64>,
 }

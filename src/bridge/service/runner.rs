@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -29,6 +30,7 @@ pub(super) async fn run(
     dialer: Dialer,
     shared: Arc<Mutex<Status>>,
     stop: oneshot::Receiver<()>,
+    follows_consumers: Arc<AtomicBool>,
 ) {
     let (broker, mut stop) = (Arc::clone(&dialer.broker), Some(stop));
     let mut pump = Pump::new(Arc::clone(&broker), Arc::clone(&dialer.job), Arc::new(dialer));
@@ -38,6 +40,7 @@ pub(super) async fn run(
         if stop.take_if(|stop| Pin::new(stop).poll(context).is_ready()).is_some() {
             pump.stop(now);
         }
+        pump.follow_consumers(follows_consumers.load(Ordering::Relaxed));
         if let Poll::Ready(ending) = pump.poll(context, now) {
             let state = shared.lock().state;
             *shared.lock() = Status { state, error: None, ..pump.status(now) };
@@ -59,7 +62,7 @@ pub(super) async fn run(
         Poll::Pending
     })
     .await;
-    while ending == Ending::Finished && !record_finish(&bridges, &bridge).await {
+    while ending != Ending::Stopped && !record_finish(&bridges, &bridge, ending).await {
         let Some(stop) = &mut stop else { return };
         tokio::select! {
             _ = stop => return,
@@ -69,21 +72,26 @@ pub(super) async fn run(
 }
 
 /// Returns false if the change could not be stored.
-async fn record_finish(bridges: &Bridges, bridge: &Bridge) -> bool {
+async fn record_finish(bridges: &Bridges, bridge: &Bridge, ending: Ending) -> bool {
     let (vhost, name) = (&*bridge.key.0, &*bridge.key.1);
-    let result = if let Some((Component::Shovel, key)) = &bridge.record {
-        // It may have been replaced or deleted meanwhile.
-        let is_same = bridges
-            .definitions
-            .find(Component::Shovel, key)
-            .is_some_and(|(it, _)| it.value == bridge.definition);
-        if is_same { bridges.definitions.delete(Component::Shovel, key, None).await } else { Ok(()) }
+    let deleted =
+        bridge.record.as_ref().filter(|it| it.0 == Component::Shovel || ending == Ending::SourceDeleted);
+    let result = if let Some((component, key)) = deleted {
+        // It may have been replaced or deleted meanwhile. A bridge whose `when` has changed is then started again.
+        let is_same =
+            bridges.definitions.find(*component, key).is_some_and(|(it, _)| it.value == bridge.definition);
+        if is_same { bridges.definitions.delete(*component, key, None).await } else { Ok(()) }
     } else {
         bridges
             .change_control(&bridge.key, |control| control.finished = Some(bridge.definition_digest()))
             .await
     };
     match &result {
+        Ok(()) if ending == Ending::SourceDeleted => tracing::info!(
+            vhost,
+            bridge = name,
+            "a bridge has ended, because its source queue does not exist"
+        ),
         Ok(()) => tracing::info!(vhost, bridge = name, "a bridge has finished"),
         Err(error) => {
             tracing::warn!(vhost, bridge = name, %error, "cannot record that a bridge has finished")
@@ -97,11 +105,15 @@ async fn record_finish(bridges: &Bridges, bridge: &Bridge) -> bool {
 struct Log {
     /// The problem of the last line. It is `None` before the first line.
     last: Option<Option<String>>,
+    was_holding: bool,
 }
 
 impl Log {
     fn update(&mut self, (vhost, name): &Key, status: &Status) {
         let (vhost, bridge) = (&**vhost, &**name);
+        if !std::mem::replace(&mut self.was_holding, status.held > 0) && status.held > 0 {
+            tracing::warn!(vhost, bridge, error = status.error, "a bridge cannot read a message");
+        }
         let problem =
             status.error.as_ref().filter(|_| matches!(status.state, State::Retrying | State::Blocked));
         if status.state == State::Starting || self.last.as_ref().is_some_and(|last| last.as_ref() == problem)

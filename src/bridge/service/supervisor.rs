@@ -5,10 +5,12 @@ use super::placement::Nodes;
 use super::{Bridges, Placed, restored, runner};
 use crate::ends::{AllowedHost, Dialer, Grant};
 use crate::pump::{Job, Key, Status};
+use crate::route::When;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -29,10 +31,33 @@ struct Launch {
     reach: Option<(Vec<AllowedHost>, Option<PathBuf>)>,
 }
 
+/// The supervisor's side of a running bridge.
+struct Running {
+    launch: Launch,
+    follows_consumers: Arc<AtomicBool>,
+    /// Its drop stops the bridge.
+    _stop: oneshot::Sender<()>,
+}
+
+impl Running {
+    /// Applies the changes that need no restart, and returns whether there are no others.
+    fn update(&mut self, wanted: &Launch) -> bool {
+        let (current, when) = (self.launch.job.route.when, wanted.job.route.when);
+        if current != when && ![current, when].contains(&When::Once) {
+            Arc::make_mut(&mut Arc::make_mut(&mut self.launch.job).route).when = when;
+        }
+        let is_same = self.launch == *wanted;
+        if is_same {
+            self.follows_consumers.store(when == When::Consumers, Ordering::Relaxed);
+        }
+        is_same
+    }
+}
+
 struct Task {
     handle: JoinHandle<()>,
-    /// What it runs, and the sender whose drop stops it. `None` while it stops or cleans up.
-    running: Option<(Launch, oneshot::Sender<()>)>,
+    /// `None` while it stops or cleans up.
+    running: Option<Running>,
 }
 
 /// A bridge that is placed on this node, or whose task has not ended yet.
@@ -168,8 +193,10 @@ impl Supervisor {
             );
         }
         let wanted = launch.filter(|_| !bridge.paused && !bridge.is_finished());
-        let is_running = slot.task.as_ref().and_then(|task| task.running.as_ref()).map(|(launch, _)| launch)
-            == wanted.as_ref();
+        let is_running = match slot.task.as_mut().and_then(|task| task.running.as_mut()) {
+            Some(running) => wanted.as_ref().is_some_and(|wanted| running.update(wanted)),
+            None => wanted.is_none(),
+        };
         (slot.bridge, slot.is_placed) = (Arc::clone(bridge), true);
         if is_running {
             return;
@@ -180,10 +207,18 @@ impl Supervisor {
         slot.status = Arc::default();
         if slot.task.is_none() {
             let (stop, stopped) = oneshot::channel();
+            let follows_consumers = Arc::new(AtomicBool::new(launch.job.route.when == When::Consumers));
             let (dialer, status) = (dialer_of(bridges, &launch), Arc::clone(&slot.status));
-            let handle =
-                tokio::spawn(runner::run(Arc::clone(bridges), Arc::clone(bridge), dialer, status, stopped));
-            slot.task = Some(Task { handle, running: Some((launch, stop)) });
+            let handle = tokio::spawn(runner::run(
+                Arc::clone(bridges),
+                Arc::clone(bridge),
+                dialer,
+                status,
+                stopped,
+                Arc::clone(&follows_consumers),
+            ));
+            slot.task =
+                Some(Task { handle, running: Some(Running { launch, follows_consumers, _stop: stop }) });
         }
     }
 

@@ -161,6 +161,10 @@ fn read_route(item: &Section, remotes: &Remotes) -> Option<ConfiguredBridge> {
         consumer_priority: item.optional("consumer_priority", integer(i32::MIN..=i32::MAX)),
         trust_user_id: item.optional("trust_user_id", boolean),
         skip_bridged_queues: item.optional("skip_bridged_queues", boolean),
+        keep_routing_key: item.optional("keep_routing_key", boolean),
+        wait_for_room: item.optional("wait_for_room", boolean),
+        // The broker cannot delete a route from its configuration file.
+        delete_with_source: None,
     };
     // A wrong value counts as a missing one, which would cause a second, misleading error.
     if item.problem_count() > problems {

@@ -55,11 +55,13 @@ impl Link {
         transfer: &Transfer<'a>,
         payload: &'a [u8],
         max_size: u64,
+        truncates: bool,
     ) -> Result<Option<Delivery<'a>>, Error> {
         if self.role == role::SENDER || self.credit == 0 {
             return Err(Error::Unexpected("a transfer without credit"));
         }
         let delivery = match self.arriving.take() {
+            Some(delivery) if delivery.message.len() as u64 > max_size => delivery,
             Some(mut delivery) => {
                 delivery.message.to_mut().extend_from_slice(payload);
                 delivery
@@ -70,7 +72,7 @@ impl Link {
                 message: payload.into(),
             },
         };
-        if delivery.message.len() as u64 > max_size {
+        if delivery.message.len() as u64 > max_size && !truncates {
             return Err(Error::TooLarge(max_size));
         }
         if transfer.more && !transfer.aborted {

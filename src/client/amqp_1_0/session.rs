@@ -37,6 +37,7 @@ pub struct Session {
     remote_channel: Option<u16>,
     max_payload: usize,
     max_message_size: u64,
+    truncates: bool,
     /// Indexed by handle.
     links: Vec<Option<Link>>,
     next_delivery_id: u32,
@@ -56,6 +57,13 @@ impl Session {
         frame::write(out, AMQP, channel, &begin);
         let max_payload = frame_max.max(frame::MIN_MAX_SIZE) as usize - TRANSFER_OVERHEAD;
         Session { channel, max_payload, max_message_size, ..Session::default() }
+    }
+
+    /// Makes a message above `max_message_size` a delivery instead of an error. It is cut off after the frame that
+    /// exceeds the limit, so the caller recognises it by its length.
+    #[must_use]
+    pub fn truncating(self) -> Session {
+        Session { truncates: true, ..self }
     }
 
     /// Attaches a link. The session sets the handle and the initial delivery count.
@@ -272,13 +280,13 @@ impl Session {
         if self.next_incoming_id.is_multiple_of(WINDOW / 2) {
             self.write_flow(None, false, out);
         }
-        let max_size = self.max_message_size;
+        let (max_size, truncates) = (self.max_message_size, self.truncates);
         let (handle, link) = self.remote_link(transfer.handle)?;
         if link.is_detaching {
             return Ok(None);
         }
         Ok(link
-            .handle_transfer(transfer, payload, max_size)?
+            .handle_transfer(transfer, payload, max_size, truncates)?
             .map(|delivery| Event::Delivery(handle, delivery)))
     }
 

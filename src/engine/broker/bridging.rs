@@ -2,6 +2,7 @@
 
 use super::Broker;
 use crate::model::Identity;
+use fairlead_kernel::queue::Volume;
 use fairlead_kernel::topology::Topology;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -67,6 +68,20 @@ impl Bridging<'_> {
         let standby = u64::from(figures.standby_consumers.load(Ordering::Relaxed));
         let [ready, all] = [&figures.ready, &figures.consumers].map(|it| it.load(Ordering::Relaxed));
         Some(QueueDemand { ready, consumers: all.saturating_sub(standby) })
+    }
+
+    /// The length limits of a queue, and what it holds. `None` if there is no such queue, or if it has no limit.
+    #[must_use]
+    pub fn limits_and_depth(&self, vhost: &str, queue: &str) -> Option<(Volume, Volume)> {
+        let topology = self.topology(vhost)?;
+        let record = topology.queue(queue)?;
+        let limits = record.effective_limits();
+        limits.max_messages.or(limits.max_bytes)?;
+        let [messages, bytes] = [limits.max_messages, limits.max_bytes].map(|it| it.unwrap_or(u64::MAX));
+        Some((
+            Volume { messages, bytes },
+            self.0.services.queues().serving(record.id())?.figures.traffic().depth,
+        ))
     }
 
     /// The node that owns or leads a queue, where `Some(None)` is this one. `None` if there is no such queue or node.

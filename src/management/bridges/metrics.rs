@@ -17,7 +17,10 @@ const COUNTERS: [Series<u64>; 4] = [
     ("failures_total", "Failed connections and connection attempts.", |it| it.failures),
 ];
 
-const GAUGES: [Series<Option<f64>>; 3] = [
+const GAUGES: [Series<Option<f64>>; 4] = [
+    ("held_messages", "Messages that are too large to read, and stay at the source.", |it| {
+        Some(it.held as f64)
+    }),
     ("backlog_messages", "Ready messages in the source or buffer queue.", |it| {
         it.backlog.map(|count| count as f64)
     }),

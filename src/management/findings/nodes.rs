@@ -115,9 +115,10 @@ pub(super) fn of_other_nodes(state: &AppState) -> Vec<Symptom> {
 }
 
 pub(super) fn of_bridge(Observed { bridge, status, .. }: &Observed) -> Option<Symptom> {
-    matches!(status.state, State::Blocked | State::Retrying).then(|| {
-        let summary =
-            format!("The bridge moves no messages: {}", status.error.as_deref().unwrap_or_default());
+    let is_stopped = matches!(status.state, State::Blocked | State::Retrying);
+    (is_stopped || status.held > 0).then(|| {
+        let problem = if is_stopped { "moves no messages" } else { "cannot move some messages" };
+        let summary = format!("The bridge {problem}: {}", status.error.as_deref().unwrap_or_default());
         let evidence = [("unconfirmed", status.unconfirmed), ("failures", status.failures)];
         Symptom::new(
             Code::BridgeStopped,

@@ -126,10 +126,12 @@ class Rabbit(Side):
 class Relay(socketserver.ThreadingTCPServer):
     """Forwards connections to a port on loopback. While it is `silent`, it discards what arrives in both directions.
 
-    While `muted` is "client" or "server", it discards only what that side sends.
+    While `muted` is "client" or "server", it discards only what that side sends. It exchanges the first bytes of
+    `replaced` for the second ones.
     """
 
     daemon_threads = True
+    replaced = (b"", b"")
     muted = None
 
     def __init__(self, destination):
@@ -166,7 +168,7 @@ class Relay(socketserver.ThreadingTCPServer):
                 if side in broken:
                     self.discarded += len(data)
                 else:
-                    other[side].sendall(data)
+                    other[side].sendall(data.replace(*self.replaced))
             # A silent network does not deliver the server's close either.
             while self.silent and request.recv(65536):
                 pass

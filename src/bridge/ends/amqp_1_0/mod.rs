@@ -9,7 +9,7 @@ mod management;
 mod receiver;
 mod sender;
 
-use super::socket::{Decoded, Session, malformed, too_large};
+use super::socket::{Decoded, Session, malformed};
 use crate::pump::Job;
 use crate::pump::end::{Cause, Event, Failure, Peer, Request, Role, Room};
 use crate::route::{Source, Target};
@@ -59,7 +59,6 @@ fn failure(error: Option<spec::Error<'_>>) -> Failure {
 fn connection_failure(error: client::Error) -> Failure {
     match error {
         client::Error::Frame(_) | client::Error::Decode(_) => malformed(error),
-        client::Error::TooLarge(limit) => too_large(limit),
         _ => Failure::other(error.to_string()),
     }
 }
@@ -83,8 +82,8 @@ impl Amqp100 {
     ) -> (Amqp100, Vec<u8>) {
         let mut out = Vec::new();
         let end = Amqp100 {
-            session: client::Session::begin(MESSAGES, frame_max, max_size, &mut out),
-            receiver: Receiver::new(&job.key, peer),
+            session: client::Session::begin(MESSAGES, frame_max, max_size, &mut out).truncating(),
+            receiver: Receiver::new(&job.key, peer, max_size),
             sender: Sender::new(job, peer),
             management: Management::new(frame_max),
             is_address: is_address(job, role),
@@ -132,7 +131,8 @@ impl Session for Amqp100 {
                     receiver::Subscription { address: &address, name: &tag, window, arguments, origin_ids };
                 self.receiver.attach(&mut self.session, &link, out);
             }
-            Request::Cancel => self.receiver.drain(&mut self.session, out),
+            Request::Resize(window) => self.receiver.drain(&mut self.session, Some(window), out),
+            Request::Cancel => self.receiver.drain(&mut self.session, None, out),
             Request::InspectQueue(address) if self.is_address => self.management.probe(&address, out),
             Request::InspectExchange(name) => self.management.probe(&address_of(&name, ""), out),
             Request::InspectQueue(name) => self.management.call(calls::on_queue("GET", &name), out),

@@ -1,5 +1,6 @@
 //! The link from which a bridge takes messages. Its credit and its unsettled deliveries together fill the window.
 
+use crate::ends::unreadable;
 use crate::pump::Key;
 use crate::pump::end::{Depth, Event, Peer, Room};
 use crate::route::Arguments;
@@ -29,8 +30,8 @@ pub(super) struct Subscription<'a> {
 enum Phase {
     Attaching,
     Consuming,
-    /// The consumer is cancelled, and the broker is using up the credit.
-    Draining,
+    /// The broker is using up the credit. This window follows, unless the consumer is cancelled.
+    Draining(Option<u32>),
     /// The link stays until its deliveries are settled, because a detach would return them to their queue.
     Settling,
 }
@@ -39,15 +40,25 @@ pub(super) struct Receiver {
     link: Option<(Handle, Phase)>,
     window: u32,
     unsettled: VecDeque<u32>,
+    max_message_size: u64,
+    has_held: bool,
     /// Only if the broker offers origin ids.
     tags: Option<TagReader>,
     wants_origin_ids: bool,
 }
 
 impl Receiver {
-    pub(super) fn new((vhost, name): &Key, peer: &Peer) -> Receiver {
+    pub(super) fn new((vhost, name): &Key, peer: &Peer, max_message_size: u64) -> Receiver {
         let tags = peer.has_origin_ids.then(|| TagReader::of_bridge(vhost, name));
-        Receiver { link: None, window: 0, unsettled: VecDeque::new(), tags, wants_origin_ids: false }
+        Receiver {
+            link: None,
+            window: 0,
+            unsettled: VecDeque::new(),
+            max_message_size,
+            has_held: false,
+            tags,
+            wants_origin_ids: false,
+        }
     }
 
     pub(super) fn attach(
@@ -57,6 +68,10 @@ impl Receiver {
         out: &mut Vec<u8>,
     ) {
         self.advance(session, out);
+        // The link of a held delivery has stayed attached.
+        if self.link.is_some() {
+            return self.drain(session, Some(subscription.window), out);
+        }
         self.wants_origin_ids = subscription.origin_ids && self.tags.is_some();
         let (released, target) = (Released {}.to_bytes(), Target::default().to_bytes());
         let (address, default_outcome) = (Some(subscription.address), Some(Encoded(&released)));
@@ -95,15 +110,19 @@ impl Receiver {
         self.link.is_some_and(|(_, phase)| phase != Phase::Attaching)
     }
 
-    pub(super) fn drain(&mut self, session: &mut Session, out: &mut Vec<u8>) {
+    pub(super) fn drain(&mut self, session: &mut Session, next_window: Option<u32>, out: &mut Vec<u8>) {
         let Some((handle, phase)) = &mut self.link else { return };
-        *phase = Phase::Draining;
+        *phase = Phase::Draining(next_window);
         if session.credit(*handle) > 0 {
             session.grant(*handle, 0, true, out);
         }
     }
 
     pub(super) fn take(&mut self, delivery: Delivery<'_>, room: &mut Room) -> Event {
+        if delivery.message.len() as u64 > self.max_message_size {
+            self.has_held = true;
+            return unreadable::large_body(self.max_message_size);
+        }
         self.unsettled.push_back(delivery.id);
         let bytes = Bytes::from(delivery.message.into_owned());
         let Ok(mut message) = received_message(&bytes) else {
@@ -111,7 +130,7 @@ impl Receiver {
             let wrapped =
                 MessageView { persistent: true, head: &PERSISTENT, body, ..MessageView::EMPTY }.to_shared();
             room.take(&wrapped);
-            return Event::Malformed(wrapped);
+            return Event::Malformed(wrapped, unreadable::SECTIONS);
         };
         let tags = self.tags.as_mut().filter(|_| self.wants_origin_ids);
         message.overlay = tags.and_then(|tags| tags.read(&delivery.tag)).map(Overlay::of_origin);
@@ -119,26 +138,31 @@ impl Receiver {
         Event::Delivery(Arc::new(message))
     }
 
-    /// The session has no other receiving link, so a range contains no other deliveries.
+    /// A gap between two ids is a held delivery, which no range may include.
     pub(super) fn accept(&mut self, session: &Session, count: usize, out: &mut Vec<u8>) {
-        let mut ids = self.unsettled.drain(..count);
-        if let Some(first) = ids.next() {
-            session.accept(first, ids.next_back().unwrap_or(first), out);
+        let ids: Vec<_> = self.unsettled.drain(..count).collect();
+        for range in ids.chunk_by(|one, next| one.wrapping_add(1) == *next) {
+            session.accept(range[0], range[range.len() - 1], out);
         }
     }
 
-    /// Renews the credit, or continues a cancellation. Returns the reply to the cancellation when it is due.
+    /// Renews the credit, or continues a request. Returns the reply to the request when it is due.
     pub(super) fn advance(&mut self, session: &mut Session, out: &mut Vec<u8>) -> Option<Event> {
         let (handle, phase) = self.link?;
         let credit = session.credit(handle);
         let free = self.window.saturating_sub(credit + self.unsettled.len() as u32);
         match phase {
             Phase::Consuming if free > 0 => session.grant(handle, free, false, out),
-            Phase::Draining if credit == 0 => {
+            Phase::Draining(Some(window)) if credit == 0 => {
+                (self.link, self.window) = (Some((handle, Phase::Consuming)), window);
+                self.advance(session, out);
+                return Some(Event::Reply(Ok(Depth::default())));
+            }
+            Phase::Draining(None) if credit == 0 => {
                 self.link = Some((handle, Phase::Settling));
                 return Some(Event::Reply(Ok(Depth::default())));
             }
-            Phase::Settling if self.unsettled.is_empty() => {
+            Phase::Settling if self.unsettled.is_empty() && !self.has_held => {
                 session.detach(handle, out);
                 self.link = None;
             }
