@@ -33,6 +33,11 @@ impl Fault {
         Fault::new(amqp_error::RESOURCE_LIMIT_EXCEEDED, description)
     }
 
+    pub(crate) fn settlement_timeout(milliseconds: u64) -> Fault {
+        let text = format!("a delivery was not settled within the timeout of {milliseconds} ms");
+        Fault::new(amqp_error::PRECONDITION_FAILED, text)
+    }
+
     pub(crate) fn as_error(&self) -> spec::Error<'_> {
         spec::Error { condition: self.condition, description: Some(&self.description), info: None }
     }

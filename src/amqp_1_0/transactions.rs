@@ -178,6 +178,13 @@ impl Transactions {
         work.flat_map(|work| &work.retired).map(|retired| retired.delivery).collect()
     }
 
+    /// The tags of a session's deliveries that wait for the commit of any transaction but `id`.
+    pub(crate) fn retired_by_others(&self, id: TransactionId, channel: u16) -> impl Iterator<Item = u64> {
+        let others = self.open.iter().filter(move |(other, _)| **other != id);
+        let work = others.filter_map(move |(_, transaction)| transaction.by_channel.get(&channel));
+        work.flat_map(|work| &work.retired).map(|retired| retired.tag)
+    }
+
     /// The number of deliveries that wait for a commit.
     pub(crate) fn unfinished(&self) -> u64 {
         self.open

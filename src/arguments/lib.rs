@@ -68,7 +68,7 @@ impl QueueArgument {
 }
 
 /// Every argument whose meaning the broker knows.
-pub static QUEUE_ARGUMENTS: [QueueArgument; 24] = [
+pub static QUEUE_ARGUMENTS: [QueueArgument; 25] = [
     QueueArgument::new(
         "x-queue-type",
         None,
@@ -198,6 +198,11 @@ pub static QUEUE_ARGUMENTS: [QueueArgument; 24] = [
         "x-delayed-retry-type",
         delay::RETRY_TYPE,
         Values::Word(&delay::RETRY_TYPES, |_, _| {}),
+    ),
+    QueueArgument::of_delays(
+        "x-delivery-limit-counts",
+        delay::LIMIT_COUNTS,
+        Values::Word(&delay::LIMIT_COUNTS_VALUES, |_, _| {}),
     ),
     // Every queue keeps long backlogs on disk, so that the mode means nothing.
     QueueArgument::new("x-queue-mode", None, Values::Word(&["default", "lazy"], |_, _| {})),

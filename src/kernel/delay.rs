@@ -24,9 +24,13 @@ pub const RETRY_JITTER: &str = "delayed-retry-jitter";
 pub const RETRY_TYPE: &str = "delayed-retry-type";
 /// The values of [`RETRY_TYPE`], in the order of the variants of [`RetryType`].
 pub const RETRY_TYPES: [&str; 4] = ["all", "failed", "returned", "disabled"];
+/// The policy key for [`DelaySettings::counts_releases`].
+pub const LIMIT_COUNTS: &str = "delivery-limit-counts";
+/// The values of [`LIMIT_COUNTS`], for false and for true.
+pub const LIMIT_COUNTS_VALUES: [&str; 2] = ["failed", "all"];
 /// All policy keys of [`DelaySettings`].
-pub const DELAY_KEYS: [&str; 6] =
-    [MAX_DELAYED, RETRY_MIN, RETRY_MAX, RETRY_MULTIPLIER, RETRY_JITTER, RETRY_TYPE];
+pub const DELAY_KEYS: [&str; 7] =
+    [MAX_DELAYED, RETRY_MIN, RETRY_MAX, RETRY_MULTIPLIER, RETRY_JITTER, RETRY_TYPE, LIMIT_COUNTS];
 
 /// The longest delay in milliseconds, which is ten years.
 const MAX_DELAY: u64 = EXPIRY_MAX.unsigned_abs();
@@ -64,15 +68,15 @@ pub fn due_time(header: impl Fn(&str) -> Option<Value>, now: Time) -> Result<Opt
     Ok((due > now).then_some(due))
 }
 
-/// Which failed deliveries wait before the next attempt.
+/// Which deliveries wait before the next attempt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum RetryType {
-    /// Every failed delivery waits.
+    /// Every failed or requeued delivery waits.
     #[default]
     All,
     /// Every failed delivery waits, except after [`Outcome::Nacked`].
     Failed,
-    /// A delivery waits only after [`Outcome::Nacked`].
+    /// A delivery waits only after [`Outcome::Nacked`] and [`Outcome::Requeued`].
     Returned,
     /// No delivery waits.
     Disabled,
@@ -91,8 +95,10 @@ pub struct DelaySettings {
     pub retry_multiplier: Option<u64>,
     /// The largest random reduction of a delay, in percent.
     pub retry_jitter: Option<u64>,
-    /// Which failed deliveries wait.
+    /// Which deliveries wait.
     pub retry_type: Option<RetryType>,
+    /// Whether [`Outcome::Requeued`] is a failed delivery, like [`Outcome::Nacked`].
+    pub counts_releases: Option<bool>,
 }
 
 impl DelaySettings {
@@ -112,6 +118,11 @@ impl DelaySettings {
                 let index = RETRY_TYPES.iter().position(|word| value.as_bytes() == Some(word.as_bytes()));
                 self.retry_type = self.retry_type.or(index.map(|index| types[index]));
             }
+            LIMIT_COUNTS => {
+                let index =
+                    LIMIT_COUNTS_VALUES.iter().position(|word| value.as_bytes() == Some(word.as_bytes()));
+                self.counts_releases = self.counts_releases.or(index.map(|index| index == 1));
+            }
             _ => {}
         }
     }
@@ -119,10 +130,11 @@ impl DelaySettings {
     /// How many milliseconds a message waits after that many failures, of which the last had this outcome.
     /// `None` if it does not wait.
     pub(crate) fn retry_delay(&self, outcome: Outcome, failures: u32, random: u64) -> Option<u64> {
+        let is_returned = matches!(outcome, Outcome::Nacked | Outcome::Requeued);
         let applies = match self.retry_type.unwrap_or_default() {
             RetryType::All => true,
-            RetryType::Failed => outcome != Outcome::Nacked,
-            RetryType::Returned => outcome == Outcome::Nacked,
+            RetryType::Failed => !is_returned,
+            RetryType::Returned => is_returned,
             RetryType::Disabled => false,
         };
         let min = self.retry_min.filter(|min| applies && *min > 0)?;

@@ -250,7 +250,7 @@ impl ConnectionTraces {
         let outcome = match outcome {
             Outcome::Accepted => "accepted",
             Outcome::Rejected => "rejected",
-            Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked => "released",
+            Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked | Outcome::Requeued => "released",
         };
         self.end_deliveries(session, outcome, deliveries);
     }

@@ -40,8 +40,6 @@ pub struct ConnectionConfig {
     pub max_unsettled: u32,
     /// The announced idle timeout in seconds. A client may be silent for twice as long. 0 is no limit.
     pub heartbeat: u16,
-    /// How long a delivery may stay unsettled; zero is no limit.
-    pub acknowledgement_timeout: Duration,
     /// How long a client may leave its output unread; zero is no limit.
     pub unread_timeout: Duration,
     /// The time from the protocol header to the broker's `open`.
@@ -70,7 +68,6 @@ impl ConnectionConfig {
             max_incomplete_bytes: 256 << 20,
             max_unsettled: 1_000_000,
             heartbeat: 60,
-            acknowledgement_timeout: Duration::from_secs(30 * 60),
             unread_timeout: Duration::from_secs(30),
             handshake_timeout: Duration::from_secs(10),
             readers,

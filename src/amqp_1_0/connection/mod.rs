@@ -17,7 +17,7 @@ use crate::spec::{Close, amqp_error, connection_error, descriptor};
 use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{CloseReason, Delivery, Event, OwnedPublish, Publish, Request, SessionEnd};
-use fairlead_kernel::session::{SettlementBounds, Unsettled, look_every, overstepped};
+use fairlead_kernel::session::{SettlementBounds, Unsettled, look_every};
 use fairlead_kernel::{SessionId, Time};
 use handshake::{Conclusion, Handshake};
 use sessions::Sessions;
@@ -162,19 +162,18 @@ impl Connection {
         self.cx.blocked_bytes.is_some_and(|bytes| bytes >= MAX_BLOCKED_BYTES)
     }
 
-    /// Ends the sessions that have an overdue delivery, and schedules the next check.
+    /// Detaches the links that have an overdue delivery, and schedules the next check.
     fn check_settlements(&mut self, now: Time, bounds: &dyn SettlementBounds) {
-        let (timeout, is_stalled) = (self.cx.config.acknowledgement_timeout, self.is_stalled());
-        let unread_until = if is_stalled { now } else { self.cx.timers.unread_until() };
+        let unread_until = if self.is_stalled() { now } else { self.cx.timers.unread_until() };
         let mut has_unsettled = false;
-        for (channel, session) in &self.sessions.by_channel {
+        for session in self.sessions.by_channel.values_mut() {
             has_unsettled |= !session.unsettled().is_empty();
-            let waiting = session.unsettled().waiting().map(|(queue, sent)| (queue, sent.max(unread_until)));
-            if let Some(limit) = overstepped(waiting, timeout, bounds, now) {
-                self.cx.schedule(*channel, Action::settlement_timeout(limit.milliseconds));
+            if bounds.shortest().is_some() {
+                session.check_settlements(unread_until, bounds, &mut self.cx);
             }
         }
-        let interval = look_every(if timeout.is_zero() { u64::MAX } else { timeout.as_millis() as u64 });
+        // A policy may set a timeout later.
+        let interval = look_every(u64::MAX);
         self.cx.timers.set_settlement_check(has_unsettled.then(|| now.after(interval)), bounds.shortest());
     }
 

@@ -88,7 +88,7 @@ impl Sessions {
                 cx.schedule(channel_of(session), Action::Cancelled(consumer))
             }
             Event::SettlementTimeout { session, milliseconds } => {
-                cx.schedule(channel_of(session), Action::settlement_timeout(milliseconds))
+                cx.schedule(channel_of(session), Action::Fail(Fault::settlement_timeout(milliseconds)))
             }
             Event::NameLost { name } => {
                 if let Some(&(channel, handle)) = cx.claims.get(&name) {

@@ -23,6 +23,7 @@ pub use addresses::address_of;
 pub use delivery::{encode_delivery, shown_message};
 pub use forwarded::{encode_stored, received_message, republished_head, with_to};
 pub use heads::{HEAD_READER, Heads};
+pub(crate) use parse::retry_time;
 pub use parse::{Incoming, MAX_HEAD_BYTES, MessageError, parse};
 pub(crate) use repeated::RepeatedPrefix;
 pub(crate) use sections::has_binary_body;

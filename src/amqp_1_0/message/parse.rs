@@ -224,6 +224,12 @@ fn is_key_list(value: Encoded<'_>) -> bool {
             .all(|key| key.as_text().is_some_and(|key| key.len() <= usize::from(u8::MAX)))
 }
 
+/// The due time that the annotations of a `modified` outcome ask for.
+pub(crate) fn retry_time(annotations: Encoded<'_>, now: Time) -> Result<Option<Time>, MessageError> {
+    let value = |name| annotations.entries().get(name);
+    due_time(value(names::DELIVERY_TIME), value(names::DELIVERY_DELAY), now)
+}
+
 fn due_time(
     time: Option<Encoded<'_>>,
     delay: Option<Encoded<'_>>,

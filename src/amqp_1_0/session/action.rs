@@ -7,7 +7,6 @@ use crate::context::Context;
 use crate::error::Fault;
 use crate::nodes::Route;
 use crate::procedure::Procedure;
-use crate::spec::amqp_error;
 use crate::transactions::{DeliveryWork, Discharge, Discharged, Ending};
 use fairlead_kernel::session::{Reply, SessionEnd};
 use fairlead_kernel::{ConsumerId, Refusal, SessionId};
@@ -49,11 +48,6 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    pub(crate) fn settlement_timeout(milliseconds: u64) -> Action {
-        let text = format!("a delivery was not settled within the timeout of {milliseconds} ms");
-        Action::Fail(Fault::new(amqp_error::PRECONDITION_FAILED, text))
-    }
-
     /// Handles an action whose session has ended.
     pub(crate) fn abandon(self, cx: &mut Context) {
         if let Action::TransactionEnded(session, work, Ending::RolledBack) = self {

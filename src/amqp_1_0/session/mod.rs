@@ -25,8 +25,10 @@ use crate::transactions::{self, Discharge};
 use attach::{Attached, Endpoint};
 use fairlead_adapter::SessionSummary;
 use fairlead_kernel::output::Output;
-use fairlead_kernel::session::{Delivery, Request, SessionEnd, Unsettled, UnsettledDeliveries};
-use fairlead_kernel::{ConsumerId, SessionId};
+use fairlead_kernel::session::{
+    Delivery, Request, SessionEnd, SettlementBounds, Unsettled, UnsettledDeliveries,
+};
+use fairlead_kernel::{ConsumerId, SessionId, Time};
 use handles::{Handle, State};
 use incoming::Incoming;
 use outgoing::Outgoing;
@@ -106,12 +108,8 @@ impl Session {
                 }
                 self.check_transfer(transfer.handle, cx)
             }
+            descriptor::DISPOSITION => self.handle_disposition(&body.fields()?, cx),
             _ if !matches!(self.phase, Phase::Open) => Ok(()),
-            descriptor::DISPOSITION => match body.fields()? {
-                // The broker keeps nothing about a transfer once it has sent the outcome.
-                Disposition { role: role::SENDER, .. } => Ok(()),
-                disposition => self.outgoing.handle_disposition(&disposition, &mut self.window, cx),
-            },
             descriptor::FLOW => self.handle_flow(&body.fields()?, cx),
             descriptor::ATTACH => match body.fields()? {
                 Attach { handle, .. } if handle >= cx.config.max_links => {
@@ -127,6 +125,22 @@ impl Session {
             cx.schedule(self.channel, Action::Fail(fault));
         }
         Ok(Handled::Done)
+    }
+
+    fn handle_disposition(&mut self, disposition: &Disposition<'_>, cx: &mut Context) -> Result<(), Fault> {
+        // The broker keeps nothing about a transfer once it has sent the outcome.
+        if disposition.role == role::SENDER {
+            return Ok(());
+        }
+        let result = match self.phase {
+            Phase::Open => self.outgoing.handle_disposition(disposition, &mut self.window, cx),
+            _ => Err(Fault::new(
+                amqp_error::ILLEGAL_STATE,
+                "a delivery was settled after the end of its session",
+            )),
+        };
+        // Another session could still commit the transaction.
+        result.inspect_err(|fault| cx.transactions.fail(outgoing::transaction_of(disposition.state), fault))
     }
 
     fn link_of(&self, handle: u32) -> Result<ConsumerId, Fault> {
@@ -404,6 +418,15 @@ impl Session {
     #[inline]
     pub(crate) fn deliver(&mut self, delivery: &Delivery<'_>, output: &mut Output, cx: &mut Context) {
         self.outgoing.deliver(delivery, output, &mut self.window, cx);
+    }
+
+    pub(crate) fn check_settlements(
+        &mut self,
+        unread_until: Time,
+        bounds: &dyn SettlementBounds,
+        cx: &mut Context,
+    ) {
+        self.outgoing.check_settlements(self.channel, unread_until, bounds, cx);
     }
 
     pub(crate) fn unsettled(&self) -> &UnsettledDeliveries {

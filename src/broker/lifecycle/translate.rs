@@ -189,7 +189,6 @@ pub fn amqp_1_0(config: &Config, bridges: &Bridges, node: String) -> of_1_0::Con
         max_incomplete_bytes: limits.incomplete_message_bytes,
         max_unsettled: limits.unsettled_per_consumer,
         heartbeat: timeouts.heartbeat_seconds,
-        acknowledgement_timeout: timeouts.acknowledgement,
         unread_timeout: timeouts.unread,
         handshake_timeout: timeouts.handshake,
         readers: super::READERS,

@@ -6,7 +6,7 @@ use crate::administration::Command;
 use crate::management::clients::ClientQuery;
 use crate::model::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
-use fairlead_kernel::delay::DELAY_KEYS;
+use fairlead_kernel::delay::{DELAY_KEYS, LIMIT_COUNTS};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Outcome, Request};
 use fairlead_kernel::settings::{Destination, ExchangeKind, Limits};
@@ -96,27 +96,33 @@ impl Cluster {
             .map_or(Ok(()), |feature| Err(Unavailable::Format(feature)))
     }
 
-    /// Refuses the first of these queue arguments or policy keys that is about delays, below format 9.
+    /// Refuses the first of these queue arguments or policy keys that is about delays and needs a newer format.
     fn check_delay_settings<'n>(
         &self,
         prefix: &str,
         mut names: impl Iterator<Item = &'n String>,
     ) -> Result<(), Unavailable> {
-        let found = names.find(|name| name.strip_prefix(prefix).is_some_and(|key| DELAY_KEYS.contains(&key)));
-        found
-            .filter(|_| self.nodes.load().format < NINTH_FORMAT)
+        let format = self.nodes.load().format;
+        let is_too_new = |key: &str| {
+            DELAY_KEYS.contains(&key)
+                && format < if key == LIMIT_COUNTS { TENTH_FORMAT } else { NINTH_FORMAT }
+        };
+        names
+            .find(|name| name.strip_prefix(prefix).is_some_and(is_too_new))
             .map_or(Ok(()), |name| Err(Unavailable::Format(format!("the setting '{name}'"))))
     }
 
-    /// Below format 9, replaces the outcome that older nodes do not know. It has the same effect without retries.
+    /// Replaces the parts of a settlement that older nodes do not know. The effect is the same, apart from retry delays.
     pub(crate) fn fit_request(&self, mut request: Request) -> Request {
-        let fit = |outcome: &mut Outcome| {
-            if *outcome == Outcome::Nacked && self.nodes.load().format < NINTH_FORMAT {
-                *outcome = Outcome::Released { delivered: true };
-            }
+        let is_below = |format| self.nodes.load().format < format;
+        let fit = |outcome: &mut Outcome| match outcome {
+            Outcome::Nacked if is_below(NINTH_FORMAT) => *outcome = Outcome::Released { delivered: true },
+            Outcome::Requeued if is_below(TENTH_FORMAT) => *outcome = Outcome::Returned,
+            _ => {}
         };
         match &mut request {
             Request::Settle { outcome, .. } => fit(outcome),
+            Request::Modify { due, .. } if is_below(TENTH_FORMAT) => *due = None,
             Request::Commit { settlements } => settlements.iter_mut().for_each(|(outcome, _)| fit(outcome)),
             _ => {}
         }

@@ -131,7 +131,9 @@ impl Counter {
         match outcome {
             Outcome::Accepted => Counter::Acknowledged,
             Outcome::Rejected => Counter::Rejected,
-            Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked => Counter::Released,
+            Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked | Outcome::Requeued => {
+                Counter::Released
+            }
         }
     }
 }

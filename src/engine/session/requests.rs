@@ -205,8 +205,8 @@ impl Connection {
             Request::Settle { outcome, deliveries } => {
                 self.settle_with(|settler| settler.settle(session, outcome, deliveries, now));
             }
-            Request::Modify { deliveries, failed, undeliverable_here, ref annotations } => {
-                let modification = Modification { failed, undeliverable_here, annotations };
+            Request::Modify { deliveries, failed, undeliverable_here, ref annotations, due } => {
+                let modification = Modification { failed, undeliverable_here, annotations, due };
                 let recorded =
                     self.settle_with(|settler| settler.modify(session, modification, deliveries, now));
                 // An annotated message is written again, so the client must not outrun the disk.

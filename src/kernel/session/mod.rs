@@ -45,6 +45,9 @@ pub enum Outcome {
     /// A failed delivery like `Released { delivered: true }`, by `basic.nack`. Only a queue's
     /// [`RetryType`](crate::delay::RetryType) tells the two apart. Cluster format 9.
     Nacked,
+    /// The consumer gives the message back without reporting a failure, as `released` does in AMQP 1.0. Unlike with
+    /// [`Outcome::Returned`], the queue's [retry settings](crate::delay::DelaySettings) apply. Cluster format 10.
+    Requeued,
 }
 
 impl Outcome {
@@ -56,10 +59,10 @@ impl Outcome {
 }
 
 impl Outcome {
-    /// The outcome that requeues a message as redelivered, and counts the delivery if it has `failed`.
+    /// The outcome by which a consumer requeues a message, and says whether the delivery has `failed`.
     #[must_use]
     pub fn requeued(failed: bool) -> Outcome {
-        if failed { Outcome::Released { delivered: true } } else { Outcome::Returned }
+        if failed { Outcome::Released { delivered: true } } else { Outcome::Requeued }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Outcome, SessionEnd, Unsettled};
 use crate::branch::{BranchStep, Xid};
-use crate::ids::ConsumerId;
+use crate::ids::{ConsumerId, Time};
 use crate::message::Annotations;
 use crate::settings::{Binding, ConsumerSettings, Destination, ExchangeSettings, QueueSettings};
 use crate::value::Value;
@@ -275,6 +275,8 @@ pub enum Request {
         undeliverable_here: bool,
         /// The annotations to merge into each message.
         annotations: Annotations,
+        /// The earliest time of the next delivery. It replaces the queue's retry delay. Cluster format 10.
+        due: Option<Time>,
     },
     /// Keep deliveries unsettled beyond the end of their session, because another session's transaction holds them.
     /// There is no reply.

@@ -159,6 +159,11 @@ impl UnsettledDeliveries {
         self.deliveries.iter().filter_map(|tagged| Some((tagged.delivery.as_ref()?.queue, tagged.time)))
     }
 
+    /// All unsettled deliveries, the oldest first, each with its tag and the time when it left.
+    pub fn tagged(&self) -> impl Iterator<Item = (u64, Unsettled, Time)> {
+        self.deliveries.iter().filter_map(|tagged| Some((tagged.tag, tagged.delivery?, tagged.time)))
+    }
+
     /// The index behind the last delivery with a tag up to `tag`. Fast if the tags have no gaps.
     #[inline]
     fn index_behind(&self, tag: u64) -> usize {

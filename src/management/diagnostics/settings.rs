@@ -43,6 +43,7 @@ fn keys(limits: &Limits) -> Vec<(&'static str, Value)> {
         ("overflow", json!(overflow)),
         (DEAD_LETTER_STRATEGY, word(DEAD_LETTER_STRATEGIES, limits.dead_letters_at_least_once)),
         (REQUEUE_POSITION, word(REQUEUE_POSITIONS, limits.requeue_at_tail)),
+        (delay::LIMIT_COUNTS, word(delay::LIMIT_COUNTS_VALUES, delays.counts_releases)),
         (delay::MAX_DELAYED, json!(delays.max_delayed)),
         (delay::RETRY_MIN, json!(delays.retry_min)),
         (delay::RETRY_MAX, json!(delays.retry_max)),

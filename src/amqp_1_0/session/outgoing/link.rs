@@ -9,9 +9,9 @@ use crate::session::Action;
 use crate::session::window::Window;
 use crate::spec::{Attach, Flow, Source, link_error, sender_settle_mode};
 use crate::transactions::TransactionId;
-use fairlead_kernel::ConsumerId;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Delivery, Outcome, Request, Unsettled, UnsettledDeliveries};
+use fairlead_kernel::{ConsumerId, Time};
 use std::collections::VecDeque;
 
 /// The engine compares counts by serial arithmetic, so a larger credit is passed on in parts.
@@ -52,6 +52,10 @@ pub(in crate::session) struct OutgoingLink {
     /// The highest tag that a rollback has left unsettled. Proton releases such deliveries, which must count as a
     /// failure, or a message that always causes a rollback would escape the delivery limit.
     pub(super) last_rolled_back: u64,
+    /// The tag of the oldest unsettled delivery at the last check, and the time of the first check that found it.
+    pub(super) oldest: (u64, Time),
+    /// The tag of the delivery whose timeout ends the link.
+    pub(super) overdue: Option<u64>,
     /// Whether the link is ending, and sends nothing more.
     pub(super) is_stopped: bool,
     /// Whether the link is in its session's list of links that wait for the window.
@@ -84,6 +88,8 @@ impl OutgoingLink {
             pending: VecDeque::new(),
             unsettled: 0,
             last_rolled_back: 0,
+            oldest: (0, Time(0)),
+            overdue: None,
             is_stopped: false,
             is_waiting: false,
             consumer: Consumer::default(),

@@ -2,21 +2,24 @@
 
 mod frames;
 mod link;
+mod revoked;
 mod state;
+mod timeout;
 
 pub(super) use link::{OutgoingLink, Supply};
-pub(super) use state::FAILED;
+pub(super) use state::{FAILED, transaction_of};
 
 use super::Action;
 use super::window::Window;
 use crate::context::{Context, session_of};
 use crate::error::Fault;
 use crate::spec::{Disposition, Flow, amqp_error, role};
-use crate::transactions::{DeliveryWork, Ending, Retired};
+use crate::transactions::{DeliveryWork, Ending, Retired, TransactionId};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Delivery, Outcome, SessionEnd, Unsettled, UnsettledDeliveries, look_every};
 use fairlead_kernel::{ConsumerId, SessionId};
 use frames::{Pending, to_settle};
+use revoked::RevokedTags;
 use state::{State, UNSENT};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -53,6 +56,7 @@ pub(crate) fn return_unsent(delivery: &Delivery<'_>, cx: &mut Context) {
 pub(super) struct Outgoing {
     links: BTreeMap<ConsumerId, OutgoingLink>,
     unsettled: UnsettledDeliveries,
+    revoked: RevokedTags,
     /// The links that wait for the window. They take turns by whole messages, because not all clients accept
     /// interleaved frames.
     waiting: VecDeque<ConsumerId>,
@@ -184,22 +188,21 @@ impl Outgoing {
         let (state, channel) = (State::read(disposition.state)?, window.channel);
         let (tags, is_settled) = (tags_of(first, last, self.unsettled.last_tag()), disposition.settled);
         if let (Some(id), Some(outcome)) = (state.transaction, state.outcome) {
-            let transaction = cx.transactions.get(id)?;
-            self.unsettled.take_range(tags, |tag, delivery| {
-                transaction.retire(channel, Retired { tag, delivery, outcome, is_settled });
-                true
-            });
-            return Ok(());
+            return self.retire(id, channel, tags, outcome, is_settled, cx);
         }
         if tags.is_empty() || (state.outcome.is_none() && !is_settled) {
             return Ok(());
         }
-        let mut modified = Vec::new();
+        let (mut modified, due) = (Vec::new(), state.due(cx.timers.now())?);
         self.unsettled.take_range(tags.clone(), |tag, delivery| {
             let link = delivery.consumer.and_then(|id| self.links.get_mut(&id));
             let outcome = match state.outcome.or_else(|| link.as_ref()?.default_outcome) {
-                Some(Outcome::Returned) if link.as_ref().is_some_and(|link| tag <= link.last_rolled_back) => {
+                Some(Outcome::Requeued) if link.as_ref().is_some_and(|link| tag <= link.last_rolled_back) => {
                     FAILED
+                }
+                // A delayed message gets a new sequence, and with it another origin id.
+                Some(Outcome::Requeued) if link.as_ref().is_some_and(|link| link.has_origin_ids) => {
+                    Outcome::Returned
                 }
                 outcome => outcome.unwrap_or(FAILED),
             };
@@ -213,7 +216,7 @@ impl Outgoing {
             true
         });
         if let Some(changes) = state.modified.filter(|_| !modified.is_empty()) {
-            cx.requests.send(session_of(channel), state::modification(&changes, modified));
+            cx.requests.send(session_of(channel), state::modification(&changes, due, modified));
         }
         if let (false, Some(echoed)) = (is_settled, disposition.state) {
             // go-amqp would take the client's own error in an echoed `rejected` for a failure to settle.
@@ -229,6 +232,38 @@ impl Outgoing {
         Ok(())
     }
 
+    /// Makes the outcome of deliveries part of a transaction. Its commit fails if the outcome cannot take effect.
+    fn retire(
+        &mut self,
+        id: TransactionId,
+        channel: u16,
+        tags: RangeInclusive<u64>,
+        outcome: Outcome,
+        is_settled: bool,
+        cx: &mut Context,
+    ) -> Result<(), Fault> {
+        let transaction = cx.transactions.get(id)?;
+        let (mut next, mut missing) = (*tags.start(), Vec::new());
+        self.unsettled.take_range(tags.clone(), |tag, delivery| {
+            missing.extend((next < tag).then_some(next..=tag - 1));
+            next = tag + 1;
+            transaction.retire(channel, Retired { tag, delivery, outcome, is_settled });
+            true
+        });
+        missing.extend((next <= *tags.end()).then_some(next..=*tags.end()));
+        let problem = if missing.iter().any(|gap| self.revoked.overlaps(gap)) {
+            "a delivery was settled after the broker had taken it back; expected the settlement before the end of its link"
+        } else if !missing.is_empty()
+            && cx.transactions.retired_by_others(id, channel).any(|tag| tags.contains(&tag))
+        {
+            "a delivery was already settled in another transaction"
+        } else {
+            return Ok(());
+        };
+        cx.transactions.fail(Some(id), &Fault::new(amqp_error::ILLEGAL_STATE, problem));
+        Ok(())
+    }
+
     /// Applies the end of the transaction on the engine session `transaction` to this session's deliveries.
     pub(super) fn end_transaction(
         &mut self,
@@ -241,6 +276,9 @@ impl Outgoing {
         let (mut returned, mut orphaned) = (Vec::new(), Vec::new());
         for Retired { tag, delivery, outcome, is_settled } in work.retired {
             let Some(link) = delivery.consumer.and_then(|id| self.links.get_mut(&id)) else {
+                if ending != Ending::Committed {
+                    self.revoked.insert(tag);
+                }
                 orphaned.extend((ending == Ending::RolledBack).then_some(delivery));
                 continue;
             };
@@ -257,6 +295,9 @@ impl Outgoing {
                 Ending::Committed => send_settlement(window.channel, tag, outcome, cx),
                 Ending::Refused => send_settlement(window.channel, tag, FAILED, cx),
             }
+            if ending != Ending::Committed {
+                self.revoked.insert(tag);
+            }
             link.unsettled -= 1;
         }
         for (id, tags) in work.acquired.into_iter().filter(|_| ending != Ending::Committed) {
@@ -264,6 +305,7 @@ impl Outgoing {
             self.unsettled.take_range(tags, |tag, delivery| {
                 let is_acquired = delivery.consumer == Some(id);
                 if is_acquired {
+                    self.revoked.insert(tag);
                     returned.push(delivery);
                     link.unsettled -= 1;
                     send_settlement(window.channel, tag, FAILED, cx);
@@ -321,7 +363,7 @@ impl Outgoing {
     ) -> [Vec<Unsettled>; 2] {
         let (mut accepted, mut rejected, mut sent, mut unsent) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        let mut bridged = Vec::new();
+        let (mut bridged, mut overdue) = (Vec::new(), Vec::new());
         if links.values().any(|link| link.unsettled > 0) {
             let last_tag = self.unsettled.last_tag();
             self.unsettled.take_range(1..=last_tag, |tag, delivery| {
@@ -335,7 +377,12 @@ impl Outgoing {
                     Some(Outcome::Rejected) => rejected.push(delivery),
                     // A failed delivery can get a new sequence, and with it another origin id.
                     _ if link.has_origin_ids => bridged.push(delivery),
+                    _ if link.overdue == Some(tag) => overdue.push(delivery),
                     _ => sent.push(delivery),
+                }
+                // An accepted message does not come again, so a failed commit would lose the result of its processing.
+                if link.default_outcome != Some(Outcome::Accepted) {
+                    self.revoked.insert(tag);
                 }
                 true
             });
@@ -347,6 +394,7 @@ impl Outgoing {
         cx.requests.settle(session_of(channel), Outcome::Accepted, accepted);
         cx.requests.settle(session_of(channel), Outcome::Rejected, rejected);
         cx.requests.settle(session_of(channel), Outcome::Returned, bridged);
+        cx.requests.settle(session_of(channel), FAILED, overdue);
         [sent, unsent]
     }
 }

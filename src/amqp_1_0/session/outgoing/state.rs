@@ -2,8 +2,10 @@
 
 use crate::codec::{Composite, Encoded};
 use crate::error::Fault;
+use crate::message::retry_time;
 use crate::spec::{Accepted, Modified, Rejected, Released, TransactionalState, descriptor};
 use crate::transactions::TransactionId;
+use fairlead_kernel::Time;
 use fairlead_kernel::queue::MAX_ANNOTATION_BYTES;
 use fairlead_kernel::session::{Outcome, Request, Unsettled};
 
@@ -35,7 +37,7 @@ impl<'a> State<'a> {
             Some(descriptor::RECEIVED) => None,
             Some(descriptor::ACCEPTED) => Some(Outcome::Accepted),
             Some(descriptor::REJECTED) => Some(Outcome::Rejected),
-            Some(descriptor::RELEASED) => Some(Outcome::Returned),
+            Some(descriptor::RELEASED) => Some(Outcome::Requeued),
             Some(descriptor::MODIFIED) => {
                 let modified: Modified = encoded.decode()?;
                 let annotations = modified.message_annotations.map_or(0, |map| map.entries().0.bytes.len());
@@ -46,7 +48,7 @@ impl<'a> State<'a> {
                 }
                 state.modified =
                     (annotations > 0 || modified.undeliverable_here == Some(true)).then_some(modified);
-                Some(if modified.delivery_failed == Some(true) { FAILED } else { Outcome::Returned })
+                Some(Outcome::requeued(modified.delivery_failed == Some(true)))
             }
             _ => {
                 return Err(Fault::invalid(
@@ -56,12 +58,32 @@ impl<'a> State<'a> {
         };
         Ok(state)
     }
+
+    /// The time of the next delivery, if the client asks for one.
+    #[inline]
+    pub(super) fn due(&self, now: Time) -> Result<Option<Time>, Fault> {
+        match self.modified.as_ref().and_then(|modified| modified.message_annotations) {
+            Some(annotations) => retry_time(annotations, now).map_err(Fault::invalid),
+            None => Ok(None),
+        }
+    }
 }
 
-pub(super) fn modification(modified: &Modified<'_>, deliveries: Vec<Unsettled>) -> Request {
+/// The transaction that a delivery state names, even if its outcome is invalid.
+pub(in crate::session) fn transaction_of(state: Option<Encoded<'_>>) -> Option<TransactionId> {
+    let state = state.filter(|it| it.descriptor() == Some(descriptor::TRANSACTIONAL_STATE))?;
+    Some(TransactionId::read(state.decode::<TransactionalState>().ok()?.txn_id))
+}
+
+pub(super) fn modification(
+    modified: &Modified<'_>,
+    due: Option<Time>,
+    deliveries: Vec<Unsettled>,
+) -> Request {
     let annotations = modified.message_annotations.map(Encoded::entries).unwrap_or_default();
     Request::Modify {
         deliveries,
+        due,
         failed: modified.delivery_failed == Some(true),
         undeliverable_here: modified.undeliverable_here == Some(true),
         annotations: annotations
@@ -77,6 +99,6 @@ pub(super) fn encode(outcome: Outcome) -> Vec<u8> {
         FAILED | Outcome::Nacked => {
             Modified { delivery_failed: Some(true), ..Modified::default() }.to_bytes()
         }
-        UNSENT | Outcome::Returned => Released {}.to_bytes(),
+        UNSENT | Outcome::Returned | Outcome::Requeued => Released {}.to_bytes(),
     }
 }

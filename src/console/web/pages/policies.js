@@ -32,6 +32,7 @@ import { numeric, pagedTable, pageQuery, table } from '../ui/table.js';
 const KEYS = {
   ...QUEUE_SETTINGS,
   'dead-letter-strategy': 'string',
+  'delivery-limit-counts': 'string',
   'requeue-position': 'string',
   'max-delayed': 'number',
   'delayed-retry-min': 'number',

@@ -112,12 +112,13 @@ impl Client {
                 self.set_credit(connection, (session, consumer), limit, drain, now);
                 return None;
             }
-            Request::Modify { deliveries, failed, undeliverable_here, annotations } => {
+            Request::Modify { deliveries, failed, undeliverable_here, annotations, due } => {
                 let part = |deliveries| Request::Modify {
                     deliveries,
                     failed,
                     undeliverable_here,
                     annotations: annotations.clone(),
+                    due,
                 };
                 return self.split_by_node(connection, session, &deliveries, part, now);
             }

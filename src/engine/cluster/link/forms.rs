@@ -14,7 +14,7 @@ use fairlead_kernel::session::{
     SessionEnd, Unsettled,
 };
 use fairlead_kernel::settings::{Binding, ConsumerSettings, Destination, ExchangeSettings, QueueSettings};
-use fairlead_kernel::{ConsumerId, Refusal, Sequence, Value};
+use fairlead_kernel::{ConsumerId, Refusal, Sequence, Time, Value};
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
@@ -160,6 +160,9 @@ pub(in crate::cluster) enum RequestForm {
         failed: bool,
         undeliverable_here: bool,
         annotations: Annotations,
+        /// Cluster format 10.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        due: Option<Time>,
     },
     /// Cluster format 9.
     KeepDeliveries {

@@ -108,41 +108,60 @@ impl Queue {
         effects.ignored = narrow(entries.len() - wanted.len());
     }
 
-    /// When a message is offered again whose delivery has just failed. `None` if it does not wait, as in
-    /// message groups and last-value queues, whose order a delay would break.
-    fn retry_time(&self, entry_index: EntryIndex, outcome: Outcome, now: Time) -> Option<Time> {
-        let settings = self.state.limits.delays.as_ref()?;
-        if self.needs_messages() || self.delay_admission == DelayAdmission::Nothing {
-            return None;
-        }
-        let entry = self.state.contents.at(entry_index);
-        let random = xxh3_64_with_seed(&entry.sequence.0.to_le_bytes(), now.0 ^ self.id.0);
-        let delay = settings.retry_delay(outcome, u32::from(entry.delivery_count) + 1, random)?;
-        Some(now.after_milliseconds(delay))
+    /// The outcome that a consumer's outcome amounts to in this queue.
+    pub(crate) fn effective_outcome(&self, outcome: Outcome) -> Outcome {
+        let counts_releases = self.state.limits.delays.as_ref().and_then(|delays| delays.counts_releases);
+        if outcome == Outcome::Requeued && counts_releases == Some(true) { Outcome::Nacked } else { outcome }
     }
 
-    /// Delays a failed delivery if the queue is configured so, and returns whether it is.
+    /// When the queue's settings offer a message again that has just come back. `None` if it does not wait.
+    fn retry_time(&self, entry_index: EntryIndex, outcome: Outcome, now: Time) -> Option<Time> {
+        let settings = self.state.limits.delays.as_ref()?;
+        let entry = self.state.contents.at(entry_index);
+        let random = xxh3_64_with_seed(&entry.sequence.0.to_le_bytes(), now.0 ^ self.id.0);
+        let failures = u32::from(entry.delivery_count) + u32::from(outcome.is_failure());
+        Some(now.after_milliseconds(settings.retry_delay(outcome, failures.max(1), random)?))
+    }
+
+    /// Delays a failed or requeued delivery until `due`, or else as the queue is configured, and returns whether it
+    /// waits. Nothing waits in message groups and last-value queues, whose order a delay would break.
     /// [`Queue::flush_retries`] records the decision.
     pub(crate) fn retry_later<L, W>(
         &mut self,
         entry_index: EntryIndex,
         outcome: Outcome,
+        due: Option<Time>,
         turn: &mut Turn<'_, L, W>,
     ) -> bool {
-        let Some(due) = self.retry_time(entry_index, outcome, turn.now) else { return false };
+        let is_retry = outcome.is_failure() || outcome == Outcome::Requeued;
+        if !is_retry || self.needs_messages() || self.delay_admission == DelayAdmission::Nothing {
+            return false;
+        }
+        let Some(due) = due.or_else(|| self.retry_time(entry_index, outcome, turn.now)) else { return false };
         turn.effects.scratch.retries.push((due, self.state.contents.at(entry_index).sequence));
         self.state.contents.mark_leaving(entry_index);
         true
     }
 
     #[cold]
-    pub(crate) fn flush_retries<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+    pub(crate) fn flush_retries<L: CommandLog, W>(&mut self, outcome: Outcome, turn: &mut Turn<'_, L, W>) {
         for batch in
             std::mem::take(&mut turn.effects.scratch.retries).chunk_by(|left, right| left.0 == right.0)
         {
-            let mut ids = Vec::new();
-            batch.iter().for_each(|(_, sequence)| push_sequence(&mut ids, *sequence));
+            let (mut ids, mut counts) = (Vec::new(), Vec::new());
+            for &(_, sequence) in batch {
+                push_sequence(&mut ids, sequence);
+                if !outcome.is_failure()
+                    && let Some(entry_index) = self.state.contents.find(sequence)
+                {
+                    counts.push((sequence, self.state.contents.at(entry_index).delivery_count));
+                }
+            }
             self.commit(&Command::Retry { ids: &ids, due: batch[0].0 }, turn);
+            // That command always counts a failure, so deliveries that have not failed get their count back.
+            for (sequence, failures) in counts {
+                self.commit(&Command::Redeliver { sequence, failures }, turn);
+            }
         }
     }
 
@@ -156,7 +175,7 @@ impl Queue {
         let (mut ids, mut dropped) = (Vec::new(), Vec::new());
         for _ in 0..STEP_LIMIT {
             let Some(entry) = schedule.reserve_next(until) else { break };
-            if entry.due <= turn.now || entry.delivery_count > 0 {
+            if entry.due <= turn.now || entry.redelivered {
                 push_sequence(&mut ids, entry.sequence);
                 turn.effects.activated += 1;
                 turn.effects.lateness += turn.now.since(entry.due);

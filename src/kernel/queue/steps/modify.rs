@@ -25,6 +25,8 @@ pub struct Modification<'a> {
     pub undeliverable_here: bool,
     /// The annotations to merge into each message.
     pub annotations: &'a Annotations,
+    /// The earliest time of the next delivery. It replaces the queue's retry delay.
+    pub due: Option<Time>,
 }
 
 impl Queue {
@@ -39,7 +41,7 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<Outcome, QueueGone> {
         self.check_usable()?;
-        let Modification { failed, undeliverable_here, annotations } = modification;
+        let Modification { failed, undeliverable_here, annotations, due } = modification;
         let is_rejected = undeliverable_here && self.state.limits.dead_letter_exchange.is_some();
         let outcome = if is_rejected { Outcome::Rejected } else { Outcome::requeued(failed) };
         let annotates = !annotations.is_empty() && fits(annotations);
@@ -50,7 +52,7 @@ impl Queue {
                 self.annotate(entry_index, annotations, turn);
             }
             let tail = self.proposed;
-            self.settle_without_dispatch(&[(sequence, slot)], outcome, turn);
+            self.settle_with_due_time(&[(sequence, slot)], outcome, due, turn);
             if let Some(slot) = slot.filter(|_| held.is_some() && undeliverable_here && !is_rejected) {
                 // A message that is requeued at the tail has a new sequence.
                 self.decline(slot, if self.proposed == tail { sequence } else { tail });

@@ -37,18 +37,30 @@ impl Queue {
         outcome: Outcome,
         turn: &mut Turn<'_, L, W>,
     ) {
+        self.settle_with_due_time(deliveries, outcome, None, turn);
+    }
+
+    /// Settle deliveries without serving consumers. Messages that are requeued wait until `due`, if it is given.
+    pub(super) fn settle_with_due_time<L: CommandLog, W>(
+        &mut self,
+        deliveries: &[Delivered],
+        mut outcome: Outcome,
+        due: Option<Time>,
+        turn: &mut Turn<'_, L, W>,
+    ) {
         self.retry_parked = true;
         self.return_credit(deliveries);
         if outcome == Outcome::Accepted {
             self.accept(deliveries, turn);
         } else {
+            outcome = self.effective_outcome(outcome);
             for &(sequence, _) in deliveries.iter().filter(|(sequence, _)| sequence.0 & BROWSED == 0) {
-                self.settle_entry(sequence, outcome, turn);
+                self.settle_entry(sequence, outcome, due, turn);
             }
         }
         self.flush_accepted(turn);
         if !turn.effects.scratch.retries.is_empty() {
-            self.flush_retries(turn);
+            self.flush_retries(outcome, turn);
         }
         let mut rejected = std::mem::take(&mut turn.effects.scratch.rejected);
         if !rejected.is_empty() {
@@ -60,7 +72,7 @@ impl Queue {
         if !returned.is_empty() {
             let attempt = match outcome {
                 Outcome::Released { delivered: true } | Outcome::Nacked => Attempt::Failed,
-                Outcome::Returned => Attempt::Open,
+                Outcome::Returned | Outcome::Requeued => Attempt::Open,
                 Outcome::Released { delivered: false } | Outcome::Accepted | Outcome::Rejected => {
                     Attempt::None
                 }
@@ -91,7 +103,7 @@ impl Queue {
             turn.effects.scratch.accepted = claimed;
         } else {
             for sequence in claimed.iter().flat_map(|range| range.first.0..=range.last.0) {
-                self.settle_entry(Sequence(sequence), Outcome::Accepted, turn);
+                self.settle_entry(Sequence(sequence), Outcome::Accepted, None, turn);
             }
         }
         let accepted = &turn.effects.scratch.accepted;
@@ -104,6 +116,7 @@ impl Queue {
         &mut self,
         sequence: Sequence,
         outcome: Outcome,
+        due: Option<Time>,
         turn: &mut Turn<'_, L, W>,
     ) {
         let Some(entry_index) = self.state.contents.find(sequence) else { return };
@@ -122,7 +135,7 @@ impl Queue {
                     push_sequence(&mut turn.effects.scratch.rejected, sequence);
                 }
             }
-            Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked => {
+            Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked | Outcome::Requeued => {
                 let has_failed = outcome.is_failure();
                 let failed = u32::from(entry.delivery_count) + 1;
                 self.counters.returned += 1;
@@ -131,9 +144,8 @@ impl Queue {
                     self.state.contents.mark_leaving(entry_index);
                 } else if !has_failed || self.state.limits.delivery_limit.is_none_or(|limit| failed <= limit)
                 {
-                    let has_moved = has_failed
-                        && (self.retry_later(entry_index, outcome, turn)
-                            || self.requeue_at_tail(entry_index, turn));
+                    let has_moved = self.retry_later(entry_index, outcome, due, turn)
+                        || (has_failed && self.requeue_at_tail(entry_index, turn));
                     if !has_moved {
                         push_sequence(&mut turn.effects.scratch.returned, sequence);
                     }

@@ -103,12 +103,14 @@ fn a_deleted_queue_hands_on_its_retries_and_nothing_early() {
     let mut bench =
         Bench::new(&QueueSettings { alternate: Some("x".into()), limits, ..QueueSettings::default() });
     bench.attach(1, &acking(9)).unwrap();
-    bench.publish(&[entry("retried"), after(50, "delayed")]);
-    assert_eq!(bench.bodies(), ["retried"]);
+    bench.publish(&[entry("retried"), entry("released"), after(50, "delayed")]);
+    assert_eq!(bench.bodies(), ["retried", "released"]);
     bench.settle(1, "retried", Outcome::Nacked);
+    bench.settle(1, "released", Outcome::Requeued);
+    assert_eq!(bench.queue.delayed().messages, 3);
     bench.step(|queue, turn| queue.delete(false, false, turn)).unwrap();
     assert_eq!(bench.dead_letters()[0].0, "retried");
-    assert_eq!(bench.queue.depth().messages, 1);
+    assert_eq!(bench.queue.depth().messages, 2);
 }
 
 #[test]

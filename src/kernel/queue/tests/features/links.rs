@@ -21,7 +21,7 @@ fn set_credit(bench: &mut Bench, limit: u32, drain: bool) -> String {
 fn modify(bench: &mut Bench, undeliverable_here: bool, key: &str, value: &[u8]) {
     let (sequence, _) = bench.held.get_mut(&1).unwrap().pop().unwrap();
     let (delivered, annotations) = ([(sequence, Some(bench.slots[&1]))], &vec![(key.into(), value.into())]);
-    let modification = Modification { failed: true, undeliverable_here, annotations };
+    let modification = Modification { failed: true, undeliverable_here, annotations, due: None };
     bench.step(|queue, turn| queue.modify(&delivered, modification, turn)).unwrap();
 }
 

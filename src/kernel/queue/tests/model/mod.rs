@@ -309,7 +309,7 @@ impl Model {
             Outcome::Accepted => {}
             Outcome::Rejected => self.die(item, DeathReason::Rejected),
             Outcome::Released { delivered: false } => self.ready.push(item),
-            Outcome::Returned => {
+            Outcome::Returned | Outcome::Requeued => {
                 item.redelivered = true;
                 self.ready.push(item);
             }
