@@ -3,6 +3,7 @@
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::session::Request;
 use fairlead_kernel::settings::{Binding, Destination, ExchangeSettings, QueueSettings};
+use fairlead_kernel::topology::followed_exchange;
 use std::fmt;
 
 /// The name of the default exchange in permissions.
@@ -103,7 +104,10 @@ pub fn to_declare_queue<'a>(name: &'a str, settings: &'a QueueSettings) -> Vec<N
 /// What it needs to create or delete a binding.
 #[must_use]
 pub fn to_bind(binding: &Binding) -> Vec<Need<'_>> {
-    to_use_bindings(&binding.source, &binding.destination, &binding.key)
+    let mut needs = to_use_bindings(&binding.source, &binding.destination, &binding.key);
+    let followed = followed_exchange(&binding.source, &binding.key, &binding.arguments);
+    needs.extend(followed.map(|(exchange, key)| Right::Read.topic(exchange, key.unwrap_or("#"))));
+    needs
 }
 
 fn to_use_bindings<'a>(source: &'a str, destination: &'a Destination, key: &'a str) -> Vec<Need<'a>> {

@@ -3,6 +3,7 @@
 use crate::codec::Symbols;
 use crate::error::Fault;
 use crate::spec::amqp_error;
+use fairlead_kernel::topology::TOPICS;
 use percent_encoding::percent_decode_str;
 
 /// The address of RabbitMQ's management node.
@@ -11,8 +12,6 @@ pub(crate) const MANAGEMENT: &str = "/management";
 pub(crate) const MAX_NAME: usize = 255;
 /// The longest address in bytes, which fits two percent-encoded names.
 const MAX_ADDRESS: usize = 2048;
-/// The exchange of topics.
-pub(super) const TOPICS: &str = "amq.topic";
 
 /// What a client says about the kind of a node, apart from its address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +93,22 @@ impl Address {
             Address::Name(address.to_owned(), hint)
         })
     }
+
+    /// Each exchange and key that a subscription to this address can mean, depending on the exchanges that exist.
+    pub(super) fn meanings(&self) -> Vec<(&str, Option<&str>)> {
+        match self {
+            Address::ExistingQueue(_) | Address::Queue(_) => Vec::new(),
+            Address::Exchange(exchange, key) => vec![(exchange, key.as_deref())],
+            Address::Topic(key) => vec![(TOPICS, Some(key))],
+            Address::Name(name, _) => as_exchanges(name).chain([(TOPICS, Some(&**name))]).collect(),
+        }
+    }
+}
+
+/// Reads a name as `EXCHANGE`, and then as `EXCHANGE/KEY`.
+pub(super) fn as_exchanges(name: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
+    let split = name.split_once('/').map(|(exchange, key)| (exchange, Some(key)));
+    std::iter::once((name, None)).chain(split).filter(|(exchange, _)| !exchange.is_empty())
 }
 
 fn decode(part: &str) -> Result<String, Fault> {

@@ -30,7 +30,7 @@ const KNOWN: [(u64, &str, Kind); 5] = [
 pub(super) struct Filters {
     pub(super) selector: Option<Selector>,
     pub(super) no_local: bool,
-    binding_key: Option<String>,
+    pub(super) binding_key: Option<String>,
     headers: Vec<(String, fairlead_kernel::Value)>,
     /// The encoded key and value of each known filter.
     entries: Vec<(Kind, Vec<u8>, Vec<u8>)>,

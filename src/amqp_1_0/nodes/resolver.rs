@@ -1,15 +1,19 @@
 //! Finds the queue or exchange that an address means, and creates missing queues.
 
-use super::address::{Address, Hint, TOPICS, checked_name};
+use super::address::{Address, Hint, MAX_NAME, as_exchanges, checked_name};
 use crate::error::Fault;
 use crate::procedure::Engine;
 use crate::spec::amqp_error;
 use fairlead_arguments::declare::{REPLY_TO_PREFIX, RESERVED_PREFIX};
-use fairlead_kernel::Refusal;
+use fairlead_kernel::{Refusal, Value};
 use fairlead_kernel::refusal::Resource;
-use fairlead_kernel::session::{Reply, Request};
-use fairlead_kernel::settings::{Binding, Destination, ExchangeKind, MatchMode, QueueSettings};
+use fairlead_kernel::session::{QueueDescribed, Reply, Request};
+use fairlead_kernel::settings::{Argument, Binding, Destination, ExchangeKind, MatchMode, QueueSettings};
+use fairlead_kernel::topology::{FOLLOWS_EXCHANGE, TOPICS};
 use std::sync::Arc;
+
+/// The argument of a queue that was created because a sender used a name without saying what kind of node it means.
+const CREATED_BY_SENDER: &str = "created-by-sender";
 
 /// Where the messages for an address are published.
 #[derive(Debug, PartialEq, Eq)]
@@ -50,7 +54,16 @@ pub(crate) struct Resolver {
 }
 
 impl Resolver {
-    pub(crate) async fn resolve(&self, address: &str, hint: Hint) -> Result<Arc<Route>, Fault> {
+    /// Resolves the address of a sender, or of one message.
+    pub(crate) async fn resolve_target(&self, address: &str, hint: Hint) -> Result<Arc<Route>, Fault> {
+        self.resolve(address, hint, true).await
+    }
+
+    pub(super) async fn resolve_source(&self, address: &str, hint: Hint) -> Result<Arc<Route>, Fault> {
+        self.resolve(address, hint, false).await
+    }
+
+    async fn resolve(&self, address: &str, hint: Hint, is_target: bool) -> Result<Arc<Route>, Fault> {
         Ok(Arc::new(match Address::parse(address, hint)? {
             // A reply to a disconnected requester is unroutable, and must not detach the link.
             Address::ExistingQueue(name) if name.starts_with(REPLY_TO_PREFIX) => {
@@ -60,7 +73,7 @@ impl Resolver {
                 Route::to_queue(name)
             }
             Address::ExistingQueue(name) => return Err(Refusal::NotFound(Resource::Queue, name).into()),
-            Address::Queue(name) => self.create_queue(&name).await?,
+            Address::Queue(name) => self.create_queue(&name, false).await?,
             Address::Exchange(exchange, key) => match self.exchange_kind(&exchange).await? {
                 None if !exchange.is_empty() => {
                     return Err(Refusal::NotFound(Resource::Exchange, exchange).into());
@@ -68,12 +81,14 @@ impl Resolver {
                 _ => Route { exchange, key, kind: RouteKind::Exchange },
             },
             Address::Topic(key) => Route::to_topic(key),
-            Address::Name(name, hint) => self.resolve_name(&name, hint).await?,
+            Address::Name(name, hint) => self.resolve_name(&name, hint, is_target).await?,
         }))
     }
 
-    async fn resolve_name(&self, name: &str, hint: Hint) -> Result<Route, Fault> {
+    async fn resolve_name(&self, name: &str, hint: Hint, is_target: bool) -> Result<Route, Fault> {
+ let is_guess = is_target && hint == Hint::None;
         if hint != Hint::Topic && self.has_queue(name).await? {
+ if is_guess { self.check_hides_no_exchange(name).await?; }
             return Ok(Route::to_queue(name.to_owned()));
         }
         if let Some((topic, queue)) = name.split_once("::") {
@@ -90,16 +105,31 @@ impl Resolver {
                     format_args!("unknown address '{name}'; expected the prefix {expected}"),
                 ))
             }
-            Hint::None | Hint::Queue => self.create_queue(name).await,
+            Hint::None | Hint::Queue => self.create_queue(name, is_guess).await,
         }
+    }
+
+    /// Refuses a name if an early sender has created a queue that has no consumer, and an exchange has the name too.
+    /// Either choice could send the messages where no application expects them.
+    async fn check_hides_no_exchange(&self, name: &str) -> Result<(), Fault> {
+        let Some(Route { exchange, .. }) = self.exchange(name, RouteKind::Exchange).await? else { return Ok(()) };
+        // A queue that is unavailable reports that for each message.
+        let Ok(Some(queue)) = self.describe_queue(name).await else { return Ok(()) };
+        if queue.consumers > 0 || queue.settings.arguments.iter().all(|it| it.name != CREATED_BY_SENDER) {
+            return Ok(());
+        }
+        let text = format!(
+            "the address means both an exchange and a queue without consumers that was created on first use; expected 'queue://{name}' or 'topic://{name}'"
+        );
+        if self.is_bound(&exchange, name, None).await? { Ok(()) } else { Err(Fault::new(amqp_error::PRECONDITION_FAILED, text)) }
     }
 
     /// Resolves Artemis's `TOPIC::QUEUE`.
     async fn resolve_qualified(&self, topic: &str, queue: &str) -> Result<Route, Fault> {
         if !self.has_queue(queue).await? {
             let binding = self.binding(&self.topic(topic).await?, queue).await?;
-            self.create_queue(queue).await?;
-            if let Err(refusal) = self.engine.ask(Request::Bind(binding)).await {
+            self.create_queue(queue, false).await?;
+            if let Err(refusal) = self.bind(&binding, Some(topic)).await {
                 // The binding's error is the one that the client needs.
                 let _ = self.delete_unused(queue).await;
                 return Err(refusal.into());
@@ -117,9 +147,8 @@ impl Resolver {
 
     /// Reads a name as `EXCHANGE` or as `EXCHANGE/KEY`, if there is such an exchange.
     async fn exchange(&self, name: &str, kind: RouteKind) -> Result<Option<Route>, Fault> {
-        let split = name.split_once('/').map(|(exchange, key)| (exchange, Some(key)));
-        for (exchange, key) in std::iter::once((name, None)).chain(split) {
-            if !exchange.is_empty() && self.exchange_kind(exchange).await?.is_some() {
+        for (exchange, key) in as_exchanges(name) {
+ if self.exchange_kind(exchange).await?.is_some() {
                 return Ok(Some(Route {
                     exchange: exchange.to_owned(),
                     key: key.map(checked_name).transpose()?,
@@ -128,6 +157,20 @@ impl Resolver {
             }
         }
         Ok(None)
+    }
+
+    pub(super) async fn describe_queue(&self, name: &str) -> Result<Option<Box<QueueDescribed>>, Refusal> {
+        Ok(match self.engine.ask(Request::DescribeQueue { name: name.to_owned() }).await? {
+            Reply::QueueDescribed(queue) => queue,
+            _ => None,
+        })
+    }
+
+    /// Whether a queue is bound to an exchange, with this key if one is given.
+    pub(super) async fn is_bound(&self, exchange: &str, queue: &str, key: Option<&str>) -> Result<bool, Refusal> {
+        let (exchange, queue, key) = (exchange.to_owned(), Some(queue.to_owned()), key.map(str::to_owned));
+        let reply = self.engine.ask(Request::FindBinding { exchange, queue, key, arguments: None }).await?;
+        Ok(matches!(reply, Reply::BindingFound(found) if found.queue_matched && found.key_matched))
     }
 
     async fn exchange_kind(&self, name: &str) -> Result<Option<ExchangeKind>, Refusal> {
@@ -148,12 +191,14 @@ impl Resolver {
         Ok(matches!(self.engine.ask(request).await?, Reply::BindingFound(found) if found.queue))
     }
 
-    async fn create_queue(&self, name: &str) -> Result<Route, Fault> {
+    async fn create_queue(&self, name: &str, is_guess: bool) -> Result<Route, Fault> {
         let name = checked_name(name)?;
         if !self.creates_queues || name.is_empty() || name.starts_with(RESERVED_PREFIX) {
             return Err(Refusal::NotFound(Resource::Queue, name).into());
         }
-        let settings = Box::new(QueueSettings { durable: true, ..QueueSettings::default() });
+        let mark = || Argument { name: CREATED_BY_SENDER.to_owned(), value: Value::Boolean(true), compared: false };
+        let arguments = Vec::from_iter(is_guess.then(mark));
+        let settings = Box::new(QueueSettings { durable: true, arguments, ..QueueSettings::default() });
         self.engine.ask(Request::EnsureQueue { name: name.clone(), settings }).await?;
         Ok(Route::to_queue(name))
     }
@@ -166,13 +211,42 @@ impl Resolver {
             .await
     }
 
-    /// The binding by which a queue subscribes to a route. Without a key it gets all topics of a topic exchange.
-    pub(super) async fn binding(&self, route: &Route, queue: &str) -> Result<Binding, Refusal> {
-        let key = match &route.key {
+    /// Creates the binding of a subscription. One that was resolved from the `name` of a topic also gets the bindings that
+    /// keep it subscribed when an exchange of that name is declared or deleted, as far as the user may read from there.
+    pub(super) async fn bind(&self, binding: &Binding, name: Option<&str>) -> Result<(), Refusal> {
+        // Clients cannot declare or delete an exchange with a reserved name.
+        let name = name.filter(|it| it.len() <= MAX_NAME && !it.starts_with(RESERVED_PREFIX)).unwrap_or_default();
+        let mut is_bound = binding.source != TOPICS;
+        if is_bound {
+            self.engine.ask(Request::Bind(binding.clone())).await?;
+        }
+        for (exchange, _) in as_exchanges(name) {
+            let arguments = vec![(FOLLOWS_EXCHANGE.to_owned(), Value::Text(exchange.to_owned()))];
+            let marked = Binding { source: TOPICS.to_owned(), key: name.to_owned(), arguments, ..binding.clone() };
+            match self.engine.ask(Request::Bind(marked)).await {
+                Ok(_) => is_bound = true,
+                Err(Refusal::Forbidden(_) | Refusal::TooMany { .. }) => {}
+                Err(refusal) => return Err(refusal),
+            }
+        }
+        if !is_bound {
+            self.engine.ask(Request::Bind(binding.clone())).await?;
+        }
+        Ok(())
+    }
+
+    /// The key with which a queue subscribes to an exchange. Without a key it gets all topics of a topic exchange.
+    pub(super) async fn binding_key<'k>(&self, exchange: &str, key: Option<&'k str>) -> Result<&'k str, Refusal> {
+        Ok(match key {
             Some(key) => key,
-            None if self.exchange_kind(&route.exchange).await? == Some(ExchangeKind::Topic) => "#",
+            None if self.exchange_kind(exchange).await? == Some(ExchangeKind::Topic) => "#",
             None => "",
-        };
+        })
+    }
+
+    /// The binding by which a queue subscribes to a route.
+    pub(super) async fn binding(&self, route: &Route, queue: &str) -> Result<Binding, Refusal> {
+        let key = self.binding_key(&route.exchange, route.key.as_deref()).await?;
         Ok(Binding {
             source: route.exchange.clone(),
             destination: Destination::Queue(queue.to_owned()),

@@ -1,6 +1,6 @@
 //! Starts the consumer of a link on which a client receives.
 
-use super::address::Hint;
+use super::address::{Address, Hint};
 use super::dynamic::DynamicNode;
 use super::filters::Filters;
 use super::resolver::Resolver;
@@ -56,7 +56,7 @@ impl SourceRequest<'_> {
 
     async fn open_address(&self, source: Source<'_>, filters: &Filters) -> Result<OpenedNode, Fault> {
         let address = source.address.unwrap_or_default();
-        let route = self.resolver.resolve(address, Hint::of_capabilities(source.capabilities)).await?;
+        let route = self.resolver.resolve_source(address, self.hint(address, source).await?).await?;
         let applied = filters.applied(route.queue().is_none());
         let terminus = Source { filter: applied.as_deref().map(Encoded), ..source }.to_bytes();
         if let Some(queue) = route.queue() {
@@ -80,6 +80,20 @@ impl SourceRequest<'_> {
         let settings = subscription.settings(address, &binding, filters);
         subscription.join(self.resolver, &settings, &binding, &self.subscribe_to(&subscription)).await?;
         Ok(opened_subscription(subscription, terminus))
+    }
+
+    /// The kind of a source. A plain name stays a topic for a durable subscription to it, even if its exchange is deleted
+    /// or a queue gets the name.
+    async fn hint(&self, address: &str, source: Source<'_>) -> Result<Hint, Fault> {
+        let hint = Hint::of_capabilities(source.capabilities);
+        if source.durable != terminus_durability::NONE
+            && matches!(Address::parse(address, hint)?, Address::Name(_, Hint::None))
+            && let Ok(subscription) = Subscription::new(self.container, self.attach.name, self.token, true, source.capabilities)
+            && subscription.exists_for(self.resolver, address).await?
+        {
+            return Ok(Hint::Topic);
+        }
+        Ok(hint)
     }
 
     async fn open_replies(&self, source: Source<'_>) -> Result<OpenedNode, Fault> {

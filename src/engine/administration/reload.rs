@@ -161,7 +161,16 @@ impl Configuration<'_> {
         };
         for (name, settings) in &declared.exchanges {
             let decided = plan.topology.decide_declare_exchange(name, Some(settings));
+            let followers = decided.iter().flatten().flat_map(|it| plan.topology.decide_followers(it));
+            let followers: Vec<_> = followers.collect();
             plan.take(decided, refused("exchange", name));
+            for follower in followers {
+                match follower {
+                    Ok(binding) => plan.add(binding),
+                    // A client's subscription must not keep the broker from starting.
+                    Err(refusal) => tracing::warn!("cannot bind a subscription to the topic {name:?} to the new exchange: {refusal}"),
+                }
+            }
         }
         for (name, queue) in &declared.queues {
             let decider = Decider {

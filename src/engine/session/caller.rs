@@ -18,6 +18,7 @@ use fairlead_journal::Position;
 use fairlead_kernel::QueueId;
 use fairlead_kernel::refusal::{Bound, Resource};
 use fairlead_kernel::session::{ClaimMode, Event, Outcome, Publish, Request, SessionEnd};
+use fairlead_kernel::topology::followed_exchange;
 use fairlead_kernel::{ConnectionId, Refusal, SessionId, Time};
 use std::collections::BTreeSet;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -203,7 +204,14 @@ impl Caller {
 
     #[inline]
     pub(super) fn permit_request(&self, request: &Request) -> Result<(), Refusal> {
-        if self.authorization.allows_everything() { Ok(()) } else { self.permit(&needs::of_request(request)) }
+        match request {
+            _ if self.authorization.allows_everything() => Ok(()),
+            // The AMQP 1.0 adapter tries such a binding for every subscriber, so a refusal is not worth an audit line.
+            Request::Bind(it) if followed_exchange(&it.source, &it.key, &it.arguments).is_some() => {
+                self.authorization.check(self.host.as_deref(), &needs::to_bind(it))
+            }
+            _ => self.permit(&needs::of_request(request)),
+        }
     }
 
     /// Checks a publish with all its routing keys.

@@ -82,10 +82,10 @@ impl Decider<'_> {
                 )?);
             }
             Request::DeclareExchange { name, settings } => {
-                Vec::from_iter(topology.decide_declare_exchange(name, settings.as_ref())?)
+                self.with_followers(topology.decide_declare_exchange(name, settings.as_ref())?)?
             }
             Request::EnsureExchange { name, settings } => {
-                Vec::from_iter(topology.decide_ensure_exchange(name, settings)?)
+                self.with_followers(topology.decide_ensure_exchange(name, settings)?)?
             }
             Request::DeleteExchange { name, if_unused } => {
                 Vec::from_iter(topology.decide_delete_exchange(name, *if_unused)?)
@@ -110,6 +110,14 @@ impl Decider<'_> {
             _ => Vec::new(),
         };
         Ok(Decision { commands, existing_queue: None })
+    }
+
+    /// Adds the bindings of the subscriptions that follow a new exchange. The declaration is refused if one of them
+    /// cannot be bound, because it would miss the messages of its topic.
+    fn with_followers(&self, declaration: Option<TopologyCommand>) -> Result<Vec<TopologyCommand>, Refusal> {
+        let Some(declaration) = declaration else { return Ok(Vec::new()) };
+        let followers = self.topology.decide_followers(&declaration);
+        std::iter::once(Ok(declaration)).chain(followers).collect()
     }
 
     /// Adds the virtual host's default queue type to a declaration. An existing classic queue, and a queue

@@ -52,7 +52,7 @@ impl Relay {
         }
         let (address, creates_queues) = (address.to_owned(), cx.config.create_queues);
         let procedure = Procedure::new(session_of(channel), |engine| async move {
-            Action::Resolved(Resolver { engine, creates_queues }.resolve(&address, hint).await)
+            Action::Resolved(Resolver { engine, creates_queues }.resolve_target(&address, hint).await)
         });
         cx.schedule(channel, Action::Run(procedure));
         Ok(None)
