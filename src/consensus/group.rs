@@ -11,11 +11,12 @@ use openraft::{ChangeMembers, Config, EmptyNode, LogIdOptionExt, ServerState, Sn
 use tokio::sync::{RwLock, oneshot};
 
 use crate::codec::Codec;
+use crate::raft::divergence;
 use crate::raft::either::{self, Raft};
 use crate::raft::network::{Network, Request};
 use crate::raft::storage::{Log, Machine};
 use crate::raft::types::{
-    Data, Entry, Membership, Payload, Snapshot, SnapshotMeta, Vote, log_id, members_of,
+    Data, Entry, LogId, Membership, Payload, Snapshot, SnapshotMeta, Vote, log_id, members_of,
 };
 use crate::store::Update;
 use crate::{Boxed, Error, Store};
@@ -234,6 +235,16 @@ impl Group {
         self.store.scope.spawn(work(self.clone()));
     }
 
+    /// Stops the node if entries of a leader's log contradict what is committed here.
+    fn check_leader(&self, vote: &Vote, entries: impl Iterator<Item = LogId>) -> Result<(), Error> {
+        let contents = self.store.contents.lock();
+        let own = (contents.vote, contents.committed);
+        drop(contents);
+        let Some(reason) = divergence::find(own, vote, entries) else { return Ok(()) };
+        self.store.scope.fail(&format!("cluster metadata: {reason}"));
+        Err(refused(reason))
+    }
+
     /// Answer the request of another node.
     pub fn answer(&self, request: Bytes) -> Boxed<Result<Bytes, Error>> {
         self.in_scope(|group| async move {
@@ -241,12 +252,14 @@ impl Group {
             request.check()?;
             Ok(match request {
                 Request::Append(request) => {
+                    group.check_leader(&request.vote, divergence::named_in(&request))?;
                     let _shared = group.installing.read().await;
                     group.raft.append_entries(request).await.map_err(refused)?.encode()
                 }
                 Request::Vote(request) => group.raft.vote(request).await.map_err(refused)?.encode(),
                 Request::PreVote(request) => group.raft.pre_vote(request).await.map_err(refused)?.encode(),
                 Request::Snapshot(vote, meta, snapshot) => {
+                    group.check_leader(&vote, meta.last_log_id.into_iter())?;
                     let alone = Arc::clone(&group.installing).write_owned().await;
                     let (sender, receiver) = oneshot::channel();
                     // A task of its own keeps the lock when the caller goes away.

@@ -5,11 +5,11 @@ use crate::error::Fault;
 use crate::procedure::Engine;
 use crate::spec::amqp_error;
 use fairlead_arguments::declare::{REPLY_TO_PREFIX, RESERVED_PREFIX};
-use fairlead_kernel::{Refusal, Value};
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::session::{QueueDescribed, Reply, Request};
 use fairlead_kernel::settings::{Argument, Binding, Destination, ExchangeKind, MatchMode, QueueSettings};
 use fairlead_kernel::topology::{FOLLOWS_EXCHANGE, TOPICS};
+use fairlead_kernel::{Refusal, Value};
 use std::sync::Arc;
 
 /// The argument of a queue that was created because a sender used a name without saying what kind of node it means.
@@ -86,9 +86,11 @@ impl Resolver {
     }
 
     async fn resolve_name(&self, name: &str, hint: Hint, is_target: bool) -> Result<Route, Fault> {
- let is_guess = is_target && hint == Hint::None;
+        let is_guess = is_target && hint == Hint::None;
         if hint != Hint::Topic && self.has_queue(name).await? {
- if is_guess { self.check_hides_no_exchange(name).await?; }
+            if is_guess {
+                self.check_hides_no_exchange(name).await?;
+            }
             return Ok(Route::to_queue(name.to_owned()));
         }
         if let Some((topic, queue)) = name.split_once("::") {
@@ -112,7 +114,9 @@ impl Resolver {
     /// Refuses a name if an early sender has created a queue that has no consumer, and an exchange has the name too.
     /// Either choice could send the messages where no application expects them.
     async fn check_hides_no_exchange(&self, name: &str) -> Result<(), Fault> {
-        let Some(Route { exchange, .. }) = self.exchange(name, RouteKind::Exchange).await? else { return Ok(()) };
+        let Some(Route { exchange, .. }) = self.exchange(name, RouteKind::Exchange).await? else {
+            return Ok(());
+        };
         // A queue that is unavailable reports that for each message.
         let Ok(Some(queue)) = self.describe_queue(name).await else { return Ok(()) };
         if queue.consumers > 0 || queue.settings.arguments.iter().all(|it| it.name != CREATED_BY_SENDER) {
@@ -121,7 +125,11 @@ impl Resolver {
         let text = format!(
             "the address means both an exchange and a queue without consumers that was created on first use; expected 'queue://{name}' or 'topic://{name}'"
         );
-        if self.is_bound(&exchange, name, None).await? { Ok(()) } else { Err(Fault::new(amqp_error::PRECONDITION_FAILED, text)) }
+        if self.is_bound(&exchange, name, None).await? {
+            Ok(())
+        } else {
+            Err(Fault::new(amqp_error::PRECONDITION_FAILED, text))
+        }
     }
 
     /// Resolves Artemis's `TOPIC::QUEUE`.
@@ -148,7 +156,7 @@ impl Resolver {
     /// Reads a name as `EXCHANGE` or as `EXCHANGE/KEY`, if there is such an exchange.
     async fn exchange(&self, name: &str, kind: RouteKind) -> Result<Option<Route>, Fault> {
         for (exchange, key) in as_exchanges(name) {
- if self.exchange_kind(exchange).await?.is_some() {
+            if self.exchange_kind(exchange).await?.is_some() {
                 return Ok(Some(Route {
                     exchange: exchange.to_owned(),
                     key: key.map(checked_name).transpose()?,
@@ -167,7 +175,12 @@ impl Resolver {
     }
 
     /// Whether a queue is bound to an exchange, with this key if one is given.
-    pub(super) async fn is_bound(&self, exchange: &str, queue: &str, key: Option<&str>) -> Result<bool, Refusal> {
+    pub(super) async fn is_bound(
+        &self,
+        exchange: &str,
+        queue: &str,
+        key: Option<&str>,
+    ) -> Result<bool, Refusal> {
         let (exchange, queue, key) = (exchange.to_owned(), Some(queue.to_owned()), key.map(str::to_owned));
         let reply = self.engine.ask(Request::FindBinding { exchange, queue, key, arguments: None }).await?;
         Ok(matches!(reply, Reply::BindingFound(found) if found.queue_matched && found.key_matched))
@@ -196,7 +209,8 @@ impl Resolver {
         if !self.creates_queues || name.is_empty() || name.starts_with(RESERVED_PREFIX) {
             return Err(Refusal::NotFound(Resource::Queue, name).into());
         }
-        let mark = || Argument { name: CREATED_BY_SENDER.to_owned(), value: Value::Boolean(true), compared: false };
+        let mark =
+            || Argument { name: CREATED_BY_SENDER.to_owned(), value: Value::Boolean(true), compared: false };
         let arguments = Vec::from_iter(is_guess.then(mark));
         let settings = Box::new(QueueSettings { durable: true, arguments, ..QueueSettings::default() });
         self.engine.ask(Request::EnsureQueue { name: name.clone(), settings }).await?;
@@ -215,14 +229,16 @@ impl Resolver {
     /// keep it subscribed when an exchange of that name is declared or deleted, as far as the user may read from there.
     pub(super) async fn bind(&self, binding: &Binding, name: Option<&str>) -> Result<(), Refusal> {
         // Clients cannot declare or delete an exchange with a reserved name.
-        let name = name.filter(|it| it.len() <= MAX_NAME && !it.starts_with(RESERVED_PREFIX)).unwrap_or_default();
+        let name =
+            name.filter(|it| it.len() <= MAX_NAME && !it.starts_with(RESERVED_PREFIX)).unwrap_or_default();
         let mut is_bound = binding.source != TOPICS;
         if is_bound {
             self.engine.ask(Request::Bind(binding.clone())).await?;
         }
         for (exchange, _) in as_exchanges(name) {
             let arguments = vec![(FOLLOWS_EXCHANGE.to_owned(), Value::Text(exchange.to_owned()))];
-            let marked = Binding { source: TOPICS.to_owned(), key: name.to_owned(), arguments, ..binding.clone() };
+            let marked =
+                Binding { source: TOPICS.to_owned(), key: name.to_owned(), arguments, ..binding.clone() };
             match self.engine.ask(Request::Bind(marked)).await {
                 Ok(_) => is_bound = true,
                 Err(Refusal::Forbidden(_) | Refusal::TooMany { .. }) => {}
@@ -236,7 +252,11 @@ impl Resolver {
     }
 
     /// The key with which a queue subscribes to an exchange. Without a key it gets all topics of a topic exchange.
-    pub(super) async fn binding_key<'k>(&self, exchange: &str, key: Option<&'k str>) -> Result<&'k str, Refusal> {
+    pub(super) async fn binding_key<'k>(
+        &self,
+        exchange: &str,
+        key: Option<&'k str>,
+    ) -> Result<&'k str, Refusal> {
         Ok(match key {
             Some(key) => key,
             None if self.exchange_kind(exchange).await? == Some(ExchangeKind::Topic) => "#",

@@ -88,7 +88,8 @@ impl SourceRequest<'_> {
         let hint = Hint::of_capabilities(source.capabilities);
         if source.durable != terminus_durability::NONE
             && matches!(Address::parse(address, hint)?, Address::Name(_, Hint::None))
-            && let Ok(subscription) = Subscription::new(self.container, self.attach.name, self.token, true, source.capabilities)
+            && let Ok(subscription) =
+                Subscription::new(self.container, self.attach.name, self.token, true, source.capabilities)
             && subscription.exists_for(self.resolver, address).await?
         {
             return Ok(Hint::Topic);

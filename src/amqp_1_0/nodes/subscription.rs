@@ -82,7 +82,8 @@ impl Subscription {
         binding: &Binding,
         subscribe: &Request,
     ) -> Result<(), Fault> {
-        let has_binding_filter = ["key-filter", "headers"].iter().any(|name| argument(settings, name).is_some());
+        let has_binding_filter =
+            ["key-filter", "headers"].iter().any(|name| argument(settings, name).is_some());
         let topic = match address_of(settings) {
             Some(Address::Name(name, _)) if !has_binding_filter => Some(name),
             _ => None,
@@ -92,7 +93,7 @@ impl Subscription {
             let is_new = self.declare(resolver, settings, binding, subscribe).await?;
             // An existing queue is bound too, because its address may have another meaning by now.
             let result = match resolver.bind(binding, topic.as_deref()).await {
- Ok(()) => resolver.engine.ask(subscribe.clone()).await,
+                Ok(()) => resolver.engine.ask(subscribe.clone()).await,
                 Err(refusal) => Err(refusal),
             };
             let Err(refusal) = result else { return Ok(()) };
@@ -108,7 +109,13 @@ impl Subscription {
     }
 
     /// Creates the queue, or replaces one that subscribes to something else. Returns whether the queue is new.
-    async fn declare(&self, resolver: &Resolver, wanted: &QueueSettings, binding: &Binding, subscribe: &Request) -> Result<bool, Fault> {
+    async fn declare(
+        &self,
+        resolver: &Resolver,
+        wanted: &QueueSettings,
+        binding: &Binding,
+        subscribe: &Request,
+    ) -> Result<bool, Fault> {
         if let Some(stored) = resolver.describe_queue(&self.queue).await? {
             if argument(&stored.settings, "shared").is_some() != self.is_shared {
                 let text = format!(
@@ -134,7 +141,13 @@ impl Subscription {
 
     /// Whether a link asks for what the stored subscription has. The spelling of the address does not matter, and
     /// neither do the exchanges that were declared or deleted meanwhile.
-    async fn is_same(&self, resolver: &Resolver, stored: &QueueSettings, wanted: &QueueSettings, binding: &Binding) -> Result<bool, Refusal> {
+    async fn is_same(
+        &self,
+        resolver: &Resolver,
+        stored: &QueueSettings,
+        wanted: &QueueSettings,
+        binding: &Binding,
+    ) -> Result<bool, Refusal> {
         let is_equal = |name| argument(stored, name) == argument(wanted, name);
         let (Some(old), Some(new)) = (address_of(stored), address_of(wanted)) else { return Ok(false) };
         let has_same_key = is_equal("key") || (has_key_of(stored, &old) && has_key_of(wanted, &new));
@@ -143,7 +156,10 @@ impl Subscription {
         }
         for (exchange, old_key) in old.meanings() {
             for (other, new_key) in new.meanings() {
-                if other == exchange && resolver.binding_key(exchange, old_key).await? == resolver.binding_key(exchange, new_key).await? {
+                if other == exchange
+                    && resolver.binding_key(exchange, old_key).await?
+                        == resolver.binding_key(exchange, new_key).await?
+                {
                     return Ok(true);
                 }
             }
@@ -153,7 +169,13 @@ impl Subscription {
 
     /// Deletes the queue for its replacement. Each request that the new link needs is first tried on the old queue, so
     /// that a link that is refused discards no messages.
-    async fn delete_for(&self, resolver: &Resolver, stored: QueueSettings, binding: &Binding, subscribe: &Request) -> Result<(), Refusal> {
+    async fn delete_for(
+        &self,
+        resolver: &Resolver,
+        stored: QueueSettings,
+        binding: &Binding,
+        subscribe: &Request,
+    ) -> Result<(), Refusal> {
         let engine = &resolver.engine;
         engine.ask(Request::EnsureQueue { name: self.queue.clone(), settings: Box::new(stored) }).await?;
         if let (Request::Subscribe { consumer, .. }, true) = (subscribe, self.is_durable) {
@@ -164,7 +186,9 @@ impl Subscription {
         let Binding { source, destination, key, .. } = binding.clone();
         let trial = match engine.ask(Request::DescribeExchange { name: source.clone() }).await? {
             // The deletion of the queue would take this exchange along. A listing needs the same permissions.
-            Reply::ExchangeDescribed(Some(exchange)) if exchange.auto_delete => Request::ListBindings { source, destination, key },
+            Reply::ExchangeDescribed(Some(exchange)) if exchange.auto_delete => {
+                Request::ListBindings { source, destination, key }
+            }
             _ => Request::Bind(binding.clone()),
         };
         let is_added = engine.ask(trial).await? == Reply::Bound { created: true };
@@ -178,7 +202,8 @@ impl Subscription {
     /// Whether the subscription exists, and was created with this address.
     pub(super) async fn exists_for(&self, resolver: &Resolver, address: &str) -> Result<bool, Refusal> {
         let stored = resolver.describe_queue(&self.queue).await?;
-        Ok(stored.is_some_and(|it| argument(&it.settings, "address").and_then(Value::as_text) == Some(address)))
+        Ok(stored
+            .is_some_and(|it| argument(&it.settings, "address").and_then(Value::as_text) == Some(address)))
     }
 
     /// Looks up a durable subscription for a link without a source, and returns its encoded source.

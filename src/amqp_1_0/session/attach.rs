@@ -186,7 +186,8 @@ impl Opener {
             }
             (None, Some(address)) => address.to_owned(),
         };
-        let route = self.resolver.resolve_target(&address, Hint::of_capabilities(target.capabilities)).await?;
+        let route =
+            self.resolver.resolve_target(&address, Hint::of_capabilities(target.capabilities)).await?;
         // The link of a dynamic node may serve only to keep that node.
         if created.is_none() {
             self.resolver

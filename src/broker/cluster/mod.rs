@@ -6,6 +6,7 @@
 //! - `transport`: connections to other nodes, by TCP or mutual TLS.
 
 mod credentials;
+pub mod diverged;
 pub mod folder;
 mod origins;
 mod transport;

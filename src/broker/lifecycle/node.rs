@@ -1,11 +1,11 @@
 //! Starts and stops the cluster node.
 
 use super::{StartError, keys, make_data_folder, open_port, storage};
-use crate::cluster::{Credentials, Tcp, folder, read_secrets};
+use crate::cluster::{Credentials, Tcp, diverged, folder, read_secrets};
 use crate::config::{self, Config};
 use crate::logging;
 use fairlead_bridge::Bridges;
-use fairlead_cluster::{Node, Options, Parts, Started, TokioRuntime};
+use fairlead_cluster::{DIVERGED, Node, Options, Parts, Started, TokioRuntime};
 use fairlead_engine::Broker;
 use fairlead_journal::Folder;
 use fairlead_management::{Cluster, Listeners};
@@ -24,6 +24,7 @@ pub struct RunningNode {
 
 /// Checks all that can be refused without a change. Then marks the data folder as that of a node, if this is one.
 pub fn prepare(config: &Config) -> Result<Option<Credentials>, StartError> {
+    diverged::check(&config.data_dir)?;
     folder::check(&config.data_dir, config.cluster.as_ref(), super::READERS)?;
     let Some(cluster) = &config.cluster else { return Ok(None) };
     let credentials = Credentials::read(cluster)?;
@@ -63,13 +64,18 @@ pub fn start(
         tokio::spawn(keys::follow_certificates(move || tls.reload_if_changed()));
     }
     let folder = config.data_dir.join(folder::NAME);
+    let data_dir = config.data_dir.clone();
     let parts = Parts {
         runtime: Arc::new(TokioRuntime::new(Handle::current())),
         transport: Arc::new(Tcp::new(listener, tls)),
         backend: Arc::new(Folder::new(&folder).map_err(|source| StartError::Journal { folder, source })?),
         application,
-        fatal: Arc::new(|reason: &str| {
-            tracing::error!(reason, "fatal cluster error; exiting immediately");
+        fatal: Arc::new(move |reason: &str| {
+            if reason.contains(DIVERGED) {
+                diverged::record(&data_dir, reason);
+            } else {
+                tracing::error!(reason, "fatal cluster error; exiting immediately");
+            }
             // No orderly stop: that needs the cluster, and all that was confirmed is on disk.
             logging::finish();
             std::process::exit(1);

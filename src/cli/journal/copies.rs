@@ -62,11 +62,14 @@ pub(super) fn merge(
 pub(super) fn salvage(
     source: &StoppedJournal,
     directory: &Path,
+    replicated: bool,
     out: &mut impl Write,
 ) -> Result<u8, Failure> {
-    let merged =
-        salvage_queues(&source.folder, directory, READERS, &mut progress()).map_err(Failure::Salvage)?;
-    write_merged("copied the local queues", (merged, directory), source.json, out)
+    let merged = salvage_queues(&source.folder, directory, replicated, READERS, &mut progress())
+        .map_err(Failure::Salvage)?;
+    let action =
+        if replicated { "copied the local and replicated queues" } else { "copied the local queues" };
+    write_merged(action, (merged, directory), source.json, out)
 }
 
 fn write_merged(

@@ -70,6 +70,9 @@ enum Action {
     Salvage {
         /// The data directory to create; it must be new or empty
         directory: PathBuf,
+        /// Also copy the replicated queues of which the node has a replica
+        #[arg(long)]
+        replicated: bool,
         #[command(flatten)]
         place: Place,
     },
@@ -156,9 +159,9 @@ impl Journal {
             Action::Stats(place) => place.opened(find_data_dir).and_then(|stopped| stopped.stats(&mut out)),
             Action::Snapshot { folder, target, json } => snapshot(&folder, &target, json, &mut out),
             Action::Merge { backup, directory, json } => merge(&backup, &directory, json, &mut out),
-            Action::Salvage { directory, place } => {
-                place.opened(find_data_dir).and_then(|stopped| salvage(&stopped, &directory, &mut out))
-            }
+            Action::Salvage { directory, replicated, place } => place
+                .opened(find_data_dir)
+                .and_then(|stopped| salvage(&stopped, &directory, replicated, &mut out)),
         };
         match done.and_then(|code| Ok(out.flush().map(|()| code)?)) {
             Ok(code) => ExitCode::from(code),

@@ -1,5 +1,6 @@
 //! The implementations that openraft requires: types, a runtime, storage and a network.
 
+pub mod divergence;
 pub mod either;
 pub mod network;
 mod runtime;

@@ -8,10 +8,12 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeader
 use tokio::sync::oneshot;
 
 use super::Sender;
+use super::convert::ToRaft;
 use super::instance::{Instance, LeaderContact, Local};
 use super::messages::{Reply, Request};
 use super::pipeline::WINDOW_BYTES;
 use crate::Boxed;
+use crate::raft::divergence;
 use crate::raft::types::{Types, Vote, data_length};
 
 /// Limits on the appends that wait for this replica's disk. One leader stays well below them, but every new connection
@@ -108,9 +110,24 @@ async fn heartbeat(
     submitted.await;
 }
 
+/// The reason to stop the node, if an append contradicts the entries that this replica has applied.
+fn find_divergence(instance: &Instance, request: &AppendEntriesRequest<Types>) -> Option<String> {
+    let find = |own| divergence::find(own, &request.vote, divergence::named_in(request));
+    // The metrics are cheaper than the host's state, but are empty until openraft's task has run.
+    if let own @ (_, Some(_)) = instance.metrics(|metrics| (Some(metrics.vote), metrics.last_applied)) {
+        find(own)?;
+    }
+    let stored = instance.local.host.stored();
+    find((stored.vote.map(ToRaft::to_raft), stored.applied.last.map(ToRaft::to_raft)))
+}
+
 /// Gives an append to openraft before it returns, which keeps the order of the appends. Returns `None` if the replica
 /// cannot accept it now. The result must be awaited to its end.
 pub fn submit(instance: &Arc<Instance>, request: AppendEntriesRequest<Types>) -> Option<Boxed<Reply>> {
+    if let Some(reason) = find_divergence(instance, &request) {
+        instance.local.fail(&reason);
+        return None;
+    }
     let bytes: usize = request.entries.iter().map(data_length).sum();
     let mut intake = instance.intake.lock();
     let is_full = intake.requests >= MAX_WAITING_REQUESTS || (bytes > 0 && intake.bytes >= MAX_WAITING_BYTES);

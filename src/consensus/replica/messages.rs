@@ -5,6 +5,7 @@ use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 
 use super::Lane;
 use crate::codec::Codec;
+use crate::raft::divergence::share_a_log;
 use crate::raft::network::is_consistent;
 use crate::raft::types::{Entry, LogId, Membership, Payload, SnapshotMeta, Types, Vote};
 use crate::{Error, codec};
@@ -166,11 +167,6 @@ impl Reply {
 
 fn is_within_term(id: &LogId, vote: &Vote) -> bool {
     id.index < MAX_NUMBER && id.leader_id.term <= vote.leader_id.term
-}
-
-/// Whether two entries can be in the same log.
-pub fn share_a_log(first: &LogId, second: &LogId) -> bool {
-    first.cmp(second) == first.index.cmp(&second.index)
 }
 
 fn is_valid_membership(membership: &Membership) -> bool {

@@ -13,7 +13,8 @@ use super::answer;
 use super::commands::Command;
 use super::convert::ToRaft;
 use super::instance::{Instance, Local};
-use super::messages::{Address, Reply, Request, is_valid_snapshot, share_a_log};
+use super::messages::{Address, Reply, Request, is_valid_snapshot};
+use crate::raft::divergence::share_a_log;
 use crate::raft::types::{LogId, Snapshot, SnapshotMeta, Types, Vote};
 use crate::{Error, unless};
 

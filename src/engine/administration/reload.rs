@@ -168,7 +168,9 @@ impl Configuration<'_> {
                 match follower {
                     Ok(binding) => plan.add(binding),
                     // A client's subscription must not keep the broker from starting.
-                    Err(refusal) => tracing::warn!("cannot bind a subscription to the topic {name:?} to the new exchange: {refusal}"),
+                    Err(refusal) => tracing::warn!(
+                        "cannot bind a subscription to the topic {name:?} to the new exchange: {refusal}"
+                    ),
                 }
             }
         }

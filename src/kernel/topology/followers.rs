@@ -24,7 +24,8 @@ pub fn followed_exchange<'a>(
 ) -> Option<(&'a str, Option<&'a str>)> {
     // With a single argument, the result cannot depend on how repeated names are stored.
     let [(name, value)] = arguments else { return None };
-    let exchange = str::from_utf8(value.as_bytes().filter(|_| source == TOPICS && name == FOLLOWS_EXCHANGE)?).ok()?;
+    let exchange =
+        str::from_utf8(value.as_bytes().filter(|_| source == TOPICS && name == FOLLOWS_EXCHANGE)?).ok()?;
     match key.strip_prefix(exchange)? {
         "" => Some((exchange, None)),
         rest => Some((exchange, Some(rest.strip_prefix('/')?))),
@@ -42,7 +43,8 @@ impl Topology {
             let followed = followed_exchange(TOPICS, marked.key(), marked.arguments());
             let Some((_, key)) = followed.filter(|(exchange, _)| *exchange == &**name) else { continue };
             let key = key.unwrap_or(if settings.kind == ExchangeKind::Topic { "#" } else { "" }).to_owned();
-            let binding = Binding { source: name.to_string(), key, arguments: Vec::new(), ..marked.to_binding() };
+            let binding =
+                Binding { source: name.to_string(), key, arguments: Vec::new(), ..marked.to_binding() };
             let owner = self.queue(marked.destination().1).and_then(|queue| queue.settings.exclusive);
             let next = next.get_or_insert_with(|| self.apply(declaration));
             let result = next.decide_bind(&binding, owner.unwrap_or(ConnectionId(0))).transpose();

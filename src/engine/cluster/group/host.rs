@@ -7,11 +7,11 @@ use crate::runtime::run_blocking;
 use crate::store::Store;
 use crate::store::group::{SnapshotReader, SnapshotWriter, TransferError};
 use bytes::Bytes;
-use fairlead_cluster_api::NodeId;
 use fairlead_cluster_api::replication::{
     Applied, Boxed, Entry, EntryId, GroupView, OnDisk, ReplicaHost, ReplicaId, SnapshotSink, SnapshotSource,
     StoredLog, Vote,
 };
+use fairlead_cluster_api::{DIVERGED, NodeId};
 use fairlead_kernel::Time;
 use std::future::ready;
 use std::ops::Range;
@@ -176,6 +176,9 @@ impl SnapshotSink for Receiving {
                 .and_then(SnapshotReader::finish)
                 .filter(|(state, _)| state.applied.last == applied.last)
                 .ok_or("the snapshot is incomplete")?;
+            if host.with(|replica, _| replica.state.is_contradicted_by(&state)) == Some(true) {
+                return Err(DIVERGED.to_owned());
+            }
             let store = host.store()?;
             host.with(|replica, scope| replica.install(scope, state, queues));
             let on_disk = async { store.when_durable(store.request_checkpoint().await?).await };

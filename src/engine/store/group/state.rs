@@ -69,6 +69,16 @@ impl GroupState {
         header.epoch != 0 && (header.epoch, header.number) == (self.epoch, self.number + 1)
     }
 
+    /// Whether a later state cannot have come from this one, because it names another epoch for this one's last entry.
+    /// A state knows only its last two epochs, so the result is false if both began after that entry.
+    pub(crate) fn is_contradicted_by(&self, later: &GroupState) -> bool {
+        let Some(last) = self.applied.last else { return false };
+        [later.epoch, later.previous_epoch]
+            .into_iter()
+            .find(|it| *it <= last.index)
+            .is_some_and(|it| it != self.epoch)
+    }
+
     /// Applies the next entry of the log.
     ///
     /// # Errors
