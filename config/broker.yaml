@@ -130,6 +130,7 @@ timeouts:
   # The maximum time from the first byte of a connection until it is open, including authentication; 1 s to 10 min.
   handshake: 10 s
   # How long a consumer may leave a delivery unacknowledged before its channel is closed; up to 365 d. 0 means no limit.
+  # This applies only to AMQP 0-9-1. For the other protocols, set consumer-timeout on the queue.
   acknowledgement: 30 min
   # How long an AMQP 0-9-1 or 1.0 client may leave the data from the broker unread. The broker then closes the
   # connection and requeues its deliveries. Up to 24 h; 0 means no limit.

@@ -332,3 +332,22 @@ def test_connections_are_refused_until_every_node_is_upgraded(members, connect):
     until(lambda: all(node.status()["cluster_format"] >= 9 for node in (new, old)), "the format")
     connect(new).publish("queue://upgraded", "hello")
     assert connect(old).take("upgraded") == ["hello"]
+
+
+def test_requeued_messages_keep_their_time_and_count_when_their_node_crashes(nodes, connect, name, kind):
+    owner, other = place(nodes, name, kind | {"x-delayed-retry-min": 3_600_000})
+    peer, queue = connect(other), f"/queues/{name}"
+    peer.publish(queue, *durable("late", "soon"))
+    receiver = peer.receiver(queue)
+    late, soon = receiver.drain()
+    late.settle(Delivery.RELEASED)
+    soon.settle(Delivery.MODIFIED, annotations={symbol("x-opt-delivery-delay"): 500})
+    receiver.close()
+    # This confirm shows that the settlements are on disk.
+    peer.publish(queue, *durable("last"))
+    owner.kill()
+    heal(nodes)
+    receiver = connect(other).receiver(queue)
+    messages = [receiver.receive().accept().message for _ in range(2)]
+    assert {message.body: message.delivery_count for message in messages} == {"last": 0, "soon": 0}
+    assert receiver.take() == []

@@ -93,8 +93,22 @@ def test_the_acknowledgement_timeout_returns_the_message(secured, tenant, name):
     peer.publish("slow", 1)
     receiver = peer.receiver("slow")
     receiver.receive()
-    assert refusal(receiver.wait, lambda: False)[0] in ("link", "session")
+    assert refusal(receiver.wait, lambda: False) == ("link", "amqp:precondition-failed")
     assert tenant().receiver("slow").receive().message.delivery_count == 1
+
+
+def test_the_default_acknowledgement_timeout_does_not_apply(start, log_in):
+    node = start(timeouts={"acknowledgement": "1 s"})
+    node.admin("PUT", "queues", "/", "clock", arguments={"x-consumer-timeout": 1500})
+    peer = log_in(node.port)
+    slow, clock = peer.receiver("slow"), peer.receiver("clock")
+    peer.publish("slow", 1)
+    peer.publish("clock", 1)
+    received = slow.receive()
+    clock.receive()
+    assert clock.error() == "amqp:precondition-failed"
+    received.accept()
+    assert slow.take() == peer.take("slow") == []
 
 
 def test_clients_that_stall_are_disconnected(start, log_in):

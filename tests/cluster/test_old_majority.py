@@ -1,0 +1,98 @@
+"""Two nodes start on old copies of their directories. The third keeps its data, and the manual's steps rescue it."""
+
+import json
+import shutil
+import signal
+import subprocess
+import time
+
+import pytest
+
+from cluster.members import PERSISTENT, start, together
+from cluster.replicas import are_current
+from support.node import Node, binary
+from support.steps import get_bodies
+from support.waiting import TIMEOUT, until
+
+BODIES = [str(number).encode() for number in range(30)]
+ADVICE = ("old copies", "newest data", "do not replace this disk", "journal salvage --replicated")
+
+
+def publish(node, bodies):
+    channel = node.channel()
+    for body in bodies:
+        channel.basic_publish("", "orders", body, PERSISTENT)
+
+
+def fairlead(*arguments, text=None):
+    ended = subprocess.run([binary(), *arguments], input=text, capture_output=True, text=True, timeout=TIMEOUT)
+    assert ended.returncode == 0, ended.stderr
+    return ended.stdout
+
+
+def files(node):
+    """The size and time of each file, except the lock that every reader of a journal takes."""
+    return {path: (path.stat().st_size, path.stat().st_mtime_ns) for path in (node.folder / "data").rglob("*") if path.name != "lock"}
+
+
+def await_quiet_metadata(node):
+    """Nodes attest a change a second later. Copies that lack that entry would never get as far as the queue groups."""
+    first_seen = {}
+    until(lambda: first_seen.setdefault(node.status()["applied"], time.monotonic()) < time.monotonic() - 2, "quiet metadata", pause=0.1)
+
+
+def go_back(intact, others, declares):
+    """Leaves `others` running with the first of `BODIES`, and `intact` stopped with all of them."""
+    intact.channel().queue_declare("orders", durable=True)
+    publish(intact, BODIES[:1])
+    until(lambda: are_current([intact, *others]), "all replicas are current")
+    await_quiet_metadata(intact)
+    for node in others:
+        node.pause()
+        subprocess.run(["cp", "-a", node.folder / "data", node.folder / "copy"], check=True)
+        node.process.send_signal(signal.SIGCONT)
+    publish(intact, BODIES[1:])
+    for number in range(20 * declares):
+        intact.api.put(f"exchanges/%2F/e{number}", type="direct")
+    for node in (intact, *others):
+        node.kill()
+    for node in others:
+        shutil.rmtree(node.folder / "data")
+        (node.folder / "copy").rename(node.folder / "data")
+    together(*start(*others))
+    assert get_bodies(others[0].channel(), "orders", 1) == BODIES[:1]
+
+
+@pytest.mark.parametrize("case", ["short log", *(pytest.param(it, marks=pytest.mark.long) for it in ("long log", "snapshot", "metadata"))])
+def test_the_intact_node_says_what_happened_and_its_messages_are_rescued(members, case):
+    c1, c2, c3 = members.started(3)
+    go_back(c1, [c2, c3], declares=case == "metadata")
+    newer = [b"newer"] * (100 if case in ("long log", "snapshot") else 0)
+    publish(c2, newer)
+    if case == "snapshot":
+        # A restart discards the applied entries, so the leader can only send a snapshot.
+        c2.kill()
+        c3.kill()
+        together(*start(c2, c3))
+
+    c1.spawn()
+    c1.logs(*ADVICE)
+    assert c1.ended() == 1
+    before = files(c1)
+    c1.spawn()
+    assert c1.ended() == 1
+    assert all(words in c1.log() for words in ADVICE)
+
+    single = members.make(kind=Node)
+    salvaged = fairlead("journal", "salvage", "--replicated", "--json", "--data-dir", c1.folder / "data", single.folder / "data")
+    assert json.loads(salvaged) == {"nodes": 1, "queues": 1, "messages": len(BODIES), "prepared_branches": 0}
+    assert files(c1) == before
+    remote = {"urls": [f"amqp://127.0.0.1:{c2.port}"], "user": "guest", "password": "guest"}
+    bridge = {"from": {"queue": "orders"}, "to": {"remote": remote, "queue": "orders"}}
+    fairlead("ctl", "--url", single.start().http, "--user", "guest:guest", "bridges", "set", "rescue", "-", text=json.dumps(bridge))
+    assert get_bodies(c3.channel(), "orders", len(newer + BODIES)) == newer + BODIES
+
+    until(lambda: c2.states()["c1"] == "down", "the node is declared down")
+    c2.ctl("forget", "c1", "--redeclare")
+    (c1.folder / "data").rename(c1.folder / "kept")
+    together(c1.start(), c2, c3)
