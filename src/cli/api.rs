@@ -266,6 +266,13 @@ impl Api {
         Ok(accepted(&url, request.send(body.to_string()))?.status() == StatusCode::CREATED)
     }
 
+    /// Sends a `PUT` whose response has a body.
+    pub(crate) fn put_and_read(&self, path: &str, body: &Value) -> Result<Value, CtlError> {
+        let url = format!("{}{path}", self.base);
+        let request = self.logged_in(self.agent.put(&url)).header("content-type", "application/json");
+        read(&url, accepted(&url, request.send(body.to_string()))?)
+    }
+
     /// The error for an answer that does not come from this API.
     pub fn unexpected(&self, reason: &str) -> CtlError {
         CtlError::Unexpected { url: self.base.clone(), reason: reason.to_owned() }

@@ -3,7 +3,7 @@
 use super::api::{Api, CtlError, Target, segment};
 use super::cluster::Cluster;
 use super::definitions::Definitions;
-use super::objects::{Call, Filter, Kind, Objects};
+use super::objects::{Call, Confirmation, Filter, Kind, Objects};
 use clap::{Args, Subcommand, ValueEnum};
 
 /// Inspect or manage a running broker.
@@ -38,6 +38,8 @@ enum Action {
         /// The queue's virtual host
         #[arg(long, default_value = "/")]
         vhost: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Commit or roll back a prepared branch of a distributed transaction without its transaction manager
     Branch {
@@ -83,7 +85,7 @@ impl Ctl {
         match &self.action {
             Action::Objects(objects) => objects.run(&call),
             Action::List { kind, vhost } => call.list(*kind, &Filter { vhost: vhost.clone() }),
-            Action::Purge { queue, vhost } => call.purge(vhost, queue),
+            Action::Purge { queue, vhost, confirmation } => call.purge(vhost, queue, confirmation),
             Action::Branch { outcome, xid, vhost } => {
                 let (word, done) = match outcome {
                     Outcome::Commit => ("commit", "committed"),
@@ -157,7 +159,11 @@ mod tests {
 
     #[test]
     fn names_are_one_segment_of_the_address() {
-        let purge = Action::Purge { queue: "a/b c".to_owned(), vhost: "/".to_owned() };
+        let purge = Action::Purge {
+            queue: "a/b c".to_owned(),
+            vhost: "/".to_owned(),
+            confirmation: Confirmation::default(),
+        };
         let (done, request) = against("200 OK", r#"{"messages":3}"#, false, purge);
         assert_eq!(request, "DELETE /api/queues/%2F/a%2Fb%20c/contents HTTP/1.1");
         assert_eq!(done.unwrap(), "purged 3 messages from queue \"a/b c\" in virtual host \"/\"\n");
@@ -173,7 +179,11 @@ mod tests {
 
     #[test]
     fn a_refusal_is_printed_in_the_brokers_words() {
-        let purge = Action::Purge { queue: "q".to_owned(), vhost: "/".to_owned() };
+        let purge = Action::Purge {
+            queue: "q".to_owned(),
+            vhost: "/".to_owned(),
+            confirmation: Confirmation::default(),
+        };
         let body = r#"{"error":"Object Not Found","reason":"no queue 'q' in virtual host '/'"}"#;
         let (refused, _) = against("404 Not Found", body, false, purge);
         assert!(

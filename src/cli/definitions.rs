@@ -1,7 +1,7 @@
 //! `fairlead ctl definitions`: exports and imports definitions.
 
 use super::api::{Api, CtlError, segment};
-use super::objects::standard_input;
+use super::objects::{Confirmation, describe_preview, standard_input};
 use clap::Subcommand;
 use fairlead_management::definitions_text;
 use serde_json::{Value, json};
@@ -36,9 +36,8 @@ pub enum Definitions {
         /// Import a single virtual host's export into this virtual host
         #[arg(long)]
         vhost: Option<String>,
-        /// Only list what would be created, what differs, and what is not supported
-        #[arg(long)]
-        dry_run: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
         /// Do nothing if the last import with this option had the same content
         #[arg(long, conflicts_with = "dry_run")]
         if_changed: bool,
@@ -64,7 +63,8 @@ impl Definitions {
                 let text = format!("{all:#}\n");
                 if file == Path::new("-") { Ok(text) } else { save(file, &text).map(|()| String::new()) }
             }
-            Definitions::Import { file, vhost, dry_run, if_changed, start_bridges } => {
+            Definitions::Import { file, vhost, confirmation, if_changed, start_bridges } => {
+                let dry_run = confirmation.dry_run;
                 // An earlier broker refuses the parameter, and the digest of an earlier import must stay the same.
                 let start = if *start_bridges { "&start_bridges=true" } else { "" };
                 let (path, content) =
@@ -76,11 +76,11 @@ impl Definitions {
                     eprintln!("these definitions were imported before, so nothing was changed");
                     return Ok(if json { "{}\n".to_owned() } else { String::new() });
                 }
-                let imported = api.post(&path, &content)?;
+                let imported = api.post(&if dry_run { path } else { confirmation.path(&path) }, &content)?;
                 if let Some(digest) = digest {
                     api.put(&format!("global-parameters/{IMPORTED}"), &json!({ "value": digest }))?;
                 }
-                Ok(if json { format!("{imported:#}\n") } else { in_words(&imported, *dry_run) })
+                Ok(if json { format!("{imported:#}\n") } else { in_words(&imported, dry_run) })
             }
         }
     }
@@ -138,7 +138,7 @@ fn in_words(imported: &Value, dry_run: bool) -> String {
     if imported["paused"].is_array() {
         text += "Paused bridges move no messages. Start them with `fairlead ctl bridges resume --all`, or import with --start-bridges.\n";
     }
-    text
+    text + &imported.get("preview").map(describe_preview).unwrap_or_default()
 }
 
 #[cfg(test)]

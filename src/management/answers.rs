@@ -221,6 +221,12 @@ pub(crate) enum Fault {
         "an id, 'after' or 'until' is invalid for this queue, or predates a restart or failover: browse the queue again"
     )]
     StaleCursor,
+    /// A confirmed action would do more than its preview has shown. The text says what differs.
+    #[error("nothing was changed, because the preview is outdated: {0}")]
+    PreviewOutdated(String),
+    /// A confirmed purge has stopped after it removed this many messages.
+    #[error("the purge stopped after {0} messages: {1}")]
+    PurgeStopped(u64, Box<Fault>),
     /// A response type has a form that JSON cannot represent. This is a bug.
     #[error("failed to serialise the response: {0}")]
     Serialise(serde_json::Error),
@@ -295,6 +301,8 @@ impl Fault {
             Fault::NoMethod(_) => (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed"),
             Fault::NoPage { .. } => (StatusCode::BAD_REQUEST, "page_out_of_range"),
             Fault::Paging(_) => (StatusCode::BAD_REQUEST, "invalid_pagination_parameters"),
+            Fault::PreviewOutdated(_) => (StatusCode::CONFLICT, "preview_outdated"),
+            Fault::PurgeStopped(..) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
             Fault::WouldLoseQueues(_) => (StatusCode::CONFLICT, "would_lose_queues"),
             Fault::Backup(BackupError::Format | BackupError::NothingKept) => {
                 (StatusCode::PRECONDITION_FAILED, "precondition_failed")

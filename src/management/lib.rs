@@ -20,6 +20,7 @@
 //! - `messages`: publishes, reads and moves messages.
 //! - `parameters`: parameters, the cluster name and feature flags.
 //! - `peers`: requests to the HTTP APIs of other nodes.
+//! - `preview`: dry runs and confirmations of destructive actions.
 //! - `sessions`: logins of browsers.
 //! - `answers`: errors and their HTTP responses.
 //! - `port`: connections, their limits, and the responses during startup.
@@ -47,6 +48,7 @@ mod openapi;
 mod parameters;
 mod peers;
 mod port;
+mod preview;
 mod routes;
 mod sessions;
 mod snapshot;
@@ -167,7 +169,7 @@ fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router
     let unread = UnreadBytes::default();
     let api = routes::api()
         .into_router()
-        .route_layer(from_fn(api::refuse_dry_run))
+        .route_layer(from_fn(preview::refuse_unsupported))
         .route_layer(from_fn_with_state(state.clone(), check_virtual_host))
         .fallback(api::not_found)
         .method_not_allowed_fallback(api::no_method)

@@ -295,8 +295,8 @@ fn policy_routes(routes: &mut Routes) {
     routes.get(paths, operator_policies::all, "List operator policies");
     let paths = &["/api/operator-policies/{vhost}/{name}"];
     routes.get(paths, operator_policies::one, "Show an operator policy");
-    routes.put(paths, operator_policies::put, "Create or replace an operator policy");
-    routes.delete(paths, operator_policies::delete, "Delete an operator policy");
+    routes.put(paths, operator_policies::put_or_preview, "Create or replace an operator policy");
+    routes.delete(paths, operator_policies::delete_or_preview, "Delete an operator policy");
 }
 
 fn parameter_routes(routes: &mut Routes) {

@@ -4,6 +4,7 @@
 //! - `topology`: virtual hosts, policies, exchanges and bindings.
 //! - `queues`: queues and their messages.
 //! - `bridges`, `migrate`: bridges, and the move off another broker.
+//! - `preview`: `--dry-run` and `--confirm`.
 //! - `lists`, `health`, `doctor`: object lists, health checks and findings.
 
 mod access;
@@ -12,10 +13,12 @@ mod doctor;
 mod health;
 mod lists;
 mod migrate;
+mod preview;
 mod queues;
 mod topology;
 
 pub use lists::{Filter, Kind};
+pub use preview::{Confirmation, describe_preview};
 
 use super::api::{Api, CtlError, segment};
 use super::table;
@@ -85,6 +88,21 @@ pub struct Named {
     /// The virtual host
     #[arg(long, default_value = "/", value_parser = not_empty)]
     vhost: String,
+}
+
+/// An object to delete or purge.
+#[derive(Args, Debug)]
+pub struct Removal {
+    #[command(flatten)]
+    named: Named,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Removal {
+    fn delete(&self, call: &Call<'_>, kind: Kind, thing: &str) -> Result<String, CtlError> {
+        self.confirmation.delete(call, &self.named.path(kind), &self.named.words(thing))
+    }
 }
 
 impl Named {

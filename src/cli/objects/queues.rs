@@ -1,7 +1,7 @@
 //! `fairlead ctl queues`: queues and their messages.
 
 use super::topology::Declaration;
-use super::{Call, Filter, Kind, Named, object, standard_input};
+use super::{Call, Confirmation, Filter, Kind, Named, Removal, object, standard_input};
 use crate::api::{CtlError, segment};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -31,9 +31,11 @@ pub enum Queues {
         /// Delete the queue only if it has no consumers
         #[arg(long)]
         if_unused: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Drop the ready messages of a queue
-    Purge(Named),
+    Purge(Removal),
     /// Publish a message to a queue; the exit code is 3 if there is no such queue
     Publish {
         #[command(flatten)]
@@ -79,11 +81,11 @@ impl Queues {
             Queues::Declare(it) => {
                 call.put(&it.named.path(Kind::Queues), &it.body(), &it.named.words("queue"))
             }
-            Queues::Delete { queue, if_empty, if_unused } => {
+            Queues::Delete { queue, if_empty, if_unused, confirmation } => {
                 let path = format!("{}?if-empty={if_empty}&if-unused={if_unused}", queue.path(Kind::Queues));
-                call.delete(&path, &queue.words("queue"))
+                confirmation.delete(call, &path, &queue.words("queue"))
             }
-            Queues::Purge(queue) => call.purge(&queue.vhost, &queue.name),
+            Queues::Purge(it) => call.purge(&it.named.vhost, &it.named.name, &it.confirmation),
             Queues::Publish { queue, message } => {
                 let exchange = Named { name: "amq.default".to_owned(), vhost: queue.vhost.clone() };
                 message.publish(call, &exchange, &queue.name)
@@ -198,8 +200,12 @@ impl Selection {
 
 impl Call<'_> {
     /// Drops the ready messages of a queue.
-    pub fn purge(&self, vhost: &str, queue: &str) -> Result<String, CtlError> {
-        let answer = self.api.delete(&format!("queues/{}/{}/contents", segment(vhost), segment(queue)))?;
+    pub fn purge(&self, vhost: &str, queue: &str, confirmation: &Confirmation) -> Result<String, CtlError> {
+        let path = format!("queues/{}/{}/contents", segment(vhost), segment(queue));
+        let answer = self.api.delete(&confirmation.path(&path))?;
+        if confirmation.dry_run {
+            return self.preview(&answer);
+        }
         let messages = self.messages(&answer["messages"])?;
         Ok(self.done(&answer, &format!("purged {messages} from queue {queue:?} in virtual host {vhost:?}")))
     }

@@ -1,7 +1,7 @@
 //! `fairlead ctl vhosts`, `policies` and `exchanges`.
 
 use super::queues::Message;
-use super::{Call, Filter, Kind, Named, not_empty, object, rows_of};
+use super::{Call, Confirmation, Filter, Kind, Named, Removal, not_empty, object, rows_of};
 use crate::api::{CtlError, segment};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
@@ -29,6 +29,8 @@ pub enum Vhosts {
         /// The virtual host's name
         #[arg(value_parser = not_empty)]
         name: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -40,8 +42,8 @@ impl Vhosts {
                 let body = json!({ "description": description, "tags": tags });
                 call.put(&Kind::Vhosts.path(Some(name)), &body, &format!("virtual host {name:?}"))
             }
-            Vhosts::Delete { name } => {
-                call.delete(&Kind::Vhosts.path(Some(name)), &format!("virtual host {name:?}"))
+            Vhosts::Delete { name, confirmation } => {
+                confirmation.delete(call, &Kind::Vhosts.path(Some(name)), &format!("virtual host {name:?}"))
             }
         }
     }
@@ -66,22 +68,24 @@ pub enum Policies {
         /// If several policies match a name, the one with the highest priority applies
         #[arg(long, default_value_t = 0, allow_negative_numbers = true)]
         priority: i32,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Delete a policy
-    Delete(Named),
+    Delete(Removal),
 }
 
 impl Policies {
     pub(super) fn run(&self, call: &Call<'_>, kind: Kind, thing: &str) -> Result<String, CtlError> {
         match self {
             Policies::List(filter) => call.list(kind, filter),
-            Policies::Set { policy, pattern, definition, apply_to, priority } => {
+            Policies::Set { policy, pattern, definition, apply_to, priority, confirmation } => {
                 let body = json!({
                     "pattern": pattern, "definition": definition, "apply-to": apply_to, "priority": priority,
                 });
-                call.put(&policy.path(kind), &body, &policy.words(thing))
+                confirmation.put(call, &policy.path(kind), &body, &policy.words(thing))
             }
-            Policies::Delete(policy) => call.delete(&policy.path(kind), &policy.words(thing)),
+            Policies::Delete(policy) => policy.delete(call, kind, thing),
         }
     }
 }
@@ -157,7 +161,7 @@ pub enum Exchanges {
         kind: String,
     },
     /// Delete an exchange with its bindings
-    Delete(Named),
+    Delete(Removal),
     /// Bind a queue to the exchange NAME
     Bind(Binding),
     /// Delete a binding from the exchange NAME to a queue
@@ -188,7 +192,7 @@ impl Exchanges {
                 body["type"] = json!(kind);
                 call.put(&named.path(Kind::Exchanges), &body, &named.words("exchange"))
             }
-            Exchanges::Delete(named) => call.delete(&named.path(Kind::Exchanges), &named.words("exchange")),
+            Exchanges::Delete(exchange) => exchange.delete(call, Kind::Exchanges, "exchange"),
             Exchanges::Bind(binding) => {
                 let body = json!({ "routing_key": binding.from.key, "arguments": binding.arguments });
                 call.api.post(&binding.path(), &body)?;

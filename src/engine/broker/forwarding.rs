@@ -297,9 +297,9 @@ impl Broker {
         self.clustering.map_hash()
     }
 
-    /// Waits briefly for the current statistics of queues on other nodes.
-    pub async fn figures_caught_up(&self) {
-        self.clustering.figures_caught_up(&self.services).await;
+    /// Waits briefly for the current statistics of queues on other nodes. Returns the nodes that have sent them.
+    pub async fn figures_caught_up(&self) -> Vec<Arc<str>> {
+        self.clustering.figures_caught_up(&self.services).await
     }
 
     /// Waits briefly until every node knows what this one has deleted, such as the exclusive queues of a

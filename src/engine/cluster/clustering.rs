@@ -15,7 +15,7 @@ use crate::cluster::{Duty, DutyError, GroupReport, MemberReport, MoveError, Move
 use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
 use crate::management::operations::{Operation, RemoteOperations};
-use crate::management::search::{Discard, Found, Search};
+use crate::management::search::{Discard, Discarded, Found, Search};
 use crate::queue::{NoRemoteQueues, Owner, QueueCell, RemoteQueues};
 use crate::runtime::BoxFuture;
 use crate::services::Services;
@@ -246,8 +246,8 @@ impl Clustering {
         self.0.as_ref().is_none_or(|cluster| cluster.groups.has_left(now))
     }
 
-    pub(crate) async fn figures_caught_up(&self, services: &Services) {
-        let Some(cluster) = &self.0 else { return };
+    pub(crate) async fn figures_caught_up(&self, services: &Services) -> Vec<Arc<str>> {
+        let Some(cluster) = &self.0 else { return Vec::new() };
         let until = tokio::time::Instant::now() + FIGURES_PATIENCE;
         // A client expects to see its own acknowledgements, which count only when they are committed.
         for barrier in Vec::from_iter(cluster.groups.committing().iter().map(|peer| peer.call(Call::Barrier)))
@@ -256,11 +256,16 @@ impl Clustering {
             let _ = tokio::time::timeout_at(until - FIGURES_PATIENCE / 2, barrier).await;
         }
         copy_led_figures(services);
-        let calls: Vec<_> = cluster.nodes.load().node_peers().map(|peer| peer.call(Call::Figures)).collect();
-        for call in calls {
+        let calls: Vec<_> =
+            cluster.nodes.load().node_peers().map(|peer| (peer.name(), peer.call(Call::Figures))).collect();
+        let mut responded = Vec::new();
+        for (name, call) in calls {
             // If a node does not respond, its last statistics are used.
-            let _ = tokio::time::timeout_at(until, call).await;
+            if let Ok(Ok(_)) = tokio::time::timeout_at(until, call).await {
+                responded.push(name);
+            }
         }
+        responded
     }
 
     /// Without a majority there is nothing to wait for.
@@ -309,6 +314,12 @@ impl RemoteOperations for Clustering {
     fn discard(&self, owner: Owner, discard: Discard) -> BoxFuture<'_, Result<u64, Refusal>> {
         Box::pin(async move {
             self.check_searches_possible()?;
+            let is_new = matches!(discard.messages, Discarded::Waiting { .. } | Discarded::Queue { .. });
+            if is_new
+                && self.0.as_ref().is_some_and(|it| it.nodes.load().format < super::format::TENTH_FORMAT)
+            {
+                return Err(Unavailable::Format("confirm".to_owned()).into());
+            }
             Ok(self.call(owner, Call::Discard(discard.into())).await?.messages)
         })
     }

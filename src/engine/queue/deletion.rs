@@ -104,7 +104,22 @@ impl Queues {
         now: Time,
     ) -> Result<u64, Refusal> {
         Scratch::with(|scratch| {
-            let deleted = self.try_delete(scratch, cell, conditions, actor, now);
+            let deleted = self.try_delete(scratch, cell, conditions, u64::MAX, actor, now);
+            self.follow_up(scratch, now);
+            deleted
+        })
+    }
+
+    /// Deletes a queue unless it has more than `at_most` messages in any state. Returns how many ready messages go.
+    pub(crate) fn delete_counted(
+        &self,
+        cell: &Arc<QueueCell>,
+        at_most: u64,
+        by: Actor,
+        now: Time,
+    ) -> Result<u64, Refusal> {
+        Scratch::with(|scratch| {
+            let deleted = self.try_delete(scratch, cell, DeleteIf::ALWAYS, at_most, Some(by), now);
             self.follow_up(scratch, now);
             deleted
         })
@@ -174,6 +189,7 @@ impl Queues {
         scratch: &mut Scratch,
         cell: &Arc<QueueCell>,
         conditions: DeleteIf,
+        at_most: u64,
         actor: Option<Actor>,
         now: Time,
     ) -> Result<u64, Refusal> {
@@ -183,7 +199,7 @@ impl Queues {
         let mut held = 0;
         let deleted = cell.enter(self, scratch, now, |q| {
             held = q.queue.depth().messages;
-            if conditions.drained && q.queue.holds_anything() {
+            if (conditions.drained && q.queue.holds_anything()) || q.queue.deletable() > at_most {
                 return Err(Refusal::NotEmpty(cell.name.to_string()).into());
             }
             let deleted = q.queue.delete(conditions.unused, conditions.empty, &mut q.turn);
@@ -265,6 +281,7 @@ impl Queues {
                     scratch,
                     &cell,
                     DeleteIf { unused: if_unused, empty: if_empty, drained: false },
+                    u64::MAX,
                     None,
                     now,
                 );

@@ -11,6 +11,7 @@ use crate::lists::rates::{Figures, Kind, Sampling};
 use crate::model::Table;
 use crate::model::statistics::MessageStats;
 use crate::model::topology::{Binding, Exchange};
+use crate::preview::{Mode, OrPreview};
 use crate::{AppState, to_json};
 use axum::extract::{Path, Query, State};
 use axum::response::NoContent;
@@ -146,11 +147,12 @@ pub(crate) async fn delete(
     manager: Manager,
     Path((vhost, name)): Path<(String, String)>,
     Query(if_unused): Query<IfUnused>,
-) -> Answer<NoContent> {
+    mode: Mode,
+) -> Answer<OrPreview<NoContent>> {
     let (name, if_unused) = (name_of(name), if_unused.parse()?);
     let command = Command::DeleteExchange { vhost, name, if_unused };
     let by = manager.permit(&state, &command)?;
-    changes::apply(&state, command, by).await
+    mode.apply(&state, command, by).await
 }
 
 /// Lists the bindings that lead from an exchange.

@@ -32,10 +32,8 @@ use crate::lists::rates::{Figures, Kind};
 use crate::model::broker::{self, ExchangeType, ObjectTotals, Retention};
 use crate::model::statistics::{Churn, MessageStats, QueueTotals};
 use crate::parameters::global::cluster_name;
-use axum::extract::Request;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::{Method, Uri};
-use axum::middleware::Next;
 use fairlead_amqp_0_9_1::translate::EXCHANGE_TYPES;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::report::Overview;
@@ -103,19 +101,6 @@ fn partial_overview(state: &AppState, visible: &Visible, paging: &Paging) -> Ans
         );
         build_overview(state, &overview, figures.lengths(), figures.message_stats(), Churn::default())
     })
-}
-
-/// Middleware that refuses a dry run of any change but an import. The change would be made for real.
-pub(crate) async fn refuse_dry_run(request: Request, next: Next) -> Answer {
-    let Query(parameters) = Query::<Vec<(String, String)>>::try_from_uri(request.uri()).unwrap_or_default();
-    let is_asked =
-        parameters.iter().any(|(name, value)| ["dry_run", "dry-run"].contains(&&**name) && value != "false");
-    if is_asked && !request.method().is_safe() && !request.uri().path().starts_with("/api/definitions") {
-        return Err(Fault::Address(
-            "dry_run is only supported for an import of definitions; nothing was changed".to_owned(),
-        ));
-    }
-    Ok(next.run(request).await)
 }
 
 fn build_overview(

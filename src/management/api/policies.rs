@@ -1,6 +1,6 @@
 //! `/api/policies`: limits and alternate exchanges for all queues and exchanges whose name matches a pattern.
 
-use super::changes::{self, Stored};
+use super::changes::Stored;
 use super::fields::{Body, Fields, FromFields};
 use crate::AppState;
 use crate::access::{PolicyAdministrator, Visible};
@@ -8,6 +8,7 @@ use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::{List, Paging};
 use crate::model::policies::{ALTERNATE, Policy};
+use crate::preview::{Mode, OrPreview};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::NoContent;
@@ -99,10 +100,11 @@ pub(crate) async fn put(
     State(state): State<AppState>,
     PolicyAdministrator(by): PolicyAdministrator,
     Path((vhost, name)): Path<(String, String)>,
+    mode: Mode,
     body: Body<NewPolicy>,
-) -> Answer<Stored> {
+) -> Answer<OrPreview<Stored>> {
     let policy = read(PolicyKind::Regular, name, body)?;
-    changes::put(&state, Command::PutPolicy { vhost, policy }, by).await
+    mode.put(&state, Command::PutPolicy { vhost, policy }, by).await
 }
 
 /// Deletes a policy.
@@ -110,8 +112,9 @@ pub(crate) async fn delete(
     State(state): State<AppState>,
     PolicyAdministrator(by): PolicyAdministrator,
     Path((vhost, name)): Path<(String, String)>,
-) -> Answer<NoContent> {
-    changes::apply(&state, Command::DeletePolicy { vhost, name }, by).await
+    mode: Mode,
+) -> Answer<OrPreview<NoContent>> {
+    mode.apply(&state, Command::DeletePolicy { vhost, name }, by).await
 }
 
 /// Reads a policy, and refuses unknown keys.

@@ -16,6 +16,7 @@ use crate::model::Table;
 use crate::model::clients::{Consumer, RecentPublisher};
 use crate::model::topology::{Binding, Queue};
 use crate::peers::Gathered;
+use crate::preview::{self, Mode, OrPreview, Preview};
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::response::NoContent;
@@ -172,10 +173,11 @@ pub(crate) async fn delete(
     Path((vhost, name)): Path<(String, String)>,
     Query(if_unused): Query<IfUnused>,
     Query(if_empty): Query<IfEmpty>,
-) -> Answer<NoContent> {
+    mode: Mode,
+) -> Answer<OrPreview<NoContent>> {
     let command = Command::DeleteQueue { vhost, name, conditions: if_empty.parse(&if_unused)? };
     let by = manager.permit(&state, &command)?;
-    changes::apply(&state, command, by).await
+    mode.apply(&state, command, by).await
 }
 
 /// The result of a purge.
@@ -183,6 +185,9 @@ pub(crate) async fn delete(
 pub(crate) struct Purged {
     /// The number of messages that were deleted.
     messages: u64,
+    /// Only in a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    preview: Option<Preview>,
 }
 
 /// Deletes the ready messages of a queue.
@@ -190,23 +195,43 @@ pub(crate) async fn purge(
     State(state): State<AppState>,
     caller: Caller,
     Path((vhost, name)): Path<(String, String)>,
+    mode: Mode,
 ) -> Answer<Json<Purged>> {
     let by = caller.permit_purge(&state, &vhost, &name)?;
+    if mode == Mode::DryRun {
+        let preview = preview::queues::preview_purge(&state, &vhost, &name).await?;
+        return Ok(Json(Purged { messages: 0, preview: Some(preview) }));
+    }
     // The audit line must be written even if the client disconnects while the purge is in progress.
     let purge = tokio::spawn(async move {
-        let purged = state.broker.operations().operate(&vhost, &name, &Operation::default()).await;
-        let purged = purged.map_err(|refusal| match refusal {
-            Refusal::NotFound(Resource::Queue, _) => {
-                Fault::NoQueue { vhost: vhost.clone(), name: name.clone() }
+        let (mut messages, peer, user) = (0, by.peer, &*by.user);
+        let result = match mode {
+            Mode::Confirmed(token) => {
+                preview::queues::purge(&state, (&vhost, &name), &token, &mut messages).await
             }
-            Refusal::NoVirtualHost(vhost) => Fault::NoVirtualHost(vhost),
-            other => Fault::Refused(other),
-        })?;
-        let (messages, peer, user) = (purged.on_disk().await?, by.peer, &*by.user);
-        info!(target: "audit", audit = "change", %peer, user, vhost, queue = name, messages, "queue purged over HTTP");
-        Ok(Json(Purged { messages }))
+            _ => purge_all(&state, &vhost, &name).await.map(|count| messages = count),
+        };
+        if result.is_ok() || messages > 0 {
+            info!(target: "audit", audit = "change", %peer, user, vhost, queue = name, messages, "queue purged over HTTP");
+        }
+        result.map_err(
+            |fault| if messages > 0 { Fault::PurgeStopped(messages, Box::new(fault)) } else { fault },
+        )?;
+        Ok(Json(Purged { messages, preview: None }))
     });
     purge.await.map_err(|_| Fault::Ending)?
+}
+
+async fn purge_all(state: &AppState, vhost: &str, name: &str) -> Result<u64, Fault> {
+    let purged = state.broker.operations().operate(vhost, name, &Operation::default()).await;
+    let purged = purged.map_err(|refusal| match refusal {
+        Refusal::NotFound(Resource::Queue, _) => {
+            Fault::NoQueue { vhost: vhost.to_owned(), name: name.to_owned() }
+        }
+        Refusal::NoVirtualHost(vhost) => Fault::NoVirtualHost(vhost),
+        other => Fault::Refused(other),
+    })?;
+    Ok(purged.on_disk().await?)
 }
 
 /// Lists the bindings that lead to a queue.

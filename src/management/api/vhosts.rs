@@ -12,6 +12,7 @@ use crate::lists::rates::{Figures, Kind, Sampling};
 use crate::model::health::Check;
 use crate::model::topology::{Metadata, VirtualHost};
 use crate::openapi::schemas::one_of;
+use crate::preview::{Mode, OrPreview};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::Method;
@@ -167,6 +168,7 @@ pub(crate) async fn delete(
     State(state): State<AppState>,
     Administrator(by): Administrator,
     Path(name): Path<String>,
-) -> Answer<NoContent> {
-    changes::apply(&state, Command::DeleteVirtualHost { name }, by).await
+    mode: Mode,
+) -> Answer<OrPreview<NoContent>> {
+    mode.apply(&state, Command::DeleteVirtualHost { name }, by).await
 }

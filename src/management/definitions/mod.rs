@@ -23,11 +23,14 @@ use crate::access::{Administrator, BridgeOwner};
 use crate::answers::{Answer, Fault};
 use crate::api::fields::LargeBody;
 use crate::api::{Fields, check_vhost};
+use crate::model::ErrorBody;
 use crate::model::definitions::Definitions as Export;
 use crate::openapi::{Input, Operation};
 use crate::port::request_body::RequestBody;
+use crate::preview::{Forecast, Mode, Preview};
 use axum::Json;
 use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
 use bridges::BridgeImport;
 use fairlead_arguments::compatibility;
 use fairlead_bridge::Bridges;
@@ -61,6 +64,9 @@ pub struct Imported {
     /// What could not be created or changed at startup, and why.
     #[serde(skip)]
     pub failed: Vec<String>,
+    /// Only in a dry run: the effects on the messages in existing queues.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) preview: Option<Box<Preview>>,
 }
 
 /// Why a file of definitions was not imported.
@@ -181,6 +187,8 @@ pub(crate) struct Parameters {
     /// Start the imported shovels, federation links and bridges. New ones are paused by default.
     #[serde(default)]
     start_bridges: bool,
+    /// The token of a preview. The import fails with status 409 if it would remove more than that preview counted.
+    confirm: Option<String>,
 }
 
 impl Input for LargeBody<Export> {
@@ -188,6 +196,7 @@ impl Input for LargeBody<Export> {
     fn describe(operation: &mut Operation<'_>) {
         let schema = operation.schemas.partial_response::<Export>();
         operation.body_with_schema(&schema, false);
+        operation.json_response::<ErrorBody>(StatusCode::CONFLICT);
     }
 }
 
@@ -196,20 +205,27 @@ pub(crate) async fn take(
     State(state): State<AppState>,
     (_, BridgeOwner(by, owner)): (Administrator, BridgeOwner),
     vhost: Option<Path<String>>,
-    Query(Parameters { dry_run, start_bridges }): Query<Parameters>,
+    Query(Parameters { dry_run, start_bridges, confirm }): Query<Parameters>,
     LargeBody(mut body, _): LargeBody<Export>,
 ) -> Answer<Json<Imported>> {
     if let Some(Path(vhost)) = &vhost {
         check_vhost(&state, vhost)?;
     }
     let bytes = body.read(MOST_BYTES, 1).await?;
+    let mode = Mode::new(dry_run, confirm)?;
+    let forecast = if mode == Mode::Unchecked { None } else { Some(Forecast::new(&state).await) };
     let administration = Arc::clone(&state.administration);
     let work = move || {
         let file = file::of_request(&bytes)?;
         body.reserve(file::text_bytes(file))?;
         let text = file::text(file)?;
-        let definitions = Definitions::parse(&text, vhost.as_ref().map(|Path(vhost)| vhost.as_str()))?;
-        let mut plan = Plan::new(&administration, &definitions, &mut body)?;
+        let vhost = vhost.as_ref().map(|Path(vhost)| vhost.as_str());
+        let definitions = Definitions::parse(&text, vhost)?;
+        let mut plan = Plan::new(&administration, &definitions, &mut body, forecast)?;
+        if let Some(forecast) = plan.forecast.take() {
+            let request = [vhost.unwrap_or_default().as_bytes(), text.as_bytes()];
+            plan.report.preview = mode.decide(forecast.finish(&request, None))?;
+        }
         let last = if dry_run { None } else { plan.carry_out(&administration, &definitions, Some(&by))? };
         let import = BridgeImport {
             bridges: &state.options.bridges,

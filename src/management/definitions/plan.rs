@@ -6,6 +6,7 @@ use super::existing::{Difference, Existing};
 use super::read::{Definitions, Entry, Place};
 use crate::answers::Fault;
 use crate::api::{Fields, administer_logged, subject};
+use crate::preview::Forecast;
 use fairlead_engine::administration::{Administration, Command, Done, Trial};
 use fairlead_engine::cluster::NODE_ARGUMENT;
 use fairlead_engine::events::Actor;
@@ -72,6 +73,8 @@ pub(super) trait Rules {
 #[derive(Default)]
 pub(super) struct Plan {
     pub(super) report: Imported,
+    /// The effects on messages, if they were asked for.
+    pub(super) forecast: Option<Forecast>,
     /// One for each command of the file.
     steps: Vec<Step>,
 }
@@ -81,9 +84,10 @@ impl Plan {
         administration: &Administration,
         definitions: &Definitions<'_>,
         rules: &mut dyn Rules,
+        forecast: Option<Forecast>,
     ) -> Result<Plan, Fault> {
         let (existing, mut trial) = (Existing::of(administration), administration.trial());
-        let mut plan = Plan::default();
+        let mut plan = Plan { forecast, ..Plan::default() };
         definitions.for_each(|Entry { place, fields, size, commands, left_out }| {
             let mut bytes = left_out.iter().map(|line| 200 + 4 * line.len()).sum::<usize>() + commands.len();
             plan.report.left_out.extend(left_out);
@@ -128,9 +132,13 @@ impl Plan {
             }
         };
         let line = list.is_some().then(|| subject(&command));
-        let tried = step.of(command).map(|command| trial.try_out(&command)).transpose();
+        let command = step.of(command);
+        let tried = command.as_ref().map(|command| trial.try_out(command)).transpose();
         self.steps.push(if tried.is_ok() { step } else { Step::Skip });
         tried.map_err(|fault| fault.to_string())?;
+        if let Some((forecast, command)) = self.forecast.as_mut().zip(command) {
+            forecast.observe(&command, trial);
+        }
         match list {
             Some(list) => list.extend(line),
             None => *unchanged += 1,

@@ -123,7 +123,7 @@ pub(super) fn import(
     let mut rules =
         AtStartup { administration, before, now: Digests::new(), last: Vec::new(), failures: Vec::new() };
     let definitions = Definitions::parse(text, None)?;
-    let mut plan = Plan::new(administration, &definitions, &mut rules)?;
+    let mut plan = Plan::new(administration, &definitions, &mut rules, None)?;
     let whole: Arc<str> = administration.fingerprint(text.as_bytes()).into();
     // A file that was imported before cannot be wrong in itself.
     if !rules.failures.is_empty() && rules.before.get(WHOLE_FILE) != Some(&whole) {

@@ -30,7 +30,8 @@ enum Source {
     Default,
 }
 
-fn keys(limits: &Limits) -> Vec<(&'static str, Value)> {
+/// The limits that are set, under their policy keys.
+pub(crate) fn keys(limits: &Limits) -> Vec<(&'static str, Value)> {
     let word = |words: [&str; 2], choice: Option<bool>| json!(choice.map(|it| words[usize::from(it)]));
     // Only the arguments of AMQP 0-10 can choose these.
     let overflow = match limits.overflow {

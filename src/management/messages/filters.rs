@@ -7,7 +7,7 @@ use super::{check_names, selector};
 use crate::answers::Fault;
 use crate::api::fields::{Fields, FromFields};
 use crate::openapi::schemas::one_of;
-use fairlead_engine::search::{Epoch, Filter};
+use fairlead_engine::search::{Epoch, Filter, MAX_HELD_RUNS};
 use fairlead_kernel::message::DeathReason;
 use fairlead_kernel::queue::{Cursor, EntryState};
 use fairlead_kernel::selector::Selector;
@@ -40,7 +40,8 @@ pub(super) struct Filters {
     reason: Option<DeathReason>,
     /// The ids of messages, from `browse`. An empty list matches nothing.
     ids: Option<Vec<String>>,
-    /// The value of `until` in an earlier response. Messages that have arrived since do not match.
+    /// The value of `until` in an earlier response. Messages that have arrived since do not match. A move, retry or discard
+    /// also spares the messages that consumers held at that time.
     until: Option<String>,
     /// The value of `next` in the previous page.
     after: Option<String>,
@@ -85,15 +86,15 @@ impl Filters {
     pub(super) fn decode(self, state: EntryState) -> Option<(Filter, Cursor, Option<Epoch>)> {
         let Filters { selector, routing_key, body_contains, died_in, reason, ids, until, after } = self;
         let mut filter =
-            Filter { state, selector, routing_key, body_contains, died_in, reason, ids: None, until: None };
+            Filter { state, selector, routing_key, body_contains, died_in, reason, ..Filter::default() };
         let (mut from, mut epoch) = (Cursor::START, None);
         if let Some(ids) = ids {
             filter.ids =
                 Some(ids.iter().map(|id| position(decode('m', id, &mut epoch)?)).collect::<Option<_>>()?);
         }
         if let Some(until) = until {
-            let [until] = decode('u', &until, &mut epoch)?;
-            filter.until = Some(Sequence(until));
+            let (until, held) = decode_until(&until, &mut epoch)?;
+            (filter.until, filter.spared) = (Some(until), held);
         }
         if let Some(after) = after {
             let [level, sequence, until] = decode('c', &after, &mut epoch)?;
@@ -126,8 +127,33 @@ pub(super) fn encode_id(epoch: Epoch, position: Cursor) -> String {
     encode('m', epoch, &[position.level.into(), position.sequence.0])
 }
 
-pub(super) fn encode_until(epoch: Epoch, until: Sequence) -> String {
-    encode('u', epoch, &[until.0])
+/// Each run of held messages follows a hyphen, as its level, its distance from `until` and its length.
+pub(crate) fn encode_until(epoch: Epoch, until: Sequence, held: &[(Cursor, Cursor)]) -> String {
+    let run = |(first, last): &(Cursor, Cursor)| {
+        let start = first.sequence.0;
+        format!(
+            "-{:x}.{:x}.{:x}",
+            first.level,
+            until.0.wrapping_sub(start),
+            last.sequence.0.wrapping_sub(start)
+        )
+    };
+    std::iter::once(encode('u', epoch, &[until.0])).chain(held.iter().map(run)).collect()
+}
+
+/// The reverse of [`encode_until`]. `None` if the text is invalid, or is not of the `expected` epoch.
+pub(crate) fn decode_until(
+    text: &str,
+    expected: &mut Option<Epoch>,
+) -> Option<(Sequence, Vec<(Cursor, Cursor)>)> {
+    let mut parts = text.splitn(MAX_HELD_RUNS + 1, '-');
+    let [until] = decode('u', parts.next()?, expected)?;
+    let run = |part: &str| {
+        let mut numbers = part.splitn(3, '.').map(|it| u64::from_str_radix(it, 16).ok());
+        let (level, start) = (numbers.next()??, until.wrapping_sub(numbers.next()??));
+        position([level, start]).zip(position([level, start.checked_add(numbers.next()??)?]))
+    };
+    Some((Sequence(until), parts.map(run).collect::<Option<_>>()?))
 }
 
 /// With `until`, the later pages exclude the messages from that sequence on.

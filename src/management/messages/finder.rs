@@ -26,6 +26,10 @@ pub(super) struct Finder {
     pub(super) scanned: u64,
     /// If a browsing consumer replaces the searches: the number of messages that were ready when it began.
     browsing: Option<u64>,
+    /// The runs of messages that were not ready when `until` was fixed.
+    held: Vec<(Cursor, Cursor)>,
+    /// The number of messages that consumers held then, if this request has fixed `until`.
+    pub(super) unacknowledged: Option<u64>,
 }
 
 impl Finder {
@@ -39,8 +43,10 @@ impl Finder {
     ) -> Result<Finder, Failure> {
         session.connection.caller().permit(&[Right::Read.queue(queue)])?;
         let id = Operations::searchable(&session.connection, queue)?;
-        let (filter, from, epoch) = filters.decode(state).ok_or(Fault::StaleCursor)?;
+        let (mut filter, from, epoch) = filters.decode(state).ok_or(Fault::StaleCursor)?;
         Ok(Finder {
+            held: std::mem::take(&mut filter.spared),
+            unacknowledged: None,
             queue: queue.to_owned(),
             search: Search { queue: id, epoch, from, filter, collect, count: 0, milliseconds: 0 },
             deadline: Instant::now() + time,
@@ -48,6 +54,11 @@ impl Finder {
             scanned: 0,
             browsing: None,
         })
+    }
+
+    /// Excludes the messages that consumers held at the time of the request's `until`, because they were not counted.
+    pub(super) fn spare_held(&mut self) {
+        self.search.filter.spared.clone_from(&self.held);
     }
 
     /// Verifies the epoch. In a cluster that is too old for searches, a request without pages and with no filter
@@ -92,6 +103,9 @@ impl Finder {
         if *self.search.epoch.get_or_insert(found.epoch) != found.epoch {
             return Err(Fault::StaleCursor.into());
         }
+        if let Some(census) = &found.census {
+            (self.held, self.unacknowledged) = (census.held.clone(), Some(census.unacknowledged));
+        }
         self.search.filter.until = Some(found.until);
         self.search.from = found.next.unwrap_or(self.search.from);
         self.has_ended |= found.next.is_none();
@@ -134,6 +148,6 @@ impl Finder {
     /// The value of `until` in a response.
     pub(super) fn until(&self) -> String {
         let known = self.search.epoch.zip(self.search.filter.until);
-        known.map(|(epoch, until)| encode_until(epoch, until)).unwrap_or_default()
+        known.map(|(epoch, until)| encode_until(epoch, until, &self.held)).unwrap_or_default()
     }
 }

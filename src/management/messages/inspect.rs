@@ -107,6 +107,9 @@ pub(crate) struct MessageSummary {
     scanned: u64,
     /// A filter that excludes the messages that arrive after the first page.
     until: String,
+    /// The number of messages that consumers hold. It is omitted if the request has `until`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unacknowledged: Option<u64>,
 }
 
 /// Counts ready messages by the queue and the reason of their latest death.
@@ -123,7 +126,13 @@ pub(crate) async fn summary(request: QueueRequest<Summarise>) -> Result<Json<Mes
             DeathGroup { died_in, reason, count }
         });
         let (next, until) = (finder.next(true), finder.until());
-        Ok(Json(MessageSummary { groups: groups.collect(), next, scanned: finder.scanned, until }))
+        Ok(Json(MessageSummary {
+            groups: groups.collect(),
+            next,
+            scanned: finder.scanned,
+            until,
+            unacknowledged: finder.unacknowledged,
+        }))
     };
     state.reading_slots.run(work).await
 }

@@ -12,7 +12,7 @@
 
 mod address;
 mod edit;
-mod filters;
+pub(crate) mod filters;
 mod finder;
 mod inspect;
 mod properties;

@@ -169,6 +169,9 @@ pub(crate) struct MessagePage {
     scanned: u64,
     /// A filter that excludes the messages that arrive after this page.
     until: String,
+    /// The number of messages that consumers hold. It is omitted if the request has `until`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unacknowledged: Option<u64>,
 }
 
 /// A page if the request has `paged`, and otherwise a list.
@@ -302,6 +305,7 @@ async fn list(mut session: Session, queue: String, request: Browse) -> Result<Br
             next,
             scanned: finder.scanned,
             until,
+            unacknowledged: finder.unacknowledged,
         }));
     }
     if !finder.has_ended && listing.room() > 0 {

@@ -184,6 +184,7 @@ async fn run(
     };
     let time = if is_paged { PAGE_TIME } else { TIME };
     let mut finder = Finder::open(&session, &source, (filters, EntryState::Ready), collect, time)?;
+    finder.spare_held();
     if let Action::Discard = action {
         finder.verify(&mut session).await?;
     } else {
@@ -244,7 +245,7 @@ impl Transfer {
     async fn discard_in_bulk(&mut self) -> Result<(), Failure> {
         let Search { epoch, from, filter, .. } = &self.finder.search;
         let takes_all = *from == Cursor::START && filter.ids.is_none() && !filter.reads_messages();
-        if let Some((epoch, until)) = epoch.zip(filter.until).filter(|_| takes_all) {
+        if let Some((epoch, until)) = epoch.zip(filter.first_excluded()).filter(|_| takes_all) {
             self.report.moved +=
                 self.session.discard(search::Discard { epoch, messages: Discarded::Below(until) }).await?;
         }

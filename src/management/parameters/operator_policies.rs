@@ -9,6 +9,7 @@ use crate::api::pages::{List, Paging};
 use crate::api::policies::NewPolicy;
 use crate::api::{changes, policies};
 use crate::model::policies::Policy;
+use crate::preview::{Mode, OrPreview};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::NoContent;
@@ -33,7 +34,29 @@ pub(crate) async fn one(
     policies::show(&state, &state.administration.operator_policies(), vhost, name)
 }
 
-/// Creates or replaces an operator policy.
+/// Creates or replaces an operator policy, or previews that.
+pub(crate) async fn put_or_preview(
+    State(state): State<AppState>,
+    Administrator(by): Administrator,
+    Path((vhost, name)): Path<(String, String)>,
+    mode: Mode,
+    body: Body<NewPolicy>,
+) -> Answer<OrPreview<Stored>> {
+    let policy = policies::read(PolicyKind::Operator, name, body)?;
+    mode.put(&state, Command::PutOperatorPolicy { vhost, policy }, by).await
+}
+
+/// Deletes an operator policy, or previews that.
+pub(crate) async fn delete_or_preview(
+    State(state): State<AppState>,
+    Administrator(by): Administrator,
+    Path((vhost, name)): Path<(String, String)>,
+    mode: Mode,
+) -> Answer<OrPreview<NoContent>> {
+    mode.apply(&state, Command::DeleteOperatorPolicy { vhost, name }, by).await
+}
+
+/// Creates or replaces an operator policy that is addressed as a parameter.
 pub(crate) async fn put(
     State(state): State<AppState>,
     Administrator(by): Administrator,
@@ -44,7 +67,7 @@ pub(crate) async fn put(
     changes::put(&state, Command::PutOperatorPolicy { vhost, policy }, by).await
 }
 
-/// Deletes an operator policy.
+/// Deletes an operator policy that is addressed as a parameter.
 pub(crate) async fn delete(
     State(state): State<AppState>,
     Administrator(by): Administrator,

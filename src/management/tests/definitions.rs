@@ -39,7 +39,8 @@ fn export(port: &Port) -> Value {
 fn an_export_of_rabbitmq_is_imported_whole_and_comes_back() {
     let port = Port::new(|_, _| {});
     let file = of_rabbitmq().to_string();
-    let looked = port.ask_as_guest("POST /api/definitions?dry_run=true", &file);
+    let mut looked = port.ask_as_guest("POST /api/definitions?dry_run=true", &file);
+    assert_eq!(looked.json.as_object_mut().unwrap().remove("preview").unwrap()["destructive"], false);
     assert_eq!(looked.json["made"].as_array().unwrap().len(), 11, "{looked:?}");
     assert_eq!(export(&port)["queues"], json!([]), "nothing is made by looking");
     let imported = port.ask_as_guest("POST /api/definitions", &file);

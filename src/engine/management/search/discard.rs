@@ -1,9 +1,10 @@
 //! Drops ready messages by their sequences, without reading them. A request that is repeated after a failover
-//! therefore drops no other messages.
+//! therefore drops no other messages. Requests that cannot name their messages have a maximum number instead.
 
 use super::{Epoch, served_queue};
 use crate::management::operations::Operated;
 use crate::queue::{LockedQueue, QueueCell};
+use crate::runtime::events::Actor;
 use crate::runtime::run_blocking;
 use crate::services::Services;
 use crate::store::with_recorded_position;
@@ -30,6 +31,22 @@ pub enum Discarded {
     /// The messages below this sequence that can be dropped in bulk. A search must find the rest, such as those
     /// that share a stored page with later messages.
     Below(Sequence),
+    /// The messages that a purge drops although they are not ready. A kind whose maximum is 0 stays. If there are too
+    /// many of another kind, the request fails with [`Refusal::NotEmpty`]. Cluster format 10.
+    Waiting {
+        /// The maximum number of delayed messages.
+        delayed: u64,
+        /// The maximum number of dead letters that wait for their targets.
+        leaving: u64,
+    },
+    /// The queue itself. If it has too many messages, the request fails with [`Refusal::NotEmpty`]. This applies in
+    /// any process. Cluster format 10.
+    Queue {
+        /// The maximum number of messages in any state.
+        at_most: u64,
+        /// The client, for the audit trail.
+        by: Actor,
+    },
 }
 
 impl Discard {
@@ -39,16 +56,36 @@ impl Discard {
             return Err(Unavailable::Moving.into());
         }
         let cell = served_queue(services, self.epoch.queue)?;
+        let (queues, now) = (services.queues(), services.clock().now());
         let work = || match &self.messages {
-            _ if self.epoch != Epoch::current(services, cell.id()) => 0,
-            Discarded::Listed(sequences) => {
-                services.queues().step(&cell, services.clock().now(), |q| drop_listed(q, sequences))
+            Discarded::Queue { .. } if queues.remote().is_cut_off() => Err(Unavailable::Majority.into()),
+            Discarded::Queue { .. } if cell.is_owned() => Err(Refusal::Locked(cell.name.to_string())),
+            Discarded::Queue { at_most, by } => queues.delete_counted(&cell, *at_most, by.clone(), now),
+            _ if self.epoch != Epoch::current(services, cell.id()) => Ok(0),
+            Discarded::Listed(sequences) => Ok(queues.step(&cell, now, |q| drop_listed(q, sequences))),
+            Discarded::Below(until) => Ok(drop_below(services, &cell, *until)),
+            Discarded::Waiting { delayed, leaving } => {
+                queues.step(&cell, now, |q| drop_waiting(q, *delayed, *leaving))
             }
-            Discarded::Below(until) => drop_below(services, &cell, *until),
         };
         let (count, recorded) = run_blocking(|| with_recorded_position(work));
-        Ok(Operated::new(count, services.store(), recorded))
+        Ok(Operated::new(count?, services.store(), recorded))
     }
+}
+
+fn drop_waiting(q: &mut LockedQueue<'_>, delayed: u64, leaving: u64) -> Result<u64, Refusal> {
+    let kinds = [(delayed, q.queue.delayed_or_proposed()), (leaving, q.queue.leaving().messages)];
+    if kinds.iter().any(|(counted, present)| *counted > 0 && present > counted) {
+        return Err(Refusal::NotEmpty(q.queue.name().to_string()));
+    }
+    let dropped = if delayed > 0 { q.queue.purge_delayed(&mut q.turn).unwrap_or(0) } else { 0 };
+    // Both calls end the step and drop no ready message. Only the first drops the waiting dead letters.
+    let letters = if leaving > 0 {
+        q.queue.purge(Sequence(0), &mut q.turn)
+    } else {
+        q.queue.purge_selected(&[], &mut q.turn)
+    };
+    Ok(dropped + letters.unwrap_or(0))
 }
 
 fn drop_listed(q: &mut LockedQueue<'_>, sequences: &[Sequence]) -> u64 {

@@ -26,6 +26,10 @@ pub struct Filter {
     pub died_in: Option<String>,
     /// The reason of its latest death.
     pub reason: Option<DeathReason>,
+    /// Its position is in none of these runs, which come from a [`Census`](super::Census) of the same epoch. Cluster
+    /// format 10.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub spared: Vec<(Cursor, Cursor)>,
 }
 
 impl Filter {
@@ -36,6 +40,16 @@ impl Filter {
             || self.routing_key.is_some()
             || self.body_contains.is_some()
             || self.needs_death()
+    }
+
+    /// The sequence below which neither `until` nor `spared` excludes a message. `None` without `until`.
+    #[must_use]
+    pub fn first_excluded(&self) -> Option<Sequence> {
+        Some(self.spared.iter().map(|(first, _)| first.sequence).fold(self.until?, Sequence::min))
+    }
+
+    pub(super) fn spares(&self, position: Cursor) -> bool {
+        self.spared.iter().any(|(first, last)| (*first..=*last).contains(&position))
     }
 
     fn needs_death(&self) -> bool {

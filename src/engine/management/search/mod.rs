@@ -6,13 +6,16 @@
 //! - `scan`: walks over the entries, in memory and on disk
 //! - `filter`: decides which messages match
 //! - `message`: a message in a result
+//! - `census`: counts the messages that are not ready
 //! - `discard`: drops messages that were found
 
+mod census;
 mod discard;
 mod filter;
 mod message;
 mod scan;
 
+pub use census::{Census, MAX_HELD_RUNS};
 pub use discard::{Discard, Discarded};
 pub use filter::Filter;
 pub use message::FoundMessage;
@@ -101,6 +104,10 @@ pub struct Found {
     pub until: Sequence,
     /// The number of ready messages in the queue.
     pub ready: u64,
+    /// The other messages at the same instant, unless the filter has a limit. Cluster format 10: an older node neither
+    /// sends nor reads it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub census: Option<Box<Census>>,
 }
 
 /// The queue with this id, if this node owns or leads it.
@@ -123,8 +130,12 @@ impl Search {
         if services.queues().closing().enter().contains(&self.queue) {
             return Err(Unavailable::Moving.into());
         }
-        let (end, ready, kind) =
-            cell.with_log(|queue, _| (queue.next_sequence(), queue.ready().messages, queue.kind()));
+        let is_unlimited = self.filter.until.is_none_or(|until| until.0 == u64::MAX);
+        let (end, ready, kind, census) = cell.with_log(|queue, _| {
+            // A proposed message is not counted as ready, so it must be beyond the limit.
+            let end = queue.next_applied_sequence();
+            (end, queue.ready().messages, queue.kind(), is_unlimited.then(|| Census::take(queue)))
+        });
         let found = Found {
             epoch: Epoch::current(services, self.queue),
             messages: Vec::new(),
@@ -134,6 +145,7 @@ impl Search {
             scanned: 0,
             until: self.filter.until.map_or(end, |until| until.min(end)),
             ready,
+            census,
         };
         if self.count == 0 || self.epoch.is_some_and(|epoch| epoch != found.epoch) {
             return Ok(found);

@@ -122,7 +122,9 @@ impl<'a> Scan<'a> {
             }
         }
         self.pending.retain(|(seen, _)| {
-            seen.cursor.sequence < self.until && ids.is_none_or(|ids| ids.contains(&seen.cursor))
+            seen.cursor.sequence < self.until
+                && !self.filter.spares(seen.cursor)
+                && ids.is_none_or(|ids| ids.contains(&seen.cursor))
         });
         if self.ahead.sequence >= self.until {
             // The rest of this level came later.

@@ -135,6 +135,46 @@ impl Queue {
         Ahead::End
     }
 
+    /// The first and last position of each run of entries that are unsettled or leaving, and may become ready again.
+    /// After `limit` runs, each level adds at most one more, which may also cover ready entries.
+    #[must_use]
+    pub fn held_runs(&self, limit: usize) -> Vec<(Cursor, Cursor)> {
+        let mut runs: Vec<(Cursor, Cursor)> = Vec::new();
+        let mut left = self.unsettled().messages + self.leaving().messages;
+        for level in &self.state.contents.levels {
+            let mut is_open = false;
+            for entry in level.iter() {
+                if left == 0 {
+                    return runs;
+                }
+                if entry.is_ready() {
+                    is_open &= runs.len() >= limit;
+                    continue;
+                }
+                let at = Cursor { level: level.number, sequence: entry.sequence };
+                match runs.last_mut().filter(|_| is_open) {
+                    Some(run) => run.1 = at,
+                    None => runs.push((at, at)),
+                }
+                (is_open, left) = (true, left - 1);
+            }
+        }
+        runs
+    }
+
+    /// The messages that a deletion would remove, including proposed ones and those of open transactions.
+    #[must_use]
+    pub fn deletable(&self) -> u64 {
+        let transacted = self.state.parts.reserved().messages + self.state.parts.delayed();
+        self.depth().messages + self.proposed_volume().messages + self.proposed_delayed() + transacted
+    }
+
+    /// The messages that are delayed, or will be when the proposed commands are applied.
+    #[must_use]
+    pub fn delayed_or_proposed(&self) -> u64 {
+        self.delayed().messages + self.proposed_delayed()
+    }
+
     fn entries_from(&self, first: EntryIndex, mut cursor: Cursor, state: EntryState, now: Time) -> Ahead {
         let (contents, expiry) = (&self.state.contents, self.expiry_check(now));
         let level = &contents.levels[first.level_index];

@@ -1,0 +1,161 @@
+//! Previews and confirms the purge and the deletion of a queue. The queue's node counts under the queue's lock.
+//!
+//! The token of a purge names the counted messages, so a purge succeeds even while the queue is in use. A deletion cannot
+//! spare any message, so it fails if the queue has grown.
+
+use super::report::{Preview, PreviewedQueue, invalid_token, numbers};
+use super::{Forecast, Mode, OrPreview};
+use crate::AppState;
+use crate::answers::{Answer, Fault};
+use crate::messages::filters::{decode_until, encode_until};
+use axum::response::NoContent;
+use fairlead_engine::administration::DeleteIf;
+use fairlead_engine::events::Actor;
+use fairlead_engine::report::IndexedQueue;
+use fairlead_engine::search::{Collect, Discard, Discarded, Epoch, Filter, Found, Search};
+use fairlead_kernel::queue::Cursor;
+use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::{QueueId, Refusal};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// How long a queue's node may take to respond.
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// The most messages that are dropped by their sequences in one step.
+const BATCH: usize = 4096;
+
+fn find(state: &AppState, vhost: &str, name: &str) -> Result<IndexedQueue, Fault> {
+    let index = state.source.queue_index(vhost).ok_or_else(|| Fault::NoVirtualHost(vhost.to_owned()))?;
+    index.queue(name).ok_or_else(|| Fault::NoQueue { vhost: vhost.to_owned(), name: name.to_owned() })
+}
+
+/// A search that finds nothing, and only counts.
+fn counting(queue: QueueId) -> Search {
+    let (filter, collect) = (Filter::default(), Collect::Sequences);
+    Search { queue, epoch: None, from: Cursor::START, filter, collect, count: 0, milliseconds: 1000 }
+}
+
+async fn search(state: &AppState, search: Search) -> Result<Found, Refusal> {
+    timeout(TIMEOUT, state.broker.operations().search(search)).await.map_err(|_| Unavailable::Leader)?
+}
+
+async fn discard(state: &AppState, epoch: Epoch, messages: Discarded) -> Result<u64, Fault> {
+    state.broker.operations().discard(Discard { epoch, messages }).await.map_err(|refusal| match refusal {
+        Refusal::NotEmpty(_) => Fault::PreviewOutdated("the queue has received more messages".to_owned()),
+        other => Fault::Refused(other),
+    })
+}
+
+/// Counts the messages that a purge would remove.
+pub(crate) async fn preview_purge(state: &AppState, vhost: &str, name: &str) -> Result<Preview, Fault> {
+    let queue = find(state, vhost, name)?;
+    let Found { epoch, until, ready, census, .. } = search(state, counting(queue.record().id())).await?;
+    let census =
+        census.ok_or_else(|| Refusal::from(Unavailable::Format("the preview of a purge".to_owned())))?;
+    let count = ready + census.delayed + census.leaving;
+    let notes = [
+        (census.unacknowledged, "The messages that consumers hold stay in the queue."),
+        (census.delayed, "The count includes delayed messages."),
+        (census.leaving, "The count includes dead letters that wait for their target."),
+    ];
+    let shown = PreviewedQueue {
+        vhost: vhost.into(),
+        name: name.into(),
+        messages: ready + census.unacknowledged,
+        unacknowledged: census.unacknowledged,
+        consumers: queue.consumers(),
+        would_drop: count,
+        would_lose: count,
+        notes: notes.into_iter().filter(|(messages, _)| *messages > 0).map(|(_, note)| note).collect(),
+        ..PreviewedQueue::default()
+    };
+    let mut preview = Preview::new(&[], vec![shown], Vec::new());
+    preview.confirm = Some(format!(
+        "{:x}.{:x}_{}",
+        census.delayed,
+        census.leaving,
+        encode_until(epoch, until, &census.held)
+    ));
+    Ok(preview)
+}
+
+/// Drops the messages that a preview has counted, and adds their number to `purged`.
+pub(crate) async fn purge(
+    state: &AppState,
+    (vhost, name): (&str, &str),
+    token: &str,
+    purged: &mut u64,
+) -> Result<(), Fault> {
+    let (waiting, until) = token.split_once('_').ok_or_else(invalid_token)?;
+    let ([delayed, leaving], mut counted_in) = (numbers(waiting)?, None);
+    let (until, spared) = decode_until(until, &mut counted_in).ok_or_else(invalid_token)?;
+    let filter = Filter { until: Some(until), spared, ..Filter::default() };
+    let mut next = Search { epoch: counted_in, filter, ..counting(find(state, vhost, name)?.record().id()) };
+    let epoch = search(state, next.clone()).await?.epoch;
+    if Some(epoch) != counted_in {
+        return Err(Fault::PreviewOutdated(
+            "it was made for another queue, or before a restart or failover".to_owned(),
+        ));
+    }
+    if delayed > 0 || leaving > 0 {
+        *purged += discard(state, epoch, Discarded::Waiting { delayed, leaving }).await?;
+    }
+    *purged += discard(state, epoch, Discarded::Below(next.filter.first_excluded().unwrap_or(until))).await?;
+    next.count = BATCH;
+    loop {
+        let found = search(state, next.clone()).await?;
+        if found.epoch != epoch {
+            return Err(Fault::Refused(Unavailable::Leader.into()));
+        }
+        if !found.sequences.is_empty() {
+            *purged += discard(state, epoch, Discarded::Listed(found.sequences)).await?;
+        }
+        match found.next {
+            _ if next.count == 0 => return Ok(()),
+            Some(position) => next.from = position,
+            // A discard does nothing after a failover, so a last search verifies the epoch.
+            None => next.count = 0,
+        }
+    }
+}
+
+/// Previews the deletion of a queue, or executes a confirmed one.
+pub(super) async fn delete(
+    state: &AppState,
+    (vhost, name): (String, String),
+    conditions: DeleteIf,
+    mode: Mode,
+    by: Actor,
+) -> Answer<OrPreview<NoContent>> {
+    if conditions != DeleteIf::ALWAYS {
+        return Err(Fault::Address(
+            "if-empty, if-unused and if-drained cannot be combined with dry_run or confirm".to_owned(),
+        ));
+    }
+    let queue = find(state, &vhost, &name)?;
+    if queue.record().settings().exclusive.is_some() {
+        return Err(Refusal::Locked(name).into());
+    }
+    let (id, host) = (queue.record().id(), vhost.clone());
+    let counted =
+        search(state, counting(id)).await.ok().and_then(|found| Some((found.epoch, found.census?.total)));
+    let work = move |mut forecast: Forecast| {
+        forecast.delete_queue(&host, queue.record(), counted.map(|(_, total)| total));
+        Ok(forecast.finish(&[&id.0.to_be_bytes(), queue.record().name().as_bytes()], None))
+    };
+    if let Some(preview) = mode.decide(Forecast::run(state, work).await?)? {
+        return Ok(OrPreview::Preview(preview));
+    }
+    let (epoch, at_most) = counted.ok_or(Refusal::Unavailable(Unavailable::Leader))?;
+    let messages = discard(state, epoch, Discarded::Queue { at_most, by: by.clone() }).await?;
+    tracing::info!(peer = %by.peer, user = &*by.user, vhost, name, messages, "queue deleted over HTTP");
+    // In a cluster, the queue leaves the metadata after its node has deleted it.
+    let removal = async {
+        while find(state, &vhost, &name).is_ok_and(|queue| queue.record().id() == id) {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(TIMEOUT, removal).await.map_err(|_| Refusal::Unavailable(Unavailable::Majority))?;
+    state.broker.deletions_known().await;
+    Ok(OrPreview::Done(NoContent))
+}

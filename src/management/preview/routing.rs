@@ -1,0 +1,73 @@
+//! Asks the routers of a topology where dead letters would go, without reading any message.
+
+use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::router::Routable;
+use fairlead_kernel::settings::{ExchangeKind, Order};
+use fairlead_kernel::topology::{QueueRecord, Targets, Topology};
+use fairlead_kernel::{Origin, QueueId};
+use std::cell::OnceCell;
+use std::collections::HashMap;
+
+/// Keys that only a binding for every key matches together.
+const PROBES: [&str; 2] = ["\0", "\0.\0.\0.\0.\0.\0.\0.\0.\0"];
+
+/// An exchange, and the routing key if the messages do not keep their own.
+pub(super) type Route<'a> = (&'a str, Option<&'a str>);
+
+/// How many of the messages on a route reach a queue.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reach {
+    Nothing,
+    /// It depends on the routing key or the headers of each message.
+    Unknown,
+    All,
+}
+
+/// The routes of one topology.
+pub(super) struct Routing<'a> {
+    topology: &'a Topology,
+    readers: HeadReaders,
+    by_id: OnceCell<HashMap<QueueId, &'a QueueRecord>>,
+}
+
+impl<'a> Routing<'a> {
+    pub(super) fn new(topology: &'a Topology, readers: HeadReaders) -> Routing<'a> {
+        Routing { topology, readers, by_id: OnceCell::new() }
+    }
+
+    /// Follows a route that begins at `source`. The queues are listed only for [`Reach::All`].
+    pub(super) fn follow(&self, source: QueueId, route: Option<Route<'_>>) -> (Reach, Vec<&'a QueueRecord>) {
+        let Some((exchange, key)) = route else { return (Reach::Nothing, Vec::new()) };
+        let mut reached = Vec::new();
+        for probe in if key.is_some() { key.as_slice() } else { &PROBES[..] } {
+            let message =
+                Routable { keys: &[*probe], reader: self.readers.of(Origin::Amqp091), head: &[], seed: 0 };
+            let mut targets = Targets::default();
+            let _ = self.topology.route_internally(exchange, &message, &mut targets);
+            // A dead letter that returns to its own queue is dropped as a cycle.
+            if targets.queues().iter().all(|id| *id == source) {
+                return (self.reach_of_unrouted((exchange, key)), Vec::new());
+            }
+            reached.extend(targets.queues().iter().copied().filter(|id| *id != source));
+        }
+        reached.sort_unstable();
+        reached.dedup();
+        let by_id = self.by_id.get_or_init(|| self.topology.queues().map(|it| (it.id(), &**it)).collect());
+        (Reach::All, reached.iter().filter_map(|id| by_id.get(id).copied()).collect())
+    }
+
+    fn reach_of_unrouted(&self, (name, key): Route<'_>) -> Reach {
+        let Some(exchange) = self.topology.exchange(name) else { return Reach::Nothing };
+        let key_decides = matches!(exchange.settings().kind, ExchangeKind::Direct | ExchangeKind::Topic);
+        let has_bindings = name.is_empty() || exchange.binding_count() > 0 || exchange.alternate().is_some();
+        if has_bindings && !(key_decides && key.is_some()) { Reach::Unknown } else { Reach::Nothing }
+    }
+}
+
+/// Whether a queue may drop or replace messages although it has room.
+pub(super) fn is_selective(queue: &QueueRecord) -> bool {
+    let settings = queue.settings();
+    matches!(settings.order, Order::LastValue { .. })
+        || queue.effective_limits().message_ttl == Some(0)
+        || settings.extensions.as_ref().is_some_and(|it| it.filter.is_some() || !it.trace_exclude.is_empty())
+}
