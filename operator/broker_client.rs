@@ -319,6 +319,20 @@ impl BrokerClient {
         }
     }
 
+    /// Previews a `PUT` of `body`, or else a deletion, and returns the preview.
+    ///
+    /// # Errors
+    /// When the broker does not answer, refuses, or answers something else than `T`.
+    pub async fn dry_run<T: DeserializeOwned>(&self, path: &str, body: Option<&Value>) -> Result<T, Error> {
+        let method = if body.is_some() { Method::PUT } else { Method::DELETE };
+        let answer = self.send(method, &format!("{path}?dry_run=true"), body).await?;
+        let (status, body) =
+            answer.ok_or_else(|| Error::Refused(format!("the preview of {path} is too large")))?;
+        self.check_status(status, &body)?;
+        serde_json::from_slice(&body)
+            .map_err(|error| Error::Refused(format!("invalid preview of {path}: {error}")))
+    }
+
     async fn write(&self, method: Method, path: &str, body: Option<&Value>) -> Result<WriteResult, Error> {
         let answer = self.send(method, path, body).await?;
         let (status, body) =

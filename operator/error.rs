@@ -69,6 +69,9 @@ pub enum Error {
     /// It still contains messages or queues.
     #[error("{0}")]
     NotEmpty(String),
+    /// The preview of a change counts more messages than the spec allows.
+    #[error("{0}")]
+    WouldRemoveMessages(String),
     /// The broker refused its new configuration.
     #[error("the new configuration was rejected, and the previous one remains in effect: {0}")]
     Configuration(String),
@@ -143,6 +146,7 @@ impl Error {
             Error::AlreadyExists(_) => "AlreadyExists",
             Error::Differs(_) => "Differs",
             Error::NotEmpty(_) => "NotEmpty",
+            Error::WouldRemoveMessages(_) => "WouldRemoveMessages",
             Error::Configuration(_) => "ConfigurationRefused",
             Error::Pod { reason, .. } => reason,
             Error::Unavailable(_) => "Unavailable",
@@ -173,6 +177,7 @@ impl Error {
             | Error::AlreadyExists(_)
             | Error::Differs(_)
             | Error::NotEmpty(_)
+            | Error::WouldRemoveMessages(_)
             | Error::Configuration(_)
             | Error::Pod { .. }
             | Error::BridgeFailing { .. }

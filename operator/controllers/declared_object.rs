@@ -2,7 +2,7 @@
 
 use super::differences::Differences;
 use super::ownership::Mark;
-use super::saved_bindings;
+use super::{preview, saved_bindings};
 use crate::broker_client::{BrokerClient, ReadResult, WriteResult};
 use crate::crd::{AdoptionPolicy, DeclaredStatus, UpdatePolicy};
 use crate::error::Error;
@@ -33,6 +33,8 @@ pub struct DeclaredObject {
 pub enum Update {
     /// The existing object is changed.
     InPlace,
+    /// Like `InPlace`, but every write is previewed, and may remove at most this many messages.
+    Previewed(i64),
     /// The object has to be deleted and created again.
     Anew {
         policy: UpdatePolicy,
@@ -85,9 +87,10 @@ impl DeclaredObject {
         if differences.is_empty() {
             return Ok(false);
         }
+        let path = self.confirmed_path(client, Some(&self.body)).await?;
         // The broker decides, because it may treat two different values as equal.
-        match (client.put(&self.path, &self.body).await, &self.update) {
-            (Ok(_), Update::InPlace) => Ok(true),
+        match (client.put(&path, &self.body).await, &self.update) {
+            (Ok(_), Update::InPlace | Update::Previewed(_)) => Ok(true),
             (Ok(written), Update::Anew { .. }) => Ok(written == WriteResult::Created),
             (Err(Error::Refused(reason)), Update::Anew { policy, unless, bindings: (_, lists) })
                 if reason.contains(IS_OTHERWISE) =>
@@ -100,11 +103,19 @@ impl DeclaredObject {
         }
     }
 
+    /// The path for a `PUT` of `body`, or else for a deletion, with the token of a preview if the object needs one.
+    pub async fn confirmed_path(&self, client: &BrokerClient, body: Option<&Value>) -> Result<String, Error> {
+        let Update::Previewed(limit) = self.update else { return Ok(self.path.clone()) };
+        let token = preview::approve(client.dry_run(&self.path, body).await?, limit)?;
+        Ok(format!("{}?confirm={token}", self.path))
+    }
+
     /// Creates the object with its mark, and records in the status whether the operator owns it.
     pub async fn make(&self, client: &BrokerClient, status: &mut DeclaredStatus) -> Result<(), Error> {
+        let path = self.confirmed_path(client, Some(&self.body)).await?;
         // The mark comes first, so that nothing is left without one if the operator stops in between.
         self.mark.set(client).await?;
-        let written = client.put(&self.path, &self.body).await;
+        let written = client.put(&path, &self.body).await;
         let is_in_doubt =
             |error: &Error| error.is_broker_unavailable() || matches!(error, Error::Unavailable(_));
         if !written.as_ref().is_err_and(is_in_doubt) {

@@ -52,6 +52,7 @@ mod permissions;
 pub mod pods;
 mod policy;
 mod preflight;
+mod preview;
 mod queue;
 mod refused_configuration;
 mod reports;

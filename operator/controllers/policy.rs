@@ -54,7 +54,10 @@ impl Declared for Policy {
     }
 
     async fn remove(&self, broker: &Broker, _: &mut DeclaredStatus, _: bool) -> Result<(), Error> {
-        broker.client.delete(&declared_object(self).path).await
+        match declared_object(self).confirmed_path(&broker.client, None).await {
+            Err(Error::Missing(_)) => Ok(()),
+            path => broker.client.delete(&path?).await,
+        }
     }
 }
 
@@ -75,7 +78,7 @@ fn declared_object(policy: &Policy) -> DeclaredObject {
         }),
         mark: Declared::mark(policy),
         adoption: spec.adoption_policy,
-        update: Update::InPlace,
+        update: spec.max_removed_messages.map_or(Update::InPlace, Update::Previewed),
     }
 }
 

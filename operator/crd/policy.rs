@@ -64,6 +64,12 @@ pub struct PolicySpec {
     /// The settings to apply, such as `max-length` or `message-ttl`. At least one is required.
     #[schemars(schema_with = "free_form")]
     pub definition: Arguments,
+    /// The most messages that creating, changing or deleting the policy may drop, dead-letter or give a shorter time to
+    /// live. While the broker's preview counts more, the change waits and this resource is Degraded. By default, there is
+    /// no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    pub max_removed_messages: Option<i64>,
     /// What happens to the policy when this resource is deleted. `Delete` deletes it from the broker, if the
     /// operator created it. `Retain` keeps it.
     #[serde(default)]
