@@ -70,11 +70,11 @@ def test_a_policy_shows_its_effect_before_it_is_saved(node, console, tab):
     console.open(f"policies?tab={tab}").click("Add policy")
     console.fill({"Name": "short", "Pattern": "failed", "Name of setting 1": "max-length", "Value of setting 1": "1"})
     console.role("button", "Preview").dblclick(delay=200)
-    console.shows("This affects 1 queue", "It would drop 4 messages.")
+    console.shows("This affects 1 queue", "Up to 4 messages would be lost.")
     console.fill({"Value of setting 1": "2"})
     console.click("Preview")
     assert node.queue("payments.failed")["messages"] == 5
-    console.submit("Save and drop 3 messages", "max-length: 2")
+    console.submit("Save policy and lose 3 messages", "max-length: 2")
     until(lambda: node.queue("payments.failed")["messages"] == 2)
     console.click("Edit short")
     console.fill({"Value of setting 1": "9"})

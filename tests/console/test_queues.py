@@ -65,9 +65,9 @@ def test_add_publish_purge_and_delete(node, api, console):
     assert bodies() == ["new"]
 
     console.click("Delete")
-    expect(console.role("button", "Delete queue it's work and 1 message")).to_be_disabled()
+    expect(console.role("button", "Delete queue it's work and lose 1 message")).to_be_disabled()
     console.fill({"Type it's work to confirm": "it's work"})
-    console.submit("Delete queue it's work and 1 message", "There are no queues yet")
+    console.submit("Delete queue it's work and lose 1 message", "There are no queues yet")
 
 
 def test_selected_queues_are_purged_and_deleted_together(node, api, console):
@@ -81,10 +81,11 @@ def test_selected_queues_are_purged_and_deleted_together(node, api, console):
     console.submit("Delete 2 messages", "Deleted 2 messages.")
     console.field("Select all").check()
     console.click("Delete 2 queues")
-    console.shows("This permanently deletes old.1, old.2.")
+    console.shows("This permanently deletes old.1, old.2.", "2 queues would be deleted.")
     channel.basic_publish("", "old.2", "late")
     console.click("Delete 2 queues")
-    expect(console.role("alert")).to_contain_text("old.2")
+    expect(console.role("alert")).to_contain_text("Stopped after 1 of 2")
+    expect(console.rows("Affected queues")).to_contain_text("old.2")
     assert [(it["name"], it["messages"]) for it in api.get("queues")] == [("kept", 1), ("old.2", 1)]
 
 
@@ -115,7 +116,7 @@ def test_awkward_names_are_text_and_reach_their_own_queue(node, api, console):
         console.shows("There are no bindings.")
         console.click("Delete")
         console.fill({f"Type {shown} to confirm": shown})
-        console.click(f"Delete queue {shown} and 1 message")
+        console.click(f"Delete queue {shown} and lose 1 message")
         expect(console.role("heading", "Queues")).to_be_visible()
     assert [(it["name"], it["messages"]) for it in api.get("queues")] == [("contents", 1)]
 

@@ -297,13 +297,17 @@ impl Host {
             if !loses_route && !has_policy && old_limits == new_limits {
                 continue;
             }
-            let Tally { ready, shown, .. } = self.tally(old);
+            let Tally { ready, shown, is_stale, .. } = self.tally(old);
             shown.policy_before = policy_of(old).map(str::to_owned);
             shown.policy_after = policy_of(new).map(str::to_owned);
             shown.changes = changed_settings(old_limits, new_limits);
             shown.loses_dead_lettering = loses_route;
             shown.notes.extend(loses_route.then_some(ROUTE_LOST));
-            if is_lower(new_limits.message_ttl, old_limits.message_ttl) {
+            if loses_route && new_limits.message_ttl.is_some() {
+                // These would have been dead-lettered when they expire, as in a retry loop.
+                shown.would_lose += ready.messages;
+                shown.uncounted |= *is_stale;
+            } else if is_lower(new_limits.message_ttl, old_limits.message_ttl) {
                 shown.would_expire = ready.messages;
             }
         }

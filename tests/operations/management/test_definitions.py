@@ -39,6 +39,7 @@ def test_what_has_no_counterpart_is_listed_and_the_rest_is_made(node, api):
     file, before = company.with_strangers(company.definitions(1, 5)), api.get("definitions")
     planned = api.post("definitions?dry_run=true", **file)
     assert (sorted(planned["left_out"]), api.get("definitions")) == (company.LEFT_OUT, before)
+    assert not planned.pop("preview")["destructive"]
     assert api.post("definitions", **file) == planned
     assert company.missing(company.definitions(1, 5), api.get("definitions")) == []
     assert Client(node, "strong:strong").get("whoami")["name"] == "strong"

@@ -146,5 +146,5 @@ def test_a_refused_request_leaves_its_connection_usable_or_says_that_it_closes(n
 
 
 def test_a_route_without_a_dry_run_refuses_one(api):
-    assert "dry_run" in api.refused(400, "PUT", "policies/%2F/p?dry_run=true", pattern="", definition={"max-length": 1})
-    assert api.get("policies") == []
+    assert "dry_run" in api.refused(400, "PUT", "queues/%2F/q?dry_run=true", durable=True)
+    assert api.get("queues") == []

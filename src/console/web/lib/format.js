@@ -29,6 +29,13 @@ export function duration(milliseconds) {
   return seconds < 48 * 3600 ? `${number(seconds / 3600)} h` : `${number(seconds / 86_400)} days`;
 }
 
+/** A duration in words, such as "3.6 seconds". @param {number} milliseconds */
+export function spelledDuration(milliseconds) {
+  const units = Object.entries({ day: 86_400_000, hour: 3_600_000, minute: 60_000 });
+  const [unit, size] = units.find(([, size]) => milliseconds >= size) ?? ['second', 1000];
+  return (milliseconds / size).toLocaleString('en', { style: 'unit', unit, unitDisplay: 'long' });
+}
+
 /** @param {number} since Milliseconds since 1970. */
 export const age = (since) => duration(Date.now() - since);
 

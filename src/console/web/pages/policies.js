@@ -1,19 +1,18 @@
 // Policies and operator policies. Saving one first shows what it would change.
 
-import { path, post, put } from '../lib/api.js';
+import { path, post, put, send } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { pairs, plural } from '../lib/format.js';
 import { Poll } from '../lib/poll.js';
 import { param } from '../lib/router.js';
 import { lacks, session } from '../lib/session.js';
-import { confirmDeletion, openWithPreview } from '../ui/dialog.js';
+import { openWithPreview, previewDeletion } from '../ui/preview.js';
 import { Entries, QUEUE_SETTINGS } from '../ui/entries.js';
 import { Form, fields } from '../ui/form.js';
 import { defaultVhost, inVhost, keyOf, vhostTag } from '../ui/objects.js';
 import {
   amount,
   button,
-  callout,
   card,
   code,
   commaList,
@@ -24,7 +23,7 @@ import {
   placeholder,
   tabs,
 } from '../ui/parts.js';
-import { numeric, pagedTable, pageQuery, table } from '../ui/table.js';
+import { numeric, pagedTable, pageQuery } from '../ui/table.js';
 
 /** Only an export omits the virtual host. @typedef {Api.Policy & {vhost: string}} Policy */
 /** @typedef {'policies' | 'operator-policies'} Kind */
@@ -46,28 +45,10 @@ const KEYS = {
 /** @param {Kind} kind @param {import('../ui/objects.js').Named} policy */
 const urlOf = (kind, { vhost, name }) => kind + path`/${vhost}/${name}`;
 
-/** @param {Api.PolicyPreview} preview */
-const effects = ({ queues, queue_count, exchanges, exchange_count, would_drop, would_expire }) => [
-  callout(
-    would_drop ? 'warning' : 'ok',
-    `This affects ${plural(queue_count, 'queue')} and ${plural(exchange_count, 'exchange')}. `,
-    would_drop > 0 && h('strong', {}, `It would drop ${plural(would_drop, 'message')}.`),
-    would_drop > 0 && ' A queue with a dead-letter exchange sends them there.',
-  ),
-  would_expire > 0 &&
-    callout('warning', `It shortens the time to live of ${plural(would_expire, 'message')}, which may expire at once.`),
-  table(queues, {
-    label: 'Affected queues',
-    columns: [
-      { title: 'Queue', kind: 'main', cell: ({ name }) => named(name) },
-      { title: 'Policy now', cell: ({ policy_before }) => code(policy_before ?? '') },
-      { title: 'Afterwards', cell: ({ policy_after }) => code(policy_after ?? '') },
-      numeric('Messages', (queue) => amount(queue.messages)),
-      numeric('Dropped', (queue) => amount(queue.would_drop)),
-    ],
-  }),
-  exchanges.length > 0 && h('p', {}, 'Exchanges: ', commaList(exchanges.map(code))),
-];
+/** @param {{preview: Api.PolicyPreview}} result */
+const matchedExchanges = ({ preview: { exchanges, exchange_count } }) =>
+  exchange_count > 0 &&
+  h('p', {}, `It also affects ${plural(exchange_count, 'exchange')}: `, commaList(exchanges.map(code)));
 
 /** @param {Kind} kind @param {Policy} [policy] */
 export function editPolicy(kind, policy) {
@@ -84,7 +65,6 @@ export function editPolicy(kind, policy) {
     {
       title: policy ? `Edit policy ${policy.name}` : 'Add policy',
       form,
-      isWide: true,
       createsOnly: !policy,
       content: () => [
         !policy &&
@@ -108,9 +88,9 @@ export function editPolicy(kind, policy) {
       success: 'Saved the policy.',
     },
     {
-      request: ({ url, body }) => post(`${url}/preview`, body),
-      view: effects,
-      warning: ({ would_drop }) => would_drop > 0 && `Save and drop ${plural(would_drop, 'message')}`,
+      // This route also lists the exchanges, and its token is that of the dry run.
+      dryRun: async ({ url, body }) => ({ preview: await send(post(`${url}/preview`, body)) }),
+      details: matchedExchanges,
     },
   );
 }
@@ -123,7 +103,7 @@ export function page({ lifetime }) {
   const policies = new Poll(lifetime, () => inVhost(kind()) + pageQuery());
   /** @param {Policy} policy */
   const confirm = (policy) =>
-    confirmDeletion(
+    previewDeletion(
       'policy',
       policy.name,
       urlOf(kind(), policy),

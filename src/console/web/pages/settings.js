@@ -6,7 +6,8 @@ import { bytes, dateTime, number, setUtc, usesUtc } from '../lib/format.js';
 import { EVERY, Poll } from '../lib/poll.js';
 import { param } from '../lib/router.js';
 import { can, lacks, session } from '../lib/session.js';
-import { openAction, openWithPreview } from '../ui/dialog.js';
+import { openAction } from '../ui/dialog.js';
+import { openWithPreview } from '../ui/preview.js';
 import { Form } from '../ui/form.js';
 import { report } from '../ui/notices.js';
 import { inVhost, objectLink } from '../ui/objects.js';
@@ -41,11 +42,9 @@ function dryRun({ made, changed, differing, left_out, paused = [], unchanged }) 
     'Not supported, and skipped': left_out,
     'Bridges that start paused': paused,
   };
+  const summary = `${number(made.length)} to create, ${number(changed.length)} to change, ${number(unchanged)} unchanged.`;
   return [
-    callout(
-      differing.length + left_out.length ? 'warning' : 'ok',
-      `${number(made.length)} to create, ${number(changed.length)} to change, ${number(unchanged)} unchanged.`,
-    ),
+    differing.length + left_out.length ? callout('warning', summary) : h('p', {}, summary),
     Object.entries(lists).map(
       ([title, names]) =>
         names.length > 0 &&
@@ -66,7 +65,6 @@ export function importDefinitions() {
   openWithPreview(
     {
       title: 'Import definitions',
-      isWide: true,
       content: () => [
         h('p', {}, 'This imports an export of Fairlead or RabbitMQ into ', scope(), '.'),
         h(
@@ -86,7 +84,7 @@ export function importDefinitions() {
       requests: () => [post(url, file)],
       success: 'Imported the definitions.',
     },
-    { request: ({ body }) => post(`${url}?dry_run=true`, body), view: dryRun },
+    { details: dryRun },
   );
 }
 

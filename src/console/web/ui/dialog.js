@@ -56,7 +56,7 @@ export function openDialog(label, lifetime, props, content) {
  * @property {() => unknown} [done]
  * @property {Form<any>} [form]
  * @property {() => boolean} [isReady]
- * @property {string} [confirmation] A text that the user must type.
+ * @property {string | (() => string)} [confirmation] A text that the user must type.
  * @property {boolean} [createsOnly] Refuses to send if the first request would replace an object.
  * @property {boolean | (() => boolean)} [isDestructive]
  * @property {boolean} [canStop]
@@ -83,12 +83,14 @@ async function checkAbsent(url) {
 
 /** @param {Action} action */
 export function openAction(action) {
-  const { title, confirmation, form = new Form({}), lifetime = new AbortController() } = action;
+  const { title, form = new Form({}), lifetime = new AbortController() } = action;
   const typed = new Form({ text: '' });
   /** @type {AbortController | undefined} */
   let running;
   let command = '';
-  const isConfirmed = () => !confirmation || [confirmation, visibleName(confirmation)].includes(typed.values.text);
+  const confirmation = () => String(current(action.confirmation) ?? '');
+  const isConfirmed = () =>
+    !confirmation() || [confirmation(), visibleName(confirmation())].includes(typed.values.text);
   const isReady = () => !running && isConfirmed() && (action.isReady?.() ?? true);
 
   async function sendAll() {
@@ -142,7 +144,7 @@ export function openAction(action) {
       submit,
       h('h2', {}, title),
       action.content(),
-      confirmation && typed.input('text', `Type ${visibleName(confirmation)} to confirm`),
+      confirmation() && typed.input('text', `Type ${visibleName(confirmation())} to confirm`),
       form.generalError(),
       command && preformatted('curl command', command),
       h(
@@ -176,48 +178,5 @@ export function confirmDeletion(noun, name, url, consequence, more) {
     requests: () => [{ method: 'DELETE', url }],
     success: `Deleted ${object}.`,
     ...more,
-  });
-}
-
-/**
- * Opens a dialog that first shows what its request would do, and sends the request only while it is unchanged.
- * @template T
- * @param {Action & {submit: string}} action
- * @param {{request: (real: Request) => Request, view: (result: T) => Child, warning?: (result: T) => string | false}} preview
- *   A warning replaces the label of the button.
- */
-export function openWithPreview(action, preview) {
-  /** @type {{request: Request, result: T} | undefined} */
-  let shown;
-  const isCurrent = () => {
-    try {
-      const [request] = action.requests();
-      const isSameFile = !(request.body instanceof File) || request.body === shown?.request.body;
-      return isSameFile && JSON.stringify(request) === JSON.stringify(shown?.request);
-    } catch {
-      // Invalid input has no preview. Submitting it shows the error.
-      return false;
-    }
-  };
-  const warning = () => shown && isCurrent() && preview.warning?.(shown.result);
-  openAction({
-    ...action,
-    content: () => [
-      action.content(),
-      shown &&
-        isCurrent() &&
-        h(
-          'div.stack',
-          { role: 'status', mounted: (element) => element.scrollIntoView({ block: 'nearest' }) },
-          preview.view(shown.result),
-        ),
-    ],
-    submit: () => warning() || (isCurrent() ? action.submit : 'Preview'),
-    isDestructive: () => !!warning(),
-    run: async () => {
-      const [request] = action.requests();
-      if (isCurrent()) return send(request).then(() => action.success);
-      shown = { request, result: await send(preview.request(request)) };
-    },
   });
 }

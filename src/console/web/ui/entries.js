@@ -1,7 +1,7 @@
 // An editor for tables of named values: arguments, policy definitions and message headers.
 
 import { h } from '../lib/dom.js';
-import { plain } from '../lib/format.js';
+import { bytes, plain, spelledDuration } from '../lib/format.js';
 import { labelOf } from '../lib/text.js';
 import { datalist } from './form.js';
 import { icon } from './icons.js';
@@ -43,6 +43,28 @@ function typedValue(entry) {
   if (type === 'void') return { type, value: null };
   if (type === 'bool') return { type, value: parse(entry, 'boolean') };
   return { type, value: type === 'array' || type === 'table' ? parse(entry) : text };
+}
+
+/** The unit of each numeric setting. */
+const UNITS = new Map([
+  ['max-length', 'Messages'],
+  ['max-delayed', 'Messages'],
+  ['max-length-bytes', 'Bytes'],
+  ['message-ttl', 'Milliseconds'],
+  ['expires', 'Milliseconds'],
+  ['consumer-timeout', 'Milliseconds'],
+  ['delayed-retry-min', 'Milliseconds'],
+  ['delayed-retry-max', 'Milliseconds'],
+  ['delayed-retry-multiplier', 'Factor'],
+  ['delayed-retry-jitter', 'Percent'],
+  ['delivery-limit', 'Failed deliveries'],
+]);
+
+/** The unit of a setting or an argument, with a duration or a size in words. @param {Entry} entry */
+function unitOf({ name, text }) {
+  const unit = UNITS.get(name.replace(/^x-/, ''));
+  const format = { Milliseconds: spelledDuration, Bytes: bytes }[unit ?? ''];
+  return format && Number(text) > 0 ? `${unit} (${format(Number(text))})` : unit;
 }
 
 export class Entries {
@@ -111,6 +133,7 @@ export class Entries {
   /** @param {Entry} entry @param {number} index */
   #row(entry, index) {
     const which = `${this.#noun} ${index + 1}`;
+    const unit = this.#suggestions.has(entry.name) && unitOf(entry);
     const change = (/** @type {Partial<Entry>} */ changes) => Object.assign(entry, changes);
     return h(
       'div.entry',
@@ -135,11 +158,13 @@ export class Entries {
       ),
       h('input', {
         'aria-label': `Value of ${which}`,
+        'aria-describedby': unit ? `${this.#id}-${index}` : undefined,
         placeholder: entry.type === 'bytes' ? 'Base64' : 'Value',
         value: entry.text,
         oninput: ({ target }) => change({ text: target.value }),
       }),
       button(icon('close'), () => this.rows.splice(index, 1), { kind: 'quiet', label: `Remove ${which}` }),
+      unit && h('small.muted', { id: `${this.#id}-${index}` }, unit),
     );
   }
 }

@@ -2,10 +2,11 @@
 
 import { path, put } from '../../lib/api.js';
 import { h } from '../../lib/dom.js';
-import { pairs, plural } from '../../lib/format.js';
+import { pairs } from '../../lib/format.js';
 import { Poll } from '../../lib/poll.js';
 import { param, setParams } from '../../lib/router.js';
-import { confirmDeletion, openAction } from '../../ui/dialog.js';
+import { openAction } from '../../ui/dialog.js';
+import { previewDeletion } from '../../ui/preview.js';
 import { Form } from '../../ui/form.js';
 import { objectLink } from '../../ui/objects.js';
 import { amount, button, card, code, editButtons, loaded, muted } from '../../ui/parts.js';
@@ -50,12 +51,12 @@ export function editVhost(vhost, current) {
 }
 
 /** @param {Api.VirtualHost} vhost */
-const deleteVhost = ({ name, messages }) =>
-  confirmDeletion(
+const deleteVhost = ({ name }) =>
+  previewDeletion(
     'virtual host',
     name,
     path`vhosts/${name}`,
-    `This closes its connections, and permanently deletes its exchanges, its queues and ${plural(messages ?? 0, 'message')}.`,
+    'This closes its connections, and permanently deletes its exchanges, queues and messages.',
     { confirmation: name, done: () => param('vhost') === name && setParams({ vhost: null }) },
   );
 

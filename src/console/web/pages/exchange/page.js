@@ -7,7 +7,7 @@ import { go, href, queryString } from '../../lib/router.js';
 import { rates } from '../../lib/series.js';
 import { forbids } from '../../lib/session.js';
 import { chart, rangeFilter, rangeQuery } from '../../ui/chart.js';
-import { confirmDeletion } from '../../ui/dialog.js';
+import { previewDeletion } from '../../ui/preview.js';
 import { exchangeUrl, objectLink } from '../../ui/objects.js';
 import { button, card, code, facts, heading, loaded, named, row, tabs } from '../../ui/parts.js';
 import { featuresOf, isBuiltIn } from '../exchanges.js';
@@ -57,7 +57,7 @@ export function page({ lifetime, object }) {
     watchTab(lifetime, object),
   ];
   const confirm = () =>
-    confirmDeletion('exchange', name, url, 'Its bindings are deleted too, and publishing to it will fail.', {
+    previewDeletion('exchange', name, url, 'Its bindings are deleted too, and publishing to it will fail.', {
       done: () => go(href(['exchanges'])),
     });
   return () => [

@@ -64,14 +64,17 @@ export async function openTransfer(operation, queues, filters, changed) {
     lifetime.signal,
     () => operation === 'move' && ['queues', queues[0].vhost, form.values.destination],
   );
-  const parts = queues.map((queue) => ({ queue, ...census(lifetime.signal, queue, filters) }));
+  const parts = queues.map((queue) => ({ queue, taken: 0, ...census(lifetime.signal, queue, filters) }));
   const total = () => parts.reduce((sum, part) => sum + part.count(), 0);
+  const held = () => parts.reduce((sum, { scan }) => sum + (scan.pages[0]?.unacknowledged ?? 0), 0);
   const uncounted = () => parts.find(({ scan }) => !scan.isDone);
   let [moved, skipped, hasStarted] = [0, 0, false];
 
   /** @param {(typeof parts)[number]} part @param {object} [more] */
-  const request = ({ queue, scan }, more) =>
+  const request = ({ queue, scan, count, taken }, more) =>
     post(`${queueUrl(queue)}/${operation}`, {
+      // A scan misses a message that a consumer holds for a moment, and `until` does not exclude that one.
+      ...(Object.keys(filters).length > 0 && { count: count() - taken }),
       ...filters,
       until: scan.pages[0]?.until,
       ...(operation === 'move' && { destination: form.values.destination }),
@@ -85,8 +88,10 @@ export async function openTransfer(operation, queues, filters, changed) {
     for (const part of parts) {
       // A request is never aborted, because its count would be lost.
       for (let /** @type {string | null | undefined} */ after; after !== null && !stop.aborted; ) {
+        if (part.taken >= part.count()) break;
         /** @type {Api.Moved} */
         const result = await send(request(part, { paged: true, after }));
+        part.taken += result.moved;
         moved += result.moved;
         skipped += result.skipped;
         if (result.stopped) throw new Error(`Stopped early: ${result.stopped}`);
@@ -118,6 +123,7 @@ export async function openTransfer(operation, queues, filters, changed) {
         pairs(conditions) && [' that match ', code(pairs(conditions))],
         '.',
         !ids && ' Messages that arrive from now on are not affected.',
+        !ids && held() > 0 && ` Consumers hold ${plural(held(), 'more message')}, which will stay even if returned.`,
       ),
       h('p.muted', {}, effect),
       operation === 'move' &&
