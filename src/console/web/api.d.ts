@@ -249,6 +249,11 @@ export interface Configuration {
   waiting_for_restart: string[];
 }
 
+export interface Confirmation {
+  confirm?: string;
+  dry_run?: boolean;
+}
+
 export interface Connection {
   auth_mechanism: string;
   channels: number;
@@ -345,6 +350,7 @@ export interface Download {
 }
 
 export interface DryRun {
+  confirm?: string;
   dry_run?: boolean;
   start_bridges?: boolean;
 }
@@ -599,6 +605,7 @@ export interface Imported {
   left_out: string[];
   made: string[];
   paused?: string[];
+  preview?: Preview;
   unchanged: number;
 }
 
@@ -692,6 +699,7 @@ export interface MessagePage {
   items: Message[];
   next: string | null;
   scanned: number;
+  unacknowledged?: number;
   until: string;
 }
 
@@ -733,6 +741,7 @@ export interface MessageSummary {
   groups: DeathGroup[];
   next: string | null;
   scanned: number;
+  unacknowledged?: number;
   until: string;
 }
 
@@ -1011,21 +1020,58 @@ export interface PolicyDefinition {
 }
 
 export interface PolicyPreview {
+  confirm: string | null;
+  destructive: boolean;
   exchange_count: number;
   exchanges: string[];
+  lose_alternate: string[];
+  lose_dead_lettering: number;
   queue_count: number;
   queues: PreviewedQueue[];
+  uncounted: number;
+  would_dead_letter: number;
+  would_delete: number;
   would_drop: number;
   would_expire: number;
+  would_lose: number;
+}
+
+export interface Preview {
+  confirm: string | null;
+  destructive: boolean;
+  lose_alternate: string[];
+  lose_dead_lettering: number;
+  queue_count: number;
+  queues: PreviewedQueue[];
+  uncounted: number;
+  would_dead_letter: number;
+  would_delete: number;
+  would_drop: number;
+  would_expire: number;
+  would_lose: number;
+}
+
+export interface Previewed {
+  preview: Preview;
 }
 
 export interface PreviewedQueue {
+  changes: SettingChange[];
+  consumers: number;
+  loses_dead_lettering: boolean;
   messages: number;
   name: string;
+  notes: string[];
   policy_after: string | null;
   policy_before: string | null;
+  unacknowledged: number;
+  uncounted: boolean;
+  vhost: string;
+  would_dead_letter: number;
+  would_delete: boolean;
   would_drop: number;
   would_expire: number;
+  would_lose: number;
 }
 
 export interface Properties {
@@ -1059,6 +1105,7 @@ export interface Published {
 
 export interface Purged {
   messages: number;
+  preview?: Preview;
 }
 
 export interface Queue {
@@ -1293,6 +1340,12 @@ export interface Session {
 export interface SessionLogin {
   password: string;
   username: string;
+}
+
+export interface SettingChange {
+  after: unknown;
+  before: unknown;
+  name: string;
 }
 
 export interface Shovel {
