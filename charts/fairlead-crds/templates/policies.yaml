@@ -104,6 +104,15 @@ spec:
                 - Delete
                 - Retain
                 type: string
+              maxRemovedMessages:
+                description: |-
+                  The most messages that creating, changing or deleting the policy may drop, dead-letter or give a shorter time to
+                  live. While the broker's preview counts more, the change waits and this resource is Degraded. By default, there is
+                  no limit.
+                format: int64
+                minimum: 0.0
+                nullable: true
+                type: integer
               name:
                 description: The name of the policy in the broker. Defaults to `metadata.name`. Immutable.
                 maxLength: 255
