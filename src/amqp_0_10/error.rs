@@ -108,7 +108,8 @@ pub(crate) fn of_refusal(refusal: &Refusal) -> Fault {
         }
         Refusal::QueueFull(_) | Refusal::TooMany { .. } => Code::RESOURCE_LIMIT_EXCEEDED,
         Refusal::SystemExchange(_) | Refusal::Internal(_) => Code::NOT_ALLOWED,
-        Refusal::DefaultExchange | Refusal::BadBinding(BadBinding::Weight(_) | BadBinding::Selector(_)) => {
+        Refusal::DefaultExchange
+        | Refusal::BadBinding(BadBinding::Weight(_) | BadBinding::Selector(_) | BadBinding::Observer) => {
             Code::INVALID_ARGUMENT
         }
         Refusal::BadBinding(BadBinding::OtherArguments(_)) => Code::INTERNAL_ERROR,

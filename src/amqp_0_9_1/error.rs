@@ -132,9 +132,9 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
             (Code::AccessRefused, format!("cannot publish to internal exchange '{name}' in vhost '{vhost}'"))
         }
         Refusal::BadBinding(BadBinding::Weight(key)) => (Code::PreconditionFailed, bad_weight(key)),
-        Refusal::BadBinding(BadBinding::OtherArguments(_) | BadBinding::Selector(_)) => {
-            (Code::PreconditionFailed, refusal.to_string())
-        }
+        Refusal::BadBinding(
+            BadBinding::OtherArguments(_) | BadBinding::Selector(_) | BadBinding::Observer,
+        ) => (Code::PreconditionFailed, refusal.to_string()),
         Refusal::NoVirtualHost(name) => (Code::NotAllowed, format!("vhost {name} not found")),
         Refusal::LoginRefused => {
             (Code::AccessRefused, format!("access to vhost '{vhost}' refused for user '{user}'"))

@@ -243,4 +243,7 @@ pub enum BadBinding {
     /// The selector of a binding at a JMS topic exchange cannot be used, for this reason.
     #[error("invalid argument 'rjms_erlang_selector': {0}")]
     Selector(String),
+    /// The argument of an observing binding has another value than `true`, or the destination is an exchange.
+    #[error("invalid argument 'x-fairlead-observe': expected the boolean true, on a binding to a queue")]
+    Observer,
 }

@@ -10,7 +10,7 @@ use fairlead_kernel::delay::{DELAY_KEYS, LIMIT_COUNTS};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Outcome, Request};
 use fairlead_kernel::settings::{Destination, ExchangeKind, Limits};
-use fairlead_kernel::topology::{PolicyDefinition, TopologyCommand};
+use fairlead_kernel::topology::{OBSERVE_ARGUMENT, PolicyDefinition, TopologyCommand};
 use std::collections::BTreeSet;
 
 /// The format from which link records carry field names, and implicit metadata changes count as writes.
@@ -131,6 +131,11 @@ impl Cluster {
 
     pub(crate) fn check_commands(&self, commands: &[TopologyCommand]) -> Result<(), Unavailable> {
         for command in commands {
+            if matches!(command, TopologyCommand::Bind(binding) if binding.observes())
+                && self.nodes.load().format < TENTH_FORMAT
+            {
+                return Err(Unavailable::Format(format!("the binding argument '{OBSERVE_ARGUMENT}'")));
+            }
             if let TopologyCommand::DeclareQueue { settings, .. } = command {
                 self.check_delay_settings("x-", settings.arguments.iter().map(|argument| &argument.name))?;
             }
@@ -175,6 +180,11 @@ impl Cluster {
     /// In format 1, removes the configured exchanges that need format 2, with their bindings. They are declared when the
     /// format rises.
     pub(crate) fn fit_declarations(&self, commands: &mut Vec<TopologyCommand>) {
+        if self.nodes.load().format < TENTH_FORMAT {
+            // Older nodes would route by these bindings.
+            commands
+                .retain(|command| !matches!(command, TopologyCommand::Bind(binding) if binding.observes()));
+        }
         let Err(reason) = self.check_exchange_types(commands) else { return };
         let mut postponed = BTreeSet::new();
         commands.retain(|command| match command {

@@ -48,7 +48,10 @@ impl Downstream {
             && !has_been_there
             && hops::copies(trace, upstreams) < self.max_hops
         {
-            bindings.iter().for_each(|binding| matches.add(&binding.target));
+            bindings
+                .iter()
+                .filter(|binding| !binding.observes)
+                .for_each(|binding| matches.add(&binding.target));
         }
         matches.put_back(headers);
     }

@@ -105,7 +105,7 @@ impl HeaderIndex {
 }
 
 fn scan<'t>(bindings: &'t Bindings, headers: &Headers, matches: &mut Matches<'t, '_>) {
-    for binding in bindings {
+    for binding in bindings.iter().filter(|binding| !binding.observes) {
         if !matches.spend(1 + binding.arguments.len()) {
             break;
         }

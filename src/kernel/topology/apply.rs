@@ -87,6 +87,7 @@ impl Topology {
             alternate,
             version: 0,
             bindings: Bindings::new_sync(),
+            observers: None,
         };
         self.exchanges.insert_mut(Arc::clone(name), Arc::new(record));
         self.renew_version(name);
@@ -197,6 +198,7 @@ impl Topology {
             target,
             key: binding.key.as_str().into(),
             match_mode: binding.match_mode,
+            observes: binding.observes(),
             identity: canonical::binding_identity(binding.match_mode, &binding.arguments),
             arguments: binding.arguments.as_slice().into(),
         };
@@ -214,7 +216,7 @@ impl Topology {
         self.edit_exchange(&binding.source, |exchange| exchange.remove(binding));
         self.uncount(&before, binding);
         self.renew_version(&binding.source);
-        if before.settings.auto_delete && before.bindings.size() == 1 {
+        if before.settings.auto_delete && !binding.observes && before.route_count() == 1 {
             emptied.push(Arc::clone(&binding.source));
         }
     }

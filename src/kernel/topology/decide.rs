@@ -102,7 +102,7 @@ impl Topology {
         if exchange.is_system() {
             return Err(Refusal::SystemExchange(name.to_owned()));
         }
-        if if_unused && exchange.binding_count() > 0 {
+        if if_unused && exchange.route_count() > 0 {
             return Err(Refusal::InUse(Resource::Exchange, name.to_owned()));
         }
         Ok(Some(TopologyCommand::DeleteExchange { name: Arc::clone(exchange.name()) }))
@@ -224,6 +224,7 @@ impl Topology {
         if self.existing(binding).is_some() {
             return Ok(None);
         }
+        binding.check_observe_argument()?;
         if source.settings.kind == crate::settings::ExchangeKind::JmsTopic {
             crate::router::binding_selector(&binding.arguments)
                 .map_err(|reason| Refusal::BadBinding(BadBinding::Selector(reason)))?;

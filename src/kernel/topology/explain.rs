@@ -85,7 +85,7 @@ impl ExchangeRecord {
         budget: &mut u64,
     ) -> Vec<(Arc<BindingRecord>, bool)> {
         let (mut matching, mut others) = (Vec::new(), Vec::new());
-        for binding in &self.bindings {
+        for binding in self.bindings.iter().filter(|binding| !binding.observes) {
             if matching.len() == limit || *budget == 0 {
                 break;
             }
@@ -201,7 +201,7 @@ impl Topology {
             } else if key_decides {
                 pending.extend(exchange.targets(message, budget));
             } else {
-                pending.extend(exchange.bindings().map(|binding| binding.target.clone()));
+                pending.extend(exchange.routes().map(|binding| binding.target.clone()));
             }
             if pending.len() == before || !(key_decides || kind == ExchangeKind::Fanout) {
                 pending.extend(exchange.alternate.clone().map(Target::Exchange));

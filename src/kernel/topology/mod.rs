@@ -15,6 +15,7 @@ mod command;
 mod decide;
 mod explain;
 mod followers;
+mod observers;
 mod policy;
 mod record;
 mod route;
@@ -26,6 +27,7 @@ pub use command::TopologyCommand;
 pub use decide::QueueDecision;
 pub use explain::{Arrival, RouteStep};
 pub use followers::{FOLLOWS_EXCHANGE, TOPICS, followed_exchange};
+pub use observers::OBSERVE_ARGUMENT;
 pub use policy::{AppliesTo, BadPattern, Policy, PolicyDefinition, PolicyKind, check_pattern};
 pub(crate) use record::Bindings;
 pub use record::{BindingRecord, ExchangeRecord, QueueRecord};
@@ -125,6 +127,7 @@ impl Topology {
                 alternate: None,
                 version: 0,
                 bindings: Bindings::new_sync(),
+                observers: None,
             };
             topology.exchanges.insert_mut(name, Arc::new(record));
         }

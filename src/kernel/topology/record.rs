@@ -1,6 +1,7 @@
 //! The topology's record of each exchange, queue and binding. These records are shared, and never change in
 //! place.
 
+use super::observers::Observers;
 use crate::ids::{ConnectionId, QueueId};
 use crate::refusal::Resource;
 use crate::router::{Router, Target};
@@ -88,6 +89,8 @@ pub struct ExchangeRecord {
     pub(super) version: u64,
     pub(super) bindings: Bindings,
     pub(super) router: Router,
+    /// The index of the bindings that only observe, if there are any. `router` does not have them.
+    pub(super) observers: Option<Box<Observers>>,
 }
 
 impl ExchangeRecord {
@@ -132,14 +135,33 @@ impl ExchangeRecord {
         self.bindings.size()
     }
 
+    /// The bindings that route messages, without those that only observe.
+    pub fn routes(&self) -> impl Iterator<Item = &BindingRecord> {
+        self.bindings().filter(|binding| !binding.observes)
+    }
+
+    /// The number of [`ExchangeRecord::routes`].
+    #[must_use]
+    pub fn route_count(&self) -> usize {
+        self.bindings.size() - self.observers.as_ref().map_or(0, |observers| observers.bindings.size())
+    }
+
     pub(super) fn insert(&mut self, binding: Arc<BindingRecord>) {
-        self.router.insert(&binding);
+        if binding.observes {
+            self.observers.get_or_insert_with(|| Box::new(Observers::new(&self.settings))).insert(&binding);
+        } else {
+            self.router.insert(&binding);
+        }
         self.bindings.insert_mut(binding);
     }
 
     pub(super) fn remove(&mut self, binding: &BindingRecord) {
         let Some(stored) = self.bindings.get(binding) else { return };
-        self.router.remove(stored);
+        match &mut self.observers {
+            Some(observers) if stored.observes => observers.remove(stored),
+            _ => self.router.remove(stored),
+        }
+        self.observers.take_if(|observers| observers.bindings.is_empty());
         self.bindings.remove_mut(binding);
     }
 }
@@ -152,6 +174,8 @@ pub struct BindingRecord {
     pub(crate) target: Target,
     pub(crate) key: Arc<str>,
     pub(crate) match_mode: MatchMode,
+    /// See [`Binding::observes`].
+    pub(crate) observes: bool,
     pub(crate) arguments: Box<[(String, Value)]>,
     /// Match mode and arguments in a form to compare: see [`super::canonical::binding_identity`].
     pub(super) identity: Box<[u8]>,
@@ -215,6 +239,7 @@ impl BindingRecord {
             target: target.clone(),
             key: Arc::default(),
             match_mode: MatchMode::All,
+            observes: false,
             arguments: Box::default(),
             identity: Box::default(),
         }

@@ -4,6 +4,7 @@
 //! among the targets are asked in turn, each once. The result is a list of queues, sorted and without
 //! duplicates.
 
+use super::observers::Observers;
 use super::{ExchangeRecord, Topology};
 use crate::ids::QueueId;
 use crate::refusal::{Bound, Refusal, Resource};
@@ -12,18 +13,28 @@ use std::collections::BTreeSet;
 
 /// The queues that a message goes to, sorted and each once. It is used again for the next message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Targets(Vec<QueueId>);
+pub struct Targets {
+    queues: Vec<QueueId>,
+    observers: Vec<QueueId>,
+}
 
 impl Targets {
     /// The queues.
     #[must_use]
     pub fn queues(&self) -> &[QueueId] {
-        &self.0
+        &self.queues
+    }
+
+    /// The further queues that get a copy, because their bindings observe an exchange on the route.
+    #[must_use]
+    pub fn observers(&self) -> &[QueueId] {
+        &self.observers
     }
 
     /// Remove all queues, and keep the memory.
     pub fn clear(&mut self) {
-        self.0.clear();
+        self.queues.clear();
+        self.observers.clear();
     }
 }
 
@@ -32,7 +43,7 @@ impl Targets {
 pub struct Routed {
     /// With this, the answer can be kept for its exchange and key. `None` if the answer depends on the
     /// message (headers, random choice, several keys) or on queues that come and go (the default exchange as
-    /// an alternate), or if the exchange must see each message.
+    /// an alternate), or if the exchange or an observer must see each message.
     pub memo: Option<RouteMemo>,
     /// The number of steps that routing took: see [`STEPS_MAX`].
     pub steps: u64,
@@ -104,38 +115,54 @@ impl Topology {
         message: &Routable<'_>,
         targets: &mut Targets,
     ) -> Option<Routed> {
-        let before = targets.0.len();
+        let before = targets.queues.len();
         let dependency = if first.name.is_empty() {
-            self.default_route(message, &mut targets.0);
+            self.default_route(message, &mut targets.queues);
             Dependency::Queue(
                 message.keys.first().and_then(|key| self.queues.get(*key)).map(|queue| queue.id),
             )
         } else {
             Dependency::Exchange(first.version)
         };
-        let mut matches = Matches::new(&mut targets.0);
+        let mut matches = Matches::new(&mut targets.queues);
+        let mut observed = Vec::new();
         if !first.name.is_empty() {
-            self.walk(first, message, &mut matches);
+            self.walk(first, message, &mut matches, &mut observed);
         }
         if matches.is_exhausted() {
-            targets.0.truncate(before);
+            targets.queues.truncate(before);
             return None;
         }
-        let steps = matches.steps();
+        let mut steps = matches.steps();
         let remembers = first.settings.extensions.remembers();
-        let stable = !matches.volatile && message.keys.len() == 1 && !remembers;
-        if targets.0.len() > 1 {
-            targets.0.sort_unstable();
-            targets.0.dedup();
+        let stable = !matches.volatile && message.keys.len() == 1 && !remembers && observed.is_empty();
+        if targets.queues.len() > 1 {
+            targets.queues.sort_unstable();
+            targets.queues.dedup();
+        }
+        if !observed.is_empty() {
+            steps += Observers::find(&observed, message, &mut targets.observers);
+            targets.observers.sort_unstable();
+            targets.observers.dedup();
+            targets.observers.retain(|queue| targets.queues.binary_search(queue).is_err());
         }
         let memo = stable.then_some(RouteMemo { topology: self.version, dependency });
         Some(Routed { memo, steps, remembers })
     }
 
-    fn walk<'t>(&'t self, first: &'t ExchangeRecord, message: &Routable<'_>, matches: &mut Matches<'t, '_>) {
+    fn walk<'t>(
+        &'t self,
+        first: &'t ExchangeRecord,
+        message: &Routable<'_>,
+        matches: &mut Matches<'t, '_>,
+        observed: &mut Vec<&'t Observers>,
+    ) {
         let mut seen = BTreeSet::new();
         let mut exchange = first;
         loop {
+            if let Some(observers) = &exchange.observers {
+                observed.push(observers);
+            }
             matches.matched = false;
             exchange.router.route(&exchange.name, &exchange.bindings, message, matches);
             if matches.is_exhausted() {
