@@ -8,7 +8,7 @@ pub use crate::queue::{DeliveryBatch, DeliveryCursor, Following, Run, Slot};
 
 use crate::ids::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
 use crate::message::{DeathReason, Message};
-use crate::queue::Volume;
+use crate::queue::{DiscardReason, Volume};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -102,6 +102,8 @@ pub struct Effects {
     pub refused: Vec<u32>,
     /// Messages to publish, at most about 1,024 for each step.
     pub dead_letters: Vec<DeadLetter>,
+    /// The numbers of messages that have ended without reaching a consumer or another queue.
+    pub discarded: Vec<(DiscardReason, u64)>,
     /// Consumers that must be told that they are cancelled.
     pub cancelled: Vec<Attached>,
     /// Consumers that have got everything and have no credit any more. These are late answers to
@@ -155,6 +157,13 @@ impl Effects {
         self.batches.truncate(BATCHES_KEPT);
     }
 
+    /// Reports discarded messages.
+    pub(crate) fn discard(&mut self, reason: DiscardReason, messages: u64) {
+        if messages > 0 {
+            self.discarded.push((reason, messages));
+        }
+    }
+
     /// Whether any consumer has been served.
     #[must_use]
     pub fn has_deliveries(&self) -> bool {
@@ -167,6 +176,7 @@ impl Effects {
         self.got.clear(keep);
         self.refused.clear();
         self.dead_letters.clear();
+        self.discarded.clear();
         self.cancelled.clear();
         self.flushed.clear();
         self.drained.clear();

@@ -3,6 +3,7 @@
 //! The engine carries the requests over its links as JSON. Their form is part of cluster format 8.
 
 use crate::cluster::{full_name, other_nodes};
+use crate::diagnostics::discards::{DiscardScope, Discards};
 use crate::model::broker::NodeResources;
 use crate::openapi::{Operation, Output};
 use crate::sessions::SessionId;
@@ -32,6 +33,8 @@ pub(crate) enum PeerRequest {
     Events { refused: Option<bool> },
     /// Returns `NodeResources`.
     Resources,
+    /// Returns `Discards`. A node that does not know cluster format 10 gives an empty response, and counts as missing.
+    Discards(DiscardScope),
 }
 
 /// Lets this node respond to the requests of the others.
@@ -48,6 +51,7 @@ pub(crate) fn start_responding(state: &AppState) {
                 to_string(&())
             }
             PeerRequest::Events { refused } => to_string(&events::latest(&node, refused)),
+            PeerRequest::Discards(scope) => to_string(&Discards::of_this_node(&broker, &scope)),
             PeerRequest::Resources => to_string(&NodeResources::new(broker.reports())),
         };
         response.ok()

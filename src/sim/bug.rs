@@ -1,6 +1,8 @@
 //! Known broker bugs, injected between the simulation and the engine to check that the invariants detect
 //! them.
 
+use fairlead_kernel::queue::DiscardReason;
+
 /// A bug.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Bug {
@@ -31,11 +33,15 @@ pub enum Bug {
     BranchInPieces,
     /// A branch is said to be prepared, and is not.
     PrepareForgotten,
+    /// A dead letter without a route is dropped without being counted.
+    DiscardUncounted,
+    /// An expired message is counted twice.
+    DiscardCountedTwice,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Bug; 12] = [
+    pub const ALL: [Bug; 14] = [
         Bug::SyncLies,
         Bug::FolderSyncLies,
         Bug::ConfirmsEarly,
@@ -48,5 +54,16 @@ impl Bug {
         Bug::DeadLetterLost,
         Bug::BranchInPieces,
         Bug::PrepareForgotten,
+        Bug::DiscardUncounted,
+        Bug::DiscardCountedTwice,
     ];
+
+    /// The number of discards that a broker with this bug would report.
+    pub(crate) fn counted(self, reason: DiscardReason, messages: u64) -> u64 {
+        match (self, reason) {
+            (Bug::DiscardUncounted, DiscardReason::DeadLetterUnroutable) => 0,
+            (Bug::DiscardCountedTwice, DiscardReason::Expired) => 2 * messages,
+            _ => messages,
+        }
+    }
 }

@@ -72,6 +72,8 @@ fn every_bug_is_found() {
         (Bug::DeadLetterLost, "kept"),
         (Bug::BranchInPieces, "tokens"),
         (Bug::PrepareForgotten, "tokens"),
+        (Bug::DiscardUncounted, "accounted"),
+        (Bug::DiscardCountedTwice, "accounted"),
     ] {
         let found = find(bug, invariant);
         assert!(found.is_some(), "{bug:?} is not found by {invariant} in {FOUND_WITHIN} seeds");

@@ -6,7 +6,7 @@ use crate::client::{Client, Context, Mode};
 use crate::disk::{Seen, Watched};
 use crate::message::Heads;
 use crate::model::Model;
-use crate::oracle::{Checked, after_restart, again, go_on, violated};
+use crate::oracle::{Checked, accounted, after_restart, again, go_on, violated};
 use crate::plan::Plan;
 use crate::teller::{Around, Teller};
 use crate::trace::Trace;
@@ -111,6 +111,9 @@ impl World {
         self.hire()?;
         for _ in 0..self.plan.actions {
             self.act()?;
+            if let Some(life) = &self.life {
+                accounted::check(&life.broker, self.bug)?;
+            }
             if self.life.as_ref().is_some_and(|life| life.fatal.load(Ordering::Relaxed)) {
                 self.trace.note(format_args!("the journal has failed"));
                 self.summary.failures += 1;

@@ -344,6 +344,25 @@ export interface Discard {
   until?: string;
 }
 
+export interface DiscardQuery {
+  queue?: string;
+}
+
+export interface DiscardSource {
+  kind: string;
+  last_at: number;
+  messages: number;
+  name: string;
+  reason: string;
+  vhost: string;
+}
+
+export interface Discards {
+  reasons: Record<string, number>;
+  sources: DiscardSource[];
+  total: number;
+}
+
 export interface Download {
   id: string;
   offset?: number;

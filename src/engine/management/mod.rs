@@ -4,6 +4,7 @@
 //!   collection
 //! - `samples`: statistics over time, and their rates
 //! - `ages`: the age of the oldest ready message of each queue
+//! - `discards`: the account of discarded messages
 //! - `index`: fast access to the statistics of many queues
 //! - `details`: details of one virtual host, for AMQP 0-10 management
 //! - `operations`, `selection`: operators' actions, such as purging and moving selected messages
@@ -13,6 +14,7 @@
 mod ages;
 pub mod clients;
 pub mod details;
+mod discards;
 mod index;
 pub mod operations;
 mod published;

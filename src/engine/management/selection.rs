@@ -14,6 +14,7 @@ use crate::services::Services;
 use crate::store::with_recorded_position;
 use fairlead_kernel::command::{DropReason, NewEntry};
 use fairlead_kernel::message::Message;
+use fairlead_kernel::queue::DiscardReason;
 use fairlead_kernel::queue::Moving;
 use fairlead_kernel::refusal::{Resource, Unavailable};
 use fairlead_kernel::settings::Destination;
@@ -288,6 +289,13 @@ impl LocalOperations<'_> {
         };
         let entry =
             NewEntry { message: Message::view(message), expires: one.expires, due: Time(0), priority };
+        if cells.is_empty() {
+            source.count_discarded(self.0.runtime(), DiscardReason::Unroutable, 1);
+        }
+        if let MoveTo::Exchange(_) = to {
+            let observers = scratch.targets.observers().to_vec();
+            self.0.queues().copy_to_observers(&observers, &entry, scratch, now);
+        }
         let taken = cells.iter().all(|cell| {
             let entered =
                 cell.enter(self.0.queues(), scratch, now, |q| q.queue.publish(&mut [entry], &mut q.turn));

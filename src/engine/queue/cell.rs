@@ -312,6 +312,10 @@ impl QueueCell {
         inner.departing.drain(..count).collect()
     }
 
+    pub(super) fn unsent_dead_letters(&self) -> u64 {
+        self.inner.lock().departing.len() as u64
+    }
+
     fn log_flow(&self, flow: Flow) {
         let (queue, vhost) = (&*self.name, &**self.host.name());
         match flow {
@@ -335,6 +339,9 @@ impl QueueCell {
             queues.runtime.janitor().schedule(self.id, &self.deadline, Time(0));
         } else if let Some(deadline) = effects.deadline {
             queues.runtime.janitor().schedule(self.id, &self.deadline, deadline);
+        }
+        if !effects.discarded.is_empty() {
+            self.count_discards_of_step(&queues.runtime, effects);
         }
         if effects.activated > 0 {
             queues.runtime.counters().add(Counter::DelayedDue, effects.activated);

@@ -18,7 +18,7 @@ use crate::store::with_shared_bodies;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::effect::DeadLetter;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::would_cycle;
+use fairlead_kernel::queue::{DiscardReason, would_cycle};
 use fairlead_kernel::router::Routable;
 use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{QueueId, Time};
@@ -154,6 +154,17 @@ impl Queues {
         if has_no_target {
             self.report_unrouted(source, letter, is_routed, now);
         }
+        if has_no_target && taken_by.is_none() {
+            let reason =
+                if is_routed { DiscardReason::DeadLetterCycle } else { DiscardReason::DeadLetterUnroutable };
+            source.count_discarded(&self.runtime, reason, 1);
+        }
+        // A letter that waits for a route would otherwise be copied at each attempt.
+        let waits = has_no_target && taken_by.is_some();
+        if !waits && !scratch.targets.observers().is_empty() {
+            let observers = scratch.targets.observers().to_vec();
+            self.copy_to_observers(&observers, &self.dead_letter_entry(letter), scratch, now);
+        }
         // A letter that is tried again is counted when it leaves.
         if taken_by.is_none() {
             self.runtime
@@ -186,7 +197,11 @@ impl Queues {
             let progress = &mut attempts[*index].progress;
             let is_refused = refused.as_ref().is_some_and(|refused| refused.binary_search(&at).is_ok());
             // A target that was deleted meanwhile has taken none.
-            progress.note(target.id(), refused.is_some() && !is_refused);
+            let is_taken = refused.is_some() && !is_refused;
+            progress.note(target.id(), is_taken);
+            if !is_taken && progress.taken_by.is_none() {
+                dead_letters[*index].0.count_discarded(&self.runtime, DiscardReason::DeadLetterRefused, 1);
+            }
             *(if progress.taken_by.is_some() { &mut kept } else { &mut lost }) += u64::from(is_refused);
         }
         if lost > 0 {

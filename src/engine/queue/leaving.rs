@@ -72,7 +72,7 @@ pub(crate) fn conclude(
             }
         }
     }
-    // A source that is gone has dropped everything, so the results of these steps do not matter.
+    // A source that is gone has dropped everything, so it has nothing to remove.
     for (cause, sequences) in departed {
         let reason = match cause {
             Cause::Death(reason) => reason.into(),
@@ -81,9 +81,19 @@ pub(crate) fn conclude(
         let _ = source.enter(queues, scratch, now, |q| q.queue.departed(&sequences, reason, &mut q.turn));
     }
     if !staying.is_empty() {
-        let _ = source.enter(queues, scratch, now, |q| q.queue.stay(&staying, &mut q.turn));
+        let stayed = source.enter(queues, scratch, now, |q| q.queue.stay(&staying, &mut q.turn));
+        if stayed.is_err() {
+            source.count_if_deleted(&queues.runtime, staying.len() as u64);
+        }
     }
     if !kept.is_empty() {
-        source.enter(queues, scratch, now, |q| q.queue.keep_dead_letters(kept, &mut q.turn));
+        let count = kept.len() as u64;
+        let is_gone = source.enter(queues, scratch, now, |q| {
+            q.queue.keep_dead_letters(kept, &mut q.turn);
+            q.queue.is_gone()
+        });
+        if is_gone {
+            source.count_if_deleted(&queues.runtime, count);
+        }
     }
 }

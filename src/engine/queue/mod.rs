@@ -38,6 +38,7 @@ pub(crate) use consumers::session_window::SessionWindow;
 pub(crate) use delayed_confirms::{ConfirmsToDelay, add_confirm_to_delay, queues_to_wait_for};
 pub use deletion::DeleteIf;
 pub(crate) use deletion::{EmptyingQueue, is_other_half};
+pub use figures::discards::Balance;
 pub use figures::traffic::{TotalTraffic, Traffic};
 pub(crate) use figures::{Figures, RareCounters};
 pub(crate) use leaving::{Cause, Leaving, Progress, conclude};

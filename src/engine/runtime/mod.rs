@@ -7,6 +7,7 @@ mod clock;
 pub mod counters;
 mod delay_budget;
 mod delays;
+mod discards;
 pub mod events;
 mod history;
 mod janitor;
@@ -18,6 +19,8 @@ mod pressure;
 pub(crate) use blocking::{BoxFuture, run_blocking};
 pub use clock::{Clock, ClockHand};
 pub(crate) use delays::Delayed;
+pub(crate) use discards::{Account, DiscardTotals};
+pub use discards::{DiscardCount, DiscardSite};
 pub use history::{History, QueueHistory, RETENTION};
 pub(crate) use history::{Round, TICK_SECONDS, tick_of};
 pub(crate) use janitor::{Deadline, Janitor, NEVER};
@@ -42,6 +45,7 @@ use std::sync::Arc;
 pub(crate) struct Runtime {
     clock: Clock,
     counters: Counters,
+    discards: DiscardTotals,
     events: Events,
     memory: Memory,
     delay_budget: DelayBudget,
@@ -57,6 +61,7 @@ impl Runtime {
         Runtime {
             clock,
             counters: Counters::default(),
+            discards: DiscardTotals::default(),
             events: Events::default(),
             memory: Memory::new(settings),
             delay_budget: DelayBudget::default(),
@@ -76,6 +81,11 @@ impl Runtime {
     #[inline]
     pub(crate) fn counters(&self) -> &Counters {
         &self.counters
+    }
+
+    /// The messages that this process has discarded, including those of deleted virtual hosts.
+    pub(crate) fn discards(&self) -> &DiscardTotals {
+        &self.discards
     }
 
     #[inline]

@@ -25,7 +25,7 @@ pub(crate) fn would_reach(services: &Services, vhost: &str, exchange: &str, key:
     Scratch::with(|scratch| {
         scratch.targets.clear();
         let routed = host.topology().route(exchange, &routable, &mut scratch.targets);
-        routed.is_ok() && !scratch.targets.queues().is_empty()
+        routed.is_ok() && !(scratch.targets.queues().is_empty() && scratch.targets.observers().is_empty())
     })
 }
 
@@ -50,14 +50,18 @@ pub(crate) fn publish_own(
         let found = scratch.targets.queues().iter().filter_map(|id| queues.get(id).cloned());
         let cells: Vec<Arc<QueueCell>> = routed.map(|_| found.collect()).unwrap_or_default();
         let expires = time_to_live.map_or(Time(0), |time| now.after_milliseconds(time));
+        let priority = reader.priority(&message.head);
+        let entry = NewEntry { message: Message::view(message), expires, due: Time(0), priority };
+        let observers = scratch.targets.observers().to_vec();
+        services.queues().copy_to_observers(&observers, &entry, scratch, now);
         let mut taken = 0;
         for cell in cells {
-            let priority = reader.priority(&message.head);
-            let mut entries = [NewEntry { message: Message::view(message), expires, due: Time(0), priority }];
+            let mut entries = [entry];
             taken +=
                 usize::from(services.queues().depart(std::slice::from_ref(&cell), &entries[0], None, now));
             let entered =
                 cell.enter(services.queues(), scratch, now, |q| q.queue.publish(&mut entries, &mut q.turn));
+            cell.count_refused(services.runtime(), &scratch.effects, |_| true);
             taken += usize::from(entered.is_ok() && scratch.effects.refused.is_empty());
         }
         services.counters().add(Counter::Enqueued, taken as u64);

@@ -5,6 +5,7 @@ use crate::queue::{QueueCell, Scratch};
 use crate::session::consume::settle::{Settler, count_consumed};
 use crate::session::consume::subscriptions::Subscriptions;
 use crate::session::publish::batch::Batch;
+use crate::session::publish::side_effects::SideEffects;
 use crate::session::publish::{Publishing, RoutedTargets};
 use crate::transaction::{PreparedParts, QueueSettlements, SettlementsByQueue, WaitingPublish};
 use fairlead_kernel::session::{Event, Outcome, Publish, Unsettled};
@@ -19,6 +20,8 @@ pub(crate) struct RoutedPublishes {
     pub(crate) targets: Vec<(Arc<QueueCell>, Vec<u32>)>,
     /// The returns of the mandatory publishes that have reached no queue.
     pub(crate) returned: Vec<Event>,
+    /// What is left to do if the transaction succeeds.
+    pub(crate) side_effects: Option<Box<SideEffects>>,
 }
 
 /// Does one connection's share of such a transaction.
@@ -63,7 +66,8 @@ impl RoutedTransacting<'_> {
             .zip(0..)
             .map(|(it, index)| it.with_message(batch.entry(index).message.to_shared()))
             .collect();
-        Ok(RoutedPublishes { publishes, targets, returned })
+        let side_effects = batch.side_effects.take();
+        Ok(RoutedPublishes { publishes, targets, returned, side_effects })
     }
 
     /// Takes deliveries that a transaction accepts out of their session's window.

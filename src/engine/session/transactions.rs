@@ -106,6 +106,9 @@ impl Transacting<'_> {
             }
             drop(histories);
             scratch.batch.clear();
+            if let (Ok(()), Some(effects)) = (&result, &batch.side_effects) {
+                effects.apply(&caller.services, scratch);
+            }
             caller.services.queues().follow_up(scratch, now);
             result.map(|()| parts)
         })

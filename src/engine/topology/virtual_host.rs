@@ -5,6 +5,7 @@
 //! before the lock is released.
 
 use crate::model::Holder;
+use crate::runtime::{Account, DiscardCount, DiscardSite, Runtime};
 use crate::store::Store;
 use crate::topology::exchange_history::ExchangeHistories;
 use crate::topology::exchange_traffic::TrafficByExchange;
@@ -12,6 +13,7 @@ use crate::topology::skipped_policies::SkippedNames;
 use crate::topology::usage::{BranchUsage, Usage};
 use arc_swap::ArcSwap;
 use fairlead_kernel::Refusal;
+use fairlead_kernel::queue::DiscardReason;
 use fairlead_kernel::topology::{Topology, TopologyCommand};
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
@@ -33,6 +35,7 @@ pub struct VirtualHost {
     newest: ArcSwap<Topology>,
     pub(super) traffic: TrafficByExchange,
     histories: ExchangeHistories,
+    pub(crate) discards: Account,
     /// What branches of distributed transactions take of the virtual host's limits.
     branches: BranchUsage,
     /// What connections take of the virtual host's limits.
@@ -56,6 +59,7 @@ impl VirtualHost {
             newest: ArcSwap::new(topology),
             traffic: TrafficByExchange::default(),
             histories: ExchangeHistories::default(),
+            discards: Account::default(),
             branches,
             usage: Arc::default(),
             skipped_names: SkippedNames::default(),
@@ -73,6 +77,20 @@ impl VirtualHost {
     /// The virtual host as one that has limits.
     pub(crate) fn holder(&self) -> Holder {
         Holder::VirtualHost(Arc::clone(&self.name))
+    }
+
+    /// Enters messages that were discarded at a named object into the account.
+    pub(crate) fn count_discarded(
+        &self,
+        runtime: &Runtime,
+        (site, name): (DiscardSite, &str),
+        reason: DiscardReason,
+        messages: u64,
+    ) {
+        if messages > 0 {
+            runtime.discards().add(reason, messages);
+            self.discards.add(name, DiscardCount { site, reason, messages, last_at: runtime.clock().now() });
+        }
     }
 
     pub(crate) fn histories(&self) -> &ExchangeHistories {

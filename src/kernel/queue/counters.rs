@@ -48,6 +48,8 @@ pub struct SeldomCounters {
     pub moved: u64,
     /// Deliveries to browsers.
     pub browsed: u64,
+    /// The part of `browsed` that needed no settlement.
+    pub browsed_no_ack: u64,
     /// Messages that a browser acquired after it had seen them.
     pub acquired: u64,
     /// Messages that transactions enqueued.

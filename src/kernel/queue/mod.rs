@@ -12,6 +12,7 @@
 //! - `steps`: the operations on a queue. `steps/finish.rs` ends every step.
 //! - `features`: optional features, such as message groups and selectors.
 //! - `origins`: the ids by which a message from a bridge is stored once.
+//! - `discards`: the reasons for which messages are discarded.
 //! - `copying`: copies a queue to another one while it serves.
 //!
 //! `state.rs` holds the state that is built from the log. It is hashed, and a [`Snapshot`] has it as plain
@@ -23,6 +24,7 @@
 
 mod copying;
 mod counters;
+mod discards;
 mod dispatch;
 mod entries;
 mod features;
@@ -40,6 +42,7 @@ mod tests;
 
 pub use copying::Uncopied;
 pub use counters::{Counters, SeldomCounters};
+pub use discards::DiscardReason;
 pub use dispatch::delivery_batch::{DeliveryBatch, DeliveryCursor, Following, Run, Slot};
 pub use entries::cursor::{Ahead, Cursor, EntryState, Seen};
 pub use entries::stored_pages::{ReleasedPages, StoredPage};

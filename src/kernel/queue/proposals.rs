@@ -8,7 +8,7 @@ use super::{Queue, Volume};
 use crate::command::{Command, DropReason, SequenceRange, count_of, sequences_of};
 use crate::ids::{Sequence, Time};
 use crate::settings::Limits;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What the proposed commands will change. They are applied in their order, and no others between them.
 #[derive(Debug, Default)]
@@ -20,6 +20,12 @@ pub(super) struct Proposals {
     volume: Volume,
     /// The number of messages that will be delayed. `volume` does not include them.
     delayed: u64,
+    /// The part of `delayed` that are failed deliveries.
+    retries: u64,
+    /// The part of `delayed` that is outside transactions.
+    scheduled: u64,
+    /// The part of `scheduled` that a proposed purge will drop.
+    unscheduled: u64,
     /// The new sequences of the entries of each `Activate`.
     activations: VecDeque<SequenceRange>,
     parts: BTreeMap<u64, ProposedPart>,
@@ -29,7 +35,7 @@ pub(super) struct Proposals {
     immediate: VecDeque<(Sequence, Time)>,
     /// The first sequence of the stored page that was last found unreadable.
     lost_page: Option<Sequence>,
-    /// The sequences of the stored pages that the last purge has dropped.
+    /// The sequences of the stored pages that the last purge or expiry has dropped.
     purged_pages: Option<SequenceRange>,
 }
 
@@ -73,6 +79,13 @@ impl Queue {
         self.proposals.as_ref().map_or(0, |proposals| proposals.delayed)
     }
 
+    /// For a purge: the number of messages whose delay is proposed, unless an earlier purge has taken them.
+    pub(super) fn take_proposed_delays(&mut self) -> u64 {
+        self.proposals
+            .as_mut()
+            .map_or(0, |it| it.scheduled - std::mem::replace(&mut it.unscheduled, it.scheduled))
+    }
+
     /// Takes the new sequences of the delayed entries whose activation is proposed.
     pub(super) fn take_proposed_activations(&mut self) -> Vec<SequenceRange> {
         self.proposals.iter_mut().flat_map(|proposals| proposals.activations.drain(..)).collect()
@@ -91,7 +104,8 @@ impl Queue {
         lost.is_some() && lost == self.stored_pages().next().map(|page| page.first)
     }
 
-    /// Whether a proposed purge already drops this entry with its stored page. The page may have been loaded since.
+    /// Whether a proposed purge or expiry already drops this entry with its stored page. The page may have been loaded
+    /// since.
     pub(super) fn page_is_purged(&self, sequence: Sequence) -> bool {
         let pages = self.proposals.as_ref().and_then(|proposals| proposals.purged_pages);
         pages.is_some_and(|pages| pages.first <= sequence && sequence <= pages.last)
@@ -116,6 +130,19 @@ impl Queue {
         let proposed = self.proposals.iter().flat_map(|proposals| proposals.parts.keys());
         let mut accepted = applied.chain(proposed).flat_map(|transaction| self.proposed_part(*transaction).1);
         accepted.any(|range| range.first <= sequence && sequence <= range.last)
+    }
+
+    /// The ready and unsettled messages and those of open transactions, with the ones that proposed commands will add
+    /// or delay.
+    pub(super) fn undecided_messages(&self) -> u64 {
+        let applied = self.state.parts.iter().map(|(transaction, _)| transaction);
+        let proposed = self.proposals.iter().flat_map(|proposals| proposals.parts.keys());
+        let transactions: BTreeSet<&u64> = applied.chain(proposed).collect();
+        let prepared: u64 = transactions.into_iter().map(|it| self.proposed_part(*it).0).sum();
+        let dropped = self.stored_pages().filter(|page| self.page_is_purged(page.last));
+        let ready = self.ready().messages - dropped.map(|page| page.messages).sum::<u64>();
+        let retries = self.proposals.as_ref().map_or(0, |proposals| proposals.retries);
+        ready + self.unsettled().messages + prepared + retries + (self.proposed.0 - self.state.next.0)
     }
 
     /// Whether the queue has messages or open transactions, or messages are proposed.
@@ -149,6 +176,12 @@ impl Queue {
         proposals.commands += 1;
         proposals.volume += volume;
         proposals.delayed += delayed;
+        if transaction_of(command).is_none() {
+            proposals.scheduled += delayed;
+        }
+        if matches!(command, Command::Retry { .. }) {
+            proposals.retries += delayed;
+        }
         let frees_group = matches!(
             command,
             Command::Settle { .. }
@@ -163,7 +196,7 @@ impl Queue {
         {
             proposals.lost_page = Some(range.first);
         }
-        if let Command::Drop { ids: [.., range], reason: DropReason::Purged } = command
+        if let Command::Drop { ids: [.., range], reason: DropReason::Purged | DropReason::Expired } = command
             && self.state.contents.stored_pages.iter().rev().any(|page| page.last == range.last)
             && let Some(front) = self.state.contents.stored_pages.front()
         {
@@ -238,6 +271,13 @@ impl Queue {
         proposals.before_delivery = proposals.before_delivery.saturating_sub(1);
         proposals.volume -= volume;
         proposals.delayed -= delayed;
+        if transaction_of(command).is_none() {
+            proposals.scheduled -= delayed;
+            proposals.unscheduled = proposals.unscheduled.saturating_sub(delayed);
+        }
+        if matches!(command, Command::Retry { .. }) {
+            proposals.retries -= delayed;
+        }
         proposals.activations.pop_front_if(|range| range.first < self.state.next);
         if let Some(transaction) = transaction_of(command)
             && let Some(part) = proposals.parts.get_mut(&transaction)

@@ -167,6 +167,11 @@ impl FromRequestParts<AppState> for Visible {
 }
 
 impl Visible {
+    /// Whether neither the path nor the permissions exclude any virtual host, even a deleted one.
+    pub(crate) fn is_everything(&self) -> bool {
+        self.vhosts.is_none()
+    }
+
     pub(crate) fn includes(&self, vhost: &str) -> bool {
         self.vhosts.as_ref().is_none_or(|vhosts| vhosts.contains(vhost))
     }

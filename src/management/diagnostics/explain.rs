@@ -77,7 +77,7 @@ fn note(step: &topology::RouteStep) -> Option<String> {
     }
     if !step.has_match {
         let cause =
-            if exchange.binding_count() == 0 { "The exchange has no bindings" } else { "No binding matches" };
+            if exchange.route_count() == 0 { "The exchange has no bindings" } else { "No binding matches" };
         return Some(match exchange.alternate() {
             Some(name) if step.lacks_alternate => {
                 format!("{cause}, and the alternate exchange '{name}' does not exist.")
@@ -120,7 +120,7 @@ pub(crate) fn describe(steps: &[topology::RouteStep]) -> Answer<Vec<RouteStep>> 
             via,
             from,
             note: note(step),
-            omitted: step.exchange.binding_count().saturating_sub(bindings.len()),
+            omitted: step.exchange.route_count().saturating_sub(bindings.len()),
             bindings,
         });
     }

@@ -2,11 +2,13 @@
 //!
 //! - `topology`: a bounded graph of a virtual host, built from the `links` between its objects.
 //! - `traffic`: sums over the queues of all nodes.
+//! - `discards`: the account of discarded messages.
 //! - `explain`: the steps of a route.
 //! - `search`: finds objects of any kind by name.
 //! - `preview`: the effect that a policy would have.
 //! - `settings`: the settings in effect for a queue, with their sources.
 
+pub(crate) mod discards;
 pub(crate) mod explain;
 mod links;
 mod preview;
@@ -24,6 +26,11 @@ pub(crate) fn add(routes: &mut Routes) {
         "Show how exchanges, queues and consumers are connected",
     );
     routes.get(&["/api/traffic", "/api/traffic/{vhost}"], traffic::show, "Show the sums over all queues");
+    routes.get(
+        &["/api/discards", "/api/discards/{vhost}"],
+        discards::show,
+        "Count the discarded messages by reason",
+    );
     routes.get(&["/api/search"], search::search, "Find objects of any kind by name");
     routes.post(
         &["/api/policies/{vhost}/{name}/preview"],

@@ -30,7 +30,7 @@ fn route_of<'a>(topology: &Topology, limits: &'a Limits) -> Option<Route<'a>> {
 /// The queues that are bound to an exchange, under their keys and under `None`.
 fn targets_of<'a>(topology: &'a Topology, exchange: &str) -> HashMap<Option<&'a str>, Vec<&'a str>> {
     let mut targets = HashMap::<_, Vec<_>>::new();
-    for binding in topology.exchange(exchange).into_iter().flat_map(|it| it.bindings()) {
+    for binding in topology.exchange(exchange).into_iter().flat_map(|it| it.routes()) {
         if let (Resource::Queue, queue) = binding.destination() {
             [None, Some(binding.key())]
                 .into_iter()
@@ -89,7 +89,7 @@ impl<'a> DeadLetterRoutes<'a> {
         }
         match self.topology.exchange(name) {
             None => Some(format!("The dead-letter exchange '{name}' does not exist.")),
-            Some(it) if it.binding_count() == 0 && it.alternate().is_none() => {
+            Some(it) if it.route_count() == 0 && it.alternate().is_none() => {
                 Some(format!("The dead-letter exchange '{name}' has no bindings."))
             }
             Some(_) => None,

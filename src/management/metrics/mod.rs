@@ -53,9 +53,22 @@ pub(crate) async fn metrics(
         Ok(of_bridges) => families.extend(of_bridges),
         Err(error) => return Scrape(Err(error)),
     }
+    match discards(&state) {
+        Ok(discards) => families.extend(discards),
+        Err(error) => return Scrape(Err(error)),
+    }
     let mut queues = source.queues();
     queues.retain(|queue| queue.runs_here);
     Scrape(render(&source.own_overview(), families, queues, state.options.queue_metrics))
+}
+
+fn discards(state: &AppState) -> Result<Vec<MetricFamily>, MetricsError> {
+    let help = "Messages that ended without reaching a consumer or another queue.";
+    let family = IntCounterVec::new(Opts::new("fairlead_messages_discarded_total", help), &["reason"])?;
+    for (reason, messages) in state.broker.reports().discard_totals(None) {
+        family.with_label_values(&[reason.name()]).inc_by(messages);
+    }
+    Ok(family.collect())
 }
 
 fn certificate_expiries(listeners: &Listeners) -> Result<Vec<MetricFamily>, MetricsError> {

@@ -1,6 +1,7 @@
 //! The invariants, one per file. They check what clients receive, and what a restart recovers, against the
 //! model.
 
+pub mod accounted;
 pub mod again;
 pub(crate) mod cluster;
 pub mod declared;

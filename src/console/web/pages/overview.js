@@ -9,6 +9,7 @@ import { rateOf } from '../lib/series.js';
 import { forbids } from '../lib/session.js';
 import { rangeFilter, rangeQuery, readyWithTrend, SPARKLINE_QUERY, trafficCharts } from '../ui/chart.js';
 import { openAction } from '../ui/dialog.js';
+import { discardsCard } from '../ui/discards.js';
 import { findingList, resources } from '../ui/findings.js';
 import {
   defaultVhost,
@@ -134,12 +135,15 @@ export function page({ lifetime, findings }) {
   });
   /** @type {Poll<Paged<Api.Queue>>} */
   const growing = new Poll(lifetime, () => inVhost('queues') + growingQuery);
+  /** @type {Poll<Api.Discards>} */
+  const discards = new Poll(lifetime, () => inVhost('discards'));
   return () => [
     heading('Overview', '', rangeFilter()),
     loaded(findings, problems),
     loaded(overview, (broker) => [
       growing.data?.total_count === 0 ? welcome(broker) : loaded(sums, traffic),
       h('div.columns', {}, card('Fastest growing queues', loaded(growing, growingQueues)), thisNode(broker)),
+      discardsCard(discards),
     ]),
   ];
 }

@@ -6,6 +6,7 @@ use crate::cluster::transaction::branches::decider_of;
 use crate::cluster::transaction::coordinator::{Failure, Transaction};
 use crate::cluster::transaction::shares::{Shares, check_available, divide};
 use crate::model::Place;
+use crate::queue::Scratch;
 use crate::runtime::counters::Counter;
 use crate::services::Services;
 use crate::session::{Answer, Connection, RoutedPublishes};
@@ -95,6 +96,9 @@ impl Client {
             transaction.end(node.clone(), (connection, session), (shares, BTreeMap::new()), None, now);
         self.start_task(&asked, async move {
             ended.await?;
+            if let Some(effects) = routed.side_effects {
+                Scratch::with(|scratch| effects.apply(&node.services, scratch));
+            }
             count_published(&node.services, &publishes);
             Ok(Reply::Done)
         });
@@ -252,6 +256,9 @@ impl Client {
         let ended = transaction.end(node.clone(), (connection, session), (shares, accepted), record, now);
         self.start_task(&asked, async move {
             let result = ended.await.inspect(|()| count_published(&node.services, &publishes));
+            if let (Ok(()), Some(effects)) = (&result, routed.side_effects) {
+                Scratch::with(|scratch| effects.apply(&node.services, scratch));
+            }
             end_branch(&node.services, &cell, one_phase, result)
         });
         self.wait(asked, Wait::Task)

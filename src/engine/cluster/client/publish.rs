@@ -23,6 +23,7 @@ use crate::store::recorded_so_far;
 use crate::topology::VirtualHost;
 use fairlead_cluster_api::LinkEnd;
 use fairlead_journal::Position;
+use fairlead_kernel::queue::DiscardReason;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Publish};
 use fairlead_kernel::{Origin, QueueId, Refusal, SessionId, Time};
@@ -183,6 +184,7 @@ impl Client {
         for index in &oversized {
             self.cluster.groups.note_oversized(&batch.publishes[*index as usize].message, batch.now);
             batch.caller.services().counters().add(Counter::Refused, 1);
+            batch.count_if_silent(&batch.publishes[*index as usize], DiscardReason::Refused);
             lists.refused.push(*index);
         }
         let shares = shares(lists, batch, &oversized, &nodes);
@@ -232,13 +234,7 @@ impl Client {
                         confirm,
                     )
                 });
-                self.send_publishes(
-                    batch.caller.services(),
-                    place,
-                    publishes,
-                    Record::Publish(share.targets()),
-                    batch.now,
-                );
+                self.send_publishes(batch, place, publishes, Record::Publish(share.targets()));
             }
             Way::Detour(queue) => {
                 let held = publishes.map(|(index, mandatory, confirm)| HeldPublish {
@@ -283,13 +279,7 @@ impl Client {
         let publishes = relayed.into_iter().map(|(index, publish)| {
             (publish, confirms[index].take().map(|confirm| Unconfirmed::Publish(confirm, true)))
         });
-        self.send_publishes(
-            batch.caller.services(),
-            home,
-            publishes,
-            Record::Relay(Arc::clone(host.name())),
-            batch.now,
-        );
+        self.send_publishes(batch, home, publishes, Record::Relay(Arc::clone(host.name())));
         self.state.lock().has_relayed = true;
         scratch.batch.forwarded = forwarded;
     }
@@ -306,7 +296,7 @@ impl Client {
         Ok(found)
     }
 
-    /// The log is the only trace of a refused publish whose client has not asked for a confirm.
+    /// Logs a refused publish whose client has not asked for a confirm.
     fn warn_of_dropped(&self, node: Place, publish: &Publish<'_>, now: Time) {
         if let Some(withheld) = self.cluster.dropped_publishes.pass(now) {
             let (exchange, routing_key) = (publish.message.exchange, publish.message.routing_key);
@@ -324,12 +314,12 @@ impl Client {
     /// Send a record with publishes, or refuse them if the node is away.
     fn send_publishes<'m>(
         &self,
-        services: &Services,
+        batch: &Batch<'_, '_>,
         node: Place,
         publishes: impl Iterator<Item = (Publish<'m>, Option<Unconfirmed>)>,
         record: Record,
-        now: Time,
     ) {
+        let (services, now) = (batch.caller.services(), batch.now);
         let unsent = if let Some(peer) = self.cluster.nodes.load().peers.get(&node) {
             self.state.lock().published_to.insert(node, Arc::clone(peer));
             peer.publish(publishes, record)
@@ -338,6 +328,7 @@ impl Client {
                 services.counters().add(Counter::Refused, 1);
                 if waiting.is_none() {
                     self.warn_of_dropped(node, &publish, now);
+                    batch.count_if_silent(&publish, DiscardReason::Unavailable);
                 }
                 waiting
             };

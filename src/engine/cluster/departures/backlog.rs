@@ -155,7 +155,12 @@ impl Backlog {
             let Some(mut next) = list.pop_front_if(|_| self.ready_bytes < CREDIT) else { return false };
             match next.reload(services, now) {
                 Reload::Done => self.push_ready(next),
-                Reload::Gone => services.runtime().memory_changed(-next.bytes()),
+                Reload::Gone => {
+                    services.runtime().memory_changed(-next.bytes());
+                    if let Some(source) = next.source.and_then(Arc::into_inner) {
+                        source.into_inner().0.count_if_deleted(services.runtime(), 1);
+                    }
+                }
                 Reload::Pending(bytes) => {
                     self.stored.push_front(next);
                     self.read_ahead(services, bytes, now);

@@ -22,6 +22,7 @@ use crate::services::Services;
 use backlog::Backlog;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
+use fairlead_kernel::queue::DiscardReason;
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::{QueueId, Sequence, SessionId, Time};
 use parking_lot::Mutex;
@@ -80,6 +81,18 @@ impl Departure {
     fn source_entry(&self) -> Option<(Arc<QueueCell>, Sequence, Cause)> {
         let (queue, leaving) = &*self.source.as_ref()?.lock();
         Some((Arc::clone(queue), leaving.sequence, leaving.cause))
+    }
+
+    /// Counts a message that its targets have not taken, unless its source keeps it.
+    fn count_refused(&self, runtime: &Runtime) {
+        match (self.source_entry(), self.targets.first()) {
+            _ if self.must_arrive => {}
+            (Some((source, ..)), Some(_)) => {
+                source.count_discarded(runtime, DiscardReason::DeadLetterRefused, 1)
+            }
+            (None, Some(target)) => target.count_discarded(runtime, DiscardReason::Refused, 1),
+            (_, None) => {}
+        }
     }
 
     /// Returns itself if the link is closed or the message is not in memory.
@@ -156,6 +169,11 @@ impl Cluster {
                     runtime.janitor().wake();
                 }
                 peer.inspect(|peer| waiting.send(peer, now));
+            } else {
+                departure
+                    .targets
+                    .iter()
+                    .for_each(|it| it.count_discarded(runtime, DiscardReason::Unavailable, 1));
             }
         }
         count > 0
@@ -230,6 +248,7 @@ impl Cluster {
             self.groups.note_oversized(&Message::view(message), now);
         }
         self.conclude_departures(services, oversized, Fate::Refused, now);
+        done.iter().for_each(|departure| departure.count_refused(services.runtime()));
         let (staying, others) = done.into_iter().partition(|departure| departure.must_arrive);
         self.conclude_departures(services, staying, Fate::Refused, now);
         self.conclude_departures(services, others, Fate::Taken, now);
@@ -252,6 +271,12 @@ impl Cluster {
         }
         for departure in departures {
             services.runtime().memory_changed(-departure.bytes());
+            if fate == Fate::Refused
+                && (departure.is_oversized()
+                    || !departure.targets.iter().all(|it| it.dead_letters_refusals()))
+            {
+                departure.count_refused(services.runtime());
+            }
             let Some(source) = departure.source else { continue };
             for target in &departure.targets {
                 source.lock().1.progress.note(target.id(), fate == Fate::Taken);

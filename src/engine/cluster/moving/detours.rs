@@ -13,6 +13,7 @@ use crate::services::Services;
 use crate::store::group::QueueHead;
 use fairlead_cluster_api::LinkEnd;
 use fairlead_kernel::command::RecordedEntry;
+use fairlead_kernel::queue::DiscardReason;
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::{QueueId, Time};
 use parking_lot::Mutex;
@@ -120,7 +121,10 @@ impl Node {
                 held.extend(publishes);
             }
             Some(Detour::Open(destination)) => self.pass_on(*destination, publishes),
-            None => cluster.conclude(services, confirms_of(publishes), Fate::Refused, services.clock().now()),
+            None => {
+                self.count_silent(queue, &publishes, DiscardReason::Unavailable);
+                cluster.conclude(services, confirms_of(publishes), Fate::Refused, services.clock().now());
+            }
         }
     }
 
@@ -137,16 +141,28 @@ impl Node {
         }
     }
 
+    /// Counts the publishes that do not reach their queue and have no confirm to report that.
+    fn count_silent(&self, queue: QueueId, publishes: &[HeldPublish], reason: DiscardReason) {
+        let lost = publishes.iter().filter(|publish| publish.confirm.is_none()).count() as u64;
+        match self.services.queues().get(queue) {
+            Some(cell) => cell.count_discarded(self.services.runtime(), reason, lost),
+            None => self.services.runtime().discards().add(reason, lost),
+        }
+    }
+
     fn pass_on(&self, destination: Option<QueueId>, mut publishes: Vec<HeldPublish>) {
         let Node { services, cluster } = self;
         let (nodes, now) = (cluster.nodes.load(), services.clock().now());
         let Some(queue) = destination else {
+            services.runtime().discards().add(DiscardReason::QueueDeleted, publishes.len() as u64);
             return cluster.conclude(services, confirms_of(publishes), Fate::Taken, now);
         };
         let Some(place) = nodes.home_of(queue) else { return self.enqueue_held(queue, publishes) };
         let is_oversized =
             |it: &mut HeldPublish| matches!(place, Place::Group(_)) && it.body_bytes() > MAX_ENTRY_BODIES;
-        let mut unsent = confirms_of(publishes.extract_if(.., is_oversized).collect());
+        let oversized: Vec<_> = publishes.extract_if(.., is_oversized).collect();
+        self.count_silent(queue, &oversized, DiscardReason::Refused);
+        let mut unsent = confirms_of(oversized);
         if let Some(peer) = nodes.peers.get(&place) {
             for some in publishes.chunks_mut(PUBLISHES_PER_RECORD) {
                 let record = Record::Publish(vec![(queue, std::iter::once(0..some.len() as u32).collect())]);
@@ -158,6 +174,8 @@ impl Node {
                 });
                 unsent.extend(peer.publish(publishes, record));
             }
+        } else {
+            self.count_silent(queue, &publishes, DiscardReason::Unavailable);
         }
         unsent.extend(confirms_of(publishes));
         cluster.conclude(services, unsent, Fate::Unknown(LinkEnd::Lost), now);
@@ -172,6 +190,7 @@ impl Node {
             // A queue that is gone counts as deleted after it has received the messages.
             let _ = cell
                 .enter(services.queues(), &mut scratch, now, |q| q.queue.publish(&mut entries, &mut q.turn));
+            cell.count_refused(services.runtime(), &scratch.effects, |at| publishes[at].confirm.is_none());
         }
         let refused =
             scratch.effects.refused.iter().filter_map(|index| publishes[*index as usize].confirm.take());

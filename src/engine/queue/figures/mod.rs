@@ -3,6 +3,7 @@
 //! The holder of the queue's lock publishes them. Each value is a separate atomic, so two values that are
 //! read together may come from different steps.
 
+pub(crate) mod discards;
 pub(crate) mod traffic;
 
 use crate::runtime::QueueHistory;

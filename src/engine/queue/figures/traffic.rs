@@ -90,6 +90,8 @@ pub(crate) struct DeletedQueueTraffic {
     total: Mutex<TotalTraffic>,
     /// The same of other nodes. Rank: leaf.
     elsewhere: Mutex<BTreeMap<NodeId, TotalTraffic>>,
+    /// The messages that consumers have removed from the deleted queues of this node.
+    consumed: AtomicU64,
 }
 
 impl Figures {
@@ -120,6 +122,11 @@ impl DeletedQueueTraffic {
     pub(crate) fn keep_traffic(&self, cell: &QueueCell) {
         // A replicated queue has its messages until its group has committed the deletion.
         self.total.lock().queues += Traffic { depth: Volume::default(), ..cell.figures.traffic() };
+        self.consumed.fetch_add(cell.with_log(|queue, _| queue.consumed()), Ordering::Relaxed);
+    }
+
+    pub(super) fn consumed(&self) -> u64 {
+        self.consumed.load(Ordering::Relaxed)
     }
 
     /// Count the messages of a deleted queue. They are dropped with it, or go to its alternate exchange.

@@ -1,14 +1,17 @@
 //! A batch of publishes that is being enqueued, and the returns for messages that no queue accepted.
 
 use crate::queue::{BatchScratch, Group, Passage, QueueCell, QueueMap, recycle};
+use crate::runtime::DiscardSite;
 use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
+use crate::session::publish::side_effects::SideEffects;
 use crate::topology::VirtualHost;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
+use fairlead_kernel::queue::DiscardReason;
 use fairlead_kernel::session::{Event, Publish, Verdict};
 use fairlead_kernel::topology::Topology;
-use fairlead_kernel::{Refusal, SessionId, Time};
+use fairlead_kernel::{QueueId, Refusal, SessionId, Time};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -35,6 +38,7 @@ pub(crate) struct Batch<'b, 'p> {
     pub(super) postponed: Vec<u32>,
     /// The indexes that each refusal covers: the rest of its session's publishes, or one independent publish.
     ended: Vec<(SessionId, Range<usize>)>,
+    pub(crate) side_effects: Option<Box<SideEffects>>,
 }
 
 impl<'b, 'p> Batch<'b, 'p> {
@@ -60,6 +64,7 @@ impl<'b, 'p> Batch<'b, 'p> {
             shares,
             postponed,
             ended,
+            side_effects: None,
         })
     }
 
@@ -201,6 +206,28 @@ impl<'b, 'p> Batch<'b, 'p> {
         }
     }
 
+    fn side_effects(&mut self) -> Option<&mut SideEffects> {
+        let host = self.caller.host()?;
+        Some(self.side_effects.get_or_insert_with(|| Box::new(SideEffects::new(host))))
+    }
+
+    /// Notes the queues that get a copy of a publish without being on its route.
+    #[cold]
+    pub(super) fn observe(&mut self, index: usize, observers: &[QueueId]) {
+        let entry = self.publishes[index].entry(self.now);
+        if let Some(effects) = self.side_effects() {
+            effects.add_copy(observers, &entry);
+        }
+    }
+
+    /// Counts a publish that cannot be passed on to its queues, unless a nack notifies its publisher.
+    pub(crate) fn count_if_silent(&self, publish: &Publish<'_>, reason: DiscardReason) {
+        if let (None, Some(host)) = (publish.confirm, self.caller.host()) {
+            let exchange = (DiscardSite::Exchange, publish.message.exchange);
+            host.count_discarded(self.caller.services.runtime(), exchange, reason, 1);
+        }
+    }
+
     pub(crate) fn unroutable(&mut self, index: usize) {
         let publish = &self.publishes[index];
         if publish.mandatory {
@@ -215,6 +242,8 @@ impl<'b, 'p> Batch<'b, 'p> {
                     number,
                     verdict: Verdict::Unroutable,
                 });
+            } else if let Some(effects) = self.side_effects() {
+                effects.add_unroutable(publish.message.exchange);
             }
         }
     }

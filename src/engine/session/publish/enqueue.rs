@@ -4,6 +4,7 @@ use crate::queue::{Scratch, recycle};
 use crate::runtime::counters::Counter;
 use crate::session::publish::batch::Batch;
 use crate::session::publish::routing::route_again;
+use fairlead_kernel::queue::DiscardReason;
 use std::sync::Arc;
 
 /// Passes each local queue its group. Returns whether the consumers of some queue cannot keep up. A closing
@@ -25,7 +26,12 @@ pub(super) fn enqueue_groups(batch: &Batch<'_, '_>, scratch: &mut Scratch, route
         let Scratch { batch: lists, effects, .. } = scratch;
         match taken {
             Ok(()) => {
-                lists.refused.extend(effects.refused.iter().map(|at| lists.ordered[from + *at as usize]));
+                if !effects.refused.is_empty() {
+                    lists.refused.extend(effects.refused.iter().map(|at| lists.ordered[from + *at as usize]));
+                    let is_silent =
+                        |at: usize| batch.publishes[lists.ordered[from + at] as usize].confirm.is_none();
+                    cell.count_refused(batch.caller.services.runtime(), effects, is_silent);
+                }
                 if let Some(first) = effects.withheld {
                     let to_delay = lists.ordered[from + first as usize..to].iter();
                     lists.over_threshold.extend(to_delay.map(|at| (*at, Arc::clone(&cell))));
@@ -54,6 +60,7 @@ pub(super) fn route_missed(batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
                 // This case is too rare to forward. The publisher gets a nack and sends the message
                 // again.
                 scratch.batch.refused.push(index);
+                batch.count_if_silent(&batch.publishes[index as usize], DiscardReason::Unavailable);
                 reached = true;
                 continue;
             }
@@ -63,6 +70,8 @@ pub(super) fn route_missed(batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
             });
             reached |= taken.is_ok();
             if taken.is_ok() && !scratch.effects.refused.is_empty() {
+                let is_silent = |_| batch.publishes[index as usize].confirm.is_none();
+                cell.count_refused(batch.caller.services.runtime(), &scratch.effects, is_silent);
                 scratch.batch.refused.push(index);
             }
             if taken.is_ok() && scratch.effects.withheld == Some(0) {

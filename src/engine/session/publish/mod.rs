@@ -13,6 +13,7 @@ pub(crate) mod enqueue;
 mod notes;
 pub(crate) mod route_cache;
 pub(crate) mod routing;
+pub(crate) mod side_effects;
 
 use crate::access::Quota;
 use crate::queue::{BatchScratch, Scratch};
@@ -28,7 +29,7 @@ use crate::session::publish::routing::{FoundQueues, counted_size, find_queues, p
 use crate::session::table::SessionTable;
 use crate::store::with_recorded_position;
 use crate::topology::LockedHistories;
-use fairlead_kernel::queue::Volume;
+use fairlead_kernel::queue::{DiscardReason, Volume};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Publish};
 use fairlead_kernel::{QueueId, Refusal, Time};
@@ -158,7 +159,14 @@ impl Publishing<'_> {
             let BatchScratch { missed, refused, .. } = &mut scratch.batch;
             if routed_by_peer {
                 // A missing queue counts as deleted after it received its messages, unless they must arrive.
-                refused.extend(missed.iter().filter(|index| batch.publishes[**index as usize].mandatory));
+                for index in missed.iter() {
+                    if batch.publishes[*index as usize].mandatory {
+                        refused.push(*index);
+                    } else {
+                        // This node may know neither the queue's name nor its virtual host by now.
+                        caller.services.runtime().discards().add(DiscardReason::QueueDeleted, 1);
+                    }
+                }
                 return;
             }
             // A relayed publish is not routed again, because a refusal could not reach its session.
@@ -178,6 +186,9 @@ impl Publishing<'_> {
         }
         let enqueued = scratch.batch.assignments.len();
         scratch.batch.clear();
+        if let Some(effects) = &batch.side_effects {
+            effects.apply(&caller.services, scratch);
+        }
         caller.services.queues().follow_up(scratch, batch.now);
         enqueued
     }
@@ -269,7 +280,13 @@ impl Publishing<'_> {
     /// Places one publish, and caches its route if the topology allows that.
     fn place_by_topology(&mut self, index: usize, batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
         let publish = &batch.publishes[index];
-        match find_queues(publish, batch, scratch) {
+        // A publish to a reply address is not routed, and must not find the observers of the previous one.
+        scratch.targets.clear();
+        let found = find_queues(publish, batch, scratch);
+        if found.is_ok() && !scratch.targets.observers().is_empty() {
+            batch.observe(index, scratch.targets.observers());
+        }
+        match found {
             Err(refusal) => batch.refuse(index, refusal),
             Ok(FoundQueues { remembers: true, .. }) => batch.postponed.push(index as u32),
             Ok(FoundQueues { cells, memo, .. }) => {
@@ -342,7 +359,10 @@ impl Publishing<'_> {
             Ok(cells) if !(is_relayed && publish.mandatory && cells.is_empty()) => cells,
             Err(refusal) if !is_relayed => return batch.refuse(index as usize, refusal),
             // The topology has changed while the message was relayed. Only a nack can tell its publisher.
-            Ok(_) | Err(_) => return scratch.batch.refused.push(index),
+            Ok(_) | Err(_) => {
+                batch.count_if_silent(&publish, DiscardReason::Unroutable);
+                return scratch.batch.refused.push(index);
+            }
         };
         if let Some(exchange) = batch.topology.exchange(publish.message.exchange) {
             let (message, added) = histories.record(exchange, &batch.entry(index), batch.topology.version());

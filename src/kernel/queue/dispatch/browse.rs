@@ -62,6 +62,7 @@ impl Queue {
                     self.counters.delivered += 1;
                 } else {
                     self.counters.delivered_no_ack += 1;
+                    self.seldom_counters.get_or_insert_default().browsed_no_ack += 1;
                 }
             }
         }

@@ -18,7 +18,7 @@ use super::volume::Volume;
 use crate::command::{Command, CommandLog, DropReason, SequenceRange};
 use crate::ids::Sequence;
 use crate::queue::snapshot::{SavedEntry, SavedMessage};
-use crate::queue::{Queue, QueueGone, SharedWindows, Turn};
+use crate::queue::{DiscardReason, Queue, QueueGone, SharedWindows, Turn};
 
 /// The fewest entries in a page.
 const PAGE_LEAST: usize = 16;
@@ -283,6 +283,7 @@ impl Queue {
         let Some(stored_page) = self.state.contents.stored_pages.front() else { return };
         let ids = [SequenceRange { first: stored_page.first, last: stored_page.last }];
         self.seldom_counters.get_or_insert_default().unreadable += stored_page.messages;
+        turn.effects.discard(DiscardReason::Unreadable, stored_page.messages);
         self.commit(&Command::Drop { ids: &ids, reason: DropReason::Unreadable }, turn);
     }
 

@@ -10,7 +10,7 @@ use crate::command::{
 };
 use crate::ids::{Sequence, Time};
 use crate::queue::entries::contents::EntryIndex;
-use crate::queue::{Queue, QueueGone, STEP_LIMIT, SharedWindows, Turn, Volume};
+use crate::queue::{DiscardReason, Queue, QueueGone, STEP_LIMIT, SharedWindows, Turn, Volume};
 use crate::session::Outcome;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -106,6 +106,7 @@ impl Queue {
         effects.refused.sort_unstable();
         effects.withheld = effects.withheld.and_then(|at| immediate.get(at as usize)).copied().map(narrow);
         effects.ignored = narrow(entries.len() - wanted.len());
+        effects.discard(DiscardReason::Filtered, effects.ignored.into());
     }
 
     /// The outcome that a consumer's outcome amounts to in this queue.
@@ -185,6 +186,7 @@ impl Queue {
         }
         turn.effects.more |= schedule.next_due().is_some_and(|due| due <= until);
         if !dropped.is_empty() {
+            turn.effects.discard(DiscardReason::QueueDeleted, count_of(&dropped));
             self.commit(&Command::Unschedule { ids: &dropped }, turn);
         }
         if !ids.is_empty() {
@@ -229,8 +231,9 @@ impl Queue {
         if !activating.is_empty() {
             self.commit(&Command::Drop { ids: &activating, reason: DropReason::Purged }, turn);
         }
-        let purged = waiting + count_of(&activating);
+        let purged = waiting + self.take_proposed_delays() + count_of(&activating);
         self.counters.purged += purged;
+        turn.effects.discard(DiscardReason::Purged, purged);
         Ok(purged)
     }
 }

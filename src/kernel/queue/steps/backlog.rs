@@ -8,7 +8,7 @@ use crate::command::{Command, CommandLog, DropReason, SequenceRange};
 use crate::ids::{Sequence, Time};
 use crate::queue::entries::entry::ExpiryCheck;
 use crate::queue::features::extensions::ExtensionState;
-use crate::queue::{Queue, STEP_LIMIT, Turn};
+use crate::queue::{DiscardReason, Queue, STEP_LIMIT, Turn};
 use crate::settings::{Limits, QueueSettings};
 use serde::{Deserialize, Serialize};
 
@@ -93,8 +93,11 @@ impl Queue {
         before: Sequence,
         turn: &mut Turn<'_, L, W>,
     ) {
-        let expired =
-            self.stored_pages().take_while(|stored_page| stored_page.last < before).take(STEP_LIMIT);
+        let expired = self
+            .stored_pages()
+            .take_while(|stored_page| stored_page.last < before)
+            .filter(|stored_page| !self.page_is_purged(stored_page.last))
+            .take(STEP_LIMIT);
         let (mut range, mut count, mut messages) = (None, 0, 0);
         for stored_page in expired {
             // There are no entries between two stored pages, so one range covers them.
@@ -106,6 +109,7 @@ impl Queue {
         if let Some(range) = range {
             turn.effects.more |= count == STEP_LIMIT;
             self.counters.expired += messages;
+            turn.effects.discard(DiscardReason::Expired, messages);
             self.commit(&Command::Drop { ids: &[range], reason: DropReason::Expired }, turn);
         }
     }

@@ -4,7 +4,9 @@ use crate::command::{Command, CommandLog, DropReason, SequenceRange, push_sequen
 use crate::ids::{ConnectionId, Sequence, SessionId};
 use crate::queue::dispatch::consumers::NewConsumer;
 use crate::queue::dispatch::delivery_batch::Slot;
-use crate::queue::{Attachment, Queue, QueueError, QueueGone, STEP_LIMIT, SharedWindows, Turn};
+use crate::queue::{
+    Attachment, DiscardReason, Queue, QueueError, QueueGone, STEP_LIMIT, SharedWindows, Turn,
+};
 use crate::refusal::{Refusal, Resource};
 use crate::settings::Limits;
 
@@ -194,6 +196,7 @@ impl Queue {
             self.commit(&Command::Drop { ids: &ids, reason: DropReason::Purged }, turn);
         }
         self.counters.purged += purged;
+        turn.effects.discard(DiscardReason::Purged, purged);
         self.finish(turn);
         Ok(purged)
     }
@@ -223,8 +226,7 @@ impl Queue {
             self.begin_emptying(turn);
             self.finish(turn);
         } else {
-            self.deleting = true;
-            self.commit(&Command::Delete, turn);
+            self.delete_with_messages(turn);
         }
         turn.effects.deadline = None;
         Ok(messages)
@@ -242,10 +244,18 @@ impl Queue {
         self.check_exists()?;
         let messages = self.state.contents.ready.messages;
         self.cancel_all(turn);
-        self.deleting = true;
-        self.commit(&Command::Delete, turn);
+        self.delete_with_messages(turn);
         turn.effects.deadline = None;
         Ok(messages)
+    }
+
+    /// Messages that are on their way to another queue are not discarded here, because they may still arrive.
+    fn delete_with_messages<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+        let delayed = self.state.contents.schedule.as_mut().map_or(0, |schedule| schedule.reserve_all());
+        let kept = crate::command::count_of(&self.take_kept_letters());
+        turn.effects.discard(DiscardReason::QueueDeleted, self.undecided_messages() + delayed + kept);
+        self.deleting = true;
+        self.commit(&Command::Delete, turn);
     }
 
     fn cancel_all<L, W>(&mut self, turn: &mut Turn<'_, L, W>) {

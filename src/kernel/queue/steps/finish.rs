@@ -1,10 +1,10 @@
 //! The final phase of every queue step.
 
-use crate::command::{Command, CommandLog, DropReason, count_of};
+use crate::command::{Command, CommandLog, DropReason, count_of, sequences_of};
 use crate::ids::Time;
 use crate::queue::entries::entry::FETCHING;
 use crate::queue::state::earlier;
-use crate::queue::{Queue, Turn};
+use crate::queue::{DiscardReason, Queue, Turn};
 
 /// How long an empty queue keeps its memory, in milliseconds.
 const TRIM_AFTER: u64 = 1000;
@@ -88,16 +88,18 @@ impl Queue {
         {
             return;
         }
-        for (reason, mut ids) in [
-            (DropReason::Expired, std::mem::take(&mut scratch.expired)),
-            (DropReason::Displaced, std::mem::take(&mut scratch.displaced)),
-            (DropReason::DeliveryLimit, std::mem::take(&mut scratch.exhausted)),
-            (DropReason::Replaced, std::mem::take(&mut scratch.replaced)),
+        for (reason, discard, mut ids) in [
+            (DropReason::Expired, DiscardReason::Expired, std::mem::take(&mut scratch.expired)),
+            (DropReason::Displaced, DiscardReason::LengthLimit, std::mem::take(&mut scratch.displaced)),
+            (DropReason::DeliveryLimit, DiscardReason::DeliveryLimit, std::mem::take(&mut scratch.exhausted)),
+            (DropReason::Replaced, DiscardReason::Replaced, std::mem::take(&mut scratch.replaced)),
         ] {
             if !ids.is_empty() {
                 if reason == DropReason::Replaced {
                     self.seldom_counters.get_or_insert_default().replaced += count_of(&ids);
                 }
+                let new = sequences_of(&ids).filter(|sequence| !self.page_is_purged(*sequence));
+                turn.effects.discard(discard, new.count() as u64);
                 self.commit(&Command::Drop { ids: &ids, reason }, turn);
             }
             ids.clear();

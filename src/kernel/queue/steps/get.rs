@@ -115,7 +115,9 @@ impl Queue {
         let counters = &mut self.counters;
         *if acknowledge { &mut counters.got } else { &mut counters.got_no_ack } += 1;
         if browse {
-            self.seldom_counters.get_or_insert_default().browsed += 1;
+            let counters = self.seldom_counters.get_or_insert_default();
+            counters.browsed += 1;
+            counters.browsed_no_ack += u64::from(!acknowledge);
         } else {
             self.state.contents.acquire(entry_index);
             if !acknowledge {

@@ -4,7 +4,7 @@ use crate::command::{Command, CommandLog, NewEntry};
 use crate::effect::DeadLetter;
 use crate::ids::{Sequence, Time};
 use crate::message::DeathReason;
-use crate::queue::{Queue, QueueGone, SharedWindows, Turn};
+use crate::queue::{DiscardReason, Queue, QueueGone, SharedWindows, Turn};
 use crate::settings::Overflow;
 
 impl Queue {
@@ -62,6 +62,7 @@ impl Queue {
                 effects.refused.iter_mut().for_each(|at| *at = index(*at));
                 effects.withheld = effects.withheld.map(index);
                 effects.ignored = u32::try_from(entries.len() - wanted.len()).unwrap_or(u32::MAX);
+                effects.discard(DiscardReason::Filtered, effects.ignored.into());
             }
         }
     }

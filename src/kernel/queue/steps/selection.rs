@@ -4,7 +4,7 @@ use crate::command::{Command, CommandLog, DropReason, push_sequence};
 use crate::ids::{Sequence, Time};
 use crate::message::{Message, MessageView};
 use crate::queue::entries::entry::{LEAVING, MessageLocation};
-use crate::queue::{BROWSED, Queue, QueueGone, STEP_LIMIT, SharedWindows, Turn};
+use crate::queue::{BROWSED, DiscardReason, Queue, QueueGone, STEP_LIMIT, SharedWindows, Turn};
 use std::sync::Arc;
 
 /// A message on its way to another queue.
@@ -69,6 +69,7 @@ impl Queue {
             self.commit(&Command::Drop { ids: &ids, reason: DropReason::Purged }, turn);
         }
         self.counters.purged += purged;
+        turn.effects.discard(DiscardReason::Purged, purged);
         self.finish(turn);
         Ok(purged)
     }

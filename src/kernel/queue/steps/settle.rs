@@ -7,7 +7,7 @@ use crate::message::DeathReason;
 use crate::message::Message;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::ACQUIRED;
-use crate::queue::{BROWSED, Delivered, Queue, QueueGone, SharedWindows, Slot, Turn};
+use crate::queue::{BROWSED, Delivered, DiscardReason, Queue, QueueGone, SharedWindows, Slot, Turn};
 use crate::session::Outcome;
 
 impl Queue {
@@ -64,6 +64,7 @@ impl Queue {
         }
         let mut rejected = std::mem::take(&mut turn.effects.scratch.rejected);
         if !rejected.is_empty() {
+            turn.effects.discard(DiscardReason::Rejected, count_of(&rejected));
             self.commit(&Command::Settle { ids: &rejected, outcome: Settled::Rejected }, turn);
         }
         rejected.clear();

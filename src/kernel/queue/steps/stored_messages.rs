@@ -9,7 +9,7 @@ use crate::ids::Sequence;
 use crate::message::MessageView;
 use crate::queue::entries::entry::{Entry, FETCHING, MessageLocation};
 use crate::queue::entries::labels::same_label;
-use crate::queue::{Queue, QueueGone, SharedWindows, Turn};
+use crate::queue::{DiscardReason, Queue, QueueGone, SharedWindows, Turn};
 use std::num::NonZeroUsize;
 use std::ops::Range;
 
@@ -89,6 +89,7 @@ impl Queue {
         }
         if !ids.is_empty() {
             self.seldom_counters.get_or_insert_default().unreadable += count_of(&ids);
+            turn.effects.discard(DiscardReason::Unreadable, count_of(&ids));
             self.commit(&Command::Drop { ids: &ids, reason: DropReason::Unreadable }, turn);
         }
         self.dispatch(turn);

@@ -8,7 +8,9 @@ use crate::command::{Command, CommandLog, NewEntry, count_of, push_sequence};
 use crate::ids::Sequence;
 use crate::queue::entries::entry::ACQUIRED;
 use crate::queue::features::delays::clear_past_due_times;
-use crate::queue::{BROWSED, Delivered, Part, Queue, QueueError, QueueGone, SharedWindows, Turn, Volume};
+use crate::queue::{
+    BROWSED, Delivered, DiscardReason, Part, Queue, QueueError, QueueGone, SharedWindows, Turn, Volume,
+};
 use crate::refusal::Refusal;
 use crate::session::Outcome;
 use std::collections::BTreeMap;
@@ -33,6 +35,7 @@ impl Queue {
     ) -> Result<(), QueueError> {
         self.check_usable()?;
         turn.effects.refused.clear();
+        let offered = entries.len();
         let mut some: Vec<_>;
         let entries = match self.wanted_entries(entries) {
             None => entries,
@@ -52,6 +55,7 @@ impl Queue {
             turn.effects.refused.extend(without.map(|at| u32::try_from(at).unwrap_or(u32::MAX)));
             return Err(Refusal::QueueFull(self.name.to_string()).into());
         }
+        turn.effects.discard(DiscardReason::Filtered, (offered - entries.len()) as u64);
         let mut accepted = Vec::new();
         for (outcome, deliveries) in &settlements {
             if *outcome != Outcome::Accepted {

@@ -1,4 +1,4 @@
-// Shows the messages that pass through an exchange, by binding a temporary queue to it.
+// Shows the messages that pass through an exchange, with a temporary queue whose binding only observes.
 
 import { get, post, put, remove, send } from '../../lib/api.js';
 import { h } from '../../lib/dom.js';
@@ -7,15 +7,15 @@ import { param } from '../../lib/router.js';
 import { forbids } from '../../lib/session.js';
 import { Form, fields } from '../../ui/form.js';
 import { queueUrl } from '../../ui/objects.js';
-import { button, callout, card, panel } from '../../ui/parts.js';
+import { button, card, panel } from '../../ui/parts.js';
 import { table } from '../../ui/table.js';
 import { messageColumns, messageContent, SHOWN_BYTES } from '../messages/content.js';
 import { bindingsUrl } from './bindings.js';
 
 const KEPT = 100;
-/** The queue expires if the browser goes away. The overflow is explicit, so that a policy cannot make it reject publishes. */
+/** The queue expires if the browser goes away. The overflow is explicit, so that a policy cannot make it refuse new copies. */
 const ARGUMENTS = { 'x-max-length': KEPT, 'x-overflow': 'drop-head', 'x-expires': 60_000, 'x-queue-type': 'classic' };
-/** On the other types, a new binding would take messages away from the existing ones. */
+/** On the other types, the binding key does not select messages. */
 export const WATCHABLE_TYPES = ['direct', 'fanout', 'headers', 'topic'];
 
 /** A policy that dead-letters the dropped copies would duplicate real messages. @param {import('../../ui/objects.js').Named} queue */
@@ -62,10 +62,10 @@ export function watchTab(lifetime, exchange) {
       await send(put(queueUrl(queue), { arguments: ARGUMENTS }));
       await checkNoDeadLetters(queue);
       await send(
-        post(
-          bindingsUrl({ vhost, source: exchange.name, destination_type: 'queue', destination: queue.name }),
-          form.values,
-        ),
+        post(bindingsUrl({ vhost, source: exchange.name, destination_type: 'queue', destination: queue.name }), {
+          ...form.values,
+          arguments: { 'x-fairlead-observe': true },
+        }),
       );
       isWatching = true;
       stopIfHidden();
@@ -89,9 +89,10 @@ export function watchTab(lifetime, exchange) {
       void stop();
     }
     return [
-      callout(
-        'warning',
-        'Watching binds a temporary queue. Meanwhile, messages that match it count as routed, so they are neither returned to their publisher nor sent to an alternate exchange.',
+      h(
+        'p.muted',
+        {},
+        'Watching copies messages to a temporary queue. It does not change how they are routed, returned or confirmed.',
       ),
       card('', [
         fields(

@@ -9,6 +9,7 @@ import { forbids, lacks, session } from '../../lib/session.js';
 import { labelOf } from '../../lib/text.js';
 import { rangeFilter, rangeQuery, trafficCharts } from '../../ui/chart.js';
 import { openAction } from '../../ui/dialog.js';
+import { discardsCard } from '../../ui/discards.js';
 import { findingList } from '../../ui/findings.js';
 import { graph } from '../../ui/graph.js';
 import { keyOf, objectHref, objectLink, queueUrl, shortNodeName } from '../../ui/objects.js';
@@ -165,6 +166,11 @@ export function page({ lifetime, object, findings }) {
     lifetime,
     () => !param('tab') && path`topology/${object.vhost}` + queryString({ around: `queue:${object.name}`, hops: 1 }),
   );
+  /** @type {Poll<Api.Discards>} */
+  const discards = new Poll(
+    lifetime,
+    () => !param('tab') && path`discards/${object.vhost}` + queryString({ queue: object.name }),
+  );
   const browser = messageBrowser(lifetime, object);
   const bindings = bindingsTab(lifetime, 'queue', object);
   const locked = () => poll.data?.exclusive && 'Only the connection that owns an exclusive queue can do this.';
@@ -195,7 +201,7 @@ export function page({ lifetime, object, findings }) {
           own.length ? findingList(own) : queue.finding && status(queue.finding.severity, queue.finding.summary),
         ]),
         tabs({
-          summary: () => summary(queue, topology),
+          summary: () => [summary(queue, topology), discardsCard(discards)],
           messages: browser.view,
           consumers: () => card('', slicedTable(queue.consumer_details ?? [], consumerLayout('queue'))),
           bindings,

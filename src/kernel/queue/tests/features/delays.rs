@@ -2,6 +2,7 @@
 
 use crate::command::NewEntry;
 use crate::delay::DelaySettings;
+use crate::queue::DiscardReason;
 use crate::queue::tests::model::harness::*;
 use crate::session::Outcome;
 use crate::settings::{Limits, Order, Overflow, QueueSettings};
@@ -97,6 +98,28 @@ fn a_purge_includes_messages_whose_activation_is_proposed() {
 }
 
 #[test]
+fn messages_whose_delay_is_proposed_are_discarded_once() {
+    for reason in [DiscardReason::Purged, DiscardReason::QueueDeleted] {
+        let delays = Some(Box::new(DelaySettings { retry_min: Some(50), ..DelaySettings::default() }));
+        for mut bench in both(Limits { delays, ..Limits::default() }) {
+            bench.attach(1, &acking(9)).unwrap();
+            bench.publish(&[entry("retried"), after(50, "applied")]);
+            bench.apply_all();
+            assert_eq!(bench.bodies(), ["retried"]);
+            bench.settle(1, "retried", Outcome::Nacked);
+            bench.publish(&[after(50, "proposed")]);
+            for _ in 0..2 {
+                let _ = bench.step(|queue, turn| match reason {
+                    DiscardReason::Purged => queue.purge_delayed(turn),
+                    _ => queue.delete_outright(turn),
+                });
+            }
+            assert_eq!(bench.effects.discarded, [(reason, 3)]);
+        }
+    }
+}
+
+#[test]
 fn a_deleted_queue_hands_on_its_retries_and_nothing_early() {
     let delays = Some(Box::new(DelaySettings { retry_min: Some(50), ..DelaySettings::default() }));
     let limits = Limits { delays, ..Limits::default() };
@@ -109,6 +132,7 @@ fn a_deleted_queue_hands_on_its_retries_and_nothing_early() {
     bench.settle(1, "released", Outcome::Requeued);
     assert_eq!(bench.queue.delayed().messages, 3);
     bench.step(|queue, turn| queue.delete(false, false, turn)).unwrap();
+    assert_eq!(bench.effects.discarded, [(DiscardReason::QueueDeleted, 1)]);
     assert_eq!(bench.dead_letters()[0].0, "retried");
     assert_eq!(bench.queue.depth().messages, 2);
 }

@@ -5,6 +5,7 @@ use crate::effect::DeliveryCursor;
 use crate::extensions::Extensions;
 use crate::ids::{ConnectionId, SessionId};
 use crate::message::{DeathReason, HeaderValue, Message, MessageView};
+use crate::queue::DiscardReason;
 use crate::queue::tests::model::harness::*;
 use crate::session::Outcome;
 use crate::settings::{ConsumerSettings, Limits, Order, Overflow, QueueSettings};
@@ -198,6 +199,7 @@ fn messages_that_the_queues_filter_does_not_select_are_dropped() {
     let of = |head, body| NewEntry { message: message(head, body), ..entry("") };
     bench.publish(&[of("colour=red", "a"), of("colour=blue", "b"), of("", "c"), of("colour=red", "d")]);
     assert_eq!(bench.effects.ignored, 2);
+    assert_eq!(bench.effects.discarded, [(DiscardReason::Filtered, 2)]);
     bench.attach(1, &acking(9)).expect("nobody is there");
     assert_eq!(bench.bodies(), ["a", "d"]);
 }

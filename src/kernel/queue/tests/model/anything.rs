@@ -153,6 +153,8 @@ pub(super) struct World {
     /// Head, body and publisher of every entry ever taken, by sequence.
     texts: BTreeMap<Sequence, (String, String, u64)>,
     trace: Vec<String>,
+    /// The number of messages that were discarded or sent to another queue.
+    removed: u64,
 }
 
 fn texts(messages: &[(u8, u8, bool)]) -> Vec<(String, String, u8)> {
@@ -179,6 +181,7 @@ impl World {
             parts: BTreeMap::new(),
             texts: BTreeMap::new(),
             trace: Vec::new(),
+            removed: 0,
         }
     }
 
@@ -399,11 +402,24 @@ impl World {
             };
             self.leaving.extend(letter.sequence.map(|sequence| (sequence, reason)));
         }
+        self.removed += effects.discarded.iter().map(|(_, messages)| messages).sum::<u64>();
+        self.removed += effects.dead_letters.iter().filter(|letter| letter.sequence.is_some()).count() as u64;
         for fetch in &effects.fetches {
             assert!(self.fetching.insert(fetch.sequence), "{fetch:?} was asked for already");
         }
         self.trace.push(format!("{op:?}: {seen:?} {:?} {:?}", effects.dead_letters, effects.deadline));
         effects.clear(1 << 16);
+    }
+
+    /// Deletes the queue, and checks that each of its messages has ended in exactly one way.
+    pub(super) fn delete_and_check_account(&mut self) {
+        self.step(|queue, turn| queue.delete_outright(turn));
+        self.note(&Op::Purge);
+        let queue = &self.bench.queue;
+        let prepared = self.parts.values().flatten().count() as u64;
+        let moving = self.leaving.iter().filter(|(_, reason)| *reason == DropReason::Moved).count() as u64;
+        let moved = queue.seldom_counters().map_or(0, |counters| counters.moved);
+        assert_eq!(queue.counters().published + prepared, queue.consumed() + moving + moved + self.removed);
     }
 
     /// What must hold between any two steps.

@@ -55,6 +55,26 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
+    fn each_message_is_consumed_passed_on_or_discarded_once(
+        settings in settings(),
+        is_late: bool,
+        ops in prop::collection::vec((op(), 0..3_usize), 1..60),
+    ) {
+        let mut world = World::new(&settings);
+        if is_late {
+            world.bench = Bench::late(&settings);
+        }
+        for (op, applied) in &ops {
+            world.run(op);
+            world.note(op);
+            if is_late {
+                world.bench.apply(*applied);
+            }
+        }
+        world.delete_and_check_account();
+    }
+
+    #[test]
     fn the_books_balance_and_a_follower_agrees(
         settings in settings(),
         ops in prop::collection::vec((op(), then()), 1..60),

@@ -4,7 +4,7 @@ use crate::command::{Command, DropReason, SequenceRange};
 use crate::ids::{Sequence, SessionId, Time};
 use crate::message::{DeathReason, MessageView};
 use crate::queue::tests::model::harness::*;
-use crate::queue::{Got, Queue, SavedEntry};
+use crate::queue::{DiscardReason, Got, Queue, SavedEntry};
 use crate::session::Outcome;
 use crate::settings::{ConsumerSettings, Limits};
 use std::collections::BTreeMap;
@@ -271,6 +271,7 @@ fn an_unreadable_page_is_not_asked_for_while_its_drop_is_proposed() {
     assert_eq!(bench.step(|queue, turn| queue.get(SessionId(1), true, turn)), Ok(Got::Empty));
     bench.step(|queue, turn| queue.page_loaded(lost.page, None, turn)).expect("it exists");
     assert_eq!(bench.commands().1.len(), 1);
+    assert_eq!(bench.effects.discarded, [(DiscardReason::Unreadable, lost.messages)]);
 
     bench.apply_all();
     bench.tick();
@@ -290,4 +291,18 @@ fn a_page_that_is_loaded_while_its_purge_is_proposed_is_counted_once() {
     }
     bench.apply_all();
     assert!(!bench.queue.holds_anything());
+}
+
+#[test]
+fn pages_whose_expiry_is_proposed_are_discarded_once() {
+    let (mut bench, mut store) = long(130);
+    bench.reconfigure(&mortal(false));
+    bench.log.later = Some(bench.log.commands.len());
+    bench.pass(50);
+    bench.tick();
+    bench.tick();
+    store.serve(&mut bench);
+    bench.apply_all();
+    assert!(!bench.queue.holds_anything());
+    assert_eq!(bench.effects.discarded.iter().map(|(_, messages)| messages).sum::<u64>(), 130);
 }

@@ -1,0 +1,78 @@
+//! The reasons for which a message ends without reaching a consumer or another queue.
+//!
+//! A step reports its discards in [`Effects::discarded`](crate::effect::Effects::discarded) when it decides them.
+//! Applying a command reports nothing, so neither a replica nor a recovery counts a message again.
+
+use super::Queue;
+
+macro_rules! reasons {
+    ($($(#[doc = $doc:expr])* $reason:ident = $name:literal,)*) => {
+        /// Why a message was discarded.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum DiscardReason { $($(#[doc = $doc])* $reason),* }
+
+        impl DiscardReason {
+            /// All reasons, in order.
+            pub const ALL: &'static [DiscardReason] = &[$(DiscardReason::$reason),*];
+
+            /// The name in the HTTP API and in metrics.
+            #[must_use]
+            pub fn name(self) -> &'static str {
+                match self { $(DiscardReason::$reason => $name),* }
+            }
+        }
+    };
+}
+
+reasons! {
+    /// Its time to live ran out.
+    Expired = "expired",
+    /// A full queue dropped it to make room.
+    LengthLimit = "length_limit",
+    /// Too many of its deliveries failed.
+    DeliveryLimit = "delivery_limit",
+    /// A consumer rejected it.
+    Rejected = "rejected",
+    /// A last-value queue received a newer message with the same key.
+    Replaced = "replaced",
+    /// A client or an operator purged it.
+    Purged = "purged",
+    /// Its queue was deleted.
+    QueueDeleted = "queue_deleted",
+    /// The store could not read it.
+    Unreadable = "unreadable",
+    /// A queue's filter, no-local setting or trace exclusion kept it out.
+    Filtered = "filtered",
+    /// It was routed to no queue, and its publisher was not notified.
+    Unroutable = "unroutable",
+    /// A queue refused it, and its publisher was not notified.
+    Refused = "refused",
+    /// Its queue's node was unavailable, and its publisher was not notified.
+    Unavailable = "unavailable",
+    /// It was a dead letter that was routed to no queue.
+    DeadLetterUnroutable = "dead_letter_unroutable",
+    /// It was a dead letter that would have circulated for ever.
+    DeadLetterCycle = "dead_letter_cycle",
+    /// It was a dead letter that a target queue did not take.
+    DeadLetterRefused = "dead_letter_refused",
+    /// A bridge dropped it.
+    Bridge = "bridge",
+    /// A queue whose bindings only observe dropped it, for any of the other reasons.
+    ObserverCopy = "observer_copy",
+}
+
+impl Queue {
+    /// The number of messages that consumers have removed, with or without an acknowledgement.
+    #[must_use]
+    pub fn consumed(&self) -> u64 {
+        let browsed = self.seldom_counters().map_or(0, |counters| counters.browsed_no_ack);
+        self.counters.accepted + self.counters.delivered_no_ack + self.counters.got_no_ack - browsed
+    }
+
+    /// Whether a step has deleted this queue. Unlike [`Queue::is_gone`], this is false for a placeholder, such as that
+    /// of a former leader, whose messages still exist elsewhere.
+    #[must_use]
+    pub fn has_decided_deletion(&self) -> bool {
+        self.deleting
+    }
+}
