@@ -277,9 +277,10 @@ impl Builder<'_> {
             if self.bridges.len() >= self.settings.max_bridges {
                 return false;
             }
-            let upstream = self
-                .definitions
-                .reveal(Component::Upstream, &key, record)
+            let member = set.as_ref().zip(overrides);
+            let upstream = member
+                .map_or(Ok(()), |((set, _), member)| self.definitions.check_member(&set.owner, &key, member))
+                .and_then(|()| self.definitions.reveal(Component::Upstream, &key, record))
                 .and_then(|it| Upstream::parse(&it, overrides));
             let route =
                 upstream.as_ref().map_err(Clone::clone).and_then(|upstream| upstream.route(vhost, object));

@@ -7,7 +7,7 @@ pub(crate) mod features;
 pub(crate) mod global;
 pub(crate) mod operator_policies;
 
-use crate::access::{Caller, Visible};
+use crate::access::{BridgeOwner, Caller, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::changes::Stored;
 use crate::api::fields::{Body, FromFields};
@@ -120,12 +120,22 @@ pub(crate) async fn all(
     paging.list(&all, |it| &it.name, Parameter::clone)
 }
 
-/// Shows one parameter.
+/// Shows one parameter. The user who gave its passwords gets them back, because tools such as Terraform replace a
+/// parameter that differs from their configuration.
 pub(crate) async fn one(
     State(state): State<AppState>,
+    caller: Caller,
     Path(named): Path<Named>,
 ) -> Result<Json<Parameter>, Fault> {
-    find(&state, &named).map(Json)
+    let mut parameter = find(&state, &named)?;
+    let key = (named.vhost.into(), named.name.into());
+    if let Some(component) = bridge_component(&named.component)
+        && let Ok(BridgeOwner(by, reader)) = caller.as_bridge_owner()
+        && let Some(value) = state.options.bridges.definitions().read_back(component, &key, &reader, &by)
+    {
+        parameter.value = value;
+    }
+    Ok(Json(parameter))
 }
 
 /// Sets a parameter.

@@ -7,5 +7,6 @@ from support.waiting import TIMEOUT
 
 
 def test_a_second_plan_shows_no_change(node):
-    done = subprocess.run([provided("RABBIT_HOLE"), node.http], capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    uri = f"amqp://app:secret@127.0.0.1:{node.port}/shop"
+    done = subprocess.run([provided("RABBIT_HOLE"), node.http, uri], capture_output=True, text=True, timeout=TIMEOUT, check=False)
     assert (done.stdout, done.stderr) == ("done\n", "")

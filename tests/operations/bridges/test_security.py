@@ -27,6 +27,10 @@ def pull(remote):
     return {"from": {"remote": remote, **LOCAL}, "to": LOCAL}
 
 
+def shovel(uri):
+    return {"src-uri": uri, "src-queue": "in", "dest-uri": "amqp://", "dest-queue": "q"}
+
+
 def test_a_policymaker_reaches_only_listed_hosts(broker, there, mock):
     here = broker(bridges={"allowed_hosts": [f"127.0.0.1:{there.port}"], "remotes": {"there": there.remote()}})
     maker = here.api.add_user("maker", "policymaker")
@@ -126,3 +130,57 @@ def test_a_password_appears_nowhere(broker, there, tmp_path):
     (tmp_path / "key").write_text("x" * 32)
     here.restart(signal.SIGTERM)
     here.wait("good", state="retrying", error="key_file")
+
+
+def test_a_policymaker_cannot_keep_the_masked_password_of_another_user(broker, there):
+    here = broker(bridges={"allowed_hosts": [f"127.0.0.1:{there.port}"]})
+    maker = here.api.add_user("maker", "policymaker")
+    bodies = {
+        "bridges/%2F/url": lambda password: pull({"urls": [there.url(f"guest:{password}")]}),
+        "bridges/%2F/field": lambda password: pull({"urls": [there.url("guest")], "password": password}),
+        "parameters/shovel/%2F/s": lambda password: {"value": shovel(there.url(f"guest:{password}"))},
+        "parameters/federation-upstream/%2F/u": lambda password: {"value": {"uri": there.url(f"guest:{password}")}},
+    }
+    for path, body in bodies.items():
+        here.api.put(path, **body("guest"))
+        assert "belongs to another user" in maker.refused(400, "PUT", path, **body("****"))
+        maker.put(path, **body("guest"))
+        maker.put(path, **body("****"))
+        here.api.put(path, **body("****"))
+
+
+def test_a_policymaker_cannot_redirect_the_upstream_of_another_user(here):
+    maker, sets = here.api.add_user("maker", "policymaker"), "parameters/federation-upstream-set/%2F"
+    here.api.put("vhosts/other")
+    here.declare("mine")
+    redirected = [{"upstream": "u", "queue": "secret"}]
+    maker.put(f"{sets}/early", value=redirected)
+    here.api.put("parameters/federation-upstream/%2F/u", value={"uri": "amqp:///other", "queue": "shared"})
+    for key, value in [("queue", "secret"), ("queue", None), ("exchange", "secret"), ("trust-user-id", True)]:
+        assert f"the key {key}" in maker.refused(400, "PUT", f"{sets}/late", value=[{"upstream": "u", key: value}])
+    maker.put("parameters/federation-upstream/%2F/own", value={"uri": "amqp://"})
+    maker.put(f"{sets}/late", value=[{"upstream": "u", "prefetch-count": 5}, {"upstream": "own", "queue": "any"}])
+    maker.put("policies/%2F/p", pattern="^mine$", definition={"federation-upstream-set": "early"})
+    here.wait("federation:u:queue:mine:secret", state="retrying", error="only the upstream's owner")
+    here.api.add_user("admin", "administrator").put(f"{sets}/early", value=redirected)
+    here.wait("federation:u:queue:mine:secret", state="idle")
+
+
+def test_only_the_user_who_gave_a_password_reads_it_back(here):
+    author, admin = (here.api.add_user(name, "administrator") for name in ["author", "admin"])
+    maker, path = here.api.add_user("maker", "policymaker"), "parameters/shovel/%2F/s"
+    value, masked = (shovel(here.url(f"mover:{password}")) for password in [MARKER, "****"])
+
+    def readers():
+        return [client for client in [author, admin, maker] if MARKER in json.dumps(client.get(path))]
+
+    author.put(path, value=value)
+    here.restart(signal.SIGKILL)
+    assert [client.get(path)["value"] for client in [admin, maker, author]] == [masked, masked, value]
+    (line,) = until(lambda: [it for it in here.log().splitlines() if "shovel read with its passwords" in it], "the audit line")
+    assert all(field in line for field in ['audit="change"', 'user="author"', 'name="s"'])
+    assert MARKER not in json.dumps([author.get("parameters/shovel/%2F"), author.get("bridges/%2F/s"), here.log()])
+    # Taking the shovel over must not reveal its password, even together with a password of the new owner.
+    for update, expected in [(masked, [author]), ({**masked, "dest-uri": here.url()}, []), (masked, []), (value, [admin])]:
+        admin.put(path, value=update)
+        assert readers() == expected

@@ -27,6 +27,20 @@ func compare(what string, found, wanted any) {
 	}
 }
 
+// The definitions have the provider's default values. The URI has a password.
+func planBridges(client *rabbithole.Client, uri rabbithole.URISet) {
+	shovel := rabbithole.ShovelDefinition{
+		SourceURI: uri, SourceProtocol: "amqp091", SourceExchange: "amq.topic", SourceExchangeKey: "#",
+		DestinationURI: uri, DestinationProtocol: "amqp091", DestinationQueue: "orders",
+		AckMode: "on-confirm", ReconnectDelay: 1,
+	}
+	upstream := rabbithole.FederationDefinition{Uri: uri, PrefetchCount: 1000, ReconnectDelay: 5, AckMode: "on-confirm", MaxHops: 1}
+	must(client.DeclareShovel("shop", "copies", shovel))
+	must(client.PutFederationUpstream("shop", "central", upstream))
+	compare("the shovel", must(client.GetShovel("shop", "copies")).Definition, shovel)
+	compare("the upstream", must(client.GetFederationUpstream("shop", "central")).Definition, upstream)
+}
+
 func main() {
 	client := must(rabbithole.NewClient(os.Args[1], "guest", "guest"))
 	permissions := rabbithole.Permissions{Configure: "^app", Write: ".*", Read: ".*"}
@@ -63,5 +77,6 @@ func main() {
 		}
 	}
 	compare("the bindings after the deletion", len(must(client.ListQueueBindingsBetween("shop", "events", "orders"))), 0)
+	planBridges(client, rabbithole.URISet{os.Args[2]})
 	fmt.Println("done")
 }

@@ -1,5 +1,7 @@
 //! Validates, stores and lists the definitions that arrive over HTTP or QMF.
 
+mod lending;
+
 use super::owner::Owner;
 use super::store::{self, Control, Record, StoreError};
 use super::vault::Sealed;
@@ -71,7 +73,7 @@ pub enum Outcome {
     Created,
     /// It replaces another one.
     Changed,
-    /// Only its owner changes.
+    /// Only its owner changes, or the user who can read its secrets.
     Adopted,
     /// It is stored already.
     Unchanged,
@@ -182,6 +184,17 @@ impl Definitions {
         Ok(secrets::reveal(&record.value, &self.secrets_of(component, key, record)?))
     }
 
+    /// The definition with its secrets, if it has some and `reader` gave all of them. Writes an audit line.
+    #[must_use]
+    pub fn read_back(&self, component: Component, key: &Key, reader: &Owner, by: &Actor) -> Option<Json> {
+        let (record, _) = self.find(component, key)?;
+        let secrets =
+            self.secrets_of(component, key, &record).ok().filter(|it| lending::is_author(reader, it))?;
+        let (vhost, name, what) = (&*key.0, &*key.1, component.name());
+        tracing::info!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, vhost, name, "{what} read with its passwords");
+        Some(secrets::reveal(&record.value, &secrets))
+    }
+
     /// The definitions of one component. The caller must audit a listing `with_secrets`.
     #[must_use]
     pub fn list(&self, component: Component, with_secrets: bool) -> Vec<Listed> {
@@ -207,8 +220,10 @@ impl Definitions {
         let before = before.map(|(record, _)| record);
         // Secrets that cannot be decrypted any more can be replaced.
         let stored = before.as_ref().and_then(|it| self.secrets_of(component, &key, it).ok());
-        let secrets = secrets::extract(&mut value, stored.as_ref().unwrap_or(&Secrets::new()))?;
         let grant = owner.grant(&self.broker, &key.0)?;
+        let may_keep = !grant.is_restricted || before.as_ref().is_none_or(|it| it.owner == owner);
+        let secrets =
+            lending::extract(&mut value, stored.as_ref().unwrap_or(&Secrets::new()), &owner, may_keep)?;
         // An error may quote a value of the wrong type, so the masked definition is checked first.
         self.validate(component, &key, &value, (&owner, &grant))?;
         let summary = self.validate(component, &key, &secrets::reveal(&value, &secrets), (&owner, &grant))?;
@@ -226,12 +241,14 @@ impl Definitions {
         let is_same = |it: &Record| {
             (&it.value, it.paused, it.secrets.is_encrypted())
                 == (&record.value, paused, record.secrets.is_encrypted())
-                && stored.as_ref() == Some(&secrets)
+                && stored.as_ref().is_some_and(|stored| lending::are_equal(stored, &secrets))
         };
         let outcome = match before {
             None => Outcome::Created,
             Some(before) if !is_same(&before) => Outcome::Changed,
-            Some(before) if before.owner != record.owner => Outcome::Adopted,
+            Some(before) if before.owner != record.owner || stored.as_ref() != Some(&secrets) => {
+                Outcome::Adopted
+            }
             Some(_) => Outcome::Unchanged,
         };
         Ok(Prepared { outcome, component, key, record, is_durable, summary })
@@ -280,7 +297,12 @@ impl Definitions {
             Component::Bridge => of_route(native_route(value, vhost, (owner, grant), &settings)?),
             Component::Shovel => of_route(shovel::route(value, (vhost, name), "")?),
             Component::Upstream => of_place(Upstream::parse(value, None)?.place),
-            Component::UpstreamSet => federation::members(value).map(|_| (None, Vec::new()))?,
+            Component::UpstreamSet => {
+                for (upstream, member) in federation::members(value)? {
+                    self.check_member(owner, &(Arc::clone(vhost), upstream.into()), member)?;
+                }
+                (None, Vec::new())
+            }
             Component::QpidLink => of_place(Place::Remote(Arc::new(from_json::<Link>(value)?.remote()?))),
             Component::QpidRoute => {
                 // In an import, the link may not be stored yet.
@@ -298,6 +320,15 @@ impl Definitions {
         };
         places.iter().filter_map(Place::remote).try_for_each(|remote| grant.check(remote, &settings))?;
         Ok(summary)
+    }
+
+    /// Checks that the owner of a set may override the keys in `member`. An upstream can be created after its set,
+    /// so the catalog repeats this check.
+    pub(super) fn check_member(&self, owner: &Owner, upstream: &Key, member: &Json) -> Result<(), String> {
+        let Err(refusal) = lending::check_foreign_member(&upstream.1, member) else { return Ok(()) };
+        let is_own = self.find(Component::Upstream, upstream).is_none_or(|(it, _)| it.owner == *owner);
+        let is_administrator = owner.grant(&self.broker, &upstream.0).is_ok_and(|it| !it.is_restricted);
+        if is_own || is_administrator { Ok(()) } else { Err(refusal) }
     }
 
     /// Checks that this many more definitions may be stored.
