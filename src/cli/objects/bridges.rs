@@ -1,13 +1,16 @@
 //! `fairlead ctl bridges`.
 
-use super::migrate::Migrate;
+use super::migrate::{Migrate, is_forward};
 use super::{Call, Filter, Kind, Named, not_empty, object, rows_of, standard_input};
 use crate::api::{CtlError, segment};
 use clap::Subcommand;
 use serde_json::{Value, json};
+use std::time::{Duration, Instant};
 
 /// The most bytes that are read from standard input.
 const DEFINITION_BYTES: u64 = 1 << 20;
+const START_TIMEOUT: Duration = Duration::from_secs(40);
+const POLL_EVERY: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Subcommand)]
 pub enum Bridges {
@@ -38,6 +41,9 @@ pub enum Bridges {
         /// The virtual host [default: /, or all virtual hosts with --all]
         #[arg(long, value_parser = not_empty)]
         vhost: Option<String>,
+        /// Wait until the bridges run; the exit code is 3 if one does not
+        #[arg(long)]
+        wait: bool,
     },
     /// Reconnect a bridge, or run a finished one again
     Restart(Named),
@@ -55,12 +61,23 @@ impl Bridges {
             }
             Bridges::Delete(bridge) => call.delete(&bridge.path(Kind::Bridges), &bridge.words("bridge")),
             Bridges::Pause(bridge) => act(call, bridge, ("pause", "paused")),
-            Bridges::Resume { name: Some(name), vhost, .. } => {
+            Bridges::Resume { name: Some(name), vhost, wait, .. } => {
                 let bridge =
                     Named { name: name.clone(), vhost: vhost.clone().unwrap_or_else(|| "/".to_owned()) };
-                act(call, &bridge, ("resume", "resumed"))
+                let output = act(call, &bridge, ("resume", "resumed"))?;
+                if *wait {
+                    wait_until_resumed(call, Some(&bridge.vhost), |it| name_of(it) == name)?;
+                }
+                Ok(output)
             }
-            Bridges::Resume { name: None, vhost, .. } => resume_all(call, vhost.as_deref()),
+            Bridges::Resume { name: None, vhost, wait, .. } => {
+                let output = resume_all(call, vhost.as_deref())?;
+                // This includes the bridges that an earlier attempt has resumed. `migrate` checks its own.
+                if *wait {
+                    wait_until_resumed(call, vhost.as_deref(), |it| !is_forward(it))?;
+                }
+                Ok(output)
+            }
             Bridges::Restart(bridge) => act(call, bridge, ("restart", "restarted")),
             Bridges::Migrate(migrate) => migrate.run(call),
         }
@@ -97,6 +114,48 @@ fn resume_all(call: &Call<'_>, vhost: Option<&str>) -> Result<String, CtlError> 
         call.api.post(&format!("{}/resume", path_of(bridge)), &json!({}))?;
     }
     Ok(call.done(&json!({ "resumed": paused.len() }), &format!("resumed bridges: {}", paused.len())))
+}
+
+fn wait_until_resumed(
+    call: &Call<'_>,
+    vhost: Option<&str>,
+    is_chosen: impl Fn(&Value) -> bool,
+) -> Result<(), CtlError> {
+    let path = Kind::Bridges.path(vhost);
+    wait_until_started("resumed", || {
+        Ok(rows_of(&call.api.get(&path)?).iter().filter(|it| is_chosen(it)).cloned().collect())
+    })
+}
+
+/// Waits until the listed bridges have connected, and have bound their buffers. `done` says what has happened to them.
+pub(super) fn wait_until_started(
+    done: &str,
+    list: impl Fn() -> Result<Vec<Value>, CtlError>,
+) -> Result<(), CtlError> {
+    let began = Instant::now();
+    loop {
+        let mut bridges = list()?;
+        bridges.retain(|it| it["state"] == "starting" || it["state"] == "retrying");
+        let Some(first) = bridges.first().and_then(trouble) else { return Ok(()) };
+        if bridges.iter().all(|it| it["state"] == "retrying") || began.elapsed() >= START_TIMEOUT {
+            let reason =
+                format!("the bridges were {done}, but {} of them do not run; {first}", bridges.len());
+            return Err(CtlError::Unmet { output: String::new(), reason });
+        }
+        std::thread::sleep(POLL_EVERY);
+    }
+}
+
+/// Describes a bridge that is neither running nor idle.
+pub(super) fn trouble(bridge: &Value) -> Option<String> {
+    let state = bridge["state"].as_str().unwrap_or_default();
+    let cause = bridge["error"].as_str().map(|error| format!(": {error}")).unwrap_or_default();
+    (!["running", "idle"].contains(&state)).then(|| format!("bridge {:?} is {state}{cause}", name_of(bridge)))
+}
+
+/// The name of an object from a list.
+pub(super) fn name_of(object: &Value) -> &str {
+    object["name"].as_str().unwrap_or_default()
 }
 
 /// The path of a bridge from a list.

@@ -190,6 +190,6 @@ def test_a_migration_moves_the_backlog_and_removes_its_bridges(here, there, prot
     arguments = ["bridges", "migrate", "--from", there.url("guest"), "--protocol", protocol]
     assert "bridged queues: 1" in here.ctl(*arguments, environment={"FAIRLEAD_REMOTE_PASSWORD": "guest"})
     there.send("k", *numbers(20), exchange="amq.direct")
-    here.ctl("bridges", "migrate", "--finish")
+    assert "the migration is finished" in here.ctl("bridges", "migrate", "--finish", "--old-api", there.http.replace("//", "//guest:guest@"))
     assert (here.bodies("q", here.depth("q")), here.api.get("bridges")) == (numbers(20), [])
     until(lambda: [(it["name"], it["messages"]) for it in there.api.get("queues")] == [("q", 0)], "an empty old broker")

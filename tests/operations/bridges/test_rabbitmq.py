@@ -6,6 +6,7 @@ import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 
+import pika
 import pytest
 
 from cluster.counting import Consumer, Publisher
@@ -103,26 +104,35 @@ class MovingConsumer(Consumer):
         super().stop()
 
 
-def test_the_migration_page_loses_nothing_under_load(broker, rabbit, tmp_path):
-    new = broker()
+def page_runner(new, rabbit, folder):
+    """Returns a function that runs the commands of one step of the migration page."""
     for node in [rabbit, new]:
         node.api.add_user("admin", "administrator")
+    page = (ROOT / "docs/operating/migration.md").read_text()
+    page = page.replace("http://localhost:15672", new.http).replace("old.example:15672", rabbit.http.removeprefix("http://"))
+    page = page.replace("old.example:5672", f"127.0.0.1:{rabbit.port}")
+    variables, *blocks = re.findall(r"```sh\n(.*?)\n```", page, re.DOTALL)
+    steps = dict(zip(["import", "bridge", "resume", "finish", "abandon"], blocks, strict=True))
+
+    def run(step, options="", code=0):
+        environment = {**os.environ, "PATH": f"{Path(binary()).parent}:{os.environ['PATH']}"}
+        command = ["bash", "-ec", f"{variables}\n{steps[step]} {options}"]
+        ended = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=3 * TIMEOUT)
+        assert ended.returncode == code, ended.stderr
+        return ended.stdout + ended.stderr
+
+    return run
+
+
+def test_the_migration_page_loses_nothing_under_load(broker, rabbit, tmp_path):
+    new = broker()
     rabbit.api.put("exchanges/%2F/events", type="topic", durable=True)
     rabbit.declare("classic")
     rabbit.declare("quorum", arguments={"x-queue-type": "quorum"})
     rabbit.declare("archive", "events", "#")
     rabbit.api.put("parameters/shovel/%2F/s", value={"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b"})
     until(lambda: {"a", "b"} <= {it["name"] for it in rabbit.api.get("queues")}, "the shovel's queues")
-    page = (ROOT / "docs/operating/migration.md").read_text()
-    page = page.replace("http://localhost:15672", new.http).replace("http://old.example:15672", rabbit.http)
-    page = page.replace("old.example:5672", f"127.0.0.1:{rabbit.port}")
-    variables, importing, bridging, resuming, finishing = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
-
-    def run(commands):
-        environment = {**os.environ, "PATH": f"{Path(binary()).parent}:{os.environ['PATH']}"}
-        ended = subprocess.run(["bash", "-ec", variables + commands], cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=TIMEOUT)
-        assert ended.returncode == 0, ended.stderr
-        return ended.stdout
+    run = page_runner(new, rabbit, tmp_path)
 
     with ExitStack() as stack:
 
@@ -141,8 +151,8 @@ def test_the_migration_page_loses_nothing_under_load(broker, rabbit, tmp_path):
             return fresh
 
         old_publishers, old_consumers = started(Publisher, rabbit), started(MovingConsumer, rabbit)
-        assert "paused: shovel 's'" in run(importing)
-        run(bridging)
+        assert "paused: shovel 's'" in run("import")
+        run("bridge")
         until(lambda: {it["state"] for it in new.api.get("bridges")} == {"idle", "running", "paused"}, "the bridges")
         subscriber = stack.enter_context(new.open())
         channel, events = subscriber.channel(), []
@@ -153,10 +163,10 @@ def test_the_migration_page_loses_nothing_under_load(broker, rabbit, tmp_path):
         new_consumers = replace(old_consumers, Consumer, lambda it: len(it.seen))
         rabbit.send("k", *numbers(50), exchange="events")
         pump_until(subscriber, lambda: len(events) == 50)
+        run("resume")
         new_publishers = replace(old_publishers, Publisher, lambda it: len(it.confirmed))
         rabbit.api.delete("parameters/shovel/%2F/s")
-        run(resuming)
-        assert "the migration is finished" in run(finishing.replace("--finish", "--finish --timeout 50"))
+        assert "the migration is finished" in run("finish", "--timeout 50")
         for publisher in new_publishers:
             publisher.stop()
         confirmed = [body for it in old_publishers + new_publishers for body in it.confirmed]
@@ -165,3 +175,54 @@ def test_the_migration_page_loses_nothing_under_load(broker, rabbit, tmp_path):
     assert events == new.bodies("archive", new.depth("archive")) == numbers(50)
     until(lambda: not [it for it in rabbit.api.get("queues") if it["name"].startswith("bridge.") or it.get("messages")], "an empty old broker")
     until(lambda: [(it["name"], it["state"]) for it in new.api.get("bridges")] == [("s", "running")], "the imported shovel")
+
+
+def test_the_migration_page_loses_no_copy_of_a_shovel_or_federation_link(broker, rabbit, tmp_path):
+    new, upstream, sent = broker(), broker(), []
+    run = page_runner(new, rabbit, tmp_path)
+    for node in [rabbit, upstream]:
+        node.api.put("exchanges/%2F/ring", type="topic", durable=True)
+    rabbit.declare("federated", "ring", "#")
+    rabbit.declare("shovelled")
+    federate(rabbit, upstream, 1)
+    value = {"src-uri": upstream.url(), "src-exchange": "ring", "src-exchange-key": "#", "dest-uri": "amqp://", "dest-queue": "shovelled"}
+    rabbit.api.put("parameters/shovel/%2F/s", value=value)
+    until(lambda: upstream.keys("ring") == ["#", "#"], "the bindings of the old links")
+
+    def publish(step):
+        sent.extend(bodies := [f"{step} {number}" for number in range(10)])
+        upstream.send("k", *bodies, exchange="ring")
+
+    for step in ["import", "bridge", "resume"]:
+        run(step)
+        publish(step)
+    until(lambda: not any(it["messages"] for it in upstream.api.get("queues")), "the draining of the old links")
+    assert "is connected to the old broker" in run("finish", "--timeout 10", code=3)
+    for parameter in ["shovel/%2F/s", "federation-upstream/%2F/up"]:
+        rabbit.api.delete(f"parameters/{parameter}")
+        publish(parameter)
+    run("finish", "--timeout 50")
+    for queue in ["federated", "shovelled"]:
+        assert set(new.bodies(queue, new.depth(queue))) == set(sent), queue
+
+
+def test_polled_and_retried_messages_move_from_rabbitmq_and_return_to_it(here, rabbit, tmp_path):
+    run = page_runner(here, rabbit, tmp_path)
+    rabbit.declare("work", "amq.topic", "order.*")
+    rabbit.declare("retry", "amq.fanout", arguments={"x-message-ttl": 45_000, "x-dead-letter-exchange": "amq.topic"})
+    rabbit.api.put("queues/%2F/polled", durable=False)
+    rabbit.send("polled", *numbers(3))
+    run("import")
+    run("bridge")
+    with rabbit.open() as connection:
+        connection.channel().basic_get("polled")
+        assert "has unacknowledged messages" in run("finish", "--ignore-connections --timeout 8", code=3)
+    rabbit.send("order.paid", *numbers(10), exchange="amq.fanout", properties=pika.BasicProperties(delivery_mode=2, user_id="guest"))
+    run("finish", "--timeout 50")
+    assert here.depth("polled") == 3
+    until(lambda: here.depth("work") == 10, "the retries", pause=0.5)
+    rabbit.api.add_user("admin", "administrator,impersonator")
+    run("abandon", "--timeout 50")
+    returned = rabbit.receive("work", rabbit.depth("work"))
+    assert [(method.routing_key, properties.user_id) for method, properties, _ in returned] == [("order.paid", "guest")] * 10
+    assert rabbit.bodies("polled", rabbit.depth("polled")) == numbers(3)

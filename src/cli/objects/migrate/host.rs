@@ -1,0 +1,161 @@
+//! One virtual host of the old or the new broker, read through the HTTP API that RabbitMQ and Fairlead share.
+
+use super::{EXCHANGE_PREFIX, PASSWORD, count, has_prefix, unmet};
+use crate::api::{Api, CtlError, Target, segment};
+use crate::objects::bridges::name_of;
+use crate::objects::rows_of;
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use ureq::http::StatusCode;
+
+/// Queues or exchanges by name.
+pub(super) type Objects = BTreeMap<String, Value>;
+
+pub(super) struct Host {
+    pub(super) api: Api,
+    pub(super) vhost: String,
+}
+
+impl Host {
+    pub(super) fn new(api: Api, vhost: String) -> Host {
+        Host { api, vhost }
+    }
+
+    /// Checks the login in the URL of `--old-api`. The password of the new broker is never sent there.
+    pub(super) fn log_in(url: &str, cacert: Option<OsString>, vhost: String) -> Result<Host, CtlError> {
+        let invalid = |problem: &str| {
+            unmet(format!(
+                "--old-api {problem}, expected http[s]://USER@HOST:PORT with an administrator, and the password in \
+                 {PASSWORD}"
+            ))
+        };
+        let parts = url.split_once("://").filter(|(scheme, _)| ["http", "https"].contains(scheme));
+        let (scheme, rest) = parts.ok_or_else(|| invalid("is not an HTTP URL"))?;
+        let (login, address) = rest.rsplit_once('@').ok_or_else(|| invalid("has no user"))?;
+        let mut login = percent_decode_str(login).decode_utf8_lossy().into_owned();
+        if !login.contains(':') {
+            login = format!("{login}:{}", std::env::var(PASSWORD).map_err(|_| invalid("has no password"))?);
+        }
+        let api = Api::new(&Target { url: format!("{scheme}://{address}"), user: Some(login), cacert })?;
+        let host = Host { api, vhost };
+        // Other users see only their own connections. The errors of `Api` name the options for the new broker.
+        match host.user_has_tag(&["administrator", "monitoring"]) {
+            Ok(true) => Ok(host),
+            Ok(false) => Err(invalid("has a user who cannot see all connections")),
+            Err(CtlError::Refused { status, .. }) => Err(invalid(&format!("responds with {status}"))),
+            Err(CtlError::Unreachable { source, .. }) => Err(invalid(&format!("is unreachable ({source})"))),
+            Err(CtlError::Handshake { source, .. }) => Err(unmet(format!(
+                "--old-api: {source}; check that --old-cacert contains its CA certificate"
+            ))),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether the user of the API has one of these tags. RabbitMQ before 3.9 joins the tags with commas.
+    pub(super) fn user_has_tag(&self, wanted: &[&str]) -> Result<bool, CtlError> {
+        let user = self.api.get("whoami")?;
+        let mut tags = rows_of(&user["tags"]).iter().filter_map(Value::as_str).flat_map(|it| it.split(','));
+        Ok(tags.any(|tag| wanted.contains(&tag)))
+    }
+
+    pub(super) fn path(&self, kind: &str, name: &str) -> String {
+        format!("{kind}/{}/{}", segment(&self.vhost), segment(name))
+    }
+
+    fn list(&self, path: &str) -> Result<Vec<Value>, CtlError> {
+        let Value::Array(rows) = self.api.get(path)? else {
+            return Err(self.api.unexpected("a list was expected"));
+        };
+        Ok(rows)
+    }
+
+    fn by_name(&self, path: &str) -> Result<Objects, CtlError> {
+        Ok(self.list(path)?.into_iter().map(|it| (name_of(&it).to_owned(), it)).collect())
+    }
+
+    pub(super) fn queues(&self) -> Result<Objects, CtlError> {
+        self.by_name(&format!("queues/{}?enable_queue_totals=true", segment(&self.vhost)))
+    }
+
+    pub(super) fn exchanges(&self) -> Result<Objects, CtlError> {
+        self.by_name(&format!("exchanges/{}", segment(&self.vhost)))
+    }
+
+    /// The chosen bridges by name, so that those of exchanges precede those of queues.
+    pub(super) fn bridges(&self, is_chosen: impl Fn(&Value) -> bool) -> Result<Vec<Value>, CtlError> {
+        Ok(self
+            .by_name(&format!("bridges/{}", segment(&self.vhost)))?
+            .into_values()
+            .filter(is_chosen)
+            .collect())
+    }
+
+    /// Describes each connection that does not belong to a bridge of the migration.
+    pub(super) fn clients(&self, broker: &str) -> Result<Vec<String>, CtlError> {
+        // Each protocol has another property for the name of a connection.
+        let is_own = |connection: &Value| {
+            let properties =
+                connection["client_properties"].as_object().into_iter().flat_map(|it| it.values());
+            let mut names = properties.chain([&connection["container_id"]]).filter_map(Value::as_str);
+            names.any(|name| name.starts_with("bridge migrate."))
+        };
+        let describe = |it: &Value| {
+            format!(
+                "user {} is connected to {broker} as {:?}: move the client, or add --ignore-connections",
+                it["user"],
+                it["user_provided_name"].as_str().unwrap_or(name_of(it))
+            )
+        };
+        let all = self.list(&format!("vhosts/{}/connections", segment(&self.vhost)))?;
+        Ok(all.iter().filter(|it| !is_own(it)).map(describe).collect())
+    }
+
+    /// Deletes an object if it exists.
+    pub(super) fn delete(&self, kind: &str, name: &str) -> Result<(), CtlError> {
+        match self.api.delete(&self.path(kind, name)) {
+            Ok(_) | Err(CtlError::Refused { status: StatusCode::NOT_FOUND, .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Whether a queue belongs neither to one connection nor to the broker itself.
+pub(super) fn is_shared(queue: &Value) -> bool {
+    queue["exclusive"] != true && !has_prefix(queue, &["amq.", "bridge.", "federation: "])
+}
+
+/// Whether a queue of the old broker collects the copies for an exchange bridge of a migration.
+pub(super) fn is_buffer(queue: &Value) -> bool {
+    has_prefix(queue, &["bridge."]) && name_of(queue).contains(EXCHANGE_PREFIX) && !is_parking(queue)
+}
+
+/// Whether a queue holds the undeliverable messages of a migration.
+pub(super) fn is_parking(queue: &Value) -> bool {
+    has_prefix(queue, &["bridge.migrate."])
+}
+
+/// The messages that no consumer can take yet: delayed messages, retries, and dead letters that wait for their target.
+pub(super) fn withheld(queue: &Value) -> u64 {
+    count(queue, "messages_delayed") + count(queue, "messages_dlx")
+}
+
+/// All messages of a queue, or `None` if the broker does not know their number at the moment.
+pub(super) fn total(queue: &Value) -> Option<u64> {
+    let is_down = ["down", "crashed", "stopped", "minority"].iter().any(|state| queue["state"] == *state);
+    queue["messages"].as_u64().filter(|_| !is_down).map(|messages| messages + withheld(queue))
+}
+
+/// Whether this many more messages and bytes stay within the limits of a queue.
+pub(super) fn has_room(queue: &Value, messages: u64, bytes: u64) -> bool {
+    let fits = |key: &str, qpid_key: &str, wanted: u64| {
+        let (arguments, policy) = (&queue["arguments"], &queue["effective_policy_definition"]);
+        let limits = [arguments[format!("x-{key}")].as_u64(), policy[key].as_u64()];
+        let of_qpid = arguments[qpid_key].as_u64().filter(|limit| *limit > 0);
+        limits.into_iter().flatten().chain(of_qpid).all(|limit| wanted <= limit)
+    };
+    messages == 0
+        || (fits("max-length", "qpid.max_count", count(queue, "messages_ready") + messages)
+            && fits("max-length-bytes", "qpid.max_size", count(queue, "message_bytes_ready") + bytes))
+}

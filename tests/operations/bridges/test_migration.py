@@ -1,0 +1,216 @@
+"""`fairlead ctl bridges migrate`, with a second Fairlead as the old broker."""
+
+import json
+import signal
+import subprocess
+
+import pika
+import pytest
+
+from operations.bridges.parts import numbers
+from support.node import binary
+from support.waiting import TIMEOUT, pump_until, until
+
+FROM_GUEST = pika.BasicProperties(delivery_mode=2, user_id="guest")
+
+
+def api_of(node, login="guest:guest"):
+    return "--old-api", node.http.replace("//", f"//{login}@")
+
+
+def migrate(here, *arguments, code=0):
+    return here.ctl("bridges", "migrate", *arguments, code=code)
+
+
+def begin(here, there, *arguments):
+    here.api.post("definitions", **there.api.get("definitions"))
+    return migrate(here, "--from", there.url(), *arguments)
+
+
+def definitions(here):
+    return {it["name"]: it["definition"] for it in here.api.get("bridges")}
+
+
+def expect_refusal(here, arguments, *reasons):
+    """Repeats the command until it gives all of these reasons, because a bridge needs a moment to notice some."""
+    before, output = definitions(here), ""
+
+    def has_all():
+        nonlocal output
+        output = migrate(here, *arguments, "--timeout", 0, code=3)
+        assert definitions(here) == before
+        return all(reason in output for reason in reasons)
+
+    try:
+        until(has_all, "the reasons", pause=0.2)
+    except AssertionError as failure:
+        raise AssertionError(f"{failure}: {output}") from None
+    assert "nothing was changed" in output
+
+
+def addresses(messages):
+    return [(method.exchange, method.routing_key, properties.user_id) for method, properties, _ in messages]
+
+
+def test_every_shared_queue_moves_with_its_routing_keys_and_user_ids(here, there):
+    there.declare("work", "amq.topic", "order.*")
+    there.declare("retry", "amq.fanout", arguments={"x-message-ttl": 600_000, "x-dead-letter-exchange": "amq.topic"})
+    there.api.put("queues/%2F/transient", durable=False)
+    there.api.put("queues/%2F/jobs", durable=True, auto_delete=True)
+    there.send("order.paid", *numbers(10), exchange="amq.fanout", properties=FROM_GUEST)
+    for queue in ["transient", "jobs"]:
+        there.send(queue, *numbers(30))
+    begin(here, there)
+    output = migrate(here, "--finish")
+    assert [here.bodies(queue, here.depth(queue)) for queue in ["transient", "jobs"]] == [numbers(30)] * 2
+    with here.open() as connection:
+        channel = connection.channel()
+        waiting = [channel.basic_get("retry") for _ in range(10)]
+        assert addresses(waiting) == [("amq.fanout", "order.paid", "guest")] * 10
+        channel.basic_nack(waiting[-1][0].delivery_tag, multiple=True, requeue=False)
+    assert here.bodies("work", 10) == numbers(10)
+    assert "cannot see unacknowledged" in output
+    assert "the migration is finished" not in output
+
+
+def test_a_finish_that_finds_a_consumer_leaves_every_backlog_in_place(here, there):
+    for queue in ["work", "other"]:
+        there.declare(queue)
+        there.send(queue, *numbers(30))
+    begin(here, there)
+    with there.open() as connection:
+        channel = connection.channel()
+        channel.basic_qos(prefetch_count=1)
+        channel.basic_consume("work", print)
+        expect_refusal(here, ["--finish"], '"migrate.queue.work" shares its source')
+        assert [node.depth(queue) for node in [there, here] for queue in ["work", "other"]] == [29, 30, 0, 0]
+
+
+def test_a_finish_names_everything_that_it_would_leave_behind_or_push_out(here, there):
+    for queue in ["polled", "delayed", "short", "deleted"]:
+        there.declare(queue)
+    there.declare("small", arguments={"x-max-length-bytes": 10})
+    there.api.put("policies/%2F/p", pattern="^short$", definition={"max-length": 10})
+    begin(here, there, *api_of(there))
+    there.declare("late")
+    assert 'queue "late" of the old broker is not bridged' in migrate(here, "--from", there.url(), *api_of(there))
+    here.declare(parked := "bridge.migrate.queue.polled.parked")
+    here.api.delete("queues/%2F/deleted")
+    for node, queues in [(there, ["polled", "late", "short", "small", "deleted"]), (here, ["short", "small", parked])]:
+        for queue in queues:
+            node.send(queue, *numbers(8))
+    there.send("delayed", "x", properties=pika.BasicProperties(headers={"x-opt-delivery-delay": 600_000}))
+    finish = ["--finish", *api_of(there)]
+    with there.open() as connection:
+        connection.channel().basic_get("polled")
+        expect_refusal(
+            here,
+            finish,
+            '"polled" of the old broker has unacknowledged',
+            '"delayed" of the old broker has delayed',
+            '"late" of the old broker has messages and is not bridged',
+            '"deleted" of the old broker has messages and is not bridged',
+            '"short" does not fit',
+            '"small" does not fit',
+            f'undeliverable messages are in the queue "{parked}"',
+            'user "guest" is connected to the old broker',
+        )
+    assert [here.bodies(queue, here.depth(queue)) for queue in ["short", "small", parked]] == [numbers(8)] * 3
+    for queue in ["delayed", "deleted"]:
+        there.api.delete(f"queues/%2F/{queue}")
+    assert 'warning: queue "late" was ignored' in migrate(here, *finish, "--ignore-queue", "late")
+    assert [here.depth(queue) for queue in ["polled", "short", "small"]] == [8] * 3
+    assert [it["name"] for it in there.api.get("queues") if it["messages"]] == ["late"]
+
+
+def test_the_old_api_must_be_that_of_the_old_broker_and_show_everything(here, there):
+    there.declare("q")
+    there.api.add_user("viewer")
+    begin(here, there)
+    expect_refusal(here, ["--finish", *api_of(here)], "check that it is the old broker's")
+    for login, problem in [("guest", "has no password"), ("guest:wrong", "401"), ("viewer:secret", "cannot see all connections")]:
+        assert problem in here.ctl("bridges", "migrate", "--finish", *api_of(there, login), code=3, environment={"FAIRLEAD_PASSWORD": "guest"})
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("ending", ["SIGINT", "SIGKILL", "consumer"])
+def test_a_move_that_ends_early_restores_the_bridges(here, there, ending):
+    there.declare("q")
+    there.send("q", *numbers(5))
+    with there.open() as connection:
+        begin(here, there)
+        before = definitions(here)
+        command = [binary(), "ctl", "--url", here.http, "--user", "guest:guest", "bridges", "migrate", "--finish", "--timeout", "60"]
+        with subprocess.Popen(command) as process:
+            until(lambda: definitions(here) != before, "the move")
+            if ending == "consumer":
+                connection.channel().basic_consume("q", print)
+            else:
+                process.send_signal(signal.Signals[ending])
+            assert process.wait(TIMEOUT) == (-signal.SIGKILL if ending == "SIGKILL" else 3)
+        if ending == "SIGKILL":
+            migrate(here, "--finish", *api_of(there), "--timeout", 0, code=3)
+        assert definitions(here) == before
+
+
+@pytest.mark.long
+def test_a_finish_waits_for_a_publisher_and_moves_nothing_meanwhile(here, there):
+    there.declare("q")
+    begin(here, there)
+    command = [binary(), "ctl", "--url", here.http, "--user", "guest:guest", "bridges", "migrate", "--finish", "--timeout", "8"]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+        until(lambda: there.send("q", "x") or process.poll() is not None, "the timeout", pause=0.1)
+        assert "messages still arrive" in process.stderr.read()
+    assert (process.returncode, here.depth("q")) == (3, 0)
+
+
+def test_a_consumer_gets_copies_once_the_old_broker_has_deleted_its_queue(here, there):
+    there.api.put("queues/%2F/live", durable=True, auto_delete=True)
+    there.api.post("bindings/%2F/e/amq.topic/q/live", routing_key="k")
+    begin(here, there)
+    there.api.delete("queues/%2F/live")
+    with here.open() as connection:
+        received = []
+        connection.channel().basic_consume("live", lambda *it: received.append(it[1:]), auto_ack=True)
+        until(lambda: there.keys("amq.topic") == ["k"], "the binding of the buffer")
+        there.send("k", "x", exchange="amq.topic", properties=FROM_GUEST)
+        assert addresses(pump_until(connection, lambda: received)) == [("amq.topic", "k", "guest")]
+
+
+def test_imported_bridges_that_would_lose_messages_are_named(here, there):
+    there.declare("a")
+    shovels = {
+        "by-host": {"src-uri": there.url(), "src-queue": "a", "dest-uri": there.url(), "dest-queue": "b"},
+        "outbound": {"src-uri": "amqp://", "src-exchange": "amq.fanout", "dest-uri": "amqp://", "dest-queue": "b"},
+        "harmless": {"src-uri": "amqp://", "src-queue": "c", "dest-uri": "amqp://", "dest-queue": "b"},
+    }
+    here.api.post("definitions/%2F", parameters=[{"component": "shovel", "name": name, "value": it} for name, it in shovels.items()])
+    warnings = json.loads(begin(here, there, "--json").splitlines()[0])["warnings"]
+    by_host = 'imported bridge "by-host" has a URI of the old broker'
+    assert [it.split(":")[0] for it in warnings] == [by_host, 'imported bridge "outbound" copies a local exchange']
+    here.ctl("bridges", "resume", "--all", "--wait")
+    assert [it["state"] for it in here.api.get("shovels")] == ["running"] * 3
+    expect_refusal(here, ["--finish"], f"not finished after 0 s: {by_host}")
+    here.api.put("parameters/shovel/%2F/outbound", value={**shovels["outbound"], "src-exchange": "missing"})
+    assert '"outbound" is retrying' in here.ctl("bridges", "resume", "--all", "--wait", code=3)
+
+
+def test_an_abandoned_migration_returns_each_message_to_its_one_queue(here, there):
+    there.api.put("users/guest", password="guest", tags="administrator,impersonator")
+    there.declare("work", "amq.topic", "order.*")
+    there.declare("short", "amq.topic", "#", {"x-max-length": 10})
+    begin(here, there)
+    here.declare("new", "amq.topic", "#")
+    here.send("order.paid", *numbers(10), exchange="amq.topic", properties=FROM_GUEST)
+    there.send("short", "old")
+    abandon = ["--abandon", "--from", there.url(), *api_of(there)]
+    with here.open() as connection:
+        connection.channel().basic_consume("work", print)
+        reasons = ['"work" of this broker has consumers', '"short" of this broker does not fit', "missing on the old broker", "is connected"]
+        expect_refusal(here, abandon, *reasons)
+    assert there.bodies("short", 1) == ["old"]
+    assert "returned queues: 2" in migrate(here, *abandon, "--ignore-queue", "new")
+    for queue in ["work", "short"]:
+        assert addresses(there.receive(queue, there.depth(queue))) == [(f"migrate.return.{queue}", "order.paid", "guest")] * 10
+    assert (here.api.get("bridges"), here.depth("work"), here.depth("new")) == ([], 0, 10)
+    until(lambda: "migrate." not in json.dumps(there.api.get("definitions")), "the deletion of the buffers and exchanges")
