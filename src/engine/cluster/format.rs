@@ -2,7 +2,7 @@
 //! field, so these changes are refused until every member is upgraded.
 
 use super::Cluster;
-use crate::administration::Command;
+use crate::administration::{BRIDGE_TOPICS, Command};
 use crate::management::clients::ClientQuery;
 use crate::model::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
@@ -84,6 +84,13 @@ fn new_feature_of(change: &AdministeredChange) -> Option<String> {
     }
 }
 
+/// The field of a bridge's definition that a node of format 9 cannot read. The definition is stored as compact JSON.
+fn new_bridge_field(change: &AdministeredChange) -> Option<&'static str> {
+    let AdministeredChange::Annotation(key, Some(json)) = change else { return None };
+    let mut fields = ["keep_routing_key", "wait_for_room", "delete_with_source"].into_iter();
+    fields.find(|field| key.topic.starts_with(BRIDGE_TOPICS) && json.contains(&format!("\"{field}\":")))
+}
+
 impl Cluster {
     fn has_first_format(&self) -> bool {
         self.nodes.load().format < SECOND_FORMAT
@@ -158,6 +165,11 @@ impl Cluster {
             {
                 self.check_delay_settings("", policy.other_keys.iter().map(|(key, _)| key))?;
             }
+        }
+        if self.nodes.load().format < TENTH_FORMAT
+            && let Some(field) = changes.iter().find_map(new_bridge_field)
+        {
+            return Err(Unavailable::Format(format!("the bridge field '{field}'")));
         }
         self.check_feature(changes.iter().find_map(new_feature_of))
     }
