@@ -7,11 +7,18 @@ import subprocess
 import pika
 import pytest
 
-from operations.bridges.parts import numbers
+from cluster.members import Members, start, together
+from operations.bridges.parts import ClusterNode, Fairlead, numbers
 from support.node import binary
 from support.waiting import TIMEOUT, pump_until, until
 
 FROM_GUEST = pika.BasicProperties(delivery_mode=2, user_id="guest")
+
+
+@pytest.fixture
+def members(tmp_path_factory):
+    with Members(tmp_path_factory.mktemp("cluster")) as members:
+        yield members
 
 
 def api_of(node, login="guest:guest"):
@@ -19,7 +26,7 @@ def api_of(node, login="guest:guest"):
 
 
 def migrate(here, *arguments, code=0):
-    return here.ctl("bridges", "migrate", *arguments, code=code)
+    return Fairlead.ctl(here, "bridges", "migrate", *arguments, code=code)
 
 
 def begin(here, there, *arguments):
@@ -52,6 +59,7 @@ def addresses(messages):
     return [(method.exchange, method.routing_key, properties.user_id) for method, properties, _ in messages]
 
 
+@pytest.mark.long
 def test_every_shared_queue_moves_with_its_routing_keys_and_user_ids(here, there):
     there.declare("work", "amq.topic", "order.*")
     there.declare("retry", "amq.fanout", arguments={"x-message-ttl": 600_000, "x-dead-letter-exchange": "amq.topic"})
@@ -195,6 +203,7 @@ def test_imported_bridges_that_would_lose_messages_are_named(here, there):
     assert '"outbound" is retrying' in here.ctl("bridges", "resume", "--all", "--wait", code=3)
 
 
+@pytest.mark.long
 def test_an_abandoned_migration_returns_each_message_to_its_one_queue(here, there):
     there.api.put("users/guest", password="guest", tags="administrator,impersonator")
     there.declare("work", "amq.topic", "order.*")
@@ -214,3 +223,17 @@ def test_an_abandoned_migration_returns_each_message_to_its_one_queue(here, ther
         assert addresses(there.receive(queue, there.depth(queue))) == [(f"migrate.return.{queue}", "order.paid", "guest")] * 10
     assert (here.api.get("bridges"), here.depth("work"), here.depth("new")) == ([], 0, 10)
     until(lambda: "migrate." not in json.dumps(there.api.get("definitions")), "the deletion of the buffers and exchanges")
+
+
+@pytest.mark.long
+def test_a_backlog_moves_into_a_cluster_and_out_of_it(members, there):
+    nodes, queues = together(*start(*members.planned(3, kind=ClusterNode))), {"a": "classic", "b": "quorum", "c": "quorum"}
+    for node, (queue, kind) in zip(nodes, queues.items(), strict=True):
+        for side in [node, there]:
+            side.declare(queue, "amq.topic", "#", {"x-queue-type": kind})
+    there.send("k", *numbers(20), exchange="amq.topic", properties=FROM_GUEST)
+    for new, old in [(nodes[1], there), (there, nodes[2])]:
+        migrate(new, "--from", old.url(), *api_of(old))
+        migrate(new, "--finish", *api_of(old), "--timeout", 30)
+        assert [side.depth(queue) for side in [new, old] for queue in queues] == [20, 20, 20, 0, 0, 0]
+    assert [addresses(there.receive(queue, 20)) for queue in queues] == [[("amq.topic", "k", "guest")] * 20] * 3

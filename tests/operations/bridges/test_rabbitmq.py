@@ -87,7 +87,7 @@ def test_rabbitmq_imports_an_export_and_runs_its_shovel_against_fairlead(here, r
     assert [ours[key] for key in same] == [theirs[key] for key in same]
 
 
-class MovingConsumer(Consumer):
+class Moving:
     """Closes its connection when it stops, as an application does before it moves."""
 
     is_leaving = False
@@ -102,6 +102,14 @@ class MovingConsumer(Consumer):
         self.is_leaving = True
         self.stopped.wait(TIMEOUT)
         super().stop()
+
+
+class MovingConsumer(Moving, Consumer):
+    pass
+
+
+class MovingPublisher(Moving, Publisher):
+    pass
 
 
 def page_runner(new, rabbit, folder):
@@ -150,7 +158,7 @@ def test_the_migration_page_loses_nothing_under_load(broker, rabbit, tmp_path):
                 client.stop()
             return fresh
 
-        old_publishers, old_consumers = started(Publisher, rabbit), started(MovingConsumer, rabbit)
+        old_publishers, old_consumers = started(MovingPublisher, rabbit), started(MovingConsumer, rabbit)
         assert "paused: shovel 's'" in run("import")
         run("bridge")
         until(lambda: {it["state"] for it in new.api.get("bridges")} == {"idle", "running", "paused"}, "the bridges")
