@@ -86,7 +86,7 @@ class Member(Node):
 class Members(Nodes):
     """Creates the nodes of a cluster, which share a secret."""
 
-    FATAL = (*Nodes.FATAL, "ending at once", "exiting immediately")
+    FATAL = (*Nodes.FATAL, "ending at once", "exiting immediately", "stopping to protect")
 
     def __init__(self, folder):
         super().__init__(folder)

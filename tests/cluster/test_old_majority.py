@@ -78,6 +78,8 @@ def test_the_intact_node_says_what_happened_and_its_messages_are_rescued(members
     c1.spawn()
     c1.logs(*ADVICE)
     assert c1.ended() == 1
+    # The fixture would report this as a fatal error.
+    c1.log_path.unlink()
     before = files(c1)
     c1.spawn()
     assert c1.ended() == 1

@@ -3,17 +3,47 @@
 import json
 import subprocess
 
+import pytest
+
 from cluster.members import PERSISTENT
+from cluster.replicas import are_current
 from support.node import Node, binary
 from support.steps import get_bodies
-from support.waiting import TIMEOUT
+from support.waiting import TIMEOUT, until
 
 
-def salvage(node, target, code=0):
-    command = [binary(), "journal", "salvage", "--json", "--data-dir", node.folder / "data", target]
+def salvage(node, target, *options, code=0):
+    command = [binary(), "journal", "salvage", "--json", *options, "--data-dir", node.folder / "data", target]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
     assert ended.returncode == code, ended.stderr
     return ended.stderr if code else json.loads(ended.stdout)
+
+
+@pytest.mark.long
+def test_replicas_are_salvaged_on_request_with_their_prepared_branches(members, qpid):
+    nodes = members.started(3)
+    for node in nodes:
+        channel = node.channel()
+        channel.queue_declare(node.name, durable=True)
+        channel.basic_publish("", node.name, b"old", PERSISTENT)
+    until(lambda: are_current(nodes), "all replicas are current")
+    # Every later entry needs the first node for its majority.
+    nodes[2].terminate()
+    worker = qpid(nodes[0])
+    assert worker.start("worker", "branch") == 0
+    for node in nodes:
+        assert worker.take("worker", node.name, 1) == ["old"]
+        worker.put("worker", node.name, "new")
+    assert (worker.end("worker", "branch"), worker.prepare("worker", "branch")) == (0, 0)
+    nodes[0].kill()
+
+    assert salvage(nodes[0], members.folder / "local")["queues"] == 0
+    single = members.make(kind=Node)
+    assert salvage(nodes[0], single.folder / "data", "--replicated") == {"nodes": 1, "queues": 3, "messages": 3, "prepared_branches": 1}
+    manager = qpid(single.start())
+    assert manager.recover("manager") == ["branch"]
+    assert manager.commit("manager", "branch") == 0
+    assert [get_bodies(single.channel(), node.name, 1) for node in nodes] == [[b"new"]] * 3
 
 
 def test_the_local_queues_of_a_node_with_a_damaged_log_open_in_a_single_broker(members):
