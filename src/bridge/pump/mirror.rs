@@ -125,7 +125,7 @@ impl Mirror {
         let fixed = exchange.keys.iter().flatten().map(|key| (key.clone(), Vec::new()));
         let followed = target.as_ref().and_then(|(topology, name)| topology.exchange(name));
         let followed =
-            followed.iter().flat_map(|it| it.bindings()).filter_map(|it| self.mirrored(it, &exchange.name));
+            followed.iter().flat_map(|it| it.routes()).filter_map(|it| self.mirrored(it, &exchange.name));
         let binding = |(key, arguments)| Binding { exchange: exchange.name.clone(), key, arguments };
         let wanted: BTreeMap<_, _> =
             fixed.chain(followed).map(binding).map(|it| (self.id_of(&it), it)).collect();

@@ -59,7 +59,7 @@ impl<'a> Routing<'a> {
     fn reach_of_unrouted(&self, (name, key): Route<'_>) -> Reach {
         let Some(exchange) = self.topology.exchange(name) else { return Reach::Nothing };
         let key_decides = matches!(exchange.settings().kind, ExchangeKind::Direct | ExchangeKind::Topic);
-        let has_bindings = name.is_empty() || exchange.binding_count() > 0 || exchange.alternate().is_some();
+        let has_bindings = name.is_empty() || exchange.route_count() > 0 || exchange.alternate().is_some();
         if has_bindings && !(key_decides && key.is_some()) { Reach::Unknown } else { Reach::Nothing }
     }
 }
