@@ -253,7 +253,7 @@ impl Pump {
         for (number, outcome) in outcomes.drain(..) {
             match outcome {
                 Outcome::Stored => self.finish(number, |counts| &mut counts.forwarded),
-                Outcome::Unroutable if is_copy => self.finish(number, |counts| &mut counts.dropped),
+                Outcome::Unroutable if is_copy => self.discard(number),
                 Outcome::Unroutable => self.park(number, "the target exchange has no queue for the message"),
                 Outcome::Rejected(reason) => self.park(number, &reason),
             }
@@ -328,7 +328,7 @@ impl Pump {
                 let number = self.ledger.push(message, now);
                 match verdict {
                     Some(Verdict::Forward(message)) => self.target.push(number, message),
-                    Some(Verdict::Drop) => self.finish(number, |counts| &mut counts.dropped),
+                    Some(Verdict::Drop) => self.discard(number),
                     Some(Verdict::Park(reason)) => self.park(number, &reason),
                     None => debug_assert!(false, "there is no room without a stamper"),
                 }
@@ -353,6 +353,11 @@ impl Pump {
     fn finish(&mut self, number: u64, counter: fn(&mut Status) -> &mut u64) {
         self.ledger.finish(number);
         *counter(&mut self.counts) += 1;
+    }
+
+    fn discard(&mut self, number: u64) {
+        self.finish(number, |counts| &mut counts.dropped);
+        self.broker.reports().count_bridge_discards(&self.job.key.0, &self.job.key.1, 1);
     }
 
     fn park(&mut self, number: u64, reason: &str) {
