@@ -131,6 +131,7 @@ def test_an_unroutable_message_is_parked_and_an_unroutable_copy_is_dropped(here,
     here.send("q", "copied", exchange="amq.fanout")
     here.wait("moves", parked=1, forwarded=0)
     here.wait("copies", dropped=1, parked=0)
+    assert [(it["name"], it["messages"]) for it in here.api.get("discards")["sources"] if it["reason"] == "bridge"] == [("copies", 1)]
     assert here.bodies("bridge.moves.parked", 1) == ["moved"]
 
 
