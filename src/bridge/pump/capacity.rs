@@ -17,7 +17,8 @@ pub(super) enum Fit {
 
 /// The limits of a queue, and what it holds at one moment.
 pub(super) struct Capacity {
-    readers: HeadReaders,
+    /// Only for a queue that counts whole messages instead of their bodies.
+    readers: Option<HeadReaders>,
     limits: Volume,
     depth: Volume,
     /// See [`Route::wait_for_room`].
@@ -29,9 +30,12 @@ impl Capacity {
     pub(super) fn of_target(broker: &Broker, route: &Route) -> Option<Capacity> {
         let (vhost, queue) = route.local_target_queue()?;
         let (limits, depth) = broker.bridging().limits_and_depth(vhost, queue)?;
+        let topology = broker.bridging().topology(vhost)?;
+        let counts_heads =
+            topology.queue(queue)?.settings().extensions.as_ref().is_some_and(|it| it.whole_sizes);
         // A queue with a limit of 0 is meant to pass each message to a consumer or to its dead-letter exchange.
         (limits.messages > 0 && limits.bytes > 0).then(|| Capacity {
-            readers: *broker.readers(),
+            readers: counts_heads.then(|| *broker.readers()),
             limits,
             depth,
             waits: route.wait_for_room,
@@ -40,8 +44,8 @@ impl Capacity {
 
     /// Reserves room for a message if it fits now.
     pub(super) fn reserve(&mut self, message: &Arc<Message>) -> Fit {
-        let (bytes, limit) =
-            (self.readers.of(message.origin).size(&Message::view(message)), self.limits.bytes);
+        let (view, limit) = (Message::view(message), self.limits.bytes);
+        let bytes = self.readers.map_or(view.body.len() as u64, |it| it.of(view.origin).size(&view));
         // The queue would refuse this message for ever, or drop all others for it.
         if bytes > limit {
             return Fit::Never(format!(

@@ -9,6 +9,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+/// The phrase with which RabbitMQ and Fairlead refuse a routing key.
+const FORBIDDEN_KEY: &str = "access to topic";
+
 /// A connection that serves as the source or the target of a bridge.
 ///
 /// The other methods only queue work. [`End::poll`] carries it out, and reports what has happened.
@@ -248,20 +251,20 @@ impl Failure {
 
     /// This failure as the result of a request, which no message can have caused.
     pub(crate) fn of_request(self) -> Failure {
-        if self.cause == Cause::Message { Failure::other(self.text) } else { self }
+        match self.cause {
+            Cause::Message if self.text.contains(FORBIDDEN_KEY) => {
+                Failure { cause: Cause::Forbidden, ..self }
+            }
+            Cause::Message => Failure::other(self.text),
+            _ => self,
+        }
     }
 
     /// Classifies a reply code. The codes do not tell a rejected message from a full broker, so the
     /// phrases of RabbitMQ and Fairlead decide that.
     pub(crate) fn of_peer(code: u16, text: &str) -> Failure {
-        const REJECTIONS: [&str; 6] = [
-            "message size",
-            "invalid message",
-            "invalid expiration",
-            "user_id",
-            "user id",
-            "access to topic",
-        ];
+        const REJECTIONS: [&str; 6] =
+            ["message size", "invalid message", "invalid expiration", "user_id", "user id", FORBIDDEN_KEY];
         let cause = match code {
             404 => Cause::NotFound,
             311 => Cause::Message,

@@ -150,3 +150,14 @@ def test_a_policy_does_not_remove_parked_messages(here, kind, name):
     here.api.put(f"{kind}/%2F/all", pattern="^[^q]", definition={"expires": 1, "max-length": 1})
     until(lambda: here.api.request("GET", "queues/%2F/witness")[0] == 404, "the expiry of an ordinary queue")
     assert here.bodies(queue, 3) == numbers(3)
+
+
+@pytest.mark.long
+def test_properties_that_have_outgrown_a_frame_stay_at_the_source(here, rabbit):
+    rabbit.declare("grown")
+    # The header x-death adds the bytes that no longer fit.
+    rabbit.declare("expiring", arguments={"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "grown"})
+    rabbit.send("expiring", "bad", properties=pika.BasicProperties(headers={"padding": "x" * 131_000}))
+    rabbit.send("expiring", "good")
+    here.bridge("b", {"remote": rabbit.remote(), "queue": "grown"}, LOCAL, wait=None)
+    here.wait("b", error="bytes of properties", held=1, forwarded=1, failures=0)

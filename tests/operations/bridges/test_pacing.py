@@ -79,3 +79,18 @@ def test_wait_for_room_in_a_replicated_queue(tmp_path, there):
     with Members(tmp_path / "cluster") as members:
         nodes = together(*start(*members.planned(3, kind=ClusterNode)))
         fill_a_limited_queue(nodes[0], there, {"x-max-length": 10, "x-queue-type": "quorum"})
+
+
+@pytest.mark.long
+def test_a_withheld_acknowledgement_is_sent_before_the_source_times_out(here, there):
+    there.declare("q")
+    there.send("q", *numbers(10))
+    here.declare("q")
+    here.send("q", "taken", "backlog")
+    with here.open() as connection:
+        channel = connection.channel()
+        channel.basic_qos(prefetch_count=1)
+        channel.basic_consume("q", lambda *_: None)
+        here.bridge("b", {"remote": there.remote(), "queue": "q"}, LOCAL, when="consumers")
+        here.wait("b", forwarded=1, source_consumers=1, backlog=9)
+        here.wait("b", forwarded=2, failures=0)
