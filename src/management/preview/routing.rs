@@ -64,10 +64,11 @@ impl<'a> Routing<'a> {
     }
 }
 
-/// Whether a queue may drop or replace messages although it has room.
+/// Whether a queue may drop or replace messages although it has room. The waiting queue of a retry loop does so,
+/// because a dead letter that no consumer has rejected may not return to its source.
 pub(super) fn is_selective(queue: &QueueRecord) -> bool {
-    let settings = queue.settings();
+    let (settings, limits) = (queue.settings(), queue.effective_limits());
     matches!(settings.order, Order::LastValue { .. })
-        || queue.effective_limits().message_ttl == Some(0)
+        || limits.message_ttl.is_some_and(|ttl| ttl == 0 || limits.dead_letter_exchange.is_some())
         || settings.extensions.as_ref().is_some_and(|it| it.filter.is_some() || !it.trace_exclude.is_empty())
 }

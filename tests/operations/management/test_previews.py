@@ -76,6 +76,14 @@ def test_dead_letters_count_as_lost_unless_a_queue_keeps_them(node, api, route, 
     until(lambda: lengths(api) == {"q": 10, "dead": kept})
 
 
+def test_displaced_messages_are_lost_in_a_retry_loop(node, api):
+    fill(node, "q", 50), fill(node, "dead", **{"x-message-ttl": 1, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"})
+    change = policy(api, {"max-length": 10, **TO_DEAD})
+    assert change.counts == (40, 0)
+    change.confirm()
+    until(lambda: lengths(api) == {"q": 10, "dead": 0})
+
+
 def test_a_limit_in_bytes_counts_the_worst_case(node, api):
     fill(node, "q", 10)
     node.channel().basic_publish("", "q", bytes(1000))
@@ -181,23 +189,24 @@ def test_a_grown_queue_is_not_deleted(node, api):
     assert lengths(api) == {}
 
 
-def test_a_deletion_that_races_with_a_publisher_loses_no_uncounted_message(node, api):
+def test_a_deletion_that_races_with_a_publisher_removes_no_uncounted_message(node, api):
     channel = node.channel()
 
-    def publish(name, confirmed):
+    def publish(name):
         with suppress(pika.exceptions.UnroutableError, pika.exceptions.NackError):
             for _ in range(5):
                 channel.basic_publish("", name, b"", mandatory=True)
-                confirmed.append(True)
 
     for name in map(str, range(20)):
         channel.queue_declare(name)
-        deletion, confirmed = Previewed(api, "DELETE", f"queues/%2F/{name}"), []
-        (publisher := threading.Thread(target=publish, args=(name, confirmed))).start()
+        deletion = Previewed(api, "DELETE", f"queues/%2F/{name}")
+        (publisher := threading.Thread(target=publish, args=(name,))).start()
         is_kept = deletion.is_outdated()
         publisher.join()
-        # A publish that was routed before the deletion is confirmed, although the queue never had it.
-        assert lengths(api)[name] == 5 if is_kept else len(confirmed) <= 1
+        if is_kept:
+            assert lengths(api)[name] == 5
+        else:
+            until(lambda name=name: f'name="{name}" messages=0' in node.log())
 
 
 def test_deletions_name_the_routes_that_they_break(node, api):

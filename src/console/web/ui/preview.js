@@ -97,7 +97,7 @@ const sendDryRun = (request) => send(withQuery(request, 'dry_run=true'));
 export function openWithPreview(action, { dryRun = sendDryRun, details, hasNoInput, confirmsLoss } = {}) {
   /** @type {{requests: Request[], results: Api.Previewed[]} | undefined} */
   let shown;
-  let [completed, wasOutdated, isLoading] = [0, false, false];
+  let [completed, wasRefused, isLoading] = [0, false, false];
   const [form, consent] = [action.form ?? new Form({}), new Form({ unlimited: '' })];
   const pending = () => action.requests().slice(completed);
 
@@ -115,6 +115,13 @@ export function openWithPreview(action, { dryRun = sendDryRun, details, hasNoInp
   const previews = () => results().map(({ preview }) => preview);
   const isUncounted = () => sum(previews(), 'uncounted') > 0;
 
+  const withTokens = () => {
+    const tokens = consent.values.unlimited ? [] : previews().map((it) => it.confirm);
+    return pending().map((request, index) =>
+      tokens[index] ? withQuery(request, `confirm=${tokens[index]}`) : request,
+    );
+  };
+
   async function load() {
     const requests = pending();
     [shown, consent.values.unlimited, isLoading] = [undefined, '', true];
@@ -127,17 +134,19 @@ export function openWithPreview(action, { dryRun = sendDryRun, details, hasNoInp
 
   /** @param {AbortSignal} stop */
   async function confirm(stop) {
-    const [requests, tokens, isUnlimited] = [pending(), previews().map((it) => it.confirm), consent.values.unlimited];
+    const requests = withTokens();
     try {
       for (const [index, request] of requests.entries()) {
         if (stop.aborted) return `Stopped with ${number(requests.length - index)} left.`;
-        await send(isUnlimited ? request : withQuery(request, `confirm=${tokens[index]}`));
+        await send(request);
         completed++;
       }
       return action.success;
     } catch (error) {
-      if (!(error instanceof ApiError && error.status === 409)) throw error;
-      wasOutdated = true;
+      const status = error instanceof ApiError ? error.status : 0;
+      // A cluster that is being upgraded may refuse a token with 503.
+      wasRefused ||= status === 409 || status === 503;
+      if (status !== 409) throw error;
       await load();
       const done = completed
         ? `Stopped after ${number(completed)} of ${number(action.requests().length)}`
@@ -151,6 +160,7 @@ export function openWithPreview(action, { dryRun = sendDryRun, details, hasNoInp
     ...action,
     form,
     isWide: true,
+    requests: withTokens,
     content: () => [
       action.content(),
       results().length > 0 &&
@@ -160,7 +170,7 @@ export function openWithPreview(action, { dryRun = sendDryRun, details, hasNoInp
           effects(previews()),
           details?.(results()[0]),
           // The preview of a growing queue is always outdated.
-          (wasOutdated || isUncounted()) &&
+          (wasRefused || isUncounted()) &&
             consent.checkbox('unlimited', 'Proceed even if more messages are removed than this preview shows'),
         ),
     ],
