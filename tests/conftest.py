@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-pytest.register_assert_rewrite("support", "cluster", "kubernetes", "operations", "storage")
+pytest.register_assert_rewrite("support", "cluster", "kubernetes", "operations", "shop", "storage")
 
 from support import SEED  # noqa: E402 - imported after the rewrite is registered
 from support.node import Node, Nodes  # noqa: E402

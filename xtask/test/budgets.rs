@@ -29,6 +29,7 @@ const JOBS: &[(&str, u64)] = &[
     ("security", 280),
     ("cluster-extended", 270),
     ("reconnect", 260),
+    ("shop", 220),
     ("libraries", 210),
     ("qpid_tools", 150),
     ("kubernetes_smoke", 130),

@@ -118,6 +118,11 @@ pub static ALL: &[Suite] = &[
         "protocols/amqp_1_0",
         &[(Extended, &[Python, QpidPython, Proton, Amqp10Clients]), (Long, &[Quarkus, EarlierRelease])],
     ),
+    pytest(
+        "shop",
+        "shop",
+        &[(Extended, &[Python, QpidPython, Proton]), (Long, &[RabbitMq, PreviousRelease])],
+    ),
     pytest("durability", "storage/durability", &[(Core, &[Python]), (Extended, &[QpidPython])]),
     pytest(
         "libraries",

@@ -119,6 +119,8 @@ const HELM_4: &str = "4.2.0";
 const DEBIAN: &str = "bookworm";
 /// The commit that the upgrade test starts from. It has cluster format 1.
 const EARLIER_RELEASE: &str = "2b5480d";
+/// The commit that the shop test upgrades from. It has replicated queues and cluster format 9.
+const PREVIOUS_RELEASE: &str = "3d2e9f7";
 
 /// Something that is built or installed for tests. Tools are prepared in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -137,6 +139,8 @@ pub enum Tool {
     Distribution,
     /// The broker of [`EARLIER_RELEASE`].
     EarlierRelease,
+    /// The broker of [`PREVIOUS_RELEASE`].
+    PreviousRelease,
     /// The operator and the charts of [`EARLIER_RELEASE`].
     EarlierOperator,
     /// The fuzz targets with coverage instrumentation.
@@ -215,6 +219,7 @@ impl Tool {
             Tool::Distribution => installer.distribution(),
             Tool::Kubernetes => installer.kubernetes(),
             Tool::EarlierRelease => installer.script("earlier-release", EARLIER_RELEASE),
+            Tool::PreviousRelease => installer.script("earlier-release", PREVIOUS_RELEASE),
             Tool::EarlierOperator => installer.script("earlier-operator", EARLIER_RELEASE),
             Tool::Fuzzer => installer.run(&mut fuzz::build(root)),
             Tool::DebianRabbitMq => {
@@ -300,6 +305,7 @@ pub fn variables(root: &Path) -> Vec<(&'static str, PathBuf)> {
         ("HELM_4", helm_directory(root).join("helm")),
         ("LIBRARIES", at("libraries")),
         ("PLAYWRIGHT", at("playwright")),
+        ("PREVIOUS_FAIRLEAD", at("earlier-release").join(PREVIOUS_RELEASE).join("fairlead")),
         ("PROMETHEUS", at("prometheus/usr/bin/prometheus")),
         ("PROMTOOL", at("prometheus/usr/bin/promtool")),
         ("PROTON", at("proton")),

@@ -1,0 +1,193 @@
+"""What operators and applications do on an ordinary day. No node stops, so the discard counts must be exact."""
+
+import json
+import random
+
+from shop import services
+from shop.application import MAIL_RETRY_SECONDS, NEWS, PRICE_LIMIT
+from shop.clients import Pika
+from shop.services import Consumer
+from support.waiting import until
+
+
+def await_depth(shop, queue, count):
+    with shop.client() as client:
+        until(lambda: client.channel.queue_declare(queue, passive=True).method.message_count == count, f"{queue} has {count} messages", pause=0.1)
+
+
+def preview(shop, method, path, body=None):
+    return shop.deployment.api.accepted(method, f"{path}?dry_run=true", body)["preview"]
+
+
+def confirm(shop, previewed, method, path, body=None):
+    """Returns the HTTP status."""
+    return shop.deployment.api.request(method, f"{path}?confirm={previewed['confirm']}", body)[0]
+
+
+def overfill_prices(shop):
+    messages = shop.send("prices", "price.changed", PRICE_LIMIT + random.randint(1, 10))
+    shop.ledger.remove(messages[:-PRICE_LIMIT], "length_limit")
+    shop.drain("prices")
+
+
+def expire_offers(shop):
+    shop.ledger.remove(shop.send("offers", "offer.made", random.randint(1, 10)), "expired")
+    await_depth(shop, "offers", 0)
+
+
+def request_quotes(shop):
+    with shop.client() as client:
+        replies = client.channel.queue_declare("", exclusive=True).method.queue
+        client.subscribe(replies)
+        for _ in range(3):
+            request = shop.ledger.new("quotes", "quote.wanted")
+            client.publish("shop", request, replies)
+            shop.ledger.confirm(request)
+            reply = until(client.receive, "a reply")
+            assert reply.id == f"reply-to-{request.id}"
+            shop.ledger.deliver(replies, reply)
+            shop.ledger.process(reply)
+            client.accept()
+
+
+def retry_mail(shop):
+    [message] = shop.send("mail", "mail.bounced", 1, failures=1)
+    shop.ledger.balance("mail")
+    first, second = shop.ledger.delivery_times[message.id]
+    # The broker's clock has a resolution of milliseconds.
+    assert second - first >= MAIL_RETRY_SECONDS - 0.01, "a released message returned before its retry delay"
+
+
+def declare_picking_list(shop):
+    with shop.client() as client:
+        client.channel.queue_declare("picking", durable=True, auto_delete=True)
+        client.channel.queue_bind("picking", "shop", "pick.*")
+    shop.send("picking", "pick.item", 40)
+
+
+def await_deletion(shop, queue):
+    until(lambda: all(node.api.request("GET", f"queues/%2F/{queue}")[0] == 404 for node in shop.deployment.nodes), "the deletion", pause=0.1)
+
+
+def pick_items(shop):
+    declare_picking_list(shop)
+    shop.drain("picking")
+    await_deletion(shop, "picking")
+
+
+def shadow_the_news_topic(shop):
+    """Another application uses the topic's name for an exchange while the durable subscriber is offline."""
+    for command in ("declare news --type topic", "delete news"):
+        with shop.paused(shop.consumers[NEWS]):
+            shop.ledger.await_traffic([NEWS], 2)
+            shop.deployment.shell(f"fairlead ctl exchanges {command}")
+            shop.ledger.await_traffic([NEWS], 2)
+        shop.ledger.balance(NEWS)
+
+
+def repair_payments(shop):
+    count = len(shop.send("payments", "payment.card", random.randint(1, 5), failures=1))
+    await_depth(shop, "payments.failed", count)
+    assert shop.deployment.api.post("queues/%2F/payments.failed/retry", keep_routing_key=True)["moved"] == count
+
+
+def watch_the_exchange(shop):
+    """Binds a queue as the console's Watch does. The alternate exchange must still get the unrouted messages."""
+    with shop.client() as client:
+        queue = client.channel.queue_declare("", exclusive=True).method.queue
+        client.channel.queue_bind(queue, "shop", "#", {"x-fairlead-observe": True})
+        client.subscribe(queue)
+        until(lambda: (message := client.receive()) and (client.accept() or message.id.startswith("unrouted")), "an unrouted message")
+
+
+def purge_while_a_worker_restarts(shop):
+    """The console's Purge counts the ready messages. It must spare those that return or arrive afterwards."""
+    held = shop.send("carts", "cart.saved", random.randint(1, 5))
+    counted = shop.send("carts", "cart.abandoned", random.randint(1, 5))
+    with shop.client() as worker:
+        for _ in held:
+            assert worker.channel.basic_get("carts")[0]
+        page = shop.deployment.api.post("queues/%2F/carts/browse", paged=True)
+    shop.send("carts", "cart.saved", 1)
+    await_depth(shop, "carts", len(held) + len(counted) + 1)
+    status, answer = shop.deployment.api.request("POST", "queues/%2F/carts/discard", {"until": page["until"]})
+    # If the queue has another leader by now, the request is refused and removes nothing.
+    assert status in (200, 409), answer
+    if status == 200:
+        shop.ledger.remove(counted, "purged")
+    shop.drain("carts")
+
+
+def limit_carts(shop):
+    """Sets a length limit by a policy or an import. A confirmation is refused if more would be lost than it counted."""
+    policy = {"pattern": "^carts$", "definition": {"max-length": 3}}
+    request = random.choice(
+        [("PUT", "policies/%2F/carts", policy), ("POST", "definitions", {"policies": [{"vhost": "/", "name": "carts", **policy}]})]
+    )
+    messages = shop.send("carts", "cart.saved", random.randint(4, 9))
+    outdated = preview(shop, *request)
+    messages += shop.send("carts", "cart.saved", 1)
+    assert confirm(shop, outdated, *request) == 409
+    current = preview(shop, *request)
+    assert current["would_lose"] == len(messages) - 3
+    assert confirm(shop, current, *request) < 300
+    shop.ledger.remove(messages[:-3], "length_limit")
+    await_depth(shop, "carts", 3)
+    shop.deployment.shell("fairlead ctl policies delete carts")
+    shop.drain("carts")
+
+
+def consider_harmful_policies(shop):
+    shop.send("archive", "archive.invoice", 2)
+    for queue, definition, warning in (("archive", {"expires": 3600}, "would_delete"), ("payments", {"max-length": 10**6}, "loses_dead_lettering")):
+        [effect] = preview(shop, "PUT", "policies/%2F/tidy", {"pattern": f"^{queue}$", "definition": definition, "priority": 9})["queues"]
+        assert effect[warning], effect
+
+
+def delete_a_campaign(shop):
+    shop.deployment.shell("fairlead ctl queues declare campaign")
+    messages = shop.send("campaign", "campaign", random.randint(1, 5), exchange="")
+    previewed = preview(shop, "DELETE", "queues/%2F/campaign")
+    assert previewed["would_lose"] == len(messages)
+    assert confirm(shop, previewed, "DELETE", "queues/%2F/campaign") < 300
+    shop.ledger.remove(messages, "queue_deleted")
+    await_deletion(shop, "campaign")
+
+
+def import_own_definitions(shop):
+    shop.deployment.shell("fairlead ctl definitions export > own.json; fairlead ctl definitions import own.json")
+
+
+def reload_configuration(shop):
+    limit = random.randrange(10**6, 10**9)
+    for node in shop.deployment.nodes:
+        node.settings["policies"] = [{"name": "archive", "pattern": "^archive$", "definition": {"max-length": limit}}]
+        edited = node.configuration.with_suffix(".new")
+        edited.write_text(json.dumps(json.loads(node.configuration.read_text()) | node.settings))
+        edited.replace(node.configuration)
+    until(lambda: all(str(limit) in json.dumps(node.api.get("policies")) for node in shop.deployment.nodes), "the reload", pause=0.1)
+
+
+def scale_order_workers(shop):
+    worker = shop.launch(Consumer(shop.ledger, shop.deployment, Pika, "orders"))
+    shop.ledger.await_traffic(["orders"], 3)
+    services.stop(worker)
+
+
+ALL = [
+    overfill_prices,
+    expire_offers,
+    request_quotes,
+    retry_mail,
+    pick_items,
+    shadow_the_news_topic,
+    repair_payments,
+    watch_the_exchange,
+    purge_while_a_worker_restarts,
+    limit_carts,
+    consider_harmful_policies,
+    delete_a_campaign,
+    import_own_definitions,
+    reload_configuration,
+    scale_order_workers,
+]

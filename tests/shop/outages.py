@@ -1,0 +1,86 @@
+"""The operations that start and stop brokers."""
+
+import random
+import signal
+import tempfile
+
+from cluster.members import free_address
+from shop.deployments import Single
+from support.backups import Backups
+from support.waiting import until
+
+
+def restart(shop):
+    shop.deployment.restart()
+
+
+def crash(shop):
+    shop.deployment.node.restart(signal.SIGKILL)
+
+
+def back_up(deployment, backups, name):
+    backups.create(deployment.node, "--name", name, "--source", "shop/nightly", "--keep", 1, *deployment.backup_options())
+
+
+def new_location(shop):
+    return Backups(tempfile.mkdtemp(dir=shop.deployment.members.folder))
+
+
+def rehearse_a_restore(shop):
+    """A restored copy runs beside the shop. It must not take the supplier's messages."""
+    backups = new_location(shop)
+    back_up(shop.deployment, backups, "drill")
+    copy = Single(shop.deployment.members).restore(backups, "drill")
+    until(lambda: any(bridge["state"] in ("running", "paused") for bridge in copy.api.get("bridges")), "the copy's bridge", pause=0.1)
+    shop.ledger.await_traffic(["supplies"], 10)
+    copy.destroy()
+
+
+def lose_everything_and_restore(shop):
+    """All disks are lost. The schedule backs up the empty successor before an operator restores the last good backup."""
+    deployment, backups = shop.deployment, new_location(shop)
+    backlogged = [queue for queue in shop.consumers if queue not in ("supplies", "quotes", "receipts")]
+    with shop.paused(*(shop.consumers[queue] for queue in backlogged)):
+        shop.ledger.await_traffic(backlogged, 3)
+        with shop.paused(*shop.publishers):
+            # The bridge is a publisher too.
+            shop.ledger.balance("supplies")
+            back_up(deployment, backups, "good")
+            deployment.destroy()
+            successor = Single(deployment.members).start()
+            back_up(successor, backups, "empty")
+            successor.destroy()
+            deployment.restore(backups, "good")
+            deployment.shell("fairlead ctl bridges resume --all")
+
+
+def lose_power(shop):
+    shop.deployment.destroy()
+    shop.deployment.start()
+
+
+def await_down(cluster, node):
+    until(lambda: all(other.states()[node.name] != "up" for other in cluster.nodes), f"{node.name} is down", pause=0.1)
+
+
+def replace_a_disk(shop):
+    cluster = shop.deployment
+    lost = cluster.take_out()
+    lost.kill()
+    await_down(cluster, lost)
+    cluster.shell(f"fairlead ctl cluster forget {lost.name} --redeclare")
+    cluster.add(lost.name, lost.section["listen"])
+
+
+def replace_a_node(shop):
+    cluster = shop.deployment
+    cluster.add(f"n{random.randrange(10**6)}", free_address())
+    leaving = cluster.take_out()
+    cluster.shell(f"fairlead ctl cluster drain {leaving.name}")
+    leaving.terminate()
+    await_down(cluster, leaving)
+    cluster.shell(f"fairlead ctl cluster remove {leaving.name}")
+
+
+ALL = [restart, crash, rehearse_a_restore, lose_everything_and_restore]
+CLUSTER_ONLY = [lose_power, replace_a_disk, replace_a_node]

@@ -1,0 +1,95 @@
+"""Did every confirmed message arrive? README.md in this directory describes the test."""
+
+import os
+import signal
+from contextlib import ExitStack, closing
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from cluster.members import Members
+from shop import daily_operations, outages
+from shop.application import Shop
+from shop.deployments import Cluster, Single
+from shop.driver import drive
+from shop.migration import migrate
+from support import provided, rabbitmq
+from support.client import Client
+from support.node import binary
+from support.waiting import until
+
+SECONDS = int(os.environ.get("FAIRLEAD_SHOP_SECONDS", "300"))
+OPERATIONS = daily_operations.ALL + outages.ALL
+
+
+def long(test):
+    return pytest.mark.long(pytest.mark.timeout(SECONDS + 900)(test))
+
+
+@pytest.fixture
+def members(tmp_path):
+    with Members(tmp_path) as members:
+        yield members
+
+
+@pytest.fixture
+def rabbit(tmp_path_factory):
+    """RabbitMQ as a deployment."""
+    with ExitStack() as stack:
+        node = stack.enter_context(rabbitmq.running(tmp_path_factory.mktemp("rabbit"), Path(provided("RABBITMQ")) / "4.2.5/environment"))
+        yield SimpleNamespace(node=node, nodes=[node], api=Client(node), destroy=stack.close)
+
+
+def run_shop(deployment, operations, seconds=0, migrate_from=None):
+    with closing(Shop(migrate_from or deployment)) as shop:
+        shop.open()
+        if migrate_from:
+            seconds /= 2
+            migrate(shop, deployment, seconds)
+        shop.extend(Single(deployment.members).start())
+        drive(shop, operations, seconds)
+
+
+def test_each_operation_once_after_a_migration(members):
+    run_shop(Single(members).start(), OPERATIONS, migrate_from=Single(members).start())
+
+
+@long
+def test_one_broker(members):
+    run_shop(Single(members).start(), OPERATIONS, SECONDS)
+
+
+@long
+def test_three_nodes(members):
+    run_shop(Cluster(members).start(), OPERATIONS + outages.CLUSTER_ONLY, SECONDS)
+
+
+@long
+def test_migration_from_rabbitmq(members, rabbit):
+    run_shop(Single(members).start(), OPERATIONS, SECONDS, rabbit)
+
+
+@long
+def test_migration_to_three_nodes(members):
+    run_shop(Cluster(members).start(), daily_operations.ALL, migrate_from=Single(members).start())
+
+
+@long
+def test_rolling_upgrade(members):
+    cluster = Cluster(members)
+    for node in cluster.nodes:
+        node.binary = provided("PREVIOUS_FAIRLEAD")
+    with closing(Shop(cluster.start())) as shop:
+        shop.open()
+        shop.extend(Single(members).start())
+        previous_format = cluster.node.status()["cluster_format"]
+        for node in cluster.nodes:
+            node.binary = binary()
+            node.restart(signal.SIGTERM)
+            cluster.await_health()
+            daily_operations.request_quotes(shop)
+            daily_operations.pick_items(shop)
+            shop.check_service()
+        until(lambda: all(node.status()["cluster_format"] > previous_format for node in cluster.nodes), "the new format", pause=0.1)
+        drive(shop, daily_operations.ALL)
