@@ -143,4 +143,13 @@ mod tests {
             "sockets_used": 6, "sockets_total": 7,
         }));
     }
+
+    #[test]
+    fn discard_counts_keep_the_form_of_format_10() {
+        check::<PeerRequest>(json!({"Discards": {"vhosts": ["/"], "queue": "q"}}));
+        check::<Discards>(json!({
+            "total": 1, "reasons": {"expired": 1},
+            "sources": [{"vhost": "/", "kind": "queue", "name": "q", "reason": "expired", "messages": 1, "last_at": 2}],
+        }));
+    }
 }

@@ -40,10 +40,12 @@ export interface Bridge {
   error: string | null;
   failures: number;
   forwarded: number;
+  held: number;
   name: string;
   node: string | null;
   oldest_unconfirmed_seconds: number;
   origin: "file" | "api" | "shovel" | "federation" | "qpid";
+  other_consumers: number | null;
   owner: string | null;
   parked: number;
   paused: boolean;
@@ -65,12 +67,15 @@ export interface BridgeBuffer {
 
 export interface BridgeDefinition {
   consumer_priority?: number;
+  delete_with_source?: boolean;
   from: BridgeSource;
+  keep_routing_key?: boolean;
   max_hops?: number;
   prefetch?: number;
   skip_bridged_queues?: boolean;
   to: BridgeTarget;
   trust_user_id?: boolean;
+  wait_for_room?: boolean;
   when?: "always" | "consumers" | "once";
 }
 
@@ -378,6 +383,7 @@ export interface Edit {
   destination?: string;
   headers?: Record<string, TypedValue | unknown>;
   id: string;
+  keep_routing_key?: boolean;
   payload?: string;
   payload_encoding?: "string" | "base64";
   remove_headers?: string[];
@@ -783,6 +789,7 @@ export interface Move {
   destination: string;
   died_in?: string;
   ids?: string[];
+  keep_routing_key?: boolean;
   paged?: boolean;
   reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
   routing_key?: string;
@@ -1029,6 +1036,7 @@ export interface PolicyDefinition {
   "delayed-retry-multiplier"?: number;
   "delayed-retry-type"?: string;
   "delivery-limit"?: number;
+  "delivery-limit-counts"?: string;
   expires?: number;
   "max-delayed"?: number;
   "max-length"?: number;
@@ -1274,6 +1282,7 @@ export interface Retry {
   count?: number;
   died_in?: string;
   ids?: string[];
+  keep_routing_key?: boolean;
   paged?: boolean;
   reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
   routing_key?: string;

@@ -91,6 +91,10 @@ fn new_bridge_field(change: &AdministeredChange) -> Option<&'static str> {
     fields.find(|field| key.topic.starts_with(BRIDGE_TOPICS) && json.contains(&format!("\"{field}\":")))
 }
 
+fn observers_unavailable() -> Unavailable {
+    Unavailable::Format(format!("the binding argument '{OBSERVE_ARGUMENT}'"))
+}
+
 impl Cluster {
     fn has_first_format(&self) -> bool {
         self.nodes.load().format < SECOND_FORMAT
@@ -141,7 +145,7 @@ impl Cluster {
             if matches!(command, TopologyCommand::Bind(binding) if binding.observes())
                 && self.nodes.load().format < TENTH_FORMAT
             {
-                return Err(Unavailable::Format(format!("the binding argument '{OBSERVE_ARGUMENT}'")));
+                return Err(observers_unavailable());
             }
             if let TopologyCommand::DeclareQueue { settings, .. } = command {
                 self.check_delay_settings("x-", settings.arguments.iter().map(|argument| &argument.name))?;
@@ -189,13 +193,21 @@ impl Cluster {
         command
     }
 
-    /// In format 1, removes the configured exchanges that need format 2, with their bindings. They are declared when the
-    /// format rises.
+    /// Removes the configured exchanges and bindings that need a newer format. They are declared when the format rises.
     pub(crate) fn fit_declarations(&self, commands: &mut Vec<TopologyCommand>) {
         if self.nodes.load().format < TENTH_FORMAT {
             // Older nodes would route by these bindings.
-            commands
-                .retain(|command| !matches!(command, TopologyCommand::Bind(binding) if binding.observes()));
+            commands.retain(|command| match command {
+                TopologyCommand::Bind(binding) if binding.observes() => {
+                    let reason = observers_unavailable();
+                    tracing::warn!(
+                        exchange = binding.source,
+                        "a configured binding is not created yet: {reason}"
+                    );
+                    false
+                }
+                _ => true,
+            });
         }
         let Err(reason) = self.check_exchange_types(commands) else { return };
         let mut postponed = BTreeSet::new();
