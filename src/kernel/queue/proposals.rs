@@ -226,8 +226,14 @@ impl Queue {
         if let Command::Settle { ids, .. } = command {
             self.state.for_each(ids, Contents::mark_leaving);
         }
-        let Some(transaction) = transaction_of(command) else { return };
-        let part = proposals.parts.entry(transaction).or_insert_with(|| {
+        if let Some(transaction) = transaction_of(command) {
+            self.note_proposed_part(transaction, command, volume.messages + delayed);
+        }
+    }
+
+    /// Notes a proposed command of a transaction, which adds this many entries.
+    fn note_proposed_part(&mut self, transaction: u64, command: &Command<'_>, entries: u64) {
+        let part = self.proposals.get_or_insert_default().parts.entry(transaction).or_insert_with(|| {
             self.state.parts.get(transaction).map_or_else(ProposedPart::default, |part| ProposedPart {
                 commands: 0,
                 entries: part.entries.len() as u64,
@@ -236,7 +242,7 @@ impl Queue {
         });
         part.commands += 1;
         if let Command::TxPart { accepted, .. } = command {
-            part.entries += volume.messages + delayed;
+            part.entries += entries;
             return part.accepted.extend_from_slice(accepted);
         }
         if matches!(command, Command::TxCommit { .. }) {
