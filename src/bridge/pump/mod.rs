@@ -11,7 +11,8 @@
 //! - `end`: the interface of a connection. `link`: its retries. `setup`: its declarations.
 //! - `intake`, `mirror`, `demand`: the consumer, the bindings of a buffer queue, and the pace of `when: consumers`.
 //! - `stamp`, `fingerprint`: changes to messages, and loop prevention.
-//! - `outlet`: publishes and confirms. `capacity`: the room in a local target queue. `ledger`: the messages in flight.
+//! - `outlet`: publishes and confirms. `ledger`: the messages in flight.
+//! - `capacity`, `oversize`: whether a message fits into a local or a remote target queue.
 
 mod capacity;
 mod demand;
@@ -22,6 +23,7 @@ mod ledger;
 mod link;
 mod mirror;
 mod outlet;
+mod oversize;
 pub(crate) mod setup;
 mod stamp;
 mod status;
@@ -193,7 +195,7 @@ impl Pump {
         let (route, link) = (&job.route, |role| open_link(&broker, &job, &connector, role));
         Pump {
             intake: Intake::new(link(Role::Source), Arc::clone(&broker), Arc::clone(&job)),
-            target: Outlet::of_target(link(Role::Target), &route.target),
+            target: Outlet::of_target(link(Role::Target), route),
             parking: None,
             stamper: None,
             ledger: Ledger::default(),

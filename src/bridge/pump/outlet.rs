@@ -5,9 +5,10 @@
 //! naming it, so the unconfirmed messages are then sent one at a time.
 
 use super::capacity::{Capacity, Fit};
-use super::end::{Cause, Event, Failure, Room, size_of_message};
+use super::end::{Cause, Event, Failure, Request, Room, size_of_message};
 use super::link::Link;
-use crate::route::Target;
+use super::oversize::{self, OversizeTest};
+use crate::route::{Route, Target};
 use fairlead_kernel::{Message, Time};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -47,6 +48,9 @@ pub(super) struct Outlet {
     has_many_exchanges: bool,
     /// Whether the next message waits for room in the target queue.
     lacks_room: bool,
+    /// Whether the limits of the target are unknown.
+    is_remote: bool,
+    oversize: OversizeTest,
     /// Ordered by number.
     waiting: VecDeque<Parcel>,
     /// The publishes of this connection from number `first` on. Confirmed ones are `None`.
@@ -73,6 +77,8 @@ impl Outlet {
             queue,
             has_many_exchanges: false,
             lacks_room: false,
+            is_remote: false,
+            oversize: OversizeTest::Idle,
             waiting: VecDeque::new(),
             sent: VecDeque::new(),
             first: 1,
@@ -86,10 +92,11 @@ impl Outlet {
         }
     }
 
-    pub(super) fn of_target(link: Link, target: &Target) -> Outlet {
+    pub(super) fn of_target(link: Link, Route { target, to, .. }: &Route) -> Outlet {
         let queue = if let Target::Queue(queue) = target { Some(queue.name.clone()) } else { None };
         Outlet {
             has_many_exchanges: matches!(target, Target::Exchange { name: None, .. }),
+            is_remote: to.remote().is_some(),
             ..Outlet::new(link, queue)
         }
     }
@@ -116,7 +123,7 @@ impl Outlet {
     ) -> bool {
         let is_new = self.link.poll_open(context, now);
         if self.paused_until.take_if(|until| *until <= now).is_some() {
-            self.limit = 1;
+            self.end_pause(outcomes);
         }
         self.send(capacity, outcomes);
         let Some(end) = self.link.end() else { return false };
@@ -131,15 +138,33 @@ impl Outlet {
         is_new || has_events
     }
 
+    fn end_pause(&mut self, outcomes: &mut Vec<(u64, Outcome)>) {
+        self.limit = 1;
+        let blocks_others =
+            self.pauses >= oversize::AFTER_REFUSALS && self.unconfirmed == 0 && self.waiting.len() > 1;
+        if let Some(parcel) = self.waiting.pop_front_if(|it| self.oversize.rules_out(it.number)) {
+            outcomes.push((parcel.number, Outcome::Rejected(oversize::REASON.to_owned())));
+            self.pauses = 0;
+        } else if blocks_others
+            && self.is_remote
+            && let Some((end, queue)) = self.link.end().zip(self.queue.clone())
+        {
+            end.request(Request::InspectQueue(queue));
+            self.oversize = OversizeTest::Inspecting;
+        }
+    }
+
     fn send(&mut self, mut capacity: Option<Capacity>, outcomes: &mut Vec<(u64, Outcome)>) {
         self.lacks_room = false;
         // The depth of the queue may not include the unconfirmed messages yet.
         if self.unconfirmed > 0 && capacity.as_ref().is_some_and(|it| it.waits) {
             return;
         }
-        let Some(end) = self.link.end().filter(|_| self.paused_until.is_none()) else { return };
+        let may_send = self.paused_until.is_none() && !matches!(self.oversize, OversizeTest::Inspecting);
+        let Some(end) = self.link.end().filter(|_| may_send) else { return };
         while let Some(next) = self.waiting.front() {
-            let is_probe = next.is_suspect || size_of_message(&next.message) > 2 * self.largest_stored;
+            let is_large = size_of_message(&next.message) > 2 * self.largest_stored;
+            let is_probe = next.is_suspect || (is_large && !self.oversize.includes(next.number));
             if self.unconfirmed >= self.limit || (self.unconfirmed > 0 && (is_probe || self.is_probing)) {
                 return;
             }
@@ -181,6 +206,14 @@ impl Outlet {
                     outcomes.push((parcel.number, self.outcome_of(&parcel.message, failure.as_ref())?));
                     (self.sent[index], self.unconfirmed) = (None, self.unconfirmed - 1);
                     self.note_progress();
+                }
+            }
+            (Event::Reply(depth), _) if matches!(self.oversize, OversizeTest::Inspecting) => {
+                self.oversize = OversizeTest::Idle;
+                if let Some(refused) = self.waiting.front().filter(|_| depth.is_ok_and(|it| it.messages == 0))
+                {
+                    self.oversize = OversizeTest::begin(refused.number, size_of_message(&refused.message));
+                    self.limit = oversize::MESSAGES;
                 }
             }
             (Event::Reply(_) | Event::Delivery(_) | Event::Malformed(..) | Event::Held(_), _) => {
@@ -250,7 +283,9 @@ impl Outlet {
 
     fn confirm(&mut self, parcel: &Parcel) -> (u64, Outcome) {
         self.note_progress();
-        self.largest_stored = self.largest_stored.max(size_of_message(&parcel.message));
+        let size = size_of_message(&parcel.message);
+        self.largest_stored = self.largest_stored.max(size);
+        self.oversize.note_stored(size);
         (parcel.number, if parcel.is_returned { Outcome::Unroutable } else { Outcome::Stored })
     }
 
@@ -272,7 +307,7 @@ impl Outlet {
                 self.insert(Parcel { is_suspect: parcel.is_suspect || is_rejection, ..parcel });
             }
         }
-        (self.first, self.unconfirmed, self.limit) = (1, 0, 1);
+        (self.first, self.unconfirmed, self.limit, self.oversize) = (1, 0, 1, OversizeTest::Idle);
         let cause = if is_rejection { Cause::Message } else { failure.cause };
         self.link.fail(&Failure { cause, ..failure.clone() }, now);
     }

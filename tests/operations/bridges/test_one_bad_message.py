@@ -23,6 +23,7 @@ def pass_large_messages(here, there, protocol, prefetch):
     assert here.bodies("q", 5) == numbers(5)
     here.wait("b", state="running", error="limits.incomplete_message_bytes", held=2, forwarded=5, failures=0, unconfirmed=0)
     until(lambda: "a bridge cannot read a message" in here.log(), "the warning")
+    assert here.metrics()['fairlead_bridge_held_messages{bridge="b",vhost="/"}'] == 2
     here.api.delete(here.path("b"))
     assert there.bodies(queue, 2) == [LARGE, LARGE]
     assert (there.depth(queue), here.depth("q")) == (0, 0)
@@ -121,6 +122,29 @@ def test_a_message_above_the_byte_limit_of_the_target_queue_is_parked(here, over
     here.bridge("b", {"queue": "out"}, LOCAL, wait=None)
     here.wait("b", forwarded=2, parked=1)
     assert here.bodies("q", 2) == numbers(2)
+
+
+def push_oversized_messages(here, there, protocol):
+    queue, oversized = f"small-{protocol}", ["x" * 9000, "y" * 20_000]
+    there.declare(queue, arguments={"x-max-length-bytes": 1000, "x-overflow": "reject-publish"})
+    here.declare("q")
+    here.bridge("b", LOCAL, {"remote": there.remote(protocol=protocol), "queue": queue})
+    for number, body in enumerate(oversized):
+        here.send("q", body, str(number))
+        assert there.bodies(queue, 1) == [str(number)]
+    here.wait("b", forwarded=2, parked=2, failures=0)
+    assert here.bodies("bridge.b.parked", 2) == oversized
+
+
+@pytest.mark.parametrize("protocol", ["0-9-1", "1.0"])
+def test_a_message_above_the_byte_limit_of_a_remote_queue_is_parked(here, there, protocol):
+    push_oversized_messages(here, there, protocol)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("protocol", ["0-9-1", "1.0"])
+def test_a_message_above_the_byte_limit_of_a_queue_in_rabbitmq_is_parked(here, rabbit, protocol):
+    push_oversized_messages(here, rabbit, protocol)
 
 
 def park(here, name="b"):
