@@ -140,6 +140,13 @@ groups:
         annotations:
           summary: "Bridge {{ $labels.bridge }} in {{ $labels.vhost }} on {{ or $labels.pod $labels.instance }} cannot transfer messages"
           runbook: docs/operating/alerts.md#fairleadbridgeblocked
+      - alert: FairleadBridgeMessagesHeld
+        expr: fairlead_bridge_held_messages > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Bridge {{ $labels.bridge }} in {{ $labels.vhost }} on {{ or $labels.pod $labels.instance }} cannot read {{ $value }} messages"
+          runbook: docs/operating/alerts.md#fairleadbridgemessagesheld
       - alert: FairleadBridgeMessagesParked
         # Unlike the bridge's counter, the length of the queue survives a restart, and stays until the messages are handled.
         expr: fairlead_queue_messages_ready{queue=~"bridge[.].+[.]parked"} > 0

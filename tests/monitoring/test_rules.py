@@ -56,6 +56,7 @@ def healthy_broker(target):
         series("group_behind_bytes", target, **REPLICA): 1 << 20,
         series("certificate_expiry_timestamp_seconds", target, protocol="https"): 30 * DAY,
         **{series("bridge_state", target, **BRIDGE, state=state): int(state == "running") for state in ("running", "blocked", "retrying")},
+        series("bridge_held_messages", target, **BRIDGE): 0,
         series("bridge_state", target, vhost="/", bridge="stopped", state="paused"): 1,
         series("queue_messages_ready", target, **PARKED): 0,
         series("queue_messages_ready", target, vhost="/", queue="bridge.identity.shop.prices"): 10,
@@ -196,6 +197,10 @@ CASES = [
         | broker("bridge_state", lambda minute: minute % 2, **BRIDGE, state="blocked")
         | broker("bridge_state", lambda minute: 1 - minute % 2, **BRIDGE, state="retrying"),
         5, "warning", "Bridge orders in / on broker-0 cannot transfer messages", BROKER | BRIDGE,
+    ),
+    Case(
+        "BridgeMessagesHeld", broker("bridge_held_messages", 2, **BRIDGE), 5, "warning",
+        "Bridge orders in / on broker-0 cannot read 2 messages", BROKER | BRIDGE,
     ),
     Case(
         "BridgeMessagesParked", broker("queue_messages_ready", 2, **PARKED), 5, "warning",
