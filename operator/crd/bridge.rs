@@ -87,6 +87,12 @@ pub struct BridgeSpec {
     /// that they do not receive each message twice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub skip_bridged_queues: Option<bool>,
+    /// If true, messages enter the local target queue with their own exchange and routing key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_routing_key: Option<bool>,
+    /// If true, messages wait until they fit under the length limits of the local target queue.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wait_for_room: Option<bool>,
     /// If true, the bridge keeps its definition but transfers no messages. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,

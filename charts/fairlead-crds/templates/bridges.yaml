@@ -288,6 +288,12 @@ spec:
                   rule: >-
                     has(self.exchange) || !(has(self.keys) || has(self.buffer) || (has(self.follow)
                     && self.follow))
+              keepRoutingKey:
+                description: >-
+                  If true, messages enter the local target queue with their own exchange and
+                  routing key.
+                nullable: true
+                type: boolean
               maxHops:
                 description: The maximum number of bridges that may copy a message, from 1 to 255.
                 format: int32
@@ -474,6 +480,12 @@ spec:
                 maxLength: 255
                 minLength: 1
                 type: string
+              waitForRoom:
+                description: >-
+                  If true, messages wait until they fit under the length limits of the local
+                  target queue.
+                nullable: true
+                type: boolean
               when:
                 description: When a bridge moves the messages of a queue.
                 enum:

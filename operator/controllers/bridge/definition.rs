@@ -160,6 +160,8 @@ fn without_secrets(spec: &BridgeSpec) -> Value {
         "consumer_priority": spec.consumer_priority,
         "trust_user_id": spec.trust_user_id,
         "skip_bridged_queues": spec.skip_bridged_queues,
+        "keep_routing_key": spec.keep_routing_key,
+        "wait_for_room": spec.wait_for_room,
     }))
 }
 

@@ -214,7 +214,7 @@ async fn every_field_reaches_the_broker_under_its_http_name() {
             },
         },
         "when": "always", "maxHops": 2, "prefetch": 3, "consumerPriority": -1,
-        "trustUserId": true, "skipBridgedQueues": false,
+        "trustUserId": true, "skipBridgedQueues": false, "keepRoutingKey": true, "waitForRoom": false,
     }));
     fixture.set_secret("1", &[("u", "U"), ("p", "P"), ("ca.crt", "CA"), ("tls.crt", "C"), ("tls.key", "K")]);
     fixture.reconcile().await;
@@ -231,7 +231,7 @@ async fn every_field_reaches_the_broker_under_its_http_name() {
             },
         },
         "when": "always", "max_hops": 2, "prefetch": 3, "consumer_priority": -1,
-        "trust_user_id": true, "skip_bridged_queues": false,
+        "trust_user_id": true, "skip_bridged_queues": false, "keep_routing_key": true, "wait_for_room": false,
     });
     assert_eq!(fixture.definition(), expected);
     assert_eq!(fixture.reconcile().await, NO_WRITES);
