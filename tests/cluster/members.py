@@ -1,12 +1,12 @@
 """Real brokers as nodes of a cluster."""
 
-import itertools
 import json
 import os
 import socket
 import subprocess
 import urllib.error
 import urllib.request
+from contextlib import ExitStack
 
 import pika
 
@@ -15,8 +15,25 @@ from support.node import Node, Nodes, binary
 from support.waiting import TIMEOUT, until
 
 PERSISTENT = pika.BasicProperties(delivery_mode=2)
-# Below the ports that the system gives out, so that nobody gets the port of a node while it is away.
-PORTS = itertools.count(10_000 + os.getpid() % 50 * 200)
+PORT_BLOCK = 100
+
+
+def reserve_ports():
+    """Yields ports that no other test process gets, even while their node is down. All are below the ephemeral range."""
+    with ExitStack() as locks:
+        for first in range(10_000, 30_000, PORT_BLOCK):
+            lock = socket.socket(socket.AF_UNIX)
+            try:
+                # The kernel releases an abstract name when its process ends.
+                lock.bind(f"\0fairlead-test-ports-{first}")
+            except OSError:
+                lock.close()
+                continue
+            locks.enter_context(lock)
+            yield from range(first, first + PORT_BLOCK)
+
+
+PORTS = reserve_ports()
 
 
 def is_free(port):
