@@ -1,7 +1,6 @@
 """Bridges with a real RabbitMQ: as their remote, in a ring, as the client, and as the broker that is left behind."""
 
 import os
-import re
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
@@ -11,7 +10,7 @@ import pytest
 
 from cluster.counting import Consumer, Publisher
 from operations.bridges.parts import numbers
-from support import ROOT
+from support.migration_page import page_steps
 from support.node import binary
 from support.waiting import TIMEOUT, pump_until, until
 
@@ -116,15 +115,11 @@ def page_runner(new, rabbit, folder):
     """Returns a function that runs the commands of one step of the migration page."""
     for node in [rabbit, new]:
         node.api.add_user("admin", "administrator")
-    page = (ROOT / "docs/operating/migration.md").read_text()
-    page = page.replace("http://localhost:15672", new.http).replace("old.example:15672", rabbit.http.removeprefix("http://"))
-    page = page.replace("old.example:5672", f"127.0.0.1:{rabbit.port}")
-    variables, *blocks = re.findall(r"```sh\n(.*?)\n```", page, re.DOTALL)
-    steps = dict(zip(["import", "bridge", "resume", "finish", "abandon"], blocks, strict=True))
+    steps = page_steps(rabbit, new)
 
     def run(step, options="", code=0):
         environment = {**os.environ, "PATH": f"{Path(binary()).parent}:{os.environ['PATH']}"}
-        command = ["bash", "-ec", f"{variables}\n{steps[step]} {options}"]
+        command = ["bash", "-ec", f"{steps[step]} {options}"]
         ended = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=3 * TIMEOUT)
         assert ended.returncode == code, ended.stderr
         return ended.stdout + ended.stderr
