@@ -51,7 +51,7 @@ pub(super) struct Outlet {
     /// Whether the limits of the target are unknown.
     is_remote: bool,
     oversize: OversizeTest,
-    /// Ordered by number.
+    /// Ordered by number, except for a message that is about to overtake a refused one.
     waiting: VecDeque<Parcel>,
     /// The publishes of this connection from number `first` on. Confirmed ones are `None`.
     sent: VecDeque<Option<Parcel>>,
@@ -123,7 +123,7 @@ impl Outlet {
     ) -> bool {
         let is_new = self.link.poll_open(context, now);
         if self.paused_until.take_if(|until| *until <= now).is_some() {
-            self.end_pause(outcomes);
+            self.end_pause();
         }
         self.send(capacity, outcomes);
         let Some(end) = self.link.end() else { return false };
@@ -138,14 +138,11 @@ impl Outlet {
         is_new || has_events
     }
 
-    fn end_pause(&mut self, outcomes: &mut Vec<(u64, Outcome)>) {
+    fn end_pause(&mut self) {
         self.limit = 1;
         let blocks_others =
             self.pauses >= oversize::AFTER_REFUSALS && self.unconfirmed == 0 && self.waiting.len() > 1;
-        if let Some(parcel) = self.waiting.pop_front_if(|it| self.oversize.rules_out(it.number)) {
-            outcomes.push((parcel.number, Outcome::Rejected(oversize::REASON.to_owned())));
-            self.pauses = 0;
-        } else if blocks_others
+        if blocks_others
             && self.is_remote
             && let Some((end, queue)) = self.link.end().zip(self.queue.clone())
         {
@@ -160,11 +157,10 @@ impl Outlet {
         if self.unconfirmed > 0 && capacity.as_ref().is_some_and(|it| it.waits) {
             return;
         }
-        let may_send = self.paused_until.is_none() && !matches!(self.oversize, OversizeTest::Inspecting);
+        let may_send = self.paused_until.is_none() && self.oversize != OversizeTest::Inspecting;
         let Some(end) = self.link.end().filter(|_| may_send) else { return };
         while let Some(next) = self.waiting.front() {
-            let is_large = size_of_message(&next.message) > 2 * self.largest_stored;
-            let is_probe = next.is_suspect || (is_large && !self.oversize.includes(next.number));
+            let is_probe = next.is_suspect || size_of_message(&next.message) > 2 * self.largest_stored;
             if self.unconfirmed >= self.limit || (self.unconfirmed > 0 && (is_probe || self.is_probing)) {
                 return;
             }
@@ -197,7 +193,13 @@ impl Outlet {
                 for index in self.indexes(from, to) {
                     let Some(parcel) = self.sent[index].take() else { continue };
                     self.unconfirmed -= 1;
-                    if accepted { outcomes.push(self.confirm(&parcel)) } else { self.refuse(parcel, now) }
+                    if accepted {
+                        outcomes.push(self.confirm(&parcel));
+                    } else if self.oversize == OversizeTest::Overtaken(parcel.number) {
+                        outcomes.push((parcel.number, Outcome::Rejected(oversize::REASON.to_owned())));
+                    } else {
+                        self.refuse(parcel, now);
+                    }
                 }
             }
             (Event::Declined { from, to, failure }, _) => {
@@ -208,13 +210,9 @@ impl Outlet {
                     self.note_progress();
                 }
             }
-            (Event::Reply(depth), _) if matches!(self.oversize, OversizeTest::Inspecting) => {
-                self.oversize = OversizeTest::Idle;
-                if let Some(refused) = self.waiting.front().filter(|_| depth.is_ok_and(|it| it.messages == 0))
-                {
-                    self.oversize = OversizeTest::begin(refused.number, size_of_message(&refused.message));
-                    self.limit = oversize::MESSAGES;
-                }
+            (Event::Reply(depth), _) if self.oversize == OversizeTest::Inspecting => {
+                let refused = self.waiting.front().filter(|_| depth.is_ok_and(|it| it.messages == 0));
+                self.oversize = refused.map_or(OversizeTest::Idle, |it| OversizeTest::Retrying(it.number));
             }
             (Event::Reply(_) | Event::Delivery(_) | Event::Malformed(..) | Event::Held(_), _) => {
                 return Err(Failure::other("the broker sent a reply or a delivery that was not requested"));
@@ -283,13 +281,23 @@ impl Outlet {
 
     fn confirm(&mut self, parcel: &Parcel) -> (u64, Outcome) {
         self.note_progress();
-        let size = size_of_message(&parcel.message);
-        self.largest_stored = self.largest_stored.max(size);
-        self.oversize.note_stored(size);
+        self.largest_stored = self.largest_stored.max(size_of_message(&parcel.message));
+        if let OversizeTest::Overtaking(number) = self.oversize {
+            self.oversize = OversizeTest::Overtaken(number);
+        }
         (parcel.number, if parcel.is_returned { Outcome::Unroutable } else { Outcome::Stored })
     }
 
     fn refuse(&mut self, parcel: Parcel, now: Time) {
+        let is_smaller = |other: &Parcel| size_of_message(&other.message) < size_of_message(&parcel.message);
+        if std::mem::replace(&mut self.oversize, OversizeTest::Idle) == OversizeTest::Retrying(parcel.number)
+            && let Some(index) = self.waiting.iter().position(is_smaller)
+            && let Some(smaller) = self.waiting.remove(index)
+        {
+            self.oversize = OversizeTest::Overtaking(parcel.number);
+            self.insert(parcel);
+            return self.waiting.push_front(smaller);
+        }
         if self.paused_until.is_none() {
             self.paused_until = Some(now.after_milliseconds((PAUSES.0 << self.pauses.min(8)).min(PAUSES.1)));
             self.pauses += 1;

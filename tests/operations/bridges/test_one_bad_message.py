@@ -1,6 +1,7 @@
 """A message that a bridge cannot read or deliver affects no other message, is kept, and is reported."""
 
 import signal
+import urllib.request
 
 import pika
 import pytest
@@ -23,7 +24,8 @@ def pass_large_messages(here, there, protocol, prefetch):
     assert here.bodies("q", 5) == numbers(5)
     here.wait("b", state="running", error="limits.incomplete_message_bytes", held=2, forwarded=5, failures=0, unconfirmed=0)
     until(lambda: "a bridge cannot read a message" in here.log(), "the warning")
-    assert here.metrics()['fairlead_bridge_held_messages{bridge="b",vhost="/"}'] == 2
+    with urllib.request.urlopen(f"{here.http}/metrics") as metrics:
+        assert 'fairlead_bridge_held_messages{bridge="b",vhost="/"} 2' in metrics.read().decode()
     here.api.delete(here.path("b"))
     assert there.bodies(queue, 2) == [LARGE, LARGE]
     assert (there.depth(queue), here.depth("q")) == (0, 0)

@@ -10,7 +10,8 @@ const PAGE: &str = include_str!("../../../docs/operating/alerts.md");
 const METRICS: &str = include_str!("../../../docs/reference/metrics.md");
 
 /// These need bridges, groups or certificates. The tests of those features read them.
-const CONDITIONAL: [&str; 4] = [
+const CONDITIONAL: [&str; 5] = [
+    "fairlead_bridge_held_messages",
     "fairlead_bridge_state",
     "fairlead_group_leader",
     "fairlead_group_behind_bytes",
