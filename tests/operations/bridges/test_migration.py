@@ -237,3 +237,17 @@ def test_a_backlog_moves_into_a_cluster_and_out_of_it(members, there):
         migrate(new, "--finish", *api_of(old), "--timeout", 30)
         assert [side.depth(queue) for side in [new, old] for queue in queues] == [20, 20, 20, 0, 0, 0]
     assert [addresses(there.receive(queue, 20)) for queue in queues] == [[("amq.topic", "k", "guest")] * 20] * 3
+
+
+def test_a_backlog_is_not_moved_into_a_queue_that_would_lose_messages(here, there):
+    there.declare("prices", arguments={"x-last-value-key": "item"})
+    there.declare("offers")
+    assert '"prices" keeps last values' in begin(here, there)
+    here.api.put("policies/%2F/now", pattern="^offers$", definition={"message-ttl": 0})
+    there.send("offers", "offer")
+    for node, body in [(there, "old"), (here, "new")]:
+        node.send("prices", body, properties=pika.BasicProperties(headers={"item": "tea"}))
+    expect_refusal(here, ["--finish"], '"prices" could replace newer', '"offers" would expire at once')
+    expect_refusal(here, ["--abandon", "--from", there.url(), *api_of(there)], "could replace newer")
+    assert "own API" in migrate(here, "--abandon", "--from", here.url(), *api_of(here), code=3)
+    assert (here.bodies("prices", 1), there.depth("offers")) == (["new"], 1)

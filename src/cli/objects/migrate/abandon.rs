@@ -3,7 +3,7 @@
 //! The default exchange would replace the routing keys. Each queue's messages therefore return through a fanout
 //! exchange that is bound to only that queue, and that has the name of their bridge.
 
-use super::host::{Host, Objects, has_room, is_shared, total, withheld};
+use super::host::{Host, Objects, has_room, hazard, is_shared, total, withheld};
 use super::imported::is_imported;
 use super::waiting::{Waiter, leaving};
 use super::{Migrate, RETURN_PREFIX, bridge_name, count, is_forward, is_return, report, source_queue};
@@ -59,7 +59,7 @@ pub(super) fn run(
         options.ignore_queue.iter().map(|name| format!("queue {name:?} was ignored")).collect();
     if queues > 0 && !abandon.keeps_user_ids {
         warnings.push(
-            "user ids were removed, because the old broker's user lacks the tag impersonator".to_owned(),
+            "any user ids were removed, because the old broker's user lacks the tag impersonator".to_owned(),
         );
     }
     let summary = format!("the migration is abandoned; returned queues: {queues}");
@@ -142,7 +142,7 @@ fn obstacle(queue: &Value, old_queues: &Objects, is_returning: bool) -> Option<&
         _ if is_returning => return None,
         _ if count(queue, "messages_unacknowledged") > 0 => "has unacknowledged messages",
         (Some(messages), Some(target)) if has_room(target, messages, count(queue, "message_bytes")) => {
-            return None;
+            return hazard(target);
         }
         _ => "does not fit within its limit on the old broker: consume the old queue, or raise the limit",
     })

@@ -1,6 +1,6 @@
 //! Creates a bridge for each queue and exchange of a migration, and warns about those that get none.
 
-use super::host::{Host, Objects, is_buffer, is_shared};
+use super::host::{Host, Objects, is_buffer, is_shared, keeps_last_values};
 use super::{
     EXCHANGE_PREFIX, QUEUE_PREFIX, bridge_name, count, has_prefix, imported, is_forward, is_return, report,
     unmet,
@@ -51,6 +51,9 @@ pub(super) fn run(
             "queue {:?} is auto-delete: stop its last old consumer only after a new one receives messages",
             name_of(it)
         )
+    }));
+    warnings.extend(queues.values().filter(|it| keeps_last_values(it)).map(|it| {
+        format!("queue {:?} keeps last values: empty the old queue before its publishers move", name_of(it))
     }));
     warnings.extend(imported::warnings_at_start(&new.bridges(|_| true)?));
     let (queues, exchanges) = (queues.len(), exchanges.len());

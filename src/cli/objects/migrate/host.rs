@@ -60,6 +60,13 @@ impl Host {
         Ok(tags.any(|tag| wanted.contains(&tag)))
     }
 
+    /// Whether both are one virtual host of one Fairlead. Other brokers have no data id.
+    pub(super) fn is_same(&self, other: &Host) -> bool {
+        let data_id =
+            |host: &Host| Some(host.api.get("journal/exports").ok()?["data_id"].as_str()?.to_owned());
+        self.vhost == other.vhost && data_id(self).is_some_and(|id| data_id(other) == Some(id))
+    }
+
     pub(super) fn path(&self, kind: &str, name: &str) -> String {
         format!("{kind}/{}/{}", segment(&self.vhost), segment(name))
     }
@@ -158,4 +165,22 @@ pub(super) fn has_room(queue: &Value, messages: u64, bytes: u64) -> bool {
     messages == 0
         || (fits("max-length", "qpid.max_count", count(queue, "messages_ready") + messages)
             && fits("max-length-bytes", "qpid.max_size", count(queue, "message_bytes_ready") + bytes))
+}
+
+/// Whether a message replaces the one with the same key.
+pub(super) fn keeps_last_values(queue: &Value) -> bool {
+    let mut names = queue["arguments"].as_object().into_iter().flat_map(|it| it.keys());
+    names.any(|name| name == "x-last-value-key" || name.starts_with("qpid.last_value_queue"))
+}
+
+/// Why a queue that has room would still lose messages if it received a backlog, and what to do about that.
+pub(super) fn hazard(target: &Value) -> Option<&'static str> {
+    if target["arguments"]["x-message-ttl"] == 0 || target["effective_policy_definition"]["message-ttl"] == 0
+    {
+        Some("would expire at once on the other broker: consume it, or raise the time to live there")
+    } else if keeps_last_values(target) && count(target, "messages_ready") > 0 {
+        Some("could replace newer last values on the other broker: empty the queue on one broker")
+    } else {
+        None
+    }
 }

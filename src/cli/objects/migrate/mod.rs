@@ -130,6 +130,9 @@ impl Migrate {
         // The URLs of a named remote are only known once it has a bridge. An import keeps the virtual host's name.
         let vhost = vhost_in(from).or(new.bridges(is_forward)?.iter().find_map(source_vhost));
         match self.old_host(vhost)? {
+            Some(old) if old.is_same(&new) => {
+                Err(unmet("--old-api is this broker's own API, expected the old broker's".to_owned()))
+            }
             Some(old) if self.abandon => abandon::run(self, call, (&new, &old), &remote),
             _ if self.ignore_connections || !self.ignore_queue.is_empty() => {
                 Err(unmet("--ignore-queue and --ignore-connections are for --finish or --abandon".to_owned()))

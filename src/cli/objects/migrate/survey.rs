@@ -3,7 +3,7 @@
 //! An *obstacle* is something that moving the backlog would not resolve, so nothing is moved while there is one.
 //! The *remainder* is what the bridges have yet to move.
 
-use super::host::{Host, Objects, has_room, is_buffer, is_parking, is_shared, total, withheld};
+use super::host::{Host, Objects, has_room, hazard, is_buffer, is_parking, is_shared, total, withheld};
 use super::{Migrate, count, imported, is_forward, source_queue};
 use crate::api::CtlError;
 use crate::objects::bridges::{name_of, trouble};
@@ -126,7 +126,9 @@ impl<'a> Survey<'a> {
                 "the backlog of queue {name:?} does not fit within its limit on this broker: consume it, or raise the limit"
             ))
         } else {
-            None
+            // During the move, the target holds the backlog's own last values.
+            let is_pending = backlog > 0 && bridge["definition"]["when"] == "consumers";
+            hazard(target).filter(|_| is_pending).map(|it| format!("the backlog of queue {name:?} {it}"))
         }
     }
 
