@@ -31,7 +31,7 @@ enum Action {
         #[arg(long)]
         vhost: Option<String>,
     },
-    /// Drop the ready messages of a queue
+    /// Drop the ready and delayed messages of a queue
     Purge {
         /// The queue's name
         queue: String,

@@ -34,7 +34,7 @@ pub enum Queues {
         #[command(flatten)]
         confirmation: Confirmation,
     },
-    /// Drop the ready messages of a queue
+    /// Drop the ready and delayed messages of a queue
     Purge(Removal),
     /// Publish a message to a queue; the exit code is 3 if there is no such queue
     Publish {

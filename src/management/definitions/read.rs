@@ -137,6 +137,7 @@ impl<'t> Definitions<'t> {
     /// Finds the sections of a whole file, or of that of one virtual host.
     pub(super) fn parse(text: &'t str, only: Option<&'t str>) -> Result<Definitions<'t>, Fault> {
         let sections = Sections::parse(text)?;
+        crate::preview::refuse_in_body(sections.names())?;
         if !sections.names().any(|name| SECTIONS.iter().any(|(section, _)| *section == name)) {
             let known = SECTIONS.map(|(section, _)| section).join(", ");
             return Err(Fault::Body(format!(

@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 const UNUSED: &str = "It has no consumers, so `expires` deletes it with its messages, possibly at once.";
 const SIZES: &str = "The number depends on the sizes of the messages, so all ready messages are counted.";
+const WHEN_DUE: &str = "The count includes what may not fit when its delayed messages are due.";
 const NO_ROUTE: &str = "Its dead letters reach no other queue.";
 const UNKNOWN_ROUTE: &str =
     "Its dead letters are kept only if their own routing keys or headers match a binding.";
@@ -266,13 +267,20 @@ impl Host {
         let used = tally.counted(target);
         let is_limited = limits.max_messages.or(limits.max_bytes).is_some();
         let lacks_bytes = limits.max_bytes.is_some_and(|limit| used.bytes + arriving.bytes > limit);
-        if lacks_bytes || tally.shown.would_delete || is_selective(target) || (is_limited && tally.is_stale) {
-            return 0;
-        }
         let kept =
             limits.max_messages.unwrap_or(u64::MAX).saturating_sub(used.messages).min(arriving.messages);
-        if kept < arriving.messages && limits.overflow == Some(Overflow::SelfDestruct) {
-            tally.shown.would_lose += tally.take_all().messages;
+        match limits.overflow.unwrap_or_default() {
+            Overflow::SelfDestruct if lacks_bytes || kept < arriving.messages => {
+                tally.shown.would_lose += tally.take_all().messages;
+            }
+            // One large dead letter can push out all the messages of its target.
+            Overflow::DropHead | Overflow::DropLowest if lacks_bytes => {
+                tally.shown.would_lose += std::mem::take(&mut tally.ready.messages);
+                tally.shown.notes.insert(SIZES);
+            }
+            _ => {}
+        }
+        if lacks_bytes || tally.shown.would_delete || is_selective(target) || (is_limited && tally.is_stale) {
             return 0;
         }
         tally.ready += Volume { messages: kept, ..arriving };
@@ -376,7 +384,26 @@ impl Tally {
             );
         }
         let drops = matches!(overflow, Overflow::DropHead | Overflow::DropLowest);
-        (if drops { self.take_excess(new) } else { Volume::default() }, queue.dead_letter_route())
+        let mut excess = if drops { self.take_excess(new) } else { Volume::default() };
+        let [old_messages, old_bytes, ..] = bounds(old);
+        if drops && is_lower(new.max_bytes, old_bytes) {
+            excess.messages += self.take_excess_when_due(0);
+        } else if drops && is_lower(new.max_messages, old_messages) {
+            excess.messages += self.take_excess_when_due(new.max_messages.unwrap_or(u64::MAX));
+        }
+        (excess, queue.dead_letter_route())
+    }
+
+    /// Takes the messages that leave when the delayed ones are due, if only `room` messages are certain to fit.
+    fn take_excess_when_due(&mut self, room: u64) -> u64 {
+        let excess = (self.ready.messages + self.delayed).saturating_sub(room);
+        if self.delayed == 0 || excess == 0 {
+            return 0;
+        }
+        self.shown.notes.insert(WHEN_DUE);
+        self.ready.messages -= excess.saturating_sub(self.delayed);
+        self.delayed = self.delayed.saturating_sub(excess);
+        excess
     }
 
     fn take_excess(&mut self, limits: &Limits) -> Volume {

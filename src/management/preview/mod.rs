@@ -1,17 +1,21 @@
 //! Previews and confirms destructive actions. A request with `dry_run=true` returns a preview with a token. The same
 //! request with `confirm=TOKEN` is executed only if it removes no more than that preview has counted.
 //!
-//! - `report`: the preview and its token.
+//! - `report`, `token`: the preview and its token.
+//! - `options`: refuses the options where they would be ignored.
 //! - `forecast`: what changes of a topology do to the messages in its queues.
 //! - `routing`: whether the messages that leave a queue reach another one.
 //! - `queues`: purges and deletions of queues, which the queue's own node checks.
 
 mod forecast;
+mod options;
 pub(crate) mod queues;
 mod report;
 mod routing;
+mod token;
 
 pub(crate) use forecast::Forecast;
+pub(crate) use options::{refuse_in_body, refuse_unsupported};
 pub(crate) use report::{MAX_LISTED, Preview};
 
 use crate::AppState;
@@ -20,10 +24,9 @@ use crate::api::changes::{self, Stored};
 use crate::model::ErrorBody;
 use crate::openapi::{Input, Operation, Output};
 use axum::Json;
-use axum::extract::{FromRequestParts, Query, Request};
+use axum::extract::{FromRequestParts, Query};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::middleware::Next;
 use axum::response::{IntoResponse, NoContent, Response};
 use fairlead_engine::administration::Command;
 use fairlead_engine::events::Actor;
@@ -157,29 +160,4 @@ impl<T: Output> Output for OrPreview<T> {
         T::describe(operation);
         operation.json_response::<Previewed>(StatusCode::OK);
     }
-}
-
-/// Middleware that refuses `dry_run` and `confirm` on the routes that would ignore them and make their change.
-pub(crate) async fn refuse_unsupported(request: Request, next: Next) -> Answer {
-    let Query(parameters) = Query::<Vec<(String, String)>>::try_from_uri(request.uri()).unwrap_or_default();
-    let given = parameters.iter().find(|(name, value)| {
-        name == "confirm" || ["dry_run", "dry-run"].contains(&&**name) && value != "false"
-    });
-    if let Some((name, _)) = given.filter(|_| !request.method().is_safe() && !has_preview(&request)) {
-        return Err(Fault::Address(format!(
-            "{name} is only supported for policies, imports, purges, and deletions of queues, exchanges and virtual \
-             hosts; nothing was changed"
-        )));
-    }
-    Ok(next.run(request).await)
-}
-
-fn has_preview(request: &Request) -> bool {
-    let segments: Vec<_> = request.uri().path().split('/').skip(2).collect();
-    matches!(
-        (request.method().as_str(), &segments[..]),
-        ("POST", ["definitions", ..])
-            | ("PUT" | "DELETE", ["policies" | "operator-policies", _, _])
-            | ("DELETE", ["vhosts", _] | ["queues" | "exchanges", _, _] | ["queues", _, _, "contents"])
-    )
 }

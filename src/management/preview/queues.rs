@@ -3,7 +3,8 @@
 //! The token of a purge names the counted messages, so a purge succeeds even while the queue is in use. A deletion cannot
 //! spare any message, so it fails if the queue has grown.
 
-use super::report::{Preview, PreviewedQueue, invalid_token, numbers};
+use super::report::{Preview, PreviewedQueue};
+use super::token::{add_checksum, content, invalid_token, numbers};
 use super::{Forecast, Mode, OrPreview};
 use crate::AppState;
 use crate::answers::{Answer, Fault};
@@ -12,7 +13,7 @@ use axum::response::NoContent;
 use fairlead_engine::administration::DeleteIf;
 use fairlead_engine::events::Actor;
 use fairlead_engine::report::IndexedQueue;
-use fairlead_engine::search::{Collect, Discard, Discarded, Epoch, Filter, Found, Search};
+use fairlead_engine::search::{Census, Collect, Discard, Discarded, Epoch, Filter, Found, Search};
 use fairlead_kernel::queue::Cursor;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{QueueId, Refusal};
@@ -70,12 +71,9 @@ pub(crate) async fn preview_purge(state: &AppState, vhost: &str, name: &str) -> 
         ..PreviewedQueue::default()
     };
     let mut preview = Preview::new(&[], vec![shown], Vec::new());
-    preview.confirm = Some(format!(
-        "{:x}.{:x}_{}",
-        census.delayed,
-        census.leaving,
-        encode_until(epoch, until, &census.held)
-    ));
+    let (Census { delayed, leaving, arrivals, .. }, until) =
+        (&*census, encode_until(epoch, until, &census.held));
+    preview.confirm = Some(add_checksum(&format!("{delayed:x}.{leaving:x}.{arrivals:x}_{until}")));
     Ok(preview)
 }
 
@@ -86,8 +84,8 @@ pub(crate) async fn purge(
     token: &str,
     purged: &mut u64,
 ) -> Result<(), Fault> {
-    let (waiting, until) = token.split_once('_').ok_or_else(invalid_token)?;
-    let ([delayed, leaving], mut counted_in) = (numbers(waiting)?, None);
+    let (waiting, until) = content(token)?.split_once('_').ok_or_else(invalid_token)?;
+    let ([delayed, leaving, arrivals], mut counted_in) = (numbers(waiting)?, None);
     let (until, spared) = decode_until(until, &mut counted_in).ok_or_else(invalid_token)?;
     let filter = Filter { until: Some(until), spared, ..Filter::default() };
     let mut next = Search { epoch: counted_in, filter, ..counting(find(state, vhost, name)?.record().id()) };
@@ -98,7 +96,7 @@ pub(crate) async fn purge(
         ));
     }
     if delayed > 0 || leaving > 0 {
-        *purged += discard(state, epoch, Discarded::Waiting { delayed, leaving }).await?;
+        *purged += discard(state, epoch, Discarded::Waiting { delayed, leaving, arrivals }).await?;
     }
     *purged += discard(state, epoch, Discarded::Below(next.filter.first_excluded().unwrap_or(until))).await?;
     next.count = BATCH;

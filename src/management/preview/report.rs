@@ -3,6 +3,7 @@
 //! The token holds a digest of the request, a digest of the queues at risk, and the counts. The broker stores nothing,
 //! so any node can check a token. It prevents mistakes and grants no rights, so it is not signed.
 
+use super::token::{add_checksum, content, digest, numbers};
 use crate::answers::Fault;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -98,20 +99,6 @@ impl PreviewedQueue {
     }
 }
 
-fn digest(hash: Sha256) -> u64 {
-    hash.finalize().iter().take(6).fold(0, |value, byte| (value << 8) | u64::from(*byte))
-}
-
-pub(super) fn invalid_token() -> Fault {
-    Fault::Address("confirm is invalid, expected the token from a dry run of the same request".to_owned())
-}
-
-/// Reads hexadecimal numbers that are separated by dots.
-pub(super) fn numbers<const N: usize>(token: &str) -> Result<[u64; N], Fault> {
-    let numbers: Option<Vec<_>> = token.splitn(N, '.').map(|it| u64::from_str_radix(it, 16).ok()).collect();
-    numbers.and_then(|it| it.try_into().ok()).ok_or_else(invalid_token)
-}
-
 impl Preview {
     /// `request` identifies the action. The queues are ordered by virtual host and name.
     pub(super) fn new(
@@ -135,7 +122,7 @@ impl Preview {
         let token = [request, digest(at_risk), would_lose, would_dead_letter, would_expire]
             .map(|it| format!("{it:x}"));
         Preview {
-            confirm: (uncounted == 0).then(|| token.join(".")),
+            confirm: (uncounted == 0).then(|| add_checksum(&token.join("."))),
             destructive: queues.iter().any(PreviewedQueue::is_at_risk) || !lose_alternate.is_empty(),
             queue_count: queues.len(),
             would_drop: sum(|it| it.would_drop),
@@ -152,12 +139,12 @@ impl Preview {
 
     /// Checks that this preview does no more harm than the earlier one that has the token.
     pub(super) fn check(&self, token: &str) -> Result<(), Fault> {
-        let [request, at_risk, lost, dead_lettered, expiring] = numbers(token)?;
+        let [request, at_risk, lost, dead_lettered, expiring] = numbers(content(token)?)?;
         let outdated = |reason: &str| Err(Fault::PreviewOutdated(reason.to_owned()));
         let Some(current) = &self.confirm else {
             return outdated("the messages of a queue cannot be counted now");
         };
-        let [current_request, now_at_risk, ..] = numbers::<5>(current)?;
+        let [current_request, now_at_risk, ..] = numbers::<5>(content(current)?)?;
         if request != current_request {
             return outdated("it was made for another request or another queue");
         }

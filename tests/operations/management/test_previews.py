@@ -93,6 +93,22 @@ def test_a_limit_in_bytes_counts_the_worst_case(node, api):
     until(lambda: lengths(api) == {"q": 0})
 
 
+def test_the_messages_that_a_large_dead_letter_pushes_out_are_counted(node, api):
+    fill(node, "q"), fill(node, "dead", 10, **{"x-max-length-bytes": 10})
+    node.channel().basic_publish("", "q", bytes(10))
+    change = policy(api, {"max-length": 0, **TO_DEAD})
+    assert change.counts == (11, 0)
+    change.confirm()
+    until(lambda: lengths(api) == {"q": 0, "dead": 1})
+
+
+def test_a_lower_limit_counts_delayed_messages(node, api):
+    path = fill(node, "q", 10, **WAITING["messages_delayed"])
+    hold(node, "q", 8).basic_nack(multiple=True)
+    until(lambda: api.get(path)["messages_delayed"] == 8)
+    assert [policy(api, {"max-length": limit})["would_lose"] for limit in (1, 5, 10)] == [9, 5, 0]
+
+
 CAP = {"vhost": "/", "name": "cap", "pattern": "^q", "priority": 2, "definition": {"max-length": 10}}
 ROOMY = CAP | {"name": "roomy", "priority": 3, "definition": {"max-length": 99}}
 ACTIONS = {
@@ -180,6 +196,10 @@ def test_a_purge_counts_messages_that_are_not_ready(node, api, state):
     assert [it["would_lose"] for it in purges] == [4, 5] and purges[0].is_outdated()
     assert Previewed(api, "DELETE", path).counts == (5, 0)
     assert purges[1].confirm() == {"messages": 5} and not api.get(path).get(state)
+    fill(node, "q", 1, **WAITING[state])
+    hold(node, "q", 1).basic_reject(1, requeue=state == "messages_delayed")
+    until(lambda: api.get(path).get(state) == 1)
+    assert purges[1].is_outdated(), "the token covers another message than it has counted"
 
 
 def test_a_grown_queue_is_not_deleted(node, api):
@@ -237,9 +257,15 @@ def test_bad_options_and_missing_rights_change_nothing(node, api):
     for target in (path, f"{path}/contents"):
         for query in ("confirm=", "confirm=1.2_u3", "dry_run=yes", "dry_run", "dry_run=true&confirm=1"):
             api.refused(400, "DELETE", f"{target}?{query}")
-        for query in ("dry_run=true", f"confirm={Previewed(api, 'DELETE', target)['confirm']}"):
+        token = Previewed(api, "DELETE", target)["confirm"]
+        for query in ("dryRun=true", "dryrun=true", f"confrim={token}", f"confirm={token}0", f"confirm={token[:-1]}"):
+            api.refused(400, "DELETE", f"{target}?{query}")
+        assert api.request("DELETE", target, {"dry_run": True})[0] == 400
+        for query in ("dry_run=true", f"confirm={token}"):
             user.refused(403, "DELETE", f"{target}?{query}")
         assert api.delete(f"{target}?dry-run=true")["preview"]["would_lose"] == 3
+    for method, target, body in (ACTIONS["policy"], ACTIONS["import"]):
+        assert api.request(method, target, body | {"dry_run": True})[0] == 400
     assert "if-empty" in api.refused(400, "DELETE", f"{path}?dry_run=true&if-empty=true")
     assert "confirm" in api.refused(400, "POST", f"{path}/discard?confirm=1")
     assert lengths(api) == {"q": 3}

@@ -17,6 +17,8 @@ pub struct Census {
     pub delayed: u64,
     /// The dead letters that wait for their targets.
     pub leaving: u64,
+    /// See [`Queue::waiting_arrivals`].
+    pub arrivals: u64,
     /// The messages in any state, including the ready ones.
     pub total: u64,
 }
@@ -28,6 +30,7 @@ impl Census {
             unacknowledged: queue.unsettled().messages,
             delayed: queue.delayed_or_proposed(),
             leaving: queue.leaving().messages,
+            arrivals: queue.waiting_arrivals(),
             total: queue.deletable(),
         })
     }

@@ -31,13 +31,15 @@ pub enum Discarded {
     /// The messages below this sequence that can be dropped in bulk. A search must find the rest, such as those
     /// that share a stored page with later messages.
     Below(Sequence),
-    /// The messages that a purge drops although they are not ready. A kind whose maximum is 0 stays. If there are too
-    /// many of another kind, the request fails with [`Refusal::NotEmpty`]. Cluster format 10.
+    /// The messages that a purge drops although they are not ready. A kind whose maximum is 0 stays. If others have
+    /// joined them since the count, the request fails with [`Refusal::NotEmpty`]. Cluster format 10.
     Waiting {
         /// The maximum number of delayed messages.
         delayed: u64,
         /// The maximum number of dead letters that wait for their targets.
         leaving: u64,
+        /// The value of [`Census::arrivals`](super::Census::arrivals) at the count.
+        arrivals: u64,
     },
     /// The queue itself. If it has too many messages, the request fails with [`Refusal::NotEmpty`]. This applies in
     /// any process. Cluster format 10.
@@ -64,8 +66,8 @@ impl Discard {
             _ if self.epoch != Epoch::current(services, cell.id()) => Ok(0),
             Discarded::Listed(sequences) => Ok(queues.step(&cell, now, |q| drop_listed(q, sequences))),
             Discarded::Below(until) => Ok(drop_below(services, &cell, *until)),
-            Discarded::Waiting { delayed, leaving } => {
-                queues.step(&cell, now, |q| drop_waiting(q, *delayed, *leaving))
+            Discarded::Waiting { delayed, leaving, arrivals } => {
+                queues.step(&cell, now, |q| drop_waiting(q, *delayed, *leaving, *arrivals))
             }
         };
         let (count, recorded) = run_blocking(|| with_recorded_position(work));
@@ -73,9 +75,10 @@ impl Discard {
     }
 }
 
-fn drop_waiting(q: &mut LockedQueue<'_>, delayed: u64, leaving: u64) -> Result<u64, Refusal> {
+fn drop_waiting(q: &mut LockedQueue<'_>, delayed: u64, leaving: u64, arrivals: u64) -> Result<u64, Refusal> {
     let kinds = [(delayed, q.queue.delayed_or_proposed()), (leaving, q.queue.leaving().messages)];
-    if kinds.iter().any(|(counted, present)| *counted > 0 && present > counted) {
+    let has_grown = kinds.iter().any(|(counted, present)| *counted > 0 && present > counted);
+    if has_grown || q.queue.waiting_arrivals() != arrivals {
         return Err(Refusal::NotEmpty(q.queue.name().to_string()));
     }
     let dropped = if delayed > 0 { q.queue.purge_delayed(&mut q.turn).unwrap_or(0) } else { 0 };

@@ -61,6 +61,8 @@ pub(crate) struct Contents {
     /// Bytes of all messages that were let in, including those that went to a consumer without becoming an
     /// entry.
     pub(crate) entered_bytes: u64,
+    /// How many entries have been added to the schedule. This is not part of the logged state.
+    pub(crate) delays_begun: u64,
     /// Bytes of the messages that the store does not have.
     pub(crate) unstored_bytes: u64,
     /// The number of living entries that have an expiry.

@@ -175,6 +175,15 @@ impl Queue {
         self.delayed().messages + self.proposed_delayed()
     }
 
+    /// A number that changes whenever a message is delayed, or becomes a dead letter that may have to wait.
+    #[must_use]
+    pub fn waiting_arrivals(&self) -> u64 {
+        let counters = &self.counters;
+        let deaths = counters.rejected + counters.expired + counters.displaced + counters.exhausted;
+        let letters = if self.state.limits.dead_letters_at_least_once == Some(true) { deaths } else { 0 };
+        self.state.contents.delays_begun + self.proposed_delayed() + letters
+    }
+
     fn entries_from(&self, first: EntryIndex, mut cursor: Cursor, state: EntryState, now: Time) -> Ahead {
         let (contents, expiry) = (&self.state.contents, self.expiry_check(now));
         let level = &contents.levels[first.level_index];

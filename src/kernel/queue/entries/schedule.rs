@@ -110,6 +110,7 @@ impl Contents {
 
     pub(crate) fn add_delayed(&mut self, entry: SavedEntry) {
         let size = self.size_of_saved(&entry);
+        self.delays_begun += 1;
         let schedule = self.schedule.get_or_insert_default();
         schedule.volume.add_one(size);
         schedule.memory += memory_of(&entry);

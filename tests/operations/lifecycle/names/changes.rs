@@ -65,13 +65,16 @@ const MADE: [(&str, &str, &str); 25] = [
 ];
 
 /// The requests of the web console, in the form of [`MADE`].
-const CONSOLE: [(&str, &str, &str); 12] = [
+const CONSOLE: [(&str, &str, &str); 15] = [
     ("POST /api/session", "/api/session", r#"{"username":"u","password":"secret"}"#),
     ("GET /api/session", "/api/session", ""),
     ("DELETE /api/session", "/api/session", ""),
     ("GET /api/events", "/api/events", ""),
     ("GET /api/search?q=q", "/api/search?q=TEXT", ""),
     ("GET /api/traffic/v", "/api/traffic/VHOST", ""),
+    ("GET /api/discards/v", "/api/discards/VHOST", ""),
+    ("DELETE /api/queues/v/q?dry_run=true", "/api/queues/VHOST/NAME?dry_run=true", ""),
+    ("DELETE /api/queues/v/q/contents?dry_run=true", "/api/queues/VHOST/NAME/contents?dry_run=true", ""),
     ("GET /api/topology/v", "/api/topology/VHOST", ""),
     (
         "POST /api/permissions/v/u/check",
