@@ -100,7 +100,11 @@ impl Node {
             if map.head.format() < FOURTH_FORMAT {
                 return Err(DutyError::Format);
             }
-            Ok(((), Some(Proposal::new(map.head.version, Change::Layout(decide(&map)?)))))
+            let change = decide(&map)?;
+            // The moves that a removal causes could outdate the proposals of a repeated command until its timeout.
+            let is_repeated =
+                matches!(change, LayoutChange::Duty(node, duty) if map.head.layout.duty(node) == duty);
+            Ok(((), (!is_repeated).then(|| Proposal::new(map.head.version, Change::Layout(change)))))
         })
         .await
     }
