@@ -191,6 +191,10 @@ impl Client {
             {
                 LOST.fetch_add(failure.rejected.unwrap_or(u64::MAX).min(count as u64), Relaxed);
                 self.failure = Some(failure.reason);
+                // Encoding the other spans for an unavailable receiver would only delay the shutdown.
+                if failure.is_retryable && !self.pause(Duration::ZERO) {
+                    LOST.fetch_add(queued.try_iter().count() as u64, Relaxed);
+                }
             }
             self.log_losses();
             if count < REQUEST_SPANS {
