@@ -75,14 +75,17 @@ impl Connection {
         publishes: &mut Vec<Publish<'a>>,
         end: usize,
     ) -> &'a [u8] {
-        let Some(&model) = publishes.last() else { return rest };
+        let Some(model) = publishes.last() else { return rest };
         let Some(channel) = self.channels.get_mut(model.session.0) else { return rest };
         let body_size = model.message.body.len();
         while publishes.len() < end
             && let Some((body, [FRAME_END, after @ ..])) =
                 rest.strip_prefix(front).and_then(|it| it.split_at_checked(body_size))
         {
-            let publish = publishes.push_mut(model);
+            // A push would copy the large value twice, by way of the stack.
+            let index = publishes.len();
+            publishes.extend_from_within(index - 1..index);
+            let publish = &mut publishes[index];
             publish.message.body = Body::Slice(body);
             if let Mode::Confirm(confirms) = &mut channel.mode {
                 publish.confirm = Some(confirms.next());
