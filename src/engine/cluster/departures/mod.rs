@@ -60,6 +60,9 @@ pub(crate) struct Departure {
     source: Option<Arc<Mutex<Source>>>,
     /// Whether a target that has gone counts as a refusal, so that the message stays in its source.
     must_arrive: bool,
+    /// Whether this is a copy for an observer. Its node refuses it if the queue has gone, because only this node can
+    /// still tell it from a lost message.
+    is_copy: bool,
     /// Whether the source queue has set the entry aside.
     is_set_aside: bool,
 }
@@ -90,6 +93,9 @@ impl Departure {
             (Some((source, ..)), Some(_)) => {
                 source.count_discarded(runtime, DiscardReason::DeadLetterRefused, 1)
             }
+            (None, Some(target)) if self.is_copy => {
+                target.count_discarded(runtime, DiscardReason::ObserverCopy, 1)
+            }
             (None, Some(target)) => target.count_discarded(runtime, DiscardReason::Refused, 1),
             (_, None) => {}
         }
@@ -104,7 +110,7 @@ impl Departure {
             due: self.due,
             priority: self.priority,
         };
-        let publish = Publish { mandatory: self.must_arrive, ..as_publish(&entry, now) };
+        let publish = Publish { mandatory: self.must_arrive || self.is_copy, ..as_publish(&entry, now) };
         let record = Record::publish_one(&self.targets);
         peer.publish([(publish, Some(Unconfirmed::Departure(Box::new(self))))].into_iter(), record).pop()
     }
@@ -151,6 +157,7 @@ impl Cluster {
             let NewEntry { message, expires, due, priority } = *entry;
             let departure = Departure {
                 node,
+                is_copy: source.is_none() && targets.iter().all(|it| it.only_observes()),
                 targets,
                 message: Some(message.to_shared()),
                 created: now,

@@ -22,11 +22,15 @@ pub struct Balance {
 }
 
 impl QueueCell {
+    /// Whether the queue's messages are only copies for an observer.
+    pub(crate) fn only_observes(&self) -> bool {
+        self.host.topology().only_observes(self.id())
+    }
+
     /// Enters messages into the account under this queue's name.
     pub(crate) fn count_discarded(&self, runtime: &Runtime, reason: DiscardReason, messages: u64) {
         if messages > 0 {
-            let is_copy = self.host.topology().only_observes(self.id());
-            let reason = if is_copy { DiscardReason::ObserverCopy } else { reason };
+            let reason = if self.only_observes() { DiscardReason::ObserverCopy } else { reason };
             self.host.count_discarded(runtime, (DiscardSite::Queue, &self.name), reason, messages);
         }
     }
