@@ -61,6 +61,8 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
     ]),
     (Place::BindingArgument, &[
         (Works, "x-match", "How a headers exchange compares."),
+        (Works, "x-fairlead-observe", "The binding gets copies, and does not count as a route. Fairlead only."),
+        (Works, "x-follows-exchange", "The exchange to which a subscription to a topic is also bound. Fairlead only."),
         (Works, "x-bound-from", "The path of a federated binding. It is not mirrored back along that path."),
         (Works, "rjms_erlang_selector", "The selector at an `x-jms-topic` exchange."),
         (Harmless, "rjms_version", "The version of RabbitMQ's JMS client."),
