@@ -300,5 +300,5 @@ def test_observers_are_refused_until_all_nodes_are_upgraded(members):
     with urllib.request.urlopen(f"{new.http}/api/discards") as response:
         assert response.headers["X-Fairlead-Missing-Nodes"]
     upgrade(old)
-    until(lambda: all(node.status()["format"] >= 10 for node in nodes), pause=0.05)
+    until(lambda: all(node.status()["cluster_format"] >= 10 for node in nodes), pause=0.05)
     new.channel().queue_bind("watch", "amq.topic", "#", OBSERVE)

@@ -16,12 +16,23 @@ def await_depth(shop, queue, count):
 
 
 def preview(shop, method, path, body=None):
-    return shop.deployment.api.accepted(method, f"{path}?dry_run=true", body)["preview"]
+    """Repeats the dry run while a busy node has not supplied its counts."""
+
+    def counted():
+        previewed = shop.deployment.api.accepted(method, f"{path}?dry_run=true", body)["preview"]
+        return previewed["confirm"] and previewed
+
+    return until(counted, "a complete preview", pause=0.1)
 
 
 def confirm(shop, previewed, method, path, body=None):
-    """Returns the HTTP status."""
-    return shop.deployment.api.request(method, f"{path}?confirm={previewed['confirm']}", body)[0]
+    """Returns the HTTP status of the first attempt for which all nodes have supplied their counts."""
+
+    def decided():
+        status, answer = shop.deployment.api.request(method, f"{path}?confirm={previewed['confirm']}", body)
+        return "cannot be counted" not in str(answer) and status
+
+    return until(decided, "a complete check", pause=0.1)
 
 
 def overfill_prices(shop):

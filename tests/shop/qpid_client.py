@@ -9,6 +9,8 @@ import sys
 
 from qpid.messaging import Connection, Empty, Message
 
+# The client would scan all packages for its own version during the handshake, which can time out on a busy machine.
+sys.modules["pkg_resources"] = None
 session = Connection.establish(os.environ["BROKER"], username="guest", password="guest", sasl_mechanisms="PLAIN").session()
 senders = {}
 
