@@ -117,6 +117,8 @@ impl Planner<'_> {
             } else if let Some(replica) = self.replica_to_drop(&plan) {
                 plan.wanted.remove(&replica);
             }
+        } else if let Some(replica) = self.stranded_replica(&plan) {
+            plan.wanted.remove(&replica);
         }
         let best = self.best_leader(plan.wanted_nodes());
         let is_wanted = plan.wanted_nodes().any(|node| node == plan.preferred);
@@ -124,6 +126,14 @@ impl Planner<'_> {
             plan.preferred = best;
         }
         plan
+    }
+
+    /// A new replica whose node has stopped and is being removed. Its group would wait for it for ever.
+    fn stranded_replica(&self, plan: &GroupPlan) -> Option<ReplicaId> {
+        let replica = plan.wanted.difference(&plan.voters).next()?;
+        let node = plan.nodes.get(replica)?;
+        let is_gone = self.layout.is_leaving(*node) && !self.living.contains(node);
+        (is_gone && plan.voters.is_subset(&plan.wanted)).then_some(*replica)
     }
 
     /// The replica that a settled group should lose.

@@ -90,6 +90,22 @@ fn new_nodes_get_their_share_of_old_groups_and_give_it_back_when_they_leave() {
 }
 
 #[test]
+fn the_move_of_a_replica_is_cancelled_if_its_new_node_stops_and_leaves() {
+    let mut layout = Layout::default();
+    settle(&mut layout, &[1, 2, 3], &[1, 2, 3]);
+    let step = |layout: &mut Layout, living: &[u64]| {
+        let (members, living) = (nodes(&[1, 2, 3, 4]), nodes(living));
+        let situation = Situation { members, living, groups_per_node: 0, moves_replicas: true };
+        plan(layout, &situation).inspect(|change| layout.apply(change));
+        layout.groups.values().flat_map(GroupPlan::wanted_nodes).filter(|node| node.0 == 4).count()
+    };
+    assert_eq!(step(&mut layout, &[1, 2, 3, 4]), 1);
+    assert_eq!(step(&mut layout, &[1, 2, 3]), 1);
+    layout.apply(&LayoutChange::Duty(NodeId(4), Duty::Leaving { shrink: false }));
+    assert_eq!(step(&mut layout, &[1, 2, 3]), 0);
+}
+
+#[test]
 fn a_group_goes_below_three_replicas_only_with_consent() {
     let mut layout = Layout::default();
     settle(&mut layout, &[1, 2, 3], &[1, 2, 3]);
