@@ -162,3 +162,12 @@ def test_three_nodes_become_five_and_three_again_under_load(members, nodes):
         assert [it.endings for it in clients] == [[]] * 12
         assert all(consumer.seen for consumer in consumers)
     assert shares(c1, "replicas") == {"c1": 20, "c4": 20, "c5": 20}
+
+
+def test_a_new_node_that_fails_while_it_receives_replicas_can_be_removed(members, nodes):
+    c1, *_, c4 = add(members, nodes, "c4")
+    # Its first four replicas belong to new groups. The others move to it one after another.
+    wait(lambda: shares(c1, "replicas")["c4"] > 4, "a replica is moving")
+    c4.kill()
+    assert "removed node" in c1.ctl("remove", "c4")
+    wait(lambda: are_current(nodes), "all groups have three replicas")
