@@ -94,7 +94,10 @@ fn messages_go_by_amqp_0_10_too() {
     // A body of more than one frame, and a window that moves.
     check("1x1-64kb", &["--protocol", "0-10", "--ack"], &rate);
     check("fan-out-10", &["--protocol", "0-10", "--window", "1000"], &rate);
-    check("latency", &["--protocol", "0-10"], &["latency_p99_microseconds"]);
+    // The latencies exclude messages that a pause of the generator has disturbed, which can be all on a busy machine.
+    let figures = check("latency", &["--protocol", "0-10"], &["messages_per_second"]);
+    let has_latency = figures["latency_p99_microseconds"].as_f64() > Some(0.0);
+    assert_eq!(has_latency, figures["generator_disturbed_share"] != 1.0, "{figures}");
     check("persistent-100", &["--protocol", "0-10", "--ack"], &CONFIRMS);
 }
 

@@ -102,7 +102,9 @@ fn only_wrong_passwords_are_slowed_down() {
     let wrong = ("authorization", "Basic bWFrZXI6d3Jvbmc=");
     let statuses: Vec<u16> = (0..50).map(|_| port.ask(HERE, READ, &[wrong], "").status).collect();
     assert!(statuses.starts_with(&[401; 5]), "{statuses:?}");
-    let slowed = port.ask(HERE, READ, &[wrong], "");
+    // The passing time allows a further attempt now and then, so any single request may be checked.
+    let mut responses = (0..20).map(|_| port.ask(HERE, READ, &[wrong], ""));
+    let slowed = responses.find(|it| it.status != 401).unwrap_or_else(|| panic!("{statuses:?}"));
     assert_eq!((slowed.status, &slowed.headers["retry-after"]), (429, &"1".parse().unwrap()), "{statuses:?}");
     assert_eq!(port.ask(HERE, READ, &[POLICYMAKER], "").status, 200, "who was known before");
     assert_eq!(port.ask(HERE, READ, &[WATCHER], "").status, 200, "another name");

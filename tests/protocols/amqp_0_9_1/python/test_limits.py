@@ -113,11 +113,17 @@ def test_the_shorter_of_both_ttls_wins(connection, channel, names):
 
 def test_held_message_does_not_expire(connection, channel, names):
     queue, control = declare(channel, names, message_ttl=50), declare(channel, names, message_ttl=100)
-    publish(connection, queue, b"held")
-    held = get_one(channel, queue, auto_ack=False)
+    publisher = confirming(connection)
+
+    def publish_and_get():
+        """On a busy machine, a message can expire before it is fetched."""
+        publisher.basic_publish("", queue, b"held")
+        return channel.basic_get(queue)[0]
+
+    held = until(publish_and_get, "a delivery")
     publish(connection, control, b"control")
     until(lambda: depth(channel, control) == 0, "expiry of the control message")
-    channel.basic_ack(held.method.delivery_tag)
+    channel.basic_ack(held.delivery_tag)
     assert channel.queue_declare("", exclusive=True).method.queue
 
 
