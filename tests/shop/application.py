@@ -69,7 +69,7 @@ class Shop:
 
     def extend(self, supplier):
         """Starts the part that needs Fairlead. A bridge fetches messages from the deployment `supplier`."""
-        api, self.supplier = self.deployment.api, supplier
+        api = self.deployment.api
         api.put("policies/%2F/mail", pattern="^mail$", definition={"delayed-retry-min": int(MAIL_RETRY_SECONDS * 1000)})
         supplier.api.put("queues/%2F/outbox", durable=True)
         supplier.api.post("bindings/%2F/e/amq.topic/q/outbox", routing_key="supply.*")
@@ -93,8 +93,8 @@ class Shop:
     def add_publisher(self, client_type, exchange, routes, deployment=None):
         self.publishers.append(self.launch(Publisher(self.ledger, deployment or self.deployment, client_type, exchange, routes)))
 
-    def client(self, client_type=Pika):
-        return closing(client_type(self.deployment.node.port))
+    def client(self):
+        return closing(Pika(self.deployment.node.port))
 
     def send(self, queue, key, count, failures=0, exchange="shop"):
         """Publishes messages that must reach `queue`, and returns them."""

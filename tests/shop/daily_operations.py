@@ -7,12 +7,13 @@ from shop import services
 from shop.application import MAIL_RETRY_SECONDS, NEWS, PRICE_LIMIT
 from shop.clients import Pika
 from shop.services import Consumer
+from support.steps import wait_depth
 from support.waiting import until
 
 
 def await_depth(shop, queue, count):
     with shop.client() as client:
-        until(lambda: client.channel.queue_declare(queue, passive=True).method.message_count == count, f"{queue} has {count} messages", pause=0.1)
+        wait_depth(client.channel, queue, count)
 
 
 def preview(shop, method, path, body=None):
