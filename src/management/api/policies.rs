@@ -8,7 +8,7 @@ use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::{List, Paging};
 use crate::model::policies::{ALTERNATE, Policy};
-use crate::preview::{Mode, OrPreview, refuse_in_body};
+use crate::preview::{Mode, OrPreview};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::NoContent;
@@ -119,7 +119,6 @@ pub(crate) async fn delete(
 
 /// Reads a policy, and refuses unknown keys.
 pub(crate) fn read(kind: PolicyKind, name: String, body: Body<NewPolicy>) -> Result<PolicyDefinition, Fault> {
-    refuse_in_body(body.fields().names())?;
     if let Some(unknown) = unknown_keys(kind, body.fields())?.first() {
         let known = known_keys(kind).collect::<Vec<_>>().join(", ");
         let what = if Place::PolicyKey.treatment(unknown).is_some() { "unsupported" } else { "unknown" };

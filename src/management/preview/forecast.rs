@@ -333,6 +333,11 @@ fn changed_settings(old: &Limits, new: &Limits) -> Vec<SettingChange> {
     names.into_iter().map(change).filter(|it| it.before != it.after).collect()
 }
 
+/// Queues do not report the size of delayed messages and waiting dead letters, so these count as a terabyte.
+fn of_unknown_size(messages: u64) -> Volume {
+    Volume { messages, bytes: if messages == 0 { 0 } else { 1 << 40 } }
+}
+
 impl Tally {
     /// What counts against the limits of a queue that refuses messages or deletes itself.
     fn counted(&self, queue: &QueueRecord) -> Volume {
@@ -344,7 +349,7 @@ impl Tally {
     /// Deletes the queue, and returns its messages.
     fn take_all(&mut self) -> Volume {
         let mut all = std::mem::take(&mut self.ready) + std::mem::take(&mut self.unacknowledged);
-        all.messages += std::mem::take(&mut self.delayed) + std::mem::take(&mut self.leaving);
+        all += of_unknown_size(std::mem::take(&mut self.delayed) + std::mem::take(&mut self.leaving));
         self.shown.would_delete = true;
         self.shown.would_drop += all.messages;
         all
@@ -387,23 +392,23 @@ impl Tally {
         let mut excess = if drops { self.take_excess(new) } else { Volume::default() };
         let [old_messages, old_bytes, ..] = bounds(old);
         if drops && is_lower(new.max_bytes, old_bytes) {
-            excess.messages += self.take_excess_when_due(0);
+            excess += self.take_excess_when_due(0);
         } else if drops && is_lower(new.max_messages, old_messages) {
-            excess.messages += self.take_excess_when_due(new.max_messages.unwrap_or(u64::MAX));
+            excess += self.take_excess_when_due(new.max_messages.unwrap_or(u64::MAX));
         }
         (excess, queue.dead_letter_route())
     }
 
     /// Takes the messages that leave when the delayed ones are due, if only `room` messages are certain to fit.
-    fn take_excess_when_due(&mut self, room: u64) -> u64 {
+    fn take_excess_when_due(&mut self, room: u64) -> Volume {
         let excess = (self.ready.messages + self.delayed).saturating_sub(room);
         if self.delayed == 0 || excess == 0 {
-            return 0;
+            return Volume::default();
         }
         self.shown.notes.insert(WHEN_DUE);
         self.ready.messages -= excess.saturating_sub(self.delayed);
         self.delayed = self.delayed.saturating_sub(excess);
-        excess
+        of_unknown_size(excess)
     }
 
     fn take_excess(&mut self, limits: &Limits) -> Volume {

@@ -48,7 +48,7 @@ struct Confirmation {
 pub(crate) enum Mode {
     Unchecked,
     DryRun,
-    /// With the token of a preview.
+    /// With the token of a preview, whose checksum has been verified and removed.
     Confirmed(String),
 }
 
@@ -57,7 +57,7 @@ impl Mode {
         match (dry_run, confirm) {
             (false, None) => Ok(Mode::Unchecked),
             (true, None) => Ok(Mode::DryRun),
-            (false, Some(token)) => Ok(Mode::Confirmed(token)),
+            (false, Some(token)) => Ok(Mode::Confirmed(token::content(&token)?.to_owned())),
             (true, Some(_)) => {
                 Err(Fault::Address("dry_run and confirm are both given, expected one of them".to_owned()))
             }

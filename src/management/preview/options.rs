@@ -3,7 +3,7 @@
 //! Other unknown parameters and fields stay allowed, since RabbitMQ's clients send some.
 
 use crate::answers::{Answer, Fault};
-use crate::api::fields::{BODY_BYTES, Fields};
+use crate::api::fields::BODY_BYTES;
 use crate::port::request_body::RequestBody;
 use axum::extract::{Query, Request};
 use axum::http::Method;
@@ -29,11 +29,12 @@ pub(crate) async fn refuse_unsupported(body: RequestBody, request: Request, next
     if !request.method().is_safe() {
         check_query(&request)?;
     }
-    // No handler reads the body of a deletion, so it need not be JSON.
-    if request.method() == Method::DELETE
-        && let Ok(fields) = Fields::read(&body, BODY_BYTES).await
-    {
-        refuse_in_body(fields.names())?;
+    // No handler reads the body of a deletion, so it may be JSON, mistyped JSON, or the form that `curl -d` sends.
+    if request.method() == Method::DELETE {
+        let bytes = body.read(BODY_BYTES, 1).await?;
+        let fields = str::from_utf8(&bytes).unwrap_or_default().split(['{', ',', '&']);
+        let names = fields.filter_map(|field| field.split([':', '=']).next());
+        refuse_in_body(names.map(|name| name.trim().trim_matches(['"', '\''])))?;
     }
     Ok(next.run(request).await)
 }

@@ -4,7 +4,7 @@
 //! spare any message, so it fails if the queue has grown.
 
 use super::report::{Preview, PreviewedQueue};
-use super::token::{add_checksum, content, invalid_token, numbers};
+use super::token::{add_checksum, invalid_token, numbers};
 use super::{Forecast, Mode, OrPreview};
 use crate::AppState;
 use crate::answers::{Answer, Fault};
@@ -84,7 +84,7 @@ pub(crate) async fn purge(
     token: &str,
     purged: &mut u64,
 ) -> Result<(), Fault> {
-    let (waiting, until) = content(token)?.split_once('_').ok_or_else(invalid_token)?;
+    let (waiting, until) = token.split_once('_').ok_or_else(invalid_token)?;
     let ([delayed, leaving, arrivals], mut counted_in) = (numbers(waiting)?, None);
     let (until, spared) = decode_until(until, &mut counted_in).ok_or_else(invalid_token)?;
     let filter = Filter { until: Some(until), spared, ..Filter::default() };

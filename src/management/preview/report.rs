@@ -139,7 +139,7 @@ impl Preview {
 
     /// Checks that this preview does no more harm than the earlier one that has the token.
     pub(super) fn check(&self, token: &str) -> Result<(), Fault> {
-        let [request, at_risk, lost, dead_lettered, expiring] = numbers(content(token)?)?;
+        let [request, at_risk, lost, dead_lettered, expiring] = numbers(token)?;
         let outdated = |reason: &str| Err(Fault::PreviewOutdated(reason.to_owned()));
         let Some(current) = &self.confirm else {
             return outdated("the messages of a queue cannot be counted now");

@@ -7,18 +7,12 @@ import subprocess
 import pika
 import pytest
 
-from cluster.members import Members, start, together
+from cluster.members import start, together
 from operations.bridges.parts import ClusterNode, Fairlead, numbers
 from support.node import binary
 from support.waiting import TIMEOUT, pump_until, until
 
 FROM_GUEST = pika.BasicProperties(delivery_mode=2, user_id="guest")
-
-
-@pytest.fixture
-def members(tmp_path_factory):
-    with Members(tmp_path_factory.mktemp("cluster")) as members:
-        yield members
 
 
 def api_of(node, login="guest:guest"):
@@ -131,11 +125,12 @@ def test_a_finish_names_everything_that_it_would_leave_behind_or_push_out(here, 
     assert [it["name"] for it in there.api.get("queues") if it["messages"]] == ["late"]
 
 
-def test_the_old_api_must_be_that_of_the_old_broker_and_show_everything(here, there):
+def test_the_old_api_must_be_that_of_the_old_broker_and_show_everything(here, there, make_node):
     there.declare("q")
     there.api.add_user("viewer")
     begin(here, there)
-    expect_refusal(here, ["--finish", *api_of(here)], "check that it is the old broker's")
+    assert "own API" in migrate(here, "--finish", *api_of(here), code=3)
+    expect_refusal(here, ["--finish", *api_of(make_node().start())], "check that it is the old broker's")
     for login, problem in [("guest", "has no password"), ("guest:wrong", "401"), ("viewer:secret", "cannot see all connections")]:
         assert problem in here.ctl("bridges", "migrate", "--finish", *api_of(there, login), code=3, environment={"FAIRLEAD_PASSWORD": "guest"})
 

@@ -107,6 +107,8 @@ def test_a_lower_limit_counts_delayed_messages(node, api):
     hold(node, "q", 8).basic_nack(multiple=True)
     until(lambda: api.get(path)["messages_delayed"] == 8)
     assert [policy(api, {"max-length": limit})["would_lose"] for limit in (1, 5, 10)] == [9, 5, 0]
+    fill(node, "dead", **{"x-max-length-bytes": 2 * api.get(path)["message_bytes_ready"]})
+    assert policy(api, {"max-length": 1, **TO_DEAD})["would_lose"] == 9
 
 
 CAP = {"vhost": "/", "name": "cap", "pattern": "^q", "priority": 2, "definition": {"max-length": 10}}
@@ -260,11 +262,12 @@ def test_bad_options_and_missing_rights_change_nothing(node, api):
         token = Previewed(api, "DELETE", target)["confirm"]
         for query in ("dryRun=true", "dryrun=true", f"confrim={token}", f"confirm={token}0", f"confirm={token[:-1]}"):
             api.refused(400, "DELETE", f"{target}?{query}")
-        assert api.request("DELETE", target, {"dry_run": True})[0] == 400
+        for body in ({"dry_run": True}, b"mode=purge&dry_run=true", b"{'dry_run': True}"):
+            assert api.request("DELETE", target, body)[0] == 400
         for query in ("dry_run=true", f"confirm={token}"):
             user.refused(403, "DELETE", f"{target}?{query}")
         assert api.delete(f"{target}?dry-run=true")["preview"]["would_lose"] == 3
-    for method, target, body in (ACTIONS["policy"], ACTIONS["import"]):
+    for method, target, body in (ACTIONS["policy"], ACTIONS["import"], ("PUT", "queues/%2F/new", {})):
         assert api.request(method, target, body | {"dry_run": True})[0] == 400
     assert "if-empty" in api.refused(400, "DELETE", f"{path}?dry_run=true&if-empty=true")
     assert "confirm" in api.refused(400, "POST", f"{path}/discard?confirm=1")

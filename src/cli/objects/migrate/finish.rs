@@ -32,7 +32,7 @@ pub(super) fn run(options: &Migrate, call: &Call<'_>, new: &Host) -> Result<Stri
             new.vhost
         )));
     }
-    let old = options.old_host(bridges.iter().find_map(source_vhost))?;
+    let old = options.old_host(new, bridges.iter().find_map(source_vhost))?;
     let mut finish = Finish { options, new, old, waiter: Waiter::new(options.timeout)?, is_moving: false };
     // An earlier command may have been killed during its move.
     finish.restore_pace()?;

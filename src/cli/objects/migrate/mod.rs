@@ -129,10 +129,7 @@ impl Migrate {
         let remote = self.remote(from)?;
         // The URLs of a named remote are only known once it has a bridge. An import keeps the virtual host's name.
         let vhost = vhost_in(from).or(new.bridges(is_forward)?.iter().find_map(source_vhost));
-        match self.old_host(vhost)? {
-            Some(old) if old.is_same(&new) => {
-                Err(unmet("--old-api is this broker's own API, expected the old broker's".to_owned()))
-            }
+        match self.old_host(&new, vhost)? {
             Some(old) if self.abandon => abandon::run(self, call, (&new, &old), &remote),
             _ if self.ignore_connections || !self.ignore_queue.is_empty() => {
                 Err(unmet("--ignore-queue and --ignore-connections are for --finish or --abandon".to_owned()))
@@ -153,9 +150,13 @@ impl Migrate {
     }
 
     /// The virtual host of the old broker, or `None` without `--old-api`.
-    fn old_host(&self, vhost: Option<String>) -> Result<Option<Host>, CtlError> {
-        let vhost = vhost.unwrap_or_else(|| self.vhost.clone());
-        self.old_api.as_deref().map(|url| Host::log_in(url, self.old_cacert.clone(), vhost)).transpose()
+    fn old_host(&self, new: &Host, vhost: Option<String>) -> Result<Option<Host>, CtlError> {
+        let Some(url) = &self.old_api else { return Ok(None) };
+        let old = Host::log_in(url, self.old_cacert.clone(), vhost.unwrap_or_else(|| self.vhost.clone()))?;
+        if old.is_same(new) {
+            return Err(unmet("--old-api is this broker's own API, expected the old broker's".to_owned()));
+        }
+        Ok(Some(old))
     }
 
     fn ignores(&self, queue: &str) -> bool {

@@ -56,7 +56,9 @@ impl Fields {
         }
         size.check()?;
         body.reserve(size.structure_bytes())?;
-        Fields::parse(&json)
+        let fields = Fields::parse(&json)?;
+        crate::preview::refuse_in_body(fields.names())?;
+        Ok(fields)
     }
 
     /// Parses JSON whose [`JsonSize`] was checked.
